@@ -63,12 +63,12 @@ pub enum HostEvent {
     /// The operation or system call with this number reaches its next stage.
     Stage(u64),
     /// The connection with this number is polled again.
-    Look(u64),
+    Poll(u64),
 }
 
 /// A scheduled event.
 #[derive(Clone, Debug)]
-pub enum Happening {
+pub enum ScheduledEvent {
     /// For the network.
     Net(NetEvent),
     /// For the host of this incarnation. Dropped if the process is dead.
@@ -93,23 +93,23 @@ pub enum Happening {
     Horizon,
 }
 
-impl Happening {
+impl ScheduledEvent {
     /// A key for breaking ties, which does not depend on other events.
     fn place(&self) -> u64 {
         let (kind, of, nth) = match self {
-            Happening::Net(NetEvent::Arrive(link, side)) => (1, link.0, *side as u64),
-            Happening::Net(NetEvent::End(link, side, _)) => (2, link.0, *side as u64),
-            Happening::Host(life, HostEvent::Stage(number)) => (3, u64::from(*life), *number),
-            Happening::Host(life, HostEvent::Look(number)) => (4, u64::from(*life), *number),
-            Happening::Turn(life) => (5, u64::from(*life), 0),
-            Happening::Job(life, number) => (6, u64::from(*life), *number),
-            Happening::Client(id) => (7, u64::from(*id), 0),
-            Happening::Fault(_) => (8, 0, 0),
-            Happening::Over(_) => (9, 0, 0),
-            Happening::Start(node) => (10, node.0 as u64 - 1, 0),
-            Happening::Triggered(place, _) => (12, *place as u64, 0),
-            Happening::Tick => (13, 0, 0),
-            Happening::Horizon => (11, 0, 0),
+            ScheduledEvent::Net(NetEvent::Arrive(link, side)) => (1, link.0, *side as u64),
+            ScheduledEvent::Net(NetEvent::End(link, side, _)) => (2, link.0, *side as u64),
+            ScheduledEvent::Host(life, HostEvent::Stage(number)) => (3, u64::from(*life), *number),
+            ScheduledEvent::Host(life, HostEvent::Poll(number)) => (4, u64::from(*life), *number),
+            ScheduledEvent::Turn(life) => (5, u64::from(*life), 0),
+            ScheduledEvent::Job(life, number) => (6, u64::from(*life), *number),
+            ScheduledEvent::Client(id) => (7, u64::from(*id), 0),
+            ScheduledEvent::Fault(_) => (8, 0, 0),
+            ScheduledEvent::Over(_) => (9, 0, 0),
+            ScheduledEvent::Start(node) => (10, node.0 as u64 - 1, 0),
+            ScheduledEvent::Triggered(place, _) => (12, *place as u64, 0),
+            ScheduledEvent::Tick => (13, 0, 0),
+            ScheduledEvent::Horizon => (11, 0, 0),
         };
         mix(kind ^ mix(of ^ mix(nth)))
     }
@@ -146,7 +146,7 @@ struct Entry {
     at: Nanos,
     tie: u64,
     number: u64,
-    what: Happening,
+    what: ScheduledEvent,
 }
 
 impl PartialEq for Entry {
@@ -189,7 +189,7 @@ impl Agenda {
     }
 
     /// Schedules an event.
-    pub fn at(&mut self, at: Nanos, what: Happening) {
+    pub fn at(&mut self, at: Nanos, what: ScheduledEvent) {
         self.number += 1;
         let tie = self.draw.at(Domain::Tie, what.place(), at);
         self.heap.push(Reverse(Entry {
@@ -201,7 +201,7 @@ impl Agenda {
     }
 
     /// Takes the next event and its time.
-    pub fn take(&mut self) -> Option<(Nanos, Happening)> {
+    pub fn take(&mut self) -> Option<(Nanos, ScheduledEvent)> {
         self.heap.pop().map(|Reverse(entry)| (entry.at, entry.what))
     }
 
@@ -216,14 +216,14 @@ mod tests {
     use super::*;
 
     /// The order in which the simultaneous timers of clients 1 to 9 fire.
-    fn order(seed: u64, with: Option<Happening>) -> Vec<u32> {
+    fn order(seed: u64, with: Option<ScheduledEvent>) -> Vec<u32> {
         let mut agenda = Agenda::new(Draw::new(seed));
-        agenda.at(7, Happening::Client(1));
+        agenda.at(7, ScheduledEvent::Client(1));
         with.into_iter().for_each(|what| agenda.at(7, what));
-        (2..10).for_each(|id| agenda.at(7, Happening::Client(id)));
+        (2..10).for_each(|id| agenda.at(7, ScheduledEvent::Client(id)));
         let taken = std::iter::from_fn(|| agenda.take());
         let clients = taken.filter_map(|(_, what)| match what {
-            Happening::Client(id) => Some(id),
+            ScheduledEvent::Client(id) => Some(id),
             _ => None,
         });
         clients.collect()
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn removing_a_fault_does_not_reorder_ties() {
-        assert_eq!(order(3, None), order(3, Some(Happening::Fault(0))));
+        assert_eq!(order(3, None), order(3, Some(ScheduledEvent::Fault(0))));
         assert_ne!(order(3, None), order(4, None));
     }
 }

@@ -220,7 +220,8 @@ fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
     let invalid = || "expected the first and last seed, such as 1..100".to_owned();
     let (first, last) = text.split_once("..").ok_or_else(invalid)?;
     let number = |text: &str| text.parse().map_err(|_| invalid());
-    Ok(number(first)?..=number(last)?)
+    let (first, last): (u64, u64) = (number(first)?, number(last)?);
+    (first <= last).then_some(first..=last).ok_or_else(invalid)
 }
 
 fn planted(id: &str) -> Result<String, String> {

@@ -218,7 +218,7 @@ impl Atlas {
     }
 
     /// When the last fault ended that may close or delay this client's connections.
-    pub fn heard_since(&self, client: u32) -> Nanos {
+    pub fn connected_since(&self, client: u32) -> Nanos {
         let between = [Slow::Node, Slow::Clients, Slow::Client(client)];
         let (mut stops, mut late) = (0, 0);
         for (at, entry) in self.entries() {
@@ -270,7 +270,7 @@ impl Atlas {
     }
 
     /// Whether a segment of this topic was corrupted, so that a node may return errors for it.
-    pub fn hurt_a_segment(&self, topic: &str) -> bool {
+    pub fn has_corrupt_segment(&self, topic: &str) -> bool {
         let of_topic = |path: &str| path.rsplit_once('-').is_some_and(|(name, _)| name == topic);
         let segment = |entry: &Entry| matches!(entry, Entry::Damaged { damage, path, .. } if damage.target == Target::Segment && of_topic(path));
         self.entries().any(|(_, entry)| segment(entry))
@@ -278,13 +278,13 @@ impl Atlas {
 
     /// Whether a producer snapshot of this partition was corrupted. It is the only record of
     /// batches that retention has deleted.
-    pub fn hurt_producers(&self, partition: Partition) -> bool {
+    pub fn has_corrupt_producer_snapshot(&self, partition: Partition) -> bool {
         let hurts = |entry: &Entry| matches!(entry, Entry::Damaged { damage, partition: Some(of), .. } if *of == partition && damage.target == Target::ProducerSnapshot);
         self.entries().any(|(_, entry)| hurts(entry))
     }
 
     /// Whether a leader epoch checkpoint was corrupted. Like Kafka, Ottla trusts that file.
-    pub fn hurt_epochs(&self) -> bool {
+    pub fn has_corrupt_epoch_checkpoint(&self) -> bool {
         let epochs = |entry: &Entry| matches!(entry, Entry::Damaged { damage, .. } if damage.target == Target::LeaderEpochs);
         self.entries().any(|(_, entry)| epochs(entry))
     }
@@ -369,14 +369,14 @@ mod tests {
         ]);
         assert_eq!(atlas.quiet_since(), 9 * SECOND);
         assert_eq!([1, 2].map(|of| atlas.quiet_for(of) / SECOND), [9, 4]);
-        assert_eq!([1, 2].map(|of| atlas.heard_since(of) / SECOND), [9, 2]);
+        assert_eq!([1, 2].map(|of| atlas.connected_since(of) / SECOND), [9, 2]);
         assert_eq!(atlas.stalled_until(), 4 * SECOND);
     }
 
     #[test]
     fn shutdown_ends_with_the_process() {
         let stops = Entry::Stops { until: 9 * SECOND };
-        let heard = |entries| atlas(entries).heard_since(1) / SECOND;
+        let heard = |entries| atlas(entries).connected_since(1) / SECOND;
         assert_eq!(heard(vec![stops.clone()]), 9);
         assert_eq!(heard(vec![stops, died(1, Death::Kill), failed()]), 2);
     }

@@ -11,7 +11,7 @@ use ottla_record::{
 };
 
 use crate::draw::{Domain, Draw, Stream, mix};
-use crate::history::{Batch, BatchShown, Key, Producer, RecordId};
+use crate::history::{Batch, FetchedBatch, Key, Producer, RecordId};
 
 /// The encoded size of a [`RecordId`].
 const ID_BYTES: usize = 16;
@@ -301,7 +301,7 @@ pub(crate) fn corrupted(bytes: &Bytes, stream: &mut Stream) -> Bytes {
 /// The parsed records of a partition.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Shown {
-    pub batches: Vec<BatchShown>,
+    pub batches: Vec<FetchedBatch>,
     pub torn: usize,
     pub garbled: Option<String>,
 }
@@ -334,7 +334,7 @@ pub(crate) fn show(mut bytes: &[u8]) -> Shown {
 
 fn show_batch(batch: &View<'_>, shown: &mut Shown) -> Result<(), Malformed> {
     let header = batch.header();
-    shown.batches.push(BatchShown {
+    shown.batches.push(FetchedBatch {
         base_offset: header.base_offset,
         last_offset: header.last_offset(),
         leader_epoch: header.partition_leader_epoch,
@@ -344,7 +344,7 @@ fn show_batch(batch: &View<'_>, shown: &mut Shown) -> Result<(), Malformed> {
             sequence: header.base_sequence,
         }),
         attributes: header.attributes,
-        crc_fits: batch.crc_is_right(),
+        crc_is_valid: batch.crc_is_right(),
         hash: hash(0, batch.bytes()),
         ends: None,
         records: Vec::new(),
@@ -445,7 +445,7 @@ mod tests {
                     (0, &None, 1)
                 );
                 let batch = &shown.batches[0];
-                assert!(batch.crc_fits);
+                assert!(batch.crc_is_valid);
                 assert_eq!(batch.producer, made.producer);
                 let records = batch
                     .records
@@ -483,7 +483,7 @@ mod tests {
         let mut stream = Draw::new(6).stream(Domain::ClientThink, 1);
         for _ in 0..200 {
             let shown = show(&corrupted(&bytes, &mut stream));
-            assert!(shown.garbled.is_some() || !shown.batches[0].crc_fits);
+            assert!(shown.garbled.is_some() || !shown.batches[0].crc_is_valid);
             assert_ne!(shown.batches[0].hash, show(&bytes).batches[0].hash);
         }
         let torn = show(&bytes[..bytes.len() - 1]);

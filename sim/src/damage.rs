@@ -166,7 +166,7 @@ fn stray(
         let mut after = before.to_vec();
         let at = (here * SECTOR) as usize;
         after[at..at + bytes.len()].copy_from_slice(bytes);
-        target != Target::Segment || !on_disk::has_others(&before, &after)
+        target != Target::Segment || !on_disk::has_foreign_batches(&before, &after)
     };
     let mut found = near
         .chain(far)

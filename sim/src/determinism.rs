@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use crate::hunt::script;
-use crate::script::Script;
+use crate::script::{Fault, Script};
 use crate::swarm::Profile;
 use crate::world::World;
 
@@ -19,7 +19,12 @@ pub fn hashes(
 ) -> impl Iterator<Item = String> {
     seeds.map(move |seed| {
         let mut script = Script::clone(&script(seed, profile, None));
-        script.limits = script.limits.filter(|_| !shipped);
+        if shipped {
+            (script.limits, script.aged) = (None, false);
+            script
+                .faults
+                .retain(|fault| !matches!(fault.what, Fault::Age));
+        }
         let report = World::new(Arc::new(script), false).run();
         format!("{seed} {} {}", report.counts.steps, report.hash)
     })

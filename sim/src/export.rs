@@ -10,11 +10,11 @@ use std::sync::Arc;
 use ottla_machine::NodeId;
 use serde_json::{Value, json};
 
-use crate::history::{Ask, Asked, Death, Fetched, Named, Produced, RecordId, Reply, Seen};
+use crate::history::{Ask, Death, Fetched, Named, Produced, RecordId, Reply, Seen, SentRequest};
 use crate::ledger::same;
 use crate::oracle::read_committed;
 use crate::script::{Nanos, Operation, Script};
-use crate::transactions::{Name, TransactionAsk, TransactionReply};
+use crate::transactions::{Name, TransactionRequest, TransactionResponse};
 
 /// The history so far.
 #[derive(Clone, Debug, Default)]
@@ -91,8 +91,8 @@ impl Export {
             Seen::Answered(asked, Reply::Fetch { parts, .. }) if asked.client > self.last_client => {
                 parts.iter().for_each(|(named, it)| self.on_fetched(asked, named, it));
             }
-            Seen::Answered(asked, Reply::Transaction(TransactionReply::End { error: 0, .. })) => {
-                if let Ask::Transaction(TransactionAsk::End { of, commit }) = &asked.ask
+            Seen::Answered(asked, Reply::Transaction(TransactionResponse::End { error: 0, .. })) => {
+                if let Ask::Transaction(TransactionRequest::End { of, commit }) = &asked.ask
                     && let Some(transaction) = self.transactions.get_mut(&of.name)
                 {
                     transaction["outcome"] = json!(if *commit { "committed" } else { "aborted" });
@@ -114,7 +114,7 @@ impl Export {
         }
     }
 
-    fn on_produced(&mut self, asked: &Asked, named: &Named, produced: &Produced) {
+    fn on_produced(&mut self, asked: &SentRequest, named: &Named, produced: &Produced) {
         let Ask::Produce { parts, .. } = &asked.ask else {
             return;
         };
@@ -155,7 +155,7 @@ impl Export {
         }
     }
 
-    fn on_fetched(&mut self, asked: &Asked, named: &Named, fetched: &Fetched) {
+    fn on_fetched(&mut self, asked: &SentRequest, named: &Named, fetched: &Fetched) {
         let is_committed = matches!(
             asked.ask,
             Ask::Fetch {

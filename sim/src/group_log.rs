@@ -24,14 +24,14 @@ const MAX_DECOMPRESSED: usize = 64 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
     /// Its last GroupMetadata record, if any.
-    pub formed: Option<Formed>,
+    pub formed: Option<GroupMetadataRecord>,
     /// Its committed offsets, by topic and partition.
     pub commits: BTreeMap<(Arc<str>, i32), Commit>,
 }
 
 /// The content of a GroupMetadata record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Formed {
+pub struct GroupMetadataRecord {
     /// Its generation.
     pub generation: i32,
     /// Its assignor.
@@ -160,7 +160,7 @@ impl Offsets {
                         let assignment = Bytes::copy_from_slice(&member.assignment);
                         (Arc::from(&*member.member_id), instance, assignment)
                     });
-                    Formed {
+                    GroupMetadataRecord {
                         generation: value.generation,
                         protocol: value.protocol.as_deref().map(Arc::from),
                         leader: value.leader.as_deref().map(Arc::from),

@@ -46,7 +46,7 @@ pub type Owned = (Arc<str>, i32);
 /// The body of a consumer group request.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the requests")]
-pub enum GroupAsk {
+pub enum GroupRequest {
     FindCoordinator {
         group: Arc<str>,
     },
@@ -93,28 +93,28 @@ pub enum GroupAsk {
     },
 }
 
-impl GroupAsk {
+impl GroupRequest {
     /// The group that the request addresses.
     pub fn group(&self) -> Option<&Arc<str>> {
         match self {
-            GroupAsk::FindCoordinator { group }
-            | GroupAsk::Fetch { group, .. }
-            | GroupAsk::DeleteOffsets { group, .. }
-            | GroupAsk::Describe { group }
-            | GroupAsk::Delete { group } => Some(group),
-            GroupAsk::Join { who, .. }
-            | GroupAsk::Sync { who, .. }
-            | GroupAsk::Heartbeat { who }
-            | GroupAsk::Leave { who }
-            | GroupAsk::Commit { who, .. } => Some(&who.group),
-            GroupAsk::List => None,
+            GroupRequest::FindCoordinator { group }
+            | GroupRequest::Fetch { group, .. }
+            | GroupRequest::DeleteOffsets { group, .. }
+            | GroupRequest::Describe { group }
+            | GroupRequest::Delete { group } => Some(group),
+            GroupRequest::Join { who, .. }
+            | GroupRequest::Sync { who, .. }
+            | GroupRequest::Heartbeat { who }
+            | GroupRequest::Leave { who }
+            | GroupRequest::Commit { who, .. } => Some(&who.group),
+            GroupRequest::List => None,
         }
     }
 }
 
 /// A member in a JoinGroup or DescribeGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberShown {
+pub struct MemberDescription {
     /// Its id.
     pub member: Arc<str>,
     /// Its `group.instance.id`.
@@ -126,7 +126,7 @@ pub struct MemberShown {
 /// The body of a consumer group response. Errors are Kafka's error codes.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the responses")]
-pub enum GroupReply {
+pub enum GroupResponse {
     FindCoordinator {
         error: i16,
         node: i32,
@@ -138,7 +138,7 @@ pub enum GroupReply {
         leader: Arc<str>,
         member: Arc<str>,
         skip_assignment: bool,
-        members: Vec<MemberShown>,
+        members: Vec<MemberDescription>,
     },
     Sync {
         error: i16,
@@ -166,7 +166,7 @@ pub enum GroupReply {
     Describe {
         error: i16,
         state: Arc<str>,
-        members: Vec<MemberShown>,
+        members: Vec<MemberDescription>,
     },
     List {
         error: i16,

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use ottla_machine::NodeId;
 
-use crate::groups::{GroupAsk, GroupReply};
+use crate::groups::{GroupRequest, GroupResponse};
 use crate::net::Rpc;
 use crate::observer::ClusterEvent;
 pub use crate::places::{Named, Partition, Producer, TopicId};
 use crate::script::{Nanos, Operation};
-use crate::transactions::{TransactionAsk, TransactionReply};
+use crate::transactions::{TransactionRequest, TransactionResponse};
 
 /// Identifies a record within a run. It is encoded in the record's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -67,7 +67,7 @@ pub enum Wrong {
 
 /// A request that a client has sent.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Asked {
+pub struct SentRequest {
     /// A unique id: the client's id in the upper half, and the correlation id in the lower half.
     pub number: u64,
     /// The client.
@@ -143,9 +143,9 @@ pub enum Ask {
     /// A reassignment, an election or a config change.
     Admin(Operation),
     /// A consumer group request.
-    Group(GroupAsk),
+    Group(GroupRequest),
     /// A transaction request.
-    Transaction(TransactionAsk),
+    Transaction(TransactionRequest),
 }
 
 /// The body of a response. Errors are Kafka's error codes.
@@ -157,7 +157,7 @@ pub enum Reply {
         ranges: Vec<(i16, i16, i16)>,
     },
     Metadata {
-        topics: Vec<TopicShown>,
+        topics: Vec<TopicMetadata>,
     },
     InitProducerId {
         error: i16,
@@ -198,15 +198,15 @@ pub enum Reply {
         parts: Vec<(Named, i64, i16)>,
     },
     /// A consumer group response.
-    Group(GroupReply),
+    Group(GroupResponse),
     /// A transaction response.
-    Transaction(TransactionReply),
+    Transaction(TransactionResponse),
 }
 
 /// A topic in a Metadata response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are those of the response")]
-pub struct TopicShown {
+pub struct TopicMetadata {
     pub error: i16,
     pub name: Arc<str>,
     /// Zeros if the version lacks it.
@@ -238,7 +238,7 @@ pub struct Fetched {
     pub log_start: i64,
     /// The diverging epoch and its end offset.
     pub diverging: Option<(i32, i64)>,
-    pub batches: Vec<BatchShown>,
+    pub batches: Vec<FetchedBatch>,
     /// The producer id and first offset of each aborted transaction, for `read_committed`.
     pub aborted: Vec<(i64, i64)>,
     /// The number of bytes outside complete batches. Only the last batch may be partial.
@@ -249,7 +249,7 @@ pub struct Fetched {
 
 /// A fetched batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BatchShown {
+pub struct FetchedBatch {
     /// The offset of its first record.
     pub base_offset: i64,
     /// The offset of its last record.
@@ -261,16 +261,16 @@ pub struct BatchShown {
     /// Its attributes: codec, timestamp type, control.
     pub attributes: i16,
     /// Whether its CRC matches.
-    pub crc_fits: bool,
+    pub crc_is_valid: bool,
     /// The hash of all of its bytes.
     pub hash: u64,
     /// For a transaction marker, whether it commits.
     pub ends: Option<bool>,
     /// Its records.
-    pub records: Vec<RecordShown>,
+    pub records: Vec<FetchedRecord>,
 }
 
-impl BatchShown {
+impl FetchedBatch {
     /// Whether it is part of a transaction.
     pub fn is_transactional(&self) -> bool {
         self.attributes & 1 << 4 != 0
@@ -283,7 +283,7 @@ impl BatchShown {
 }
 
 /// Offset, timestamp, the id in the value (if any), and the hash of key, value and headers.
-pub type RecordShown = (i64, i64, Option<RecordId>, u64);
+pub type FetchedRecord = (i64, i64, Option<RecordId>, u64);
 
 /// A partition in a ListOffsets response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -356,18 +356,18 @@ pub enum What {
 #[derive(Clone)]
 pub enum Seen<'a> {
     /// A client has sent a request.
-    Asked(&'a Asked),
+    SentRequest(&'a SentRequest),
     /// A client has received a response.
-    Answered(&'a Asked, &'a Reply),
+    Answered(&'a SentRequest, &'a Reply),
     /// No response will arrive: the connection broke, or the client timed out. The broker may have
     /// executed the request, or may still do so.
-    Lost(&'a Asked),
+    Lost(&'a SentRequest),
     /// The node has closed a connection with requests in flight. A `Lost` event follows for each.
     HungUp {
         /// The client.
         client: u32,
         /// The requests, oldest first.
-        open: &'a [Arc<Asked>],
+        open: &'a [Arc<SentRequest>],
     },
     /// The node has sent something other than a valid response to the oldest in-flight request.
     Garbled {

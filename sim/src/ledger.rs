@@ -14,20 +14,20 @@ use ottla_media::Media;
 use crate::atlas::Atlas;
 use crate::group_log;
 use crate::history::{
-    Appended, Ask, Asked, Batch, BatchShown, Death, Fetched, Key, Named, Partition, Produced,
-    RecordId, Reply, Seen, TopicId, What,
+    Appended, Ask, Batch, Death, Fetched, FetchedBatch, Key, Named, Partition, Produced, RecordId,
+    Reply, Seen, SentRequest, TopicId, What,
 };
 use crate::observer::ClusterEvent;
 use crate::on_disk;
 use crate::script::{NEVER, Nanos, Operation, Script};
-use crate::transactions::{self, TransactionAsk};
+use crate::transactions::{self, TransactionRequest};
 use crate::visited::Transactions;
 
 /// A batch that a consumer has fetched.
 #[derive(Clone, Debug)]
 pub struct Shown {
     /// The batch.
-    pub batch: Arc<BatchShown>,
+    pub batch: Arc<FetchedBatch>,
     /// When it was last fetched.
     pub last: Nanos,
 }
@@ -35,7 +35,7 @@ pub struct Shown {
 impl Book {
     /// The highest log start offset and high watermark that clients had seen before `at`. A
     /// response may be delayed, so oracles compare it with the state when its request was sent.
-    pub fn told_before(&self, at: Nanos) -> (i64, i64) {
+    pub fn offsets_seen_before(&self, at: Nanos) -> (i64, i64) {
         let known = self.told.partition_point(|(told, ..)| *told < at);
         let last = known.checked_sub(1).map(|last| self.told[last]);
         last.map_or((0, 0), |(_, start, high)| (start, high))
@@ -205,7 +205,7 @@ impl Ledger {
 
     /// Whether compaction may have removed the record at `offset`: it is a tombstone, or a later
     /// record may have the same key.
-    pub fn may_be_left_out(&self, record: RecordId, offset: i64) -> bool {
+    pub fn may_be_compacted_away(&self, record: RecordId, offset: i64) -> bool {
         let Some((key, sent)) = self.key_of(record) else {
             return true;
         };
@@ -249,7 +249,7 @@ impl Ledger {
     }
 
     /// Whether brokers append to this partition without a Produce request.
-    pub fn goes_on(&self, topic: &str, index: i32) -> bool {
+    pub fn has_internal_writes(&self, topic: &str, index: i32) -> bool {
         let written = &self.written_in_transactions;
         let is_it = |(of, at): &(Arc<str>, i32)| **of == *topic && *at == index;
         [group_log::TOPIC, transactions::TOPIC].contains(&topic) || written.iter().any(is_it)
@@ -297,7 +297,7 @@ impl Ledger {
     }
 
     /// Whether the topic may be deleted. A delayed deletion by name may even predate the topic.
-    pub fn may_be_gone(&self, topic: &TopicId) -> bool {
+    pub fn may_be_deleted(&self, topic: &TopicId) -> bool {
         self.topics
             .get(topic)
             .is_none_or(|topic| topic.delete_asked.is_some() || self.unsure.contains(&topic.name))
@@ -316,7 +316,7 @@ impl Ledger {
     /// Records an event.
     pub fn take(&mut self, at: Nanos, seen: &Seen<'_>, atlas: &Atlas, media: &Media) {
         match seen {
-            Seen::Asked(asked) => self.asked(at, asked),
+            Seen::SentRequest(asked) => self.asked(at, asked),
             Seen::Answered(asked, reply) => self.answered(at, asked, reply, atlas),
             Seen::Died { how, .. } => self.died(at, how, atlas, media),
             Seen::Cluster(event) if self.is_cluster => self.on_cluster(at, event),
@@ -326,7 +326,7 @@ impl Ledger {
         }
     }
 
-    fn asked(&mut self, at: Nanos, asked: &Asked) {
+    fn asked(&mut self, at: Nanos, asked: &SentRequest) {
         match &asked.ask {
             Ask::Produce { parts, .. } => {
                 for (named, batch) in parts {
@@ -337,7 +337,7 @@ impl Ledger {
                     }
                 }
             }
-            Ask::Transaction(TransactionAsk::Commit { group, .. }) => {
+            Ask::Transaction(TransactionRequest::Commit { group, .. }) => {
                 self.transacted.insert(Arc::clone(group));
             }
             Ask::DeleteRecords { parts } => {
@@ -392,7 +392,7 @@ impl Ledger {
         }
     }
 
-    fn answered(&mut self, at: Nanos, asked: &Asked, reply: &Reply, atlas: &Atlas) {
+    fn answered(&mut self, at: Nanos, asked: &SentRequest, reply: &Reply, atlas: &Atlas) {
         // The response may come from a process that has since lost unsynced data.
         let late = self.lossy.is_some_and(|lossy| lossy >= asked.at);
         match (&asked.ask, reply) {
@@ -449,7 +449,7 @@ impl Ledger {
     fn produced(
         &mut self,
         at: Nanos,
-        asked: &Asked,
+        asked: &SentRequest,
         acks: i16,
         named: &Named,
         batch: &Arc<Batch>,
@@ -483,7 +483,7 @@ impl Ledger {
         }
     }
 
-    fn fetched(&mut self, at: Nanos, asked: &Asked, named: &Named, fetched: &Fetched) {
+    fn fetched(&mut self, at: Nanos, asked: &SentRequest, named: &Named, fetched: &Fetched) {
         let Some(partition) = self.sure(named) else {
             return;
         };
@@ -495,7 +495,7 @@ impl Ledger {
         let start = if of_this_life { fetched.log_start } else { -1 };
         book.record_offsets(at, start, fetched.high_watermark);
         // The header of a corrupt batch proves nothing.
-        for batch in fetched.batches.iter().filter(|batch| batch.crc_fits) {
+        for batch in fetched.batches.iter().filter(|batch| batch.crc_is_valid) {
             let shown = book.shown.entry(batch.base_offset);
             let shown = shown.or_insert_with(|| Shown {
                 batch: Arc::new(batch.clone()),
@@ -510,7 +510,7 @@ impl Ledger {
 
     /// Replaces earlier versions of the fetched batches, which compaction may have changed.
     fn fetched_compacted(&mut self, partition: Partition, fetched: &Fetched) {
-        for batch in fetched.batches.iter().filter(|batch| batch.crc_fits) {
+        for batch in fetched.batches.iter().filter(|batch| batch.crc_is_valid) {
             let book = self.books.get_mut(&partition);
             if let Some(shown) = book.and_then(|book| book.shown.get_mut(&batch.base_offset)) {
                 shown.batch = Arc::new(batch.clone());

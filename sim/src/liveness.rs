@@ -26,8 +26,6 @@ pub enum Phase {
     Over,
 }
 
-/// The interval of a cluster's periodic checks.
-pub const TICK: Nanos = 250 * MS;
 /// The bound from the horizon until the nodes serve and no request is in flight: a recovery plus
 /// the longest client timeout.
 pub const HEALING: Nanos = 180 * SECOND;

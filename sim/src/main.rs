@@ -25,7 +25,7 @@ use arguments::{Arguments, Command, CoverageArgs, Generator, HuntArgs, MutantsAr
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    panics::listen();
+    panics::install_hook();
     match Arguments::parse().command {
         Command::Run {
             seed,

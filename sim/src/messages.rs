@@ -5,7 +5,7 @@ use crate::history::{Appended, Ask, Reply, Seen, What};
 /// Formats one observation as a line.
 pub fn say(seen: &Seen<'_>) -> String {
     match seen {
-        Seen::Asked(asked) => format!(
+        Seen::SentRequest(asked) => format!(
             "#{} to {} v{} {}",
             asked.number,
             asked.node.0,

@@ -11,6 +11,8 @@ pub const US: Nanos = 1_000;
 pub const MS: Nanos = 1_000_000;
 /// A second.
 pub const SECOND: Nanos = 1_000_000_000;
+/// The interval of a cluster's periodic checks.
+pub const TICK: Nanos = 250 * MS;
 
 const UNITS: [(&str, Nanos); 4] = [("s", SECOND), ("ms", MS), ("us", US), ("ns", 1)];
 

@@ -1,7 +1,7 @@
 //! A TCP-like network between clients and nodes, including the kernels at both ends.
 //!
 //! The simulation sends for the clients, and a node's host makes system calls ([`Net::recv`],
-//! [`Net::send`]). Notifications for both go out as [`NetTell`]s.
+//! [`Net::send`]). Notifications for both go out as [`Notification`]s.
 //!
 //! | State of an end | Entered by | Behavior |
 //! |---|---|---|
@@ -42,7 +42,7 @@ pub use peers::{CONTROLLER_PORT, LISTENERS};
 pub use tap::{Rpc, RpcEvent};
 
 /// The context of a call to the network.
-pub struct Air<'a> {
+pub struct NetContext<'a> {
     /// The current time.
     pub now: Nanos,
     /// The source of random choices.
@@ -60,7 +60,7 @@ pub const NODE: NodeId = NodeId(1);
 
 /// The connections that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whose {
+pub enum LinkSelector {
     /// Those of all clients.
     All,
     /// Those of a client.
@@ -71,15 +71,15 @@ pub enum Whose {
     Link(Link),
 }
 
-impl From<Option<u32>> for Whose {
-    fn from(client: Option<u32>) -> Whose {
-        client.map_or(Whose::All, Whose::Client)
+impl From<Option<u32>> for LinkSelector {
+    fn from(client: Option<u32>) -> LinkSelector {
+        client.map_or(LinkSelector::All, LinkSelector::Client)
     }
 }
 
 /// A notification for a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NodeTell {
+pub enum SocketEvent {
     /// A connection can be accepted.
     Incoming {
         /// The connection.
@@ -101,7 +101,7 @@ pub enum NodeTell {
 
 /// A notification for a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ClientTell {
+pub enum ClientSocketEvent {
     /// The connection is established.
     Connected(Link),
     /// Bytes, in order.
@@ -114,11 +114,11 @@ pub enum ClientTell {
 
 /// A notification and its recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NetTell {
+pub enum Notification {
     /// For a node.
-    Node(NodeId, NodeTell),
+    Node(NodeId, SocketEvent),
     /// For a client.
-    Client(u32, ClientTell),
+    Client(u32, ClientSocketEvent),
 }
 
 /// The result of a receive.
@@ -190,7 +190,12 @@ impl Net {
     }
 
     /// Handles an event that the network has scheduled.
-    pub fn happen(&mut self, event: NetEvent, air: &mut Air<'_>, out: &mut Vec<NetTell>) {
+    pub fn happen(
+        &mut self,
+        event: NetEvent,
+        air: &mut NetContext<'_>,
+        out: &mut Vec<Notification>,
+    ) {
         let (NetEvent::Arrive(link, side) | NetEvent::End(link, side, _)) = event;
         let Some(state) = self.links.get_mut(&link) else {
             return;
@@ -228,7 +233,13 @@ impl Net {
     }
 
     /// Connects a client to a node. The client gets `Connected` or `Gone`.
-    pub fn connect(&mut self, client: u32, node: NodeId, listener: u16, air: &mut Air<'_>) -> Link {
+    pub fn connect(
+        &mut self,
+        client: u32,
+        node: NodeId,
+        listener: u16,
+        air: &mut NetContext<'_>,
+    ) -> Link {
         let peer = self.peers.entry(client).or_default();
         peer.connections += 1;
         let link = Link::new(client, peer.connections);
@@ -238,14 +249,14 @@ impl Net {
     }
 
     /// Sends for a client, whose queue is unbounded.
-    pub fn client_send(&mut self, link: Link, bytes: Bytes, air: &mut Air<'_>) {
+    pub fn client_send(&mut self, link: Link, bytes: Bytes, air: &mut NetContext<'_>) {
         if let Some(state) = self.links.get_mut(&link) {
             state.client_send(bytes, air);
         }
     }
 
     /// Closes the client's end. It gets no more notifications.
-    pub fn client_close(&mut self, link: Link, air: &mut Air<'_>) {
+    pub fn client_close(&mut self, link: Link, air: &mut NetContext<'_>) {
         if let Some(state) = self.links.get_mut(&link) {
             state.client_close(air);
             self.sweep(link);
@@ -253,7 +264,7 @@ impl Net {
     }
 
     /// Stops or resumes a client's reading.
-    pub fn reading(&mut self, client: u32, reads: bool, air: &mut Air<'_>) {
+    pub fn reading(&mut self, client: u32, reads: bool, air: &mut NetContext<'_>) {
         self.peers.entry(client).or_default().reads = reads;
         let links = self.links.values_mut();
         for state in links.filter(|state| reads && state.client == client) {
@@ -267,7 +278,7 @@ impl Net {
     }
 
     /// Ends the connections of a dead process, each with a FIN or a reset.
-    pub fn process_died(&mut self, node: NodeId, air: &mut Air<'_>) {
+    pub fn process_died(&mut self, node: NodeId, air: &mut NetContext<'_>) {
         self.listening(node, false);
         for state in self.links.values_mut().filter(|state| state.node == node) {
             state.process_died(air);
@@ -277,7 +288,7 @@ impl Net {
     }
 
     /// Receives at most `most` bytes for a node.
-    pub fn recv(&mut self, link: Link, most: usize, air: &mut Air<'_>) -> Got {
+    pub fn recv(&mut self, link: Link, most: usize, air: &mut NetContext<'_>) -> Got {
         if let Some(link) = link.dialed() {
             return self.between_nodes.recv(link, most);
         }
@@ -288,7 +299,7 @@ impl Net {
     }
 
     /// Sends for a node, as much as the socket buffer takes.
-    pub fn send(&mut self, link: Link, bytes: &[Bytes], air: &mut Air<'_>) -> Took {
+    pub fn send(&mut self, link: Link, bytes: &[Bytes], air: &mut NetContext<'_>) -> Took {
         if let Some(link) = link.dialed() {
             return self.send_dialed(link, bytes, air);
         }
@@ -299,7 +310,7 @@ impl Net {
     }
 
     /// How many bytes a send would take now.
-    pub fn room(&self, link: Link, air: &Air<'_>) -> usize {
+    pub fn room(&self, link: Link, air: &NetContext<'_>) -> usize {
         if link.dialed().is_some() {
             return usize::MAX;
         }
@@ -308,7 +319,7 @@ impl Net {
 
     /// Closes the node's end, without notification. Sent data is delivered, unless unread input
     /// causes a reset.
-    pub fn node_close(&mut self, link: Link, air: &mut Air<'_>) {
+    pub fn node_close(&mut self, link: Link, air: &mut NetContext<'_>) {
         if let Some(link) = link.dialed() {
             self.between_nodes.forget(link);
             return self.client_close(link, air);
@@ -322,19 +333,19 @@ impl Net {
     /// Breaks connections.
     pub fn break_links(
         &mut self,
-        whose: Whose,
+        whose: LinkSelector,
         how: BreakHow,
-        air: &mut Air<'_>,
-        out: &mut Vec<NetTell>,
+        air: &mut NetContext<'_>,
+        out: &mut Vec<Notification>,
     ) {
         let told = out.len();
         for (link, state) in &mut self.links {
             let of_client = peers::dialer(state.client).is_none();
             let concerned = match whose {
-                Whose::All => of_client,
-                Whose::Client(client) => client == state.client,
-                Whose::Node(node) => of_client && node == state.node,
-                Whose::Link(one) => one == *link,
+                LinkSelector::All => of_client,
+                LinkSelector::Client(client) => client == state.client,
+                LinkSelector::Node(node) => of_client && node == state.node,
+                LinkSelector::Link(one) => one == *link,
             };
             if concerned {
                 state.breaks(how, air, out);
@@ -345,12 +356,12 @@ impl Net {
     }
 
     /// Silently partitions connections until then.
-    pub fn cut(&mut self, whose: Whose, until: Nanos) {
+    pub fn cut(&mut self, whose: LinkSelector, until: Nanos) {
         let cut_until = match whose {
-            Whose::All => &mut self.cut_until,
-            Whose::Client(client) => &mut self.peers.entry(client).or_default().cut_until,
-            Whose::Node(node) => &mut self.hosts.entry(node).or_default().cut_until,
-            Whose::Link(link) => match self.links.get_mut(&link) {
+            LinkSelector::All => &mut self.cut_until,
+            LinkSelector::Client(client) => &mut self.peers.entry(client).or_default().cut_until,
+            LinkSelector::Node(node) => &mut self.hosts.entry(node).or_default().cut_until,
+            LinkSelector::Link(link) => match self.links.get_mut(&link) {
                 Some(state) => &mut state.stalled_until,
                 None => return,
             },
@@ -359,7 +370,7 @@ impl Net {
     }
 
     /// Ends all faults: partitions heal, clients read, and half-open ends get a reset.
-    pub fn heal(&mut self, air: &mut Air<'_>) {
+    pub fn heal(&mut self, air: &mut NetContext<'_>) {
         self.cut_until = 0;
         self.between_nodes.heal();
         for peer in self.peers.values_mut() {
@@ -376,7 +387,7 @@ impl Net {
 
     /// Shuts down a client's sending side.
     #[cfg(test)]
-    pub(crate) fn client_finish(&mut self, link: Link, air: &mut Air<'_>) {
+    pub(crate) fn client_finish(&mut self, link: Link, air: &mut NetContext<'_>) {
         if let Some(state) = self.links.get_mut(&link) {
             state.finish_up(air);
         }

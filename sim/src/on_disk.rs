@@ -158,7 +158,7 @@ pub fn log(media: &Media, dir: &str, compacted: bool) -> LogOnDisk {
 }
 
 /// Whether `after` starts with valid batches that `before` did not have there.
-pub fn has_others(before: &[u8], after: &[u8]) -> bool {
+pub fn has_foreign_batches(before: &[u8], after: &[u8]) -> bool {
     let whole = |segment| {
         let mut log = LogOnDisk::default();
         batches(segment, true, &mut log);

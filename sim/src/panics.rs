@@ -9,7 +9,7 @@ thread_local! {
 }
 
 /// Installs a process-wide hook that records each panic's location and prints nothing.
-pub fn listen() {
+pub fn install_hook() {
     panic::set_hook(Box::new(|info| {
         let place = info
             .location()
@@ -19,7 +19,7 @@ pub fn listen() {
 }
 
 /// The message of a panic, with its location if the hook is installed.
-pub fn words(payload: &(dyn Any + Send)) -> String {
+pub fn message(payload: &(dyn Any + Send)) -> String {
     let message = if let Some(text) = payload.downcast_ref::<&str>() {
         (*text).to_owned()
     } else if let Some(text) = payload.downcast_ref::<String>() {

@@ -101,13 +101,13 @@ impl Shrinker {
     fn horizon(&mut self) {
         if self.failure.at < self.best.horizon {
             let mut script = self.best.clone();
-            script.cut_at(self.failure.at + 1);
+            script.truncate_at(self.failure.at + 1);
             self.attempt(script);
         }
         for _ in 0..4 {
             let mut script = self.best.clone();
             let half = script.horizon / 2;
-            script.cut_at(half);
+            script.truncate_at(half);
             if !self.attempt(script) {
                 return;
             }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::groups::GroupReply;
+use crate::groups::GroupResponse;
 use crate::history::{Named, Reply};
-use crate::transactions::TransactionReply;
+use crate::transactions::TransactionResponse;
 
 /// The numbers of responses and of successful ones, by API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,39 +73,39 @@ fn outcome(reply: &Reply) -> (&'static str, bool) {
     }
 }
 
-fn of_transaction(reply: &TransactionReply) -> (&'static str, bool) {
+fn of_transaction(reply: &TransactionResponse) -> (&'static str, bool) {
     let any = |parts: &[(Named, i16)]| parts.iter().any(|(_, error)| *error == 0);
     match reply {
-        TransactionReply::Init { error, .. } => ("InitProducerId", *error == 0),
-        TransactionReply::AddPartitions { parts } => ("AddPartitionsToTxn", any(parts)),
-        TransactionReply::AddOffsets { error } => ("AddOffsetsToTxn", *error == 0),
-        TransactionReply::Commit { parts } => ("TxnOffsetCommit", any(parts)),
-        TransactionReply::End { error, .. } => ("EndTxn", *error == 0),
+        TransactionResponse::Init { error, .. } => ("InitProducerId", *error == 0),
+        TransactionResponse::AddPartitions { parts } => ("AddPartitionsToTxn", any(parts)),
+        TransactionResponse::AddOffsets { error } => ("AddOffsetsToTxn", *error == 0),
+        TransactionResponse::Commit { parts } => ("TxnOffsetCommit", any(parts)),
+        TransactionResponse::End { error, .. } => ("EndTxn", *error == 0),
     }
 }
 
-fn of_group(reply: &GroupReply) -> (&'static str, bool) {
+fn of_group(reply: &GroupResponse) -> (&'static str, bool) {
     match reply {
-        GroupReply::FindCoordinator { error, .. } => ("FindCoordinator", *error == 0),
-        GroupReply::Join { error, .. } => ("JoinGroup", *error == 0),
-        GroupReply::Sync { error, .. } => ("SyncGroup", *error == 0),
-        GroupReply::Heartbeat { error } => ("Heartbeat", *error == 0),
-        GroupReply::Leave { error } => ("LeaveGroup", *error == 0),
-        GroupReply::Commit { parts } => {
+        GroupResponse::FindCoordinator { error, .. } => ("FindCoordinator", *error == 0),
+        GroupResponse::Join { error, .. } => ("JoinGroup", *error == 0),
+        GroupResponse::Sync { error, .. } => ("SyncGroup", *error == 0),
+        GroupResponse::Heartbeat { error } => ("Heartbeat", *error == 0),
+        GroupResponse::Leave { error } => ("LeaveGroup", *error == 0),
+        GroupResponse::Commit { parts } => {
             ("OffsetCommit", parts.iter().any(|(_, error)| *error == 0))
         }
-        GroupReply::Fetch { parts, .. } => {
+        GroupResponse::Fetch { parts, .. } => {
             let mut parts = parts.iter();
             (
                 "OffsetFetch",
                 parts.any(|(_, commit, _)| commit.offset >= 0),
             )
         }
-        GroupReply::DeleteOffsets { parts, .. } => {
+        GroupResponse::DeleteOffsets { parts, .. } => {
             ("OffsetDelete", parts.iter().any(|(_, error)| *error == 0))
         }
-        GroupReply::Describe { error, .. } => ("DescribeGroups", *error == 0),
-        GroupReply::List { groups, .. } => ("ListGroups", !groups.is_empty()),
-        GroupReply::Delete { error } => ("DeleteGroups", *error == 0),
+        GroupResponse::Describe { error, .. } => ("DescribeGroups", *error == 0),
+        GroupResponse::List { groups, .. } => ("ListGroups", !groups.is_empty()),
+        GroupResponse::Delete { error } => ("DeleteGroups", *error == 0),
     }
 }

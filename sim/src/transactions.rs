@@ -28,7 +28,7 @@ pub struct Of {
 /// The body of a transaction request.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the requests")]
-pub enum TransactionAsk {
+pub enum TransactionRequest {
     /// InitProducerId. `known` is the producer's previous id and epoch.
     Init {
         id: Arc<str>,
@@ -57,7 +57,7 @@ pub enum TransactionAsk {
 /// The body of a transaction response. Errors are Kafka's error codes.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the responses")]
-pub enum TransactionReply {
+pub enum TransactionResponse {
     Init {
         error: i16,
         producer: Epoch,

@@ -24,7 +24,7 @@ pub enum Value {
     /// A type name and its fields, in schema order.
     Struct(&'static str, Vec<(&'static str, Value)>),
     /// A coordinator record: its type name, key and value.
-    KeyValue(&'static str, Box<[Value; 2]>),
+    Pair(&'static str, Box<[Value; 2]>),
 }
 
 impl Value {
@@ -42,7 +42,7 @@ impl Value {
                 }
                 object.into()
             }
-            Value::KeyValue(name, pair) => {
+            Value::Pair(name, pair) => {
                 json!({"type": name, "values": pair.each_ref().map(Value::to_json)})
             }
         }
@@ -69,7 +69,7 @@ impl fmt::Display for Value {
                 write!(f, "[{}]", items.join(", "))
             }
             Value::Struct(_, fields) => write!(f, "{{{}}}", assignments(fields)),
-            Value::KeyValue(name, pair) => write!(f, "{name} key={} value={}", pair[0], pair[1]),
+            Value::Pair(name, pair) => write!(f, "{name} key={} value={}", pair[0], pair[1]),
         }
     }
 }
@@ -174,7 +174,7 @@ macro_rules! coordinator_record {
                     })*
                     Self::Unknown(key, value) => ("Unknown", [key.to_value(), value.to_value()]),
                 };
-                Value::KeyValue(name, Box::new(pair))
+                Value::Pair(name, Box::new(pair))
             }
         }
     };

@@ -14,7 +14,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use ottla_protocol::ApiKey;
 
 use super::task::Task;
-use crate::history::Asked;
+use crate::history::SentRequest;
 use crate::net::{Link, NodeId};
 use crate::script::Nanos;
 
@@ -45,7 +45,7 @@ pub(crate) struct InFlight {
     pub correlation: i32,
     pub key: ApiKey,
     pub version: i16,
-    pub asked: Arc<Asked>,
+    pub asked: Arc<SentRequest>,
     pub task: Task,
     /// When an infinitely fast broker would respond. A long poll may wait.
     pub expected: Nanos,

@@ -11,7 +11,7 @@ use super::task::{INTERNAL, List, Task, TaskKind};
 use super::topics::{self, NO_ID};
 use super::{Act, Client, Sent};
 use crate::draw::Stream;
-use crate::history::{Ask, Asked, Fetched, Named};
+use crate::history::{Ask, Fetched, Named, SentRequest};
 use crate::script::{MS, Operation, Place};
 
 /// Returns a wrong session id or epoch, as a client might send after a lost response.
@@ -200,7 +200,7 @@ impl Client {
     pub(super) fn on_fetched(
         &mut self,
         task: Task,
-        asked: &Asked,
+        asked: &SentRequest,
         error: i16,
         session: i32,
         parts: &[(Named, Fetched)],

@@ -15,7 +15,9 @@ use super::sending::Places;
 use super::task::{INTERNAL, PendingCommit, Task, TaskKind};
 use super::topics::{self, Found};
 use super::{Act, Client, Sent, is_retriable};
-use crate::groups::{Assignment, Commit, GroupAsk, GroupReply, NO_GENERATION, Subscription, Who};
+use crate::groups::{
+    Assignment, Commit, GroupRequest, GroupResponse, NO_GENERATION, Subscription, Who,
+};
 use crate::history::{Ask, Named};
 use crate::script::{Assignor, MS, Nanos, Operation, Place};
 
@@ -238,7 +240,7 @@ impl Client {
         let version = self.version(ApiKey::FindCoordinator, &mut task.stream, least, i16::MAX);
         let frame = self.frame(ApiKey::FindCoordinator, version);
         let bytes = frame.find_coordinator(&group, transactional);
-        let ask = Ask::Group(GroupAsk::FindCoordinator { group });
+        let ask = Ask::Group(GroupRequest::FindCoordinator { group });
         self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
@@ -257,7 +259,7 @@ impl Client {
         });
         let protocols: Vec<(Arc<str>, Bytes)> = protocols.collect();
         let bytes = frame.join_group(&who, config.session_ms, config.rebalance_ms, &protocols);
-        let ask = Ask::Group(GroupAsk::Join {
+        let ask = Ask::Group(GroupRequest::Join {
             who,
             session_ms: config.session_ms,
             // Version 0 uses the session timeout as the rebalance timeout.
@@ -289,7 +291,7 @@ impl Client {
         let protocols = assignors.iter().map(|it| (it.name().into(), wants.clone()));
         let protocols: Vec<(Arc<str>, Bytes)> = protocols.collect();
         let bytes = frame.join_group(&who, session_ms, session_ms, &protocols);
-        let ask = Ask::Group(GroupAsk::Join {
+        let ask = Ask::Group(GroupRequest::Join {
             who,
             session_ms,
             rebalance_ms: session_ms,
@@ -316,7 +318,7 @@ impl Client {
         let rebalance = self.member.config.as_ref();
         let rebalance = rebalance.map_or(0, |config| config.rebalance_ms);
         let waits = u64::from(rebalance.unsigned_abs()) * MS;
-        let ask = Ask::Group(GroupAsk::Sync { who, assignments });
+        let ask = Ask::Group(GroupRequest::Sync { who, assignments });
         self.send_request(task, frame, ask, bytes, waits, acts);
     }
 
@@ -325,7 +327,7 @@ impl Client {
         let version = self.version(ApiKey::Heartbeat, &mut task.stream, least, i16::MAX);
         let frame = self.frame(ApiKey::Heartbeat, version);
         let bytes = frame.heartbeat(&who);
-        let ask = Ask::Group(GroupAsk::Heartbeat { who });
+        let ask = Ask::Group(GroupRequest::Heartbeat { who });
         self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
@@ -334,7 +336,7 @@ impl Client {
         let version = self.version(ApiKey::LeaveGroup, &mut task.stream, least, i16::MAX);
         let frame = self.frame(ApiKey::LeaveGroup, version);
         let bytes = frame.leave_group(&who);
-        let ask = Ask::Group(GroupAsk::Leave { who });
+        let ask = Ask::Group(GroupRequest::Leave { who });
         self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
@@ -382,7 +384,7 @@ impl Client {
         });
         let parts: Vec<(Named, Commit)> = parts.collect();
         let bytes = frame.offset_commit(&who, &parts);
-        let ask = Ask::Group(GroupAsk::Commit { who, parts });
+        let ask = Ask::Group(GroupRequest::Commit { who, parts });
         self.send_request(task, frame, ask, bytes, 0, acts);
         Sent::Done
     }
@@ -444,25 +446,25 @@ impl Client {
                 let version = self.version(ApiKey::OffsetDelete, &mut task.stream, 0, i16::MAX);
                 let frame = self.frame(ApiKey::OffsetDelete, version);
                 let bytes = frame.offset_delete(&group, &parts);
-                let ask = Ask::Group(GroupAsk::DeleteOffsets { group, parts });
+                let ask = Ask::Group(GroupRequest::DeleteOffsets { group, parts });
                 self.send_request(task, frame, ask, bytes, 0, acts);
                 return Sent::Done;
             }
             Operation::DescribeGroup { group } => {
                 let group = group_name(*group);
-                let ask = GroupAsk::Describe {
+                let ask = GroupRequest::Describe {
                     group: group.clone(),
                 };
                 (ApiKey::DescribeGroups, ask, group)
             }
             Operation::DeleteGroup { group } => {
                 let group = group_name(*group);
-                let ask = GroupAsk::Delete {
+                let ask = GroupRequest::Delete {
                     group: group.clone(),
                 };
                 (ApiKey::DeleteGroups, ask, group)
             }
-            _ => (ApiKey::ListGroups, GroupAsk::List, Arc::from("")),
+            _ => (ApiKey::ListGroups, GroupRequest::List, Arc::from("")),
         };
         let version = self.version(key, &mut task.stream, 0, i16::MAX);
         let frame = self.frame(key, version);
@@ -505,7 +507,7 @@ impl Client {
         });
         let stable = (task.stream.coin() || self.me().committed) && version >= STABLE_SINCE;
         let bytes = frame.offset_fetch(&group, parts.as_deref(), stable);
-        let ask = Ask::Group(GroupAsk::Fetch {
+        let ask = Ask::Group(GroupRequest::Fetch {
             group,
             parts,
             who,
@@ -514,7 +516,7 @@ impl Client {
         self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
-    pub(super) fn on_group(&mut self, task: Task, ask: &Ask, reply: &GroupReply, sent: Nanos) {
+    pub(super) fn on_group(&mut self, task: Task, ask: &Ask, reply: &GroupResponse, sent: Nanos) {
         let Ask::Group(ask) = ask else {
             return;
         };
@@ -526,7 +528,7 @@ impl Client {
                 }
             }
             TaskKind::Commit(pending) => {
-                let GroupReply::Commit { parts } = reply else {
+                let GroupResponse::Commit { parts } = reply else {
                     return;
                 };
                 let who = pending.who.clone();
@@ -542,14 +544,16 @@ impl Client {
             }
             _ => {
                 let error = match reply {
-                    GroupReply::Fetch { parts, .. } if is_unstable(parts) => UNSTABLE_OFFSET_COMMIT,
-                    GroupReply::FindCoordinator { error, .. }
-                    | GroupReply::Join { error, .. }
-                    | GroupReply::Fetch { error, .. }
-                    | GroupReply::DeleteOffsets { error, .. }
-                    | GroupReply::Describe { error, .. }
-                    | GroupReply::List { error, .. }
-                    | GroupReply::Delete { error } => *error,
+                    GroupResponse::Fetch { parts, .. } if is_unstable(parts) => {
+                        UNSTABLE_OFFSET_COMMIT
+                    }
+                    GroupResponse::FindCoordinator { error, .. }
+                    | GroupResponse::Join { error, .. }
+                    | GroupResponse::Fetch { error, .. }
+                    | GroupResponse::DeleteOffsets { error, .. }
+                    | GroupResponse::Describe { error, .. }
+                    | GroupResponse::List { error, .. }
+                    | GroupResponse::Delete { error } => *error,
                     _ => 0,
                 };
                 let group = ask.group().cloned().unwrap_or_default();
@@ -574,16 +578,19 @@ impl Client {
     }
 
     /// Applies a response to the member. Returns whether to retry after a backoff.
-    fn on_member(&mut self, ask: &GroupAsk, reply: &GroupReply, sent: Nanos) -> bool {
+    fn on_member(&mut self, ask: &GroupRequest, reply: &GroupResponse, sent: Nanos) -> bool {
         let now = self.now;
         match (ask, reply) {
-            (_, GroupReply::FindCoordinator { error: 0, .. }) => self.member.on_found(),
-            (GroupAsk::FindCoordinator { .. }, GroupReply::FindCoordinator { error, .. }) => {
+            (_, GroupResponse::FindCoordinator { error: 0, .. }) => self.member.on_found(),
+            (
+                GroupRequest::FindCoordinator { .. },
+                GroupResponse::FindCoordinator { error, .. },
+            ) => {
                 return is_retriable(*error) || self.member.on_error(*error);
             }
             (
-                GroupAsk::Join { who, .. },
-                GroupReply::Join {
+                GroupRequest::Join { who, .. },
+                GroupResponse::Join {
                     error,
                     generation,
                     protocol,
@@ -614,7 +621,7 @@ impl Client {
                 };
                 self.member.on_joined(now, joined);
             }
-            (GroupAsk::Sync { who, .. }, GroupReply::Sync { error, assignment }) => {
+            (GroupRequest::Sync { who, .. }, GroupResponse::Sync { error, assignment }) => {
                 if !self.member.is(who) || self.member.state != State::Syncing {
                     return false;
                 }
@@ -624,7 +631,7 @@ impl Client {
                 let assignment = Assignment::read(assignment).unwrap_or_default();
                 self.member.on_synced(now, assignment);
             }
-            (GroupAsk::Heartbeat { who }, GroupReply::Heartbeat { error }) => {
+            (GroupRequest::Heartbeat { who }, GroupResponse::Heartbeat { error }) => {
                 if !self.member.is(who) {
                     return false;
                 }
@@ -633,13 +640,13 @@ impl Client {
                     error => return self.member.on_error(*error),
                 }
             }
-            (GroupAsk::Fetch { who: Some(who), .. }, GroupReply::Fetch { error, parts }) => {
+            (GroupRequest::Fetch { who: Some(who), .. }, GroupResponse::Fetch { error, parts }) => {
                 if !self.member.is(who) || self.member.state != State::In {
                     return false;
                 }
                 return self.on_committed(*error, parts);
             }
-            (GroupAsk::Leave { who }, GroupReply::Leave { error }) => {
+            (GroupRequest::Leave { who }, GroupResponse::Leave { error }) => {
                 if !self.member.is(who) {
                     return false;
                 }

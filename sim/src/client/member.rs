@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;
 
-use crate::groups::{Assignment, MemberShown, NO_GENERATION, Owned, Subscription, Who};
+use crate::groups::{Assignment, MemberDescription, NO_GENERATION, Owned, Subscription, Who};
 use crate::script::{Assignor, MS, Nanos, Place};
 
 pub(super) const NOT_COORDINATOR: i16 = 16;
@@ -81,7 +81,7 @@ pub(crate) struct Member {
     /// The assignor that the coordinator has selected.
     pub assignor: Option<Assignor>,
     /// The group's members, if this one is the leader.
-    pub led: Vec<MemberShown>,
+    pub led: Vec<MemberDescription>,
     pub owned: Vec<Owned>,
     /// Its positions in its assigned partitions.
     pub positions: BTreeMap<Place, i64>,
@@ -424,7 +424,7 @@ pub(crate) struct Joined<'a> {
     pub leader: &'a Arc<str>,
     pub member: &'a Arc<str>,
     pub skip_assignment: bool,
-    pub members: &'a [MemberShown],
+    pub members: &'a [MemberDescription],
 }
 
 /// Whether a JoinGroup response with this error carries a member id.

@@ -39,8 +39,8 @@ use bytes::Bytes;
 use ottla_protocol::{ApiKey, ErrorCode};
 
 use crate::draw::{Domain, Draw, Stream, mix};
-use crate::history::{Asked, Reply};
-use crate::net::{ClientTell, Link, NodeId};
+use crate::history::{Reply, SentRequest};
+use crate::net::{ClientSocketEvent, Link, NodeId};
 use crate::script::{ClientScript, MS, Nanos, Script, Versions};
 use connection::{Connection, InFlight, State};
 use member::Member;
@@ -76,13 +76,13 @@ pub enum Act {
     /// Closes a connection.
     Close(Link),
     /// Reports a request that is about to be sent.
-    Asked(Arc<Asked>),
+    SentRequest(Arc<SentRequest>),
     /// Reports a response.
-    Answered(Arc<Asked>, Reply),
+    Answered(Arc<SentRequest>, Reply),
     /// Reports that a request will get no response.
-    Lost(Arc<Asked>),
+    Lost(Arc<SentRequest>),
     /// Reports that the node has closed a connection with these requests in flight, oldest first.
-    HungUp(NodeId, Vec<Arc<Asked>>),
+    HungUp(NodeId, Vec<Arc<SentRequest>>),
     /// Reports an invalid response.
     Garbled(NodeId, String),
 }
@@ -239,12 +239,18 @@ impl Client {
     }
 
     /// Handles a network event.
-    pub fn on_net(&mut self, now: Nanos, wall_ms: i64, tell: ClientTell, acts: &mut Vec<Act>) {
+    pub fn on_net(
+        &mut self,
+        now: Nanos,
+        wall_ms: i64,
+        tell: ClientSocketEvent,
+        acts: &mut Vec<Act>,
+    ) {
         (self.now, self.wall) = (now, wall_ms);
-        let (ClientTell::Connected(link)
-        | ClientTell::Received(link, _)
-        | ClientTell::HungUp(link)
-        | ClientTell::Gone(link)) = tell;
+        let (ClientSocketEvent::Connected(link)
+        | ClientSocketEvent::Received(link, _)
+        | ClientSocketEvent::HungUp(link)
+        | ClientSocketEvent::Gone(link)) = tell;
         let Some(at) = self
             .connections
             .iter()
@@ -255,22 +261,22 @@ impl Client {
         self.choose(at);
         let connection = &mut self.connections[at];
         match tell {
-            ClientTell::Connected(_) => {
+            ClientSocketEvent::Connected(_) => {
                 connection.up(link);
                 self.negotiate_versions(acts);
             }
-            ClientTell::Received(_, bytes) => {
+            ClientSocketEvent::Received(_, bytes) => {
                 connection.feed(bytes);
                 self.read(acts);
             }
-            ClientTell::HungUp(_) => {
+            ClientSocketEvent::HungUp(_) => {
                 let open = connection
                     .in_flight
                     .iter()
                     .map(|request| Arc::clone(&request.asked));
                 acts.push(Act::HungUp(connection.node, open.collect()));
             }
-            ClientTell::Gone(_) => self.on_disconnected(acts),
+            ClientSocketEvent::Gone(_) => self.on_disconnected(acts),
         }
         self.advance(acts);
     }

@@ -21,7 +21,7 @@ use super::topics::{self, NO_ID};
 use super::{Act, Client, Sent, is_retriable};
 use crate::batch::{self, Recipe};
 use crate::draw::Stream;
-use crate::history::{Ask, Asked, Batch, Named, Produced, Producer, Wrong};
+use crate::history::{Ask, Batch, Named, Produced, Producer, SentRequest, Wrong};
 use crate::script::{Operation, Place};
 
 /// The width of a sequence gap. No later batch reaches that sequence.
@@ -297,7 +297,7 @@ impl Client {
     pub(super) fn on_produced(
         &mut self,
         mut task: Task,
-        asked: &Asked,
+        asked: &SentRequest,
         parts: &[(Named, Produced)],
     ) {
         let TaskKind::Produce(produce) = &mut task.kind else {

@@ -2,7 +2,7 @@
 
 use super::task::{Intent, Task, TaskKind};
 use super::{Act, Client, is_retriable, topics};
-use crate::history::{Asked, Listed, Named, Reply};
+use crate::history::{Listed, Named, Reply, SentRequest};
 use crate::script::{MS, Nanos};
 
 /// The minimum number of retries of requests other than Produce, regardless of the script.
@@ -25,7 +25,7 @@ impl Client {
         &mut self,
         task: Task,
         version: i16,
-        asked: &Asked,
+        asked: &SentRequest,
         reply: &Reply,
         acts: &mut Vec<Act>,
     ) {

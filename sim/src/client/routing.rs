@@ -6,7 +6,7 @@
 use super::connection::State;
 use super::task::Task;
 use super::{Client, Sent};
-use crate::groups::{GroupAsk, GroupReply};
+use crate::groups::{GroupRequest, GroupResponse};
 use crate::history::{Ask, Reply};
 use crate::net::NodeId;
 use crate::script::Place;
@@ -105,8 +105,8 @@ impl Client {
     }
 
     pub(super) fn learn_coordinator(&mut self, ask: &Ask, reply: &Reply) {
-        if let Ask::Group(GroupAsk::FindCoordinator { group }) = ask
-            && let Reply::Group(GroupReply::FindCoordinator { error: 0, node }) = reply
+        if let Ask::Group(GroupRequest::FindCoordinator { group }) = ask
+            && let Reply::Group(GroupResponse::FindCoordinator { error: 0, node }) = reply
         {
             self.coordinators.insert(group.clone(), NodeId(*node));
         }

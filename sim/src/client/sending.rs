@@ -11,7 +11,7 @@ use super::task::{INTERNAL, Intent, List, Task, TaskKind};
 use super::topics::{Found, NO_ID};
 use super::{Act, Client, Sent};
 use crate::draw::{Domain, Stream};
-use crate::history::{Ask, Asked};
+use crate::history::{Ask, SentRequest};
 use crate::script::{MS, NEVER, Nanos, Operation, Place};
 
 /// The maximum timeout in a request.
@@ -223,7 +223,7 @@ impl Client {
         let State::Up { link } = self.connections[self.at].state else {
             unreachable!("a request needs an open connection");
         };
-        let asked = Arc::new(Asked {
+        let asked = Arc::new(SentRequest {
             number: self.number(frame),
             client: self.id(),
             node: self.connections[self.at].node,
@@ -232,7 +232,7 @@ impl Client {
             version: frame.version,
             ask,
         });
-        acts.push(Act::Asked(Arc::clone(&asked)));
+        acts.push(Act::SentRequest(Arc::clone(&asked)));
         acts.push(Act::Send(link, bytes));
         if matches!(asked.ask, Ask::Produce { acks: 0, .. }) {
             acts.push(Act::Lost(asked));

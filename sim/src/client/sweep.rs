@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use super::producer::EncodedBatch;
 use super::topics;
-use crate::history::{BatchShown, Fetched, Listed, Named, Produced, TopicShown};
+use crate::history::{Fetched, FetchedBatch, Listed, Named, Produced, TopicMetadata};
 use crate::script::{MS, Nanos, Place};
 
 /// The maximum number of partitions per request.
@@ -194,7 +194,7 @@ impl Sweep {
         self.failed(now);
     }
 
-    pub fn on_topics(&mut self, now: Nanos, shown: &[TopicShown]) {
+    pub fn on_topics(&mut self, now: Nanos, shown: &[TopicMetadata]) {
         self.busy = false;
         let mut places = Vec::new();
         for topic in shown {
@@ -351,7 +351,7 @@ impl Sweep {
 /// The next fetch offset. A batch that claims to pass the high watermark has a corrupt base offset,
 /// which the CRC does not cover; the sweep then advances one offset at a time.
 fn after(from: i64, fetched: &Fetched) -> i64 {
-    let is_plausible = |batch: &&BatchShown| batch.last_offset < fetched.high_watermark;
+    let is_plausible = |batch: &&FetchedBatch| batch.last_offset < fetched.high_watermark;
     let batches = fetched.batches.iter().take_while(is_plausible);
     let next = batches
         .map(|batch| batch.last_offset + 1)
@@ -388,7 +388,7 @@ mod tests {
     fn failing_partitions_do_not_block_others() {
         let mut sweep = Sweep::read(1, SECOND);
         let many = MAX_PARTITIONS as i32 + 2;
-        let topic = TopicShown {
+        let topic = TopicMetadata {
             error: 0,
             name: "t0".into(),
             id: [1; 16],

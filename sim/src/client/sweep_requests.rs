@@ -139,7 +139,7 @@ impl Client {
 
     /// Abandons work that only involves corrupt data. Returns whether there was any and none
     /// remains.
-    pub fn let_go(&mut self, hurt: &Hurt) -> bool {
+    pub fn abandon_corrupt(&mut self, hurt: &Hurt) -> bool {
         let idle = |client: &Client| {
             client.sweep.is_none() && client.tasks.is_empty() && client.member.is_idle()
         };

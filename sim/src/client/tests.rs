@@ -10,7 +10,7 @@ use ottla_protocol::ApiKey;
 use ottla_record::Header;
 
 use crate::batch;
-use crate::history::{Ask, Asked, Batch, RecordId, Reply};
+use crate::history::{Ask, Batch, RecordId, Reply, SentRequest};
 use crate::script::{ClientScript, Nanos, Operation, Place, SECOND, TimedOp};
 use harness::*;
 use mock_broker::Faults;
@@ -142,7 +142,7 @@ fn idempotent_producer_survives_a_flaky_broker() {
     assert!(again > 500, "{again} were sent again");
 }
 
-fn asked_partition(asked: &Asked, batch: &Arc<Batch>) -> i32 {
+fn asked_partition(asked: &SentRequest, batch: &Arc<Batch>) -> i32 {
     let Ask::Produce { parts, .. } = &asked.ask else {
         panic!("a produce");
     };

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::history::{Named, TopicId, TopicShown};
+use crate::history::{Named, TopicId, TopicMetadata};
 use crate::net::NodeId;
 use crate::script::{MS, Nanos, Operation, Place, Script};
 
@@ -203,7 +203,7 @@ impl Topics {
     }
 
     /// Applies a Metadata response, including topics that were not requested.
-    pub fn update(&mut self, now: Nanos, shown: &[TopicShown]) {
+    pub fn update(&mut self, now: Nanos, shown: &[TopicMetadata]) {
         for topic in shown {
             let Some(number) = number(&topic.name) else {
                 continue;

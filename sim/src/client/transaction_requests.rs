@@ -14,10 +14,10 @@ use super::topics::{self, NO_ID};
 use super::transactor::{Outcome, Step, TxnSpec};
 use super::{Act, Client, is_retriable};
 use crate::batch::{self, Recipe};
-use crate::groups::{Commit, GroupReply};
-use crate::history::{Ask, Asked, Named, Produced, Producer, Reply};
+use crate::groups::{Commit, GroupResponse};
+use crate::history::{Ask, Named, Produced, Producer, Reply, SentRequest};
 use crate::script::{Nanos, Operation, Place};
-use crate::transactions::{Of, TransactionAsk, TransactionReply};
+use crate::transactions::{Of, TransactionRequest, TransactionResponse};
 
 /// The last versions before KIP-890. Older clients use at most these, and newer ones later ones.
 const OLDER_PRODUCE: i16 = 11;
@@ -168,7 +168,7 @@ impl Client {
         let version = self.version(ApiKey::InitProducerId, &mut task.stream, least, i16::MAX);
         let frame = self.frame(ApiKey::InitProducerId, version);
         let bytes = frame.init_transactions(&spec.id, spec.timeout_ms, known);
-        let ask = TransactionAsk::Init {
+        let ask = TransactionRequest::Init {
             id: Arc::clone(&spec.id),
             known,
             timeout_ms: spec.timeout_ms,
@@ -198,18 +198,18 @@ impl Client {
                 let parts = places.iter().map(|place| self.topics.named(*place, false));
                 let parts: Vec<Named> = parts.collect();
                 let bytes = frame.add_partitions_to_txn(&of, &parts);
-                (TransactionAsk::AddPartitions { of, parts }, bytes)
+                (TransactionRequest::AddPartitions { of, parts }, bytes)
             }
             Step::AddOffsets => {
                 let group = spec.offsets.as_ref().map(|(group, _)| Arc::clone(group));
                 let group = group.unwrap_or_default();
                 let bytes = frame.add_offsets_to_txn(&of, &group);
-                (TransactionAsk::AddOffsets { of, group }, bytes)
+                (TransactionRequest::AddOffsets { of, group }, bytes)
             }
             _ => {
                 let commit = step == Step::End(true);
                 let bytes = frame.end_txn(&of, commit);
-                (TransactionAsk::End { of, commit }, bytes)
+                (TransactionRequest::End { of, commit }, bytes)
             }
         };
         self.send_request(task, frame, Ask::Transaction(ask), bytes, 0, acts);
@@ -327,31 +327,32 @@ impl Client {
         });
         let parts: Vec<(Named, Commit)> = parts.collect();
         let bytes = frame.txn_offset_commit(&of, &group, &parts);
-        let ask = TransactionAsk::Commit { of, group, parts };
+        let ask = TransactionRequest::Commit { of, group, parts };
         self.send_request(task, frame, Ask::Transaction(ask), bytes, 0, acts);
     }
 
-    pub(super) fn on_transacted(&mut self, step: Step, asked: &Asked, reply: &Reply) {
+    pub(super) fn on_transacted(&mut self, step: Step, asked: &SentRequest, reply: &Reply) {
         let again = self.retry_at();
         let error = match reply {
             Reply::Produce { parts } => return self.on_written(step, parts, again),
-            Reply::Group(GroupReply::FindCoordinator { error, .. }) => *error,
+            Reply::Group(GroupResponse::FindCoordinator { error, .. }) => *error,
             Reply::Transaction(reply) => match reply {
-                TransactionReply::Init { error, producer } => {
+                TransactionResponse::Init { error, producer } => {
                     match error {
                         0 => self.transactor.on_init(*producer),
                         error => self.transactor.on_init_error(*error),
                     }
                     *error
                 }
-                TransactionReply::End { error, next } => {
+                TransactionResponse::End { error, next } => {
                     if *error == 0 {
                         self.transactor.on_end(*next);
                     }
                     *error
                 }
-                TransactionReply::AddOffsets { error } => *error,
-                TransactionReply::AddPartitions { parts } | TransactionReply::Commit { parts } => {
+                TransactionResponse::AddOffsets { error } => *error,
+                TransactionResponse::AddPartitions { parts }
+                | TransactionResponse::Commit { parts } => {
                     self.invalidate_metadata(parts.iter().map(|(named, error)| (named, *error)));
                     let errors = parts.iter().map(|(_, error)| *error);
                     let fatal = errors

@@ -374,7 +374,7 @@ impl Transactor {
     /// Forgets the coordinator that this step was sent to.
     pub fn forget_coordinator(&mut self, step: Step) {
         match step {
-            Step::AddOffsets | Step::Offsets => self.found_group = false,
+            Step::Offsets => self.found_group = false,
             _ => self.found = false,
         }
     }

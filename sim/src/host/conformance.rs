@@ -10,7 +10,7 @@ use ottla_conformance::{
 use ottla_machine::Endpoint;
 
 use super::rig::Rig;
-use crate::net::{ClientTell, Link, NODE, Whose};
+use crate::net::{ClientSocketEvent, Link, LinkSelector, NODE};
 use crate::script::{Arm, BreakHow, Chance, SECOND};
 use crate::topology;
 
@@ -77,19 +77,19 @@ impl Wire {
     fn client_observation(&mut self) -> Option<Observation> {
         while let Some(tell) = self.rig.client_events.get(self.reported) {
             self.reported += 1;
-            let (ClientTell::Connected(link)
-            | ClientTell::HungUp(link)
-            | ClientTell::Received(link, _)
-            | ClientTell::Gone(link)) = tell;
+            let (ClientSocketEvent::Connected(link)
+            | ClientSocketEvent::HungUp(link)
+            | ClientSocketEvent::Received(link, _)
+            | ClientSocketEvent::Gone(link)) = tell;
             let known = self.callers.iter().position(|caller| caller.link == *link);
             let peer = known.expect("the link belongs to a caller");
             match tell {
-                ClientTell::Received(_, bytes) => {
+                ClientSocketEvent::Received(_, bytes) => {
                     return Some(Observation::PeerReceived(peer, bytes.clone()));
                 }
-                ClientTell::Gone(_) => return Some(Observation::PeerEof(peer)),
-                ClientTell::HungUp(_) => {}
-                ClientTell::Connected(_) => {
+                ClientSocketEvent::Gone(_) => return Some(Observation::PeerEof(peer)),
+                ClientSocketEvent::HungUp(_) => {}
+                ClientSocketEvent::Connected(_) => {
                     for what in self.callers[peer].waits.take().unwrap_or_default() {
                         self.peer_action(peer, what);
                     }
@@ -137,7 +137,7 @@ impl Network for Wire {
             PeerAction::ShutdownWrite => net.client_finish(link, air),
             PeerAction::Close => net.client_close(link, air),
             PeerAction::Reset => {
-                net.break_links(Whose::Client(client), BreakHow::Reset, air, &mut out);
+                net.break_links(LinkSelector::Client(client), BreakHow::Reset, air, &mut out);
             }
             PeerAction::StopReading => net.reading(client, false, air),
             PeerAction::ResumeReading => net.reading(client, true, air),

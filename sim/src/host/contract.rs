@@ -27,7 +27,7 @@ use self::connections::Connections;
 use self::disk::Disk;
 use self::ready::{Coming, Ready};
 use super::{Host, HostEvent, Outside};
-use crate::net::NodeTell;
+use crate::net::SocketEvent;
 
 /// The contract host of one incarnation.
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ impl Host for Contract {
         }
     }
 
-    fn net(&mut self, tell: NodeTell, outside: &mut Outside<'_>) {
+    fn net(&mut self, tell: SocketEvent, outside: &mut Outside<'_>) {
         let (disk, ready) = (&mut self.disk, &mut self.ready);
         self.connections.on_tell(tell, disk, outside, ready);
     }
@@ -74,7 +74,7 @@ impl Host for Contract {
         let (disk, ready) = (&mut self.disk, &mut self.ready);
         match event {
             HostEvent::Stage(number) => disk.on_stage(number, outside, ready),
-            HostEvent::Look(conn) => self.connections.on_look(conn, disk, outside, ready),
+            HostEvent::Poll(conn) => self.connections.on_look(conn, disk, outside, ready),
         }
     }
 

@@ -27,9 +27,9 @@ use self::files::Files;
 use self::lane::Lane;
 use self::sockets::Sockets;
 use super::{Host, HostEvent, Outside};
-use crate::agenda::Happening;
+use crate::agenda::ScheduledEvent;
 use crate::draw::{Domain, entity};
-use crate::net::NodeTell;
+use crate::net::SocketEvent;
 
 /// The result of a call.
 type Finished = (CallId, CallDone);
@@ -128,7 +128,9 @@ impl DriverHost {
         let n = u64::from(outside.life) << 32 | self.stages;
         let at = outside.now + disk.draw(outside.draw, Domain::DiskLatency, own, n);
         let stage = HostEvent::Stage(self.stages);
-        outside.agenda.at(at, Happening::Host(outside.life, stage));
+        outside
+            .agenda
+            .at(at, ScheduledEvent::Host(outside.life, stage));
     }
 }
 
@@ -150,7 +152,7 @@ impl Host for DriverHost {
         }
     }
 
-    fn net(&mut self, tell: NodeTell, outside: &mut Outside<'_>) {
+    fn net(&mut self, tell: SocketEvent, outside: &mut Outside<'_>) {
         self.sockets.on_tell(tell, outside);
     }
 
@@ -159,7 +161,7 @@ impl Host for DriverHost {
             HostEvent::Stage(FLUSH) => self.flush.on_stage(&mut self.files, outside),
             HostEvent::Stage(BULK) => self.bulk.on_stage(&mut self.files, outside),
             HostEvent::Stage(late) => self.late.remove(&late),
-            HostEvent::Look(_) => {
+            HostEvent::Poll(_) => {
                 self.sockets.accepts_again();
                 None
             }

@@ -19,7 +19,7 @@ use crate::agenda::Agenda;
 pub use crate::agenda::HostEvent;
 use crate::chance::Dice;
 use crate::draw::Draw;
-use crate::net::{Air, Link, Net, NodeTell};
+use crate::net::{Link, Net, NetContext, SocketEvent};
 use crate::script::{Chances, Nanos, Topology, Weather};
 use crate::topology::{index, node_of};
 
@@ -58,8 +58,8 @@ impl Outside<'_> {
     }
 
     /// The network, and the context for calls to it.
-    pub fn air(&mut self) -> (&mut Net, Air<'_>) {
-        let air = Air {
+    pub fn air(&mut self) -> (&mut Net, NetContext<'_>) {
+        let air = NetContext {
             now: self.now,
             draw: self.draw,
             weather: self.weather,
@@ -151,8 +151,8 @@ impl Surroundings {
     }
 
     /// The network, and the context for calls to it.
-    pub fn air(&mut self, now: Nanos) -> (&mut Net, Air<'_>) {
-        let air = Air {
+    pub fn air(&mut self, now: Nanos) -> (&mut Net, NetContext<'_>) {
+        let air = NetContext {
             now,
             draw: self.draw,
             weather: &self.weather,
@@ -169,7 +169,7 @@ pub trait Host {
     fn take(&mut self, effect: Effect<Broker>, outside: &mut Outside<'_>);
 
     /// Handles a notification from the network.
-    fn net(&mut self, tell: NodeTell, outside: &mut Outside<'_>);
+    fn net(&mut self, tell: SocketEvent, outside: &mut Outside<'_>);
 
     /// Handles an event that this host has scheduled.
     fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>);

@@ -11,12 +11,12 @@ pub(super) use ottla_conformance::{
 use ottla_machine::{DiskOp, Effect, Effects, Emit, Event, Op, Output, Owner, Switch};
 use ottla_media::Fate;
 
-use crate::agenda::Happening;
+use crate::agenda::ScheduledEvent;
 use crate::draw::Draw;
 use crate::host::contract::Contract;
 use crate::host::driver::DriverHost;
 use crate::host::{Host, Outside, Surroundings};
-use crate::net::{Air, ClientTell, NODE, Net, NetTell};
+use crate::net::{ClientSocketEvent, NODE, Net, NetContext, Notification};
 use crate::script::{Arm, Chance, Chances, MS, Nanos, Span, Topology, US, Weather};
 
 /// One process and its surroundings.
@@ -32,7 +32,7 @@ pub(super) struct Rig {
     pub(super) switch: Switch,
     pub(super) seq: u64,
     /// The notifications for clients.
-    pub(super) client_events: Vec<ClientTell>,
+    pub(super) client_events: Vec<ClientSocketEvent>,
 }
 
 pub(super) fn weather() -> Weather {
@@ -125,7 +125,7 @@ impl Rig {
     }
 
     /// Calls the network.
-    pub(super) fn on_net<T>(&mut self, act: impl FnOnce(&mut Net, &mut Air<'_>) -> T) -> T {
+    pub(super) fn on_net<T>(&mut self, act: impl FnOnce(&mut Net, &mut NetContext<'_>) -> T) -> T {
         let (net, mut air) = self.around.air(self.now);
         act(net, &mut air)
     }
@@ -166,11 +166,11 @@ impl Rig {
         };
         self.now = at;
         match what {
-            Happening::Host(life, event) if life == self.life => {
+            ScheduledEvent::Host(life, event) if life == self.life => {
                 self.on_host(|host, outside| host.happen(event, outside));
             }
-            Happening::Host(..) => {}
-            Happening::Net(event) => {
+            ScheduledEvent::Host(..) => {}
+            ScheduledEvent::Net(event) => {
                 let mut out = Vec::new();
                 self.on_net(|net, air| net.happen(event, air, &mut out));
                 self.deliver(out);
@@ -180,11 +180,13 @@ impl Rig {
         true
     }
 
-    pub(super) fn deliver(&mut self, tells: Vec<NetTell>) {
+    pub(super) fn deliver(&mut self, tells: Vec<Notification>) {
         for tell in tells {
             match tell {
-                NetTell::Node(_, tell) => self.on_host(|host, outside| host.net(tell, outside)),
-                NetTell::Client(_, tell) => self.client_events.push(tell),
+                Notification::Node(_, tell) => {
+                    self.on_host(|host, outside| host.net(tell, outside))
+                }
+                Notification::Client(_, tell) => self.client_events.push(tell),
             }
         }
     }

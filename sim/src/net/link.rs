@@ -6,8 +6,11 @@ use bytes::Bytes;
 use ottla_machine::CloseReason;
 
 use super::pipe::{Item, Packet, Pipe};
-use super::{Air, ClientTell, Got, Link, NetEvent, NetTell, NodeId, NodeTell, Side, Took};
-use crate::agenda::Happening;
+use super::{
+    ClientSocketEvent, Got, Link, NetContext, NetEvent, NodeId, Notification, Side, SocketEvent,
+    Took,
+};
+use crate::agenda::ScheduledEvent;
 use crate::draw::Domain;
 use crate::script::{BreakHow, Chance, Nanos, SECOND};
 
@@ -80,7 +83,7 @@ impl State {
         link: Link,
         client: u32,
         (node, listener): (NodeId, u16),
-        air: &mut Air<'_>,
+        air: &mut NetContext<'_>,
     ) -> State {
         let mut state = State {
             link,
@@ -106,7 +109,7 @@ impl State {
         state
     }
 
-    pub(super) fn client_send(&mut self, bytes: Bytes, air: &mut Air<'_>) {
+    pub(super) fn client_send(&mut self, bytes: Bytes, air: &mut NetContext<'_>) {
         if self.client_end == ClientEnd::Closed || bytes.is_empty() {
             return;
         }
@@ -119,7 +122,7 @@ impl State {
         }
     }
 
-    pub(super) fn client_close(&mut self, air: &mut Air<'_>) {
+    pub(super) fn client_close(&mut self, air: &mut NetContext<'_>) {
         if self.client_end == ClientEnd::Closed {
             return;
         }
@@ -132,19 +135,19 @@ impl State {
         }
     }
 
-    pub(super) fn reads_again(&mut self, air: &mut Air<'_>) {
+    pub(super) fn reads_again(&mut self, air: &mut NetContext<'_>) {
         self.down.plan(self.link, Side::Client, air);
     }
 
     /// Closes the node's end for its dead process, with a FIN or a reset.
-    pub(super) fn process_died(&mut self, air: &mut Air<'_>) {
+    pub(super) fn process_died(&mut self, air: &mut NetContext<'_>) {
         if self.is_alive(Side::Node) {
             let in_order = self.draw(place::DIED, air).is_multiple_of(3);
             self.close_node(in_order, air);
         }
     }
 
-    pub(super) fn recv(&mut self, most: usize, air: &mut Air<'_>) -> Got {
+    pub(super) fn recv(&mut self, most: usize, air: &mut NetContext<'_>) -> Got {
         if !self.is_alive(Side::Node) {
             return Got::Broken;
         }
@@ -171,7 +174,7 @@ impl State {
         Got::Bytes(bytes)
     }
 
-    pub(super) fn send(&mut self, bytes: &[Bytes], air: &mut Air<'_>) -> Took {
+    pub(super) fn send(&mut self, bytes: &[Bytes], air: &mut NetContext<'_>) -> Took {
         if self.node_end != NodeEnd::Open {
             return Took::Broken;
         }
@@ -197,11 +200,11 @@ impl State {
         }
     }
 
-    pub(super) fn room(&self, air: &Air<'_>) -> usize {
+    pub(super) fn room(&self, air: &NetContext<'_>) -> usize {
         self.down.room(air)
     }
 
-    pub(super) fn node_close(&mut self, air: &mut Air<'_>) {
+    pub(super) fn node_close(&mut self, air: &mut NetContext<'_>) {
         if self.is_alive(Side::Node) {
             // If the network broke the link first, the node did not hang up.
             self.hung_up = self.node_end == NodeEnd::Open;
@@ -220,19 +223,19 @@ impl State {
         }
     }
 
-    fn draw(&self, place: u64, air: &Air<'_>) -> u64 {
+    fn draw(&self, place: u64, air: &NetContext<'_>) -> u64 {
         air.draw.at(Domain::Accept, self.link.0, place)
     }
 
     /// The one-way latency of a packet outside the pipes, such as a reset.
-    fn trip(&mut self, air: &Air<'_>) -> Nanos {
+    fn trip(&mut self, air: &NetContext<'_>) -> Nanos {
         self.counted += 1;
         let latency = air.weather.latency;
         latency.draw(air.draw, Domain::Accept, self.link.0, self.counted)
     }
 
     /// A timeout of one to five times `least`.
-    fn timeout(&self, least: Nanos, place: u64, air: &Air<'_>) -> Nanos {
+    fn timeout(&self, least: Nanos, place: u64, air: &NetContext<'_>) -> Nanos {
         least
             + air
                 .draw
@@ -252,12 +255,12 @@ impl State {
         }
     }
 
-    fn event(&self, side: Side, why: CloseReason) -> Happening {
-        Happening::Net(NetEvent::End(self.link, side, why))
+    fn event(&self, side: Side, why: CloseReason) -> ScheduledEvent {
+        ScheduledEvent::Net(NetEvent::End(self.link, side, why))
     }
 
     /// Sends a reset to this end.
-    fn end_later(&mut self, side: Side, why: CloseReason, air: &mut Air<'_>) {
+    fn end_later(&mut self, side: Side, why: CloseReason, air: &mut NetContext<'_>) {
         if self.is_alive(side) {
             let at = air.now + self.trip(air);
             air.agenda.at(at, self.event(side, why));
@@ -270,7 +273,7 @@ impl State {
         side: Side,
         cut: Nanos,
         why: CloseReason,
-        air: &mut Air<'_>,
+        air: &mut NetContext<'_>,
     ) {
         let trip = self.trip(air);
         let keepalive = air
@@ -289,8 +292,8 @@ impl State {
         &mut self,
         to: Side,
         cut: Nanos,
-        air: &mut Air<'_>,
-        out: &mut Vec<NetTell>,
+        air: &mut NetContext<'_>,
+        out: &mut Vec<Notification>,
     ) {
         let (least, place) = match self.client_end {
             ClientEnd::Connecting => (CONNECT, place::CONNECT),
@@ -318,7 +321,7 @@ impl State {
     }
 
     /// Postpones an arrival until the stall is over.
-    pub(super) fn stall(&mut self, to: Side, air: &mut Air<'_>) {
+    pub(super) fn stall(&mut self, to: Side, air: &mut NetContext<'_>) {
         let (link, until) = (self.link, self.stalled_until);
         self.pipe(to).plan_at(until, link, to, air);
     }
@@ -328,8 +331,8 @@ impl State {
         &mut self,
         to: Side,
         (listening, reads): (bool, bool),
-        air: &mut Air<'_>,
-        out: &mut Vec<NetTell>,
+        air: &mut NetContext<'_>,
+        out: &mut Vec<Notification>,
     ) {
         let reads = reads || self.client_end == ClientEnd::Closed || to == Side::Node;
         while let Some(Item { what, .. }) = self.pipe(to).next(air.now, reads) {
@@ -348,8 +351,8 @@ impl State {
         &mut self,
         what: Packet,
         listening: bool,
-        air: &mut Air<'_>,
-        out: &mut Vec<NetTell>,
+        air: &mut NetContext<'_>,
+        out: &mut Vec<Notification>,
     ) {
         let link = self.link;
         match (what, self.node_end) {
@@ -362,9 +365,9 @@ impl State {
                 self.node_end = NodeEnd::Open;
                 self.down.push(Packet::Syn, air);
                 self.down.plan(link, Side::Client, air);
-                out.push(NetTell::Node(
+                out.push(Notification::Node(
                     self.node,
-                    NodeTell::Incoming {
+                    SocketEvent::Incoming {
                         link,
                         listener: self.listener,
                         address: self.address(),
@@ -373,7 +376,7 @@ impl State {
             }
             (Packet::Bytes(bytes), NodeEnd::Open) => {
                 if self.unread.is_empty() {
-                    out.push(NetTell::Node(self.node, NodeTell::Readable(link)));
+                    out.push(Notification::Node(self.node, SocketEvent::Readable(link)));
                 }
                 self.unread.push_back(bytes);
             }
@@ -384,7 +387,7 @@ impl State {
             (Packet::Finish, _) => {
                 self.finished = true;
                 if self.unread.is_empty() && self.node_end == NodeEnd::Open {
-                    out.push(NetTell::Node(self.node, NodeTell::Readable(link)));
+                    out.push(Notification::Node(self.node, SocketEvent::Readable(link)));
                 }
             }
             (Packet::Break, _) => {
@@ -394,13 +397,21 @@ impl State {
         }
     }
 
-    fn deliver_to_client(&mut self, what: Packet, air: &mut Air<'_>, out: &mut Vec<NetTell>) {
+    fn deliver_to_client(
+        &mut self,
+        what: Packet,
+        air: &mut NetContext<'_>,
+        out: &mut Vec<Notification>,
+    ) {
         let link = self.link;
         match (what, self.client_end) {
             (Packet::Syn, ClientEnd::Closed) => self.end_later(Side::Node, CloseReason::Reset, air),
             (Packet::Syn, _) => {
                 self.client_end = ClientEnd::Open;
-                out.push(NetTell::Client(self.client, ClientTell::Connected(link)));
+                out.push(Notification::Client(
+                    self.client,
+                    ClientSocketEvent::Connected(link),
+                ));
                 self.refill(air);
             }
             (Packet::Bytes(_), ClientEnd::Closed) if !self.black_hole => {
@@ -410,12 +421,12 @@ impl State {
             (Packet::Bytes(bytes), end) => {
                 self.down.inside -= bytes.len();
                 if end == ClientEnd::Open {
-                    let tell = ClientTell::Received(link, bytes);
-                    out.push(NetTell::Client(self.client, tell));
+                    let tell = ClientSocketEvent::Received(link, bytes);
+                    out.push(Notification::Client(self.client, tell));
                 }
                 if self.wants_room && self.node_end == NodeEnd::Open {
                     self.wants_room = false;
-                    out.push(NetTell::Node(self.node, NodeTell::Writable(link)));
+                    out.push(Notification::Node(self.node, SocketEvent::Writable(link)));
                 }
             }
             (Packet::Finish, _) => self.end(Side::Client, CloseReason::Eof, air, out),
@@ -431,8 +442,8 @@ impl State {
         &mut self,
         side: Side,
         why: CloseReason,
-        air: &mut Air<'_>,
-        out: &mut Vec<NetTell>,
+        air: &mut NetContext<'_>,
+        out: &mut Vec<Notification>,
     ) {
         if !self.is_alive(side) {
             return;
@@ -441,9 +452,15 @@ impl State {
             self.client_end = ClientEnd::Closed;
             self.lost_by = why;
             if self.hung_up {
-                out.push(NetTell::Client(self.client, ClientTell::HungUp(self.link)));
+                out.push(Notification::Client(
+                    self.client,
+                    ClientSocketEvent::HungUp(self.link),
+                ));
             }
-            out.push(NetTell::Client(self.client, ClientTell::Gone(self.link)));
+            out.push(Notification::Client(
+                self.client,
+                ClientSocketEvent::Gone(self.link),
+            ));
             if self.black_hole {
                 self.finish_up(air);
             } else {
@@ -457,21 +474,27 @@ impl State {
             // As on Linux, bytes that arrived before the reset stay readable.
             self.node_end = NodeEnd::Broken(why);
             if std::mem::take(&mut self.wants_room) {
-                out.push(NetTell::Node(self.node, NodeTell::Writable(self.link)));
+                out.push(Notification::Node(
+                    self.node,
+                    SocketEvent::Writable(self.link),
+                ));
             }
             return;
         }
         self.node_gone(why, out);
     }
 
-    fn node_gone(&mut self, why: CloseReason, out: &mut Vec<NetTell>) {
+    fn node_gone(&mut self, why: CloseReason, out: &mut Vec<Notification>) {
         self.node_end = NodeEnd::Closed;
         self.unread.clear();
-        out.push(NetTell::Node(self.node, NodeTell::Gone(self.link, why)));
+        out.push(Notification::Node(
+            self.node,
+            SocketEvent::Gone(self.link, why),
+        ));
     }
 
     /// Closes the node's end with a FIN or a reset.
-    fn close_node(&mut self, in_order: bool, air: &mut Air<'_>) {
+    fn close_node(&mut self, in_order: bool, air: &mut NetContext<'_>) {
         let broken = self.node_end != NodeEnd::Open;
         self.node_end = NodeEnd::Closed;
         if !in_order || broken || !self.unread.is_empty() {
@@ -484,13 +507,13 @@ impl State {
     }
 
     /// Sends the client's FIN behind its queued bytes.
-    pub(super) fn finish_up(&mut self, air: &mut Air<'_>) {
+    pub(super) fn finish_up(&mut self, air: &mut NetContext<'_>) {
         self.up.finishes = true;
         self.refill(air);
     }
 
     /// Sends as much of the client's queue as the buffer takes.
-    fn refill(&mut self, air: &mut Air<'_>) {
+    fn refill(&mut self, air: &mut NetContext<'_>) {
         if self.client_end == ClientEnd::Connecting {
             return;
         }
@@ -498,7 +521,12 @@ impl State {
         self.up.plan(self.link, Side::Node, air);
     }
 
-    pub(super) fn breaks(&mut self, how: BreakHow, air: &mut Air<'_>, out: &mut Vec<NetTell>) {
+    pub(super) fn breaks(
+        &mut self,
+        how: BreakHow,
+        air: &mut NetContext<'_>,
+        out: &mut Vec<Notification>,
+    ) {
         if self.client_end == ClientEnd::Closed && how != BreakHow::Reset {
             return;
         }
@@ -536,7 +564,7 @@ impl State {
         }
     }
 
-    pub(super) fn heal(&mut self, air: &mut Air<'_>) {
+    pub(super) fn heal(&mut self, air: &mut NetContext<'_>) {
         self.late_request = None;
         self.stalled_until = 0;
         self.up.lingers = 0;

@@ -10,7 +10,9 @@ use ottla_machine::{CloseReason, Endpoint};
 
 use super::link::State;
 use super::tap::{Rpc, Tap};
-use super::{Air, ClientTell, Got, Link, Net, NetTell, NodeId, NodeTell, Took};
+use super::{
+    ClientSocketEvent, Got, Link, Net, NetContext, NodeId, Notification, SocketEvent, Took,
+};
 use crate::script::{Nanos, Role, Topology};
 use crate::topology::{self, MAX_NODES, index};
 
@@ -117,7 +119,7 @@ impl Peers {
 
 impl Net {
     /// Opens a connection from one node to another. The node gets `Connected` or `Gone`.
-    pub fn dial(&mut self, node: NodeId, to: &Endpoint, air: &mut Air<'_>) -> Link {
+    pub fn dial(&mut self, node: NodeId, to: &Endpoint, air: &mut NetContext<'_>) -> Link {
         let (target, listener) = self.between_nodes.resolve(to);
         let link = self.connect(DIALERS + node.0 as u32, target, listener, air);
         let older = self.between_nodes.imitates && self.between_nodes.topology.node(target).older;
@@ -159,7 +161,12 @@ impl Net {
     }
 
     /// The sender's kernel buffers everything, so it may deliver long after the sender gave up.
-    pub(super) fn send_dialed(&mut self, link: Link, parts: &[Bytes], air: &mut Air<'_>) -> Took {
+    pub(super) fn send_dialed(
+        &mut self,
+        link: Link,
+        parts: &[Bytes],
+        air: &mut NetContext<'_>,
+    ) -> Took {
         let nodes = &mut self.between_nodes;
         let Some(end) = nodes.dialed.get_mut(&link) else {
             return Took::Broken;
@@ -175,7 +182,7 @@ impl Net {
     }
 
     /// Closes the connections that a dead process had opened.
-    pub(super) fn close_dialed(&mut self, node: NodeId, air: &mut Air<'_>) {
+    pub(super) fn close_dialed(&mut self, node: NodeId, air: &mut NetContext<'_>) {
         let dialed = &mut self.between_nodes.dialed;
         let own: Vec<_> = dialed.extract_if(.., |_, end| end.node == node).collect();
         for (link, _) in own {
@@ -184,11 +191,11 @@ impl Net {
     }
 
     /// Converts the events of `out[from..]` that address a node as a client into socket events.
-    pub(super) fn hand_to_dialers(&mut self, out: &mut Vec<NetTell>, from: usize) {
+    pub(super) fn hand_to_dialers(&mut self, out: &mut Vec<Notification>, from: usize) {
         let mut position = 0;
         out.retain_mut(|tell| {
             position += 1;
-            let NetTell::Client(client, event) = tell else {
+            let Notification::Client(client, event) = tell else {
                 return true;
             };
             let Some(node) = dialer(*client).filter(|_| position > from) else {
@@ -196,35 +203,36 @@ impl Net {
             };
             let event = self.socket_event(event);
             event
-                .map(|event| *tell = NetTell::Node(node, event))
+                .map(|event| *tell = Notification::Node(node, event))
                 .is_some()
         });
     }
 
-    fn socket_event(&mut self, event: &ClientTell) -> Option<NodeTell> {
+    fn socket_event(&mut self, event: &ClientSocketEvent) -> Option<SocketEvent> {
         let nodes = &mut self.between_nodes;
         match event {
-            ClientTell::Connected(link) => {
+            ClientSocketEvent::Connected(link) => {
                 let address = topology::host(self.links.get(link)?.node);
-                Some(NodeTell::Connected(link.outbound(), address.into()))
+                Some(SocketEvent::Connected(link.outbound(), address.into()))
             }
-            ClientTell::Received(link, bytes) => {
+            ClientSocketEvent::Received(link, bytes) => {
                 let end = nodes.dialed.get_mut(link)?;
                 let was_empty = end.unread.is_empty();
                 end.tap.injects_faults = !nodes.is_healed;
                 end.tap
                     .received(bytes.clone(), &mut end.unread, &mut nodes.observed);
-                (was_empty && !end.unread.is_empty()).then_some(NodeTell::Readable(link.outbound()))
+                (was_empty && !end.unread.is_empty())
+                    .then_some(SocketEvent::Readable(link.outbound()))
             }
-            ClientTell::HungUp(_) => None,
-            ClientTell::Gone(link) => match self.links.get(link)?.lost_by {
+            ClientSocketEvent::HungUp(_) => None,
+            ClientSocketEvent::Gone(link) => match self.links.get(link)?.lost_by {
                 CloseReason::Eof => {
                     nodes.dialed.get_mut(link)?.finished = true;
-                    Some(NodeTell::Readable(link.outbound()))
+                    Some(SocketEvent::Readable(link.outbound()))
                 }
                 why => {
                     nodes.dialed.remove(link)?;
-                    Some(NodeTell::Gone(link.outbound(), why))
+                    Some(SocketEvent::Gone(link.outbound(), why))
                 }
             },
         }

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Air, Link, NetEvent, Side};
-use crate::agenda::Happening;
+use super::{Link, NetContext, NetEvent, Side};
+use crate::agenda::ScheduledEvent;
 use crate::draw::Domain;
 use crate::script::{Chance, Nanos};
 
@@ -69,12 +69,12 @@ impl Pipe {
     }
 
     /// The free buffer space.
-    pub(super) fn room(&self, air: &Air<'_>) -> usize {
+    pub(super) fn room(&self, air: &NetContext<'_>) -> usize {
         (air.weather.socket.max(1) as usize).saturating_sub(self.inside)
     }
 
     /// The arrival time of the next packet, which has this size.
-    fn arrival(&mut self, bytes: usize, air: &Air<'_>) -> Nanos {
+    fn arrival(&mut self, bytes: usize, air: &NetContext<'_>) -> Nanos {
         self.drawn += 1;
         let latency = air.weather.latency;
         let at = air.now + latency.draw(air.draw, Domain::Latency, self.entity, self.drawn);
@@ -84,13 +84,13 @@ impl Pipe {
         self.last
     }
 
-    fn transmit(&mut self, at: Nanos, what: Packet, air: &Air<'_>) {
+    fn transmit(&mut self, at: Nanos, what: Packet, air: &NetContext<'_>) {
         let sent = air.now;
         self.wire.push_back(Item { at, sent, what });
     }
 
     /// Sends a packet without data.
-    pub(super) fn push(&mut self, what: Packet, air: &Air<'_>) {
+    pub(super) fn push(&mut self, what: Packet, air: &NetContext<'_>) {
         if !self.is_shut {
             let at = self.arrival(1, air) + self.lingers;
             self.last = at;
@@ -100,7 +100,7 @@ impl Pipe {
 
     /// Sends bytes in segments, merging those that arrive together. A fault may break the link
     /// after any byte.
-    pub(super) fn put(&mut self, mut bytes: Bytes, air: &mut Air<'_>) {
+    pub(super) fn put(&mut self, mut bytes: Bytes, air: &mut NetContext<'_>) {
         self.inside += bytes.len();
         let segment = air.weather.segment.max(1);
         let (mut end, mut together) = (0, None);
@@ -136,7 +136,7 @@ impl Pipe {
     }
 
     /// Sends as many waiting bytes as fit, and then the FIN, if any.
-    pub(super) fn refill(&mut self, air: &mut Air<'_>) {
+    pub(super) fn refill(&mut self, air: &mut NetContext<'_>) {
         let mut room = self.room(air);
         while room > 0
             && let Some(front) = self.waiting.front_mut()
@@ -156,19 +156,19 @@ impl Pipe {
     }
 
     /// Schedules the next arrival.
-    pub(super) fn plan(&mut self, link: Link, to: Side, air: &mut Air<'_>) {
+    pub(super) fn plan(&mut self, link: Link, to: Side, air: &mut NetContext<'_>) {
         if let Some(front) = self.wire.front() {
             self.plan_at(front.at, link, to, air);
         }
     }
 
     /// Schedules an arrival, unless an earlier one is scheduled.
-    pub(super) fn plan_at(&mut self, at: Nanos, link: Link, to: Side, air: &mut Air<'_>) {
+    pub(super) fn plan_at(&mut self, at: Nanos, link: Link, to: Side, air: &mut NetContext<'_>) {
         let at = at.max(air.now);
         if self.due.is_none_or(|due| at < due) {
             self.due = Some(at);
             let event = NetEvent::Arrive(link, to);
-            air.agenda.at(at, Happening::Net(event));
+            air.agenda.at(at, ScheduledEvent::Net(event));
         }
     }
 

@@ -7,8 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ottla_machine::CloseReason;
 
-use super::{Air, ClientTell, Got, Link, NODE, Net, NetTell, NodeId, NodeTell, Took, Whose};
-use crate::agenda::{Agenda, Happening};
+use super::{
+    ClientSocketEvent, Got, Link, LinkSelector, NODE, Net, NetContext, NodeId, Notification,
+    SocketEvent, Took,
+};
+use crate::agenda::{Agenda, ScheduledEvent};
 use crate::chance::Dice;
 use crate::draw::{Domain, Draw, Stream};
 use crate::script::{BreakHow, Chance, Chances, MS, Nanos, SECOND, Span, Topology, US, Weather};
@@ -43,7 +46,7 @@ struct Wire {
     dice: Dice,
     agenda: Agenda,
     net: Net,
-    events: Vec<(Nanos, NetTell)>,
+    events: Vec<(Nanos, Notification)>,
 }
 
 impl Wire {
@@ -66,8 +69,11 @@ impl Wire {
         wire
     }
 
-    fn with<T>(&mut self, act: impl FnOnce(&mut Net, &mut Air<'_>, &mut Vec<NetTell>) -> T) -> T {
-        let mut air = Air {
+    fn with<T>(
+        &mut self,
+        act: impl FnOnce(&mut Net, &mut NetContext<'_>, &mut Vec<Notification>) -> T,
+    ) -> T {
+        let mut air = NetContext {
             now: self.now,
             draw: self.draw,
             weather: &self.weather,
@@ -86,7 +92,7 @@ impl Wire {
         if self.agenda.next_at().is_none_or(|at| at > until) {
             return false;
         }
-        if let Some((at, Happening::Net(event))) = self.agenda.take() {
+        if let Some((at, ScheduledEvent::Net(event))) = self.agenda.take() {
             self.now = self.now.max(at);
             self.with(|net, air, out| net.happen(event, air, out));
         }
@@ -106,7 +112,7 @@ impl Wire {
     fn connected(&mut self, client: u32) -> Link {
         let link = self.connect(client);
         self.run(SECOND);
-        assert!(self.client_saw(client, &ClientTell::Connected(link)));
+        assert!(self.client_saw(client, &ClientSocketEvent::Connected(link)));
         link
     }
 
@@ -136,17 +142,17 @@ impl Wire {
     }
 
     fn breaks(&mut self, client: u32, how: BreakHow) {
-        self.with(|net, air, out| net.break_links(Whose::Client(client), how, air, out));
+        self.with(|net, air, out| net.break_links(LinkSelector::Client(client), how, air, out));
     }
 
-    fn client_saw(&self, client: u32, what: &ClientTell) -> bool {
-        let what = NetTell::Client(client, what.clone());
+    fn client_saw(&self, client: u32, what: &ClientSocketEvent) -> bool {
+        let what = Notification::Client(client, what.clone());
         self.events.iter().any(|(_, tell)| *tell == what)
     }
 
     fn gone(&self, link: Link) -> Option<CloseReason> {
         self.events.iter().find_map(|(_, tell)| match tell {
-            NetTell::Node(NODE, NodeTell::Gone(gone, why)) if *gone == link => Some(*why),
+            Notification::Node(NODE, SocketEvent::Gone(gone, why)) if *gone == link => Some(*why),
             _ => None,
         })
     }
@@ -154,7 +160,7 @@ impl Wire {
     fn client_got(&self, link: Link) -> Vec<u8> {
         let mut all = Vec::new();
         for (_, tell) in &self.events {
-            if let NetTell::Client(_, ClientTell::Received(from, bytes)) = tell
+            if let Notification::Client(_, ClientSocketEvent::Received(from, bytes)) = tell
                 && *from == link
             {
                 all.extend_from_slice(bytes);
@@ -215,8 +221,12 @@ fn large_sends_are_segmented() {
     );
     wire.run(SECOND);
     let tells = wire.events.iter();
-    let pieces =
-        tells.filter(|(_, tell)| matches!(tell, NetTell::Client(_, ClientTell::Received(..))));
+    let pieces = tells.filter(|(_, tell)| {
+        matches!(
+            tell,
+            Notification::Client(_, ClientSocketEvent::Received(..))
+        )
+    });
     let pieces = pieces.count();
     assert!((3..100).contains(&pieces), "{pieces} pieces");
     wire.client_sends(link, b"a");
@@ -230,7 +240,7 @@ fn connection_without_listener_is_refused() {
     wire.net.listening(NODE, false);
     let link = wire.connect(1);
     wire.run(SECOND);
-    let gone = NetTell::Client(1, ClientTell::Gone(link));
+    let gone = Notification::Client(1, ClientSocketEvent::Gone(link));
     let events: Vec<_> = wire.events.iter().map(|(_, tell)| tell).collect();
     assert_eq!(events, [&gone]);
     assert!(wire.net.links.is_empty());
@@ -244,26 +254,26 @@ fn crash_or_partition_affects_only_its_node() {
     let here = wire.connected(1);
     let there = wire.with(|net, air, _| net.connect(1, other, 0, air));
     wire.run(SECOND);
-    assert!(wire.client_saw(1, &ClientTell::Connected(there)));
+    assert!(wire.client_saw(1, &ClientSocketEvent::Connected(there)));
     let until = wire.now + 3 * SECOND;
-    wire.net.cut(Whose::Node(other), until);
+    wire.net.cut(LinkSelector::Node(other), until);
     for link in [here, there] {
         wire.client_sends(link, b"abc");
     }
     wire.run(SECOND);
-    let readable = |node, link| NetTell::Node(node, NodeTell::Readable(link));
-    let saw = |wire: &Wire, what: NetTell| wire.events.iter().any(|(_, tell)| *tell == what);
+    let readable = |node, link| Notification::Node(node, SocketEvent::Readable(link));
+    let saw = |wire: &Wire, what: Notification| wire.events.iter().any(|(_, tell)| *tell == what);
     assert!(saw(&wire, readable(NODE, here)));
     assert!(!saw(&wire, readable(other, there)));
     wire.run(9 * SECOND);
     assert!(saw(&wire, readable(other, there)));
     wire.with(|net, air, _| net.process_died(other, air));
     wire.run(SECOND);
-    assert!(wire.client_saw(1, &ClientTell::Gone(there)));
-    assert!(!wire.client_saw(1, &ClientTell::Gone(here)));
+    assert!(wire.client_saw(1, &ClientSocketEvent::Gone(there)));
+    assert!(!wire.client_saw(1, &ClientSocketEvent::Gone(here)));
     let refused = wire.with(|net, air, _| net.connect(2, other, 0, air));
     wire.run(SECOND);
-    assert!(wire.client_saw(2, &ClientTell::Gone(refused)));
+    assert!(wire.client_saw(2, &ClientSocketEvent::Gone(refused)));
     wire.connected(2);
 }
 
@@ -272,7 +282,7 @@ fn some_connections_are_refused() {
     let mut wire = Wire::new(1, weather(1000, 1000), &[(Chance::AcceptRefused, 3)]);
     let links: Vec<Link> = (0..60).map(|_| wire.connect(1)).collect();
     wire.run(SECOND);
-    let refused = |link: &&Link| wire.client_saw(1, &ClientTell::Gone(**link));
+    let refused = |link: &&Link| wire.client_saw(1, &ClientSocketEvent::Gone(**link));
     let refused = links.iter().filter(refused).count();
     assert!((5..40).contains(&refused), "{refused} of 60");
     assert_eq!(wire.net.links.len(), 60 - refused);
@@ -290,7 +300,10 @@ fn a_reader_that_does_not_read_stops_the_sender() {
     wire.run(10 * SECOND);
     assert_eq!(wire.node_sends(link, b"more"), Took::Full);
     assert_eq!(wire.client_got(link), b"");
-    let writable = (wire.now, NetTell::Node(NODE, NodeTell::Writable(link)));
+    let writable = (
+        wire.now,
+        Notification::Node(NODE, SocketEvent::Writable(link)),
+    );
     assert!(!wire.events.contains(&writable));
     wire.with(|net, air, _| net.reading(1, true, air));
     wire.run(0);
@@ -332,7 +345,7 @@ fn partition_delays_data() {
     let link = wire.connected(1);
     let other = wire.connected(2);
     let until = wire.now + 10 * SECOND;
-    wire.net.cut(Whose::Client(1), until);
+    wire.net.cut(LinkSelector::Client(1), until);
     wire.client_sends(link, b"request");
     wire.client_sends(other, b"request");
     wire.node_sends(link, b"answer");
@@ -351,17 +364,17 @@ fn long_partition_times_out_the_sender() {
     let mut wire = Wire::new(8, weather(1000, 4_000), &[]);
     let (sends, quiet) = (wire.connected(1), wire.connected(1));
     let until = wire.now + 3_000 * SECOND;
-    wire.net.cut(Whose::All, until);
+    wire.net.cut(LinkSelector::All, until);
     wire.node_sends(sends, b"answer");
     let connecting = wire.connect(2);
     wire.run(400 * SECOND);
     assert_eq!(wire.gone(sends), Some(CloseReason::TimedOut));
-    assert!(wire.client_saw(2, &ClientTell::Gone(connecting)));
+    assert!(wire.client_saw(2, &ClientSocketEvent::Gone(connecting)));
     assert_eq!(wire.gone(quiet), None);
-    assert!(!wire.client_saw(1, &ClientTell::Gone(quiet)));
+    assert!(!wire.client_saw(1, &ClientSocketEvent::Gone(quiet)));
     // The other end finds out by a keepalive.
     wire.run(400 * SECOND);
-    assert!(wire.client_saw(1, &ClientTell::Gone(sends)));
+    assert!(wire.client_saw(1, &ClientSocketEvent::Gone(sends)));
     assert_eq!(wire.client_got(sends), b"");
     wire.run(3_000 * SECOND);
     wire.client_sends(quiet, b"still there");
@@ -374,13 +387,13 @@ fn client_detects_a_crash_after_the_partition_heals() {
     let mut wire = Wire::new(8, weather(1000, 4_000), &[]);
     let link = wire.connected(1);
     let until = wire.now + 5 * SECOND;
-    wire.net.cut(Whose::All, until);
+    wire.net.cut(LinkSelector::All, until);
     wire.with(|net, air, _| net.process_died(NODE, air));
     wire.run(4 * SECOND);
-    assert!(!wire.client_saw(1, &ClientTell::Gone(link)));
+    assert!(!wire.client_saw(1, &ClientSocketEvent::Gone(link)));
     wire.with(|net, air, _| net.heal(air));
     wire.run(SECOND);
-    assert!(wire.client_saw(1, &ClientTell::Gone(link)));
+    assert!(wire.client_saw(1, &ClientSocketEvent::Gone(link)));
     assert!(wire.net.links.is_empty());
 }
 
@@ -391,7 +404,7 @@ fn half_open_end_is_not_notified_until_it_sends() {
         let mut wire = Wire::new(4, weather(1000, 4_000), &[]);
         let link = wire.connected(1);
         wire.breaks(1, BreakHow::HalfOpen { lasts });
-        assert!(wire.client_saw(1, &ClientTell::Gone(link)));
+        assert!(wire.client_saw(1, &ClientSocketEvent::Gone(link)));
         wire.run(lasts / 2);
         assert_eq!((wire.gone(link), wire.recv(link, 9)), (None, Got::Nothing));
         if sends {
@@ -419,7 +432,7 @@ fn a_late_request_comes_when_its_client_is_gone() {
             wire.client_sends(link, b"request");
         }
         wire.run(after / 2);
-        assert!(wire.client_saw(1, &ClientTell::Gone(link)));
+        assert!(wire.client_saw(1, &ClientSocketEvent::Gone(link)));
         assert_eq!(wire.recv(link, 9), Got::Nothing);
         // Responses vanish without a reset.
         assert_eq!(wire.node_sends(link, b"earlier answer"), Took::Some(14));
@@ -454,7 +467,7 @@ fn links_break_at_any_byte() {
             continue;
         }
         lengths.insert(bytes.len());
-        assert!(wire.client_saw(1, &ClientTell::Gone(link)));
+        assert!(wire.client_saw(1, &ClientSocketEvent::Gone(link)));
         assert_eq!(wire.gone(link), Some(CloseReason::Reset));
     }
     assert_eq!(lengths, (0..=7).collect(), "every length is met");
@@ -470,7 +483,7 @@ fn accepted_bytes_can_be_lost() {
         assert_eq!(wire.node_sends(link, b"answer"), Took::Some(6));
         wire.run(SECOND);
         match wire.client_got(link).len() {
-            6 if !wire.client_saw(1, &ClientTell::Gone(link)) => came += 1,
+            6 if !wire.client_saw(1, &ClientSocketEvent::Gone(link)) => came += 1,
             _ => lost += 1,
         }
     }
@@ -486,7 +499,10 @@ fn orderly_close_delivers_everything() {
     wire.run(SECOND);
     assert_eq!(wire.client_got(link), text(link, 0, 3_000));
     let last = wire.events.last().map(|(_, tell)| tell.clone());
-    assert_eq!(last, Some(NetTell::Client(1, ClientTell::Gone(link))));
+    assert_eq!(
+        last,
+        Some(Notification::Client(1, ClientSocketEvent::Gone(link)))
+    );
     assert_eq!(wire.gone(link), None, "the closing end is not notified");
     assert!(wire.net.links.is_empty());
 }
@@ -501,7 +517,7 @@ fn close_with_unread_bytes_resets() {
     wire.with(|net, air, _| net.node_close(link, air));
     wire.run(SECOND);
     assert!(wire.client_got(link).len() < 4_000, "the reset overtakes");
-    assert!(wire.client_saw(1, &ClientTell::Gone(link)));
+    assert!(wire.client_saw(1, &ClientSocketEvent::Gone(link)));
 }
 
 #[test]
@@ -569,27 +585,30 @@ impl Fuzzer {
         self.checked = self.wire.events.len();
         for (_, tell) in events {
             match tell {
-                NetTell::Node(
+                Notification::Node(
                     _,
-                    NodeTell::Incoming { link, .. } | NodeTell::Connected(link, _),
+                    SocketEvent::Incoming { link, .. } | SocketEvent::Connected(link, _),
                 ) => {
                     assert!(self.node_open.insert(link));
                 }
-                NetTell::Node(_, NodeTell::Gone(link, _)) => {
+                Notification::Node(_, SocketEvent::Gone(link, _)) => {
                     assert!(self.node_open.remove(&link), "{link:?} is gone twice");
                 }
-                NetTell::Node(_, NodeTell::Readable(link) | NodeTell::Writable(link)) => {
+                Notification::Node(
+                    _,
+                    SocketEvent::Readable(link) | SocketEvent::Writable(link),
+                ) => {
                     assert!(self.node_open.contains(&link));
                 }
-                NetTell::Client(
+                Notification::Client(
                     _,
-                    ClientTell::Connected(link)
-                    | ClientTell::Received(link, _)
-                    | ClientTell::HungUp(link),
+                    ClientSocketEvent::Connected(link)
+                    | ClientSocketEvent::Received(link, _)
+                    | ClientSocketEvent::HungUp(link),
                 ) => {
                     assert!(self.client_open.contains_key(&link));
                 }
-                NetTell::Client(_, ClientTell::Gone(link)) => {
+                Notification::Client(_, ClientSocketEvent::Gone(link)) => {
                     assert!(
                         self.client_open.remove(&link).is_some(),
                         "{link:?} is gone twice"
@@ -773,7 +792,7 @@ fn same_seed_and_clone_behave_identically() {
 }
 
 /// The notifications of client 2, with or without faults at client 1.
-fn events_of_second_client(trouble: bool) -> Vec<(Nanos, ClientTell)> {
+fn events_of_second_client(trouble: bool) -> Vec<(Nanos, ClientSocketEvent)> {
     let rates = [(Chance::SegmentBreaks, 50)];
     let mut wire = Wire::new(9, weather(300, 4_000), &rates);
     let mut all = Vec::new();
@@ -793,12 +812,14 @@ fn events_of_second_client(trouble: bool) -> Vec<(Nanos, ClientTell)> {
         wire.run(SECOND);
         // Link ids are left out, because they are counted over the run.
         all.extend(wire.events.drain(..).filter_map(|(at, tell)| match tell {
-            NetTell::Client(2, ClientTell::Connected(_)) => {
-                Some((at, ClientTell::Connected(Link(0))))
+            Notification::Client(2, ClientSocketEvent::Connected(_)) => {
+                Some((at, ClientSocketEvent::Connected(Link(0))))
             }
-            NetTell::Client(2, ClientTell::Gone(_)) => Some((at, ClientTell::Gone(Link(0)))),
-            NetTell::Client(2, ClientTell::Received(_, bytes)) => {
-                Some((at, ClientTell::Received(Link(0), bytes)))
+            Notification::Client(2, ClientSocketEvent::Gone(_)) => {
+                Some((at, ClientSocketEvent::Gone(Link(0))))
+            }
+            Notification::Client(2, ClientSocketEvent::Received(_, bytes)) => {
+                Some((at, ClientSocketEvent::Received(Link(0), bytes)))
             }
             _ => None,
         }));
@@ -813,7 +834,7 @@ fn fault_of_one_client_does_not_affect_another() {
     assert!(
         events
             .iter()
-            .any(|(_, tell)| matches!(tell, ClientTell::Gone(_)))
+            .any(|(_, tell)| matches!(tell, ClientSocketEvent::Gone(_)))
     );
     assert!(events.len() > 100);
 }

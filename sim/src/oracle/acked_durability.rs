@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::{Oracle, Scene, Verdict, asked_from, fired};
-use crate::history::{Asked, BatchShown, Fetched, Named, Partition, RecordId, Reply, Seen};
+use super::{Oracle, Scene, Verdict, fetch_offset, fired};
+use crate::history::{Fetched, FetchedBatch, Named, Partition, RecordId, Reply, Seen, SentRequest};
 use crate::ledger::{Acked, Book};
 
 #[derive(Clone, Debug, Default)]
@@ -38,13 +38,19 @@ impl Oracle for AckedDurability {
 }
 
 impl AckedDurability {
-    fn on_fetch(&mut self, scene: &Scene<'_>, asked: &Asked, named: &Named, fetched: &Fetched) {
+    fn on_fetch(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &SentRequest,
+        named: &Named,
+        fetched: &Fetched,
+    ) {
         let Some(partition) = scene.ledger.sure(named) else {
             return;
         };
         self.refused.remove(&partition);
         let damaged = scene.atlas.damaged_from(partition).is_some();
-        if let Some(from) = asked_from(asked, named).filter(|_| damaged)
+        if let Some(from) = fetch_offset(asked, named).filter(|_| damaged)
             && fetched.error == STORAGE
         {
             self.refused.insert(partition, from);
@@ -53,7 +59,7 @@ impl AckedDurability {
 
     fn over(&self, scene: &Scene<'_>) -> Verdict {
         for (partition, book) in &scene.ledger.books {
-            if scene.ledger.may_be_gone(&partition.topic) || scene.is_refused(*partition) {
+            if scene.ledger.may_be_deleted(&partition.topic) || scene.is_refused(*partition) {
                 continue;
             }
             let end = self.refused.get(partition).copied().unwrap_or(i64::MAX);
@@ -69,7 +75,7 @@ impl AckedDurability {
 }
 
 /// Checks that a fetch has every acknowledged batch in its range.
-fn read(scene: &Scene<'_>, named: &Named, batches: &[BatchShown]) -> Verdict {
+fn read(scene: &Scene<'_>, named: &Named, batches: &[FetchedBatch]) -> Verdict {
     let Some(partition) = scene.ledger.sure(named) else {
         return Ok(());
     };
@@ -146,14 +152,14 @@ fn compacted(
     partition: Partition,
     base: i64,
     acked: &Acked,
-    there: Option<&BatchShown>,
+    there: Option<&FetchedBatch>,
     how: &str,
 ) -> Verdict {
     for (offset, (id, _)) in (base..).zip(&acked.batch.records) {
         let found = there.and_then(|batch| batch.records.iter().find(|(at, ..)| *at == offset));
         let is_there = match found {
             Some((_, _, found, _)) => *found == Some(*id),
-            None => scene.ledger.may_be_left_out(*id, offset),
+            None => scene.ledger.may_be_compacted_away(*id, offset),
         };
         if !is_there {
             let how = format!("record {offset} is the newest of its key, and {how}");
@@ -163,7 +169,7 @@ fn compacted(
     Ok(())
 }
 
-fn has_records(batch: &BatchShown, acked: &Acked) -> bool {
+fn has_records(batch: &FetchedBatch, acked: &Acked) -> bool {
     let sent: Vec<RecordId> = acked.batch.records.iter().map(|(id, _)| *id).collect();
     let shown = batch.records.iter().map(|(_, _, id, _)| *id);
     shown.eq(sent.into_iter().map(Some))
@@ -198,7 +204,7 @@ mod tests {
             passes(rig.produce(&t, &two, 2));
             let mut far = shown(&one, 0);
             far.last_offset = 1 << 30;
-            far.crc_fits = false;
+            far.crc_is_valid = false;
             rig.fetch(&t, 0, fetched(5, vec![far]))
         };
         fires(reading(false), "returned other data");
@@ -225,7 +231,7 @@ mod tests {
             let mut rig = Rig::<AckedDurability>::new();
             passes(rig.produce(&t, &one, 0));
             passes(rig.produce(&t, &two, 2));
-            rig.last_reading();
+            rig.start_final_read();
             passes(rig.fetch(&t, 0, last));
             rig.over()
         };
@@ -244,7 +250,7 @@ mod tests {
             if damaged {
                 rig.damage(&t, 2);
             }
-            rig.last_reading();
+            rig.start_final_read();
             passes(rig.fetch(&t, 0, fetched(5, vec![shown(&one, 0)])));
             let nothing = fetched(5, Vec::new());
             passes(rig.fetch(&t, 2, Fetched { error, ..nothing }));
@@ -263,7 +269,7 @@ mod tests {
             let mut rig = Rig::<AckedDurability>::new();
             rig.know(&t);
             passes(rig.fetch(&t, 0, both()));
-            rig.last_reading();
+            rig.start_final_read();
             passes(rig.fetch(&t, 0, last));
             rig.over()
         };
@@ -279,7 +285,7 @@ mod tests {
             passes(rig.produce(&t, &one, 0));
             rig.die(Death::PowerCut);
             rig.start();
-            rig.last_reading();
+            rig.start_final_read();
             passes(rig.fetch(&t, 0, fetched(0, Vec::new())));
             rig.over()
         };

@@ -21,7 +21,7 @@ impl Oracle for AcksZero {
 
     fn see(&mut self, _scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Asked(asked) => {
+            Seen::SentRequest(asked) => {
                 if let Ask::Produce { acks: 0, parts, .. } = &asked.ask
                     && parts
                         .iter()
@@ -52,7 +52,7 @@ mod tests {
 
     use super::super::rig::{self, Rig, fires, passes};
     use super::*;
-    use crate::history::{Asked, Batch};
+    use crate::history::{Batch, SentRequest};
 
     /// Sends a corrupt batch between two requests, and returns the verdicts on their responses.
     fn history(acks: i16) -> [Verdict; 2] {
@@ -71,7 +71,7 @@ mod tests {
             rig.answer(&after, &versions),
         ];
         // Other connections are not affected.
-        let elsewhere = Asked { link: 2, ..after };
+        let elsewhere = SentRequest { link: 2, ..after };
         passes(rig.answer(&elsewhere, &versions));
         verdicts
     }

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use super::forgotten::Forgotten;
 use super::{Oracle, Rehearsal, Scene, Verdict, excuses, fired};
 use crate::group_log;
-use crate::groups::{Commit, GroupAsk, GroupReply, Who};
-use crate::history::{Ask, Asked, Named, Reply, Seen};
+use crate::groups::{Commit, GroupRequest, GroupResponse, Who};
+use crate::history::{Ask, Named, Reply, Seen, SentRequest};
 use crate::script::Nanos;
 
 /// A group, a topic and a partition.
@@ -92,7 +92,7 @@ impl Oracle for Commits {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.forgotten.see(scene, seen);
         match seen {
-            Seen::Asked(asked) => {
+            Seen::SentRequest(asked) => {
                 if let Ask::Group(ask) = &asked.ask {
                     self.asked(asked, ask);
                 }
@@ -105,7 +105,7 @@ impl Oracle for Commits {
             Seen::Died { how, .. } if excuses::loses(scene, how) => self.forget(|_| true),
             Seen::Started { .. } => {
                 let since = self.started;
-                self.forget(|group| excuses::hurt_since(scene, group, since));
+                self.forget(|group| excuses::group_corrupted_since(scene, group, since));
                 self.started = scene.at;
             }
             _ => {}
@@ -127,7 +127,9 @@ impl Oracle for Commits {
         let now = scene.at + rehearsal.lasted;
         for key in self.made.keys() {
             let (group, topic, index) = key;
-            if excuses::hurt_since(scene, group, 0) || !excuses::has_replica_of(scene, group) {
+            if excuses::group_corrupted_since(scene, group, 0)
+                || !excuses::has_replica_of(scene, group)
+            {
                 continue;
             }
             let of = (Arc::clone(topic), *index);
@@ -172,13 +174,13 @@ impl Commits {
         }
     }
 
-    fn asked(&mut self, asked: &Asked, ask: &GroupAsk) {
+    fn asked(&mut self, asked: &SentRequest, ask: &GroupRequest) {
         let deletion = Deleted {
             asked: asked.at,
             done: None,
         };
         match ask {
-            GroupAsk::Commit { who, parts } => {
+            GroupRequest::Commit { who, parts } => {
                 for (named, commit) in parts {
                     let of = self.made.entry(key(&who.group, named)).or_default();
                     let made = SentCommit {
@@ -193,17 +195,17 @@ impl Commits {
                     of.insert(Arc::clone(&commit.metadata), made);
                 }
             }
-            GroupAsk::DeleteOffsets { group, parts } => {
+            GroupRequest::DeleteOffsets { group, parts } => {
                 for named in parts {
                     let of = self.deleted.entry(key(group, named)).or_default();
                     of.insert(asked.number, deletion);
                 }
             }
-            GroupAsk::Delete { group } => {
+            GroupRequest::Delete { group } => {
                 let of = self.ended.entry(Arc::clone(group)).or_default();
                 of.insert(asked.number, deletion);
             }
-            GroupAsk::Join { who, topics, .. } if !who.member.is_empty() => {
+            GroupRequest::Join { who, topics, .. } if !who.member.is_empty() => {
                 let topics: BTreeSet<Arc<str>> = topics.iter().cloned().collect();
                 let wants = self.wants.entry(Arc::clone(&who.member));
                 let wants = wants.or_insert_with(|| topics.clone());
@@ -216,12 +218,12 @@ impl Commits {
     fn answered(
         &mut self,
         scene: &Scene<'_>,
-        asked: &Asked,
-        ask: &GroupAsk,
-        reply: &GroupReply,
+        asked: &SentRequest,
+        ask: &GroupRequest,
+        reply: &GroupResponse,
     ) -> Verdict {
         match (ask, reply) {
-            (GroupAsk::Commit { who, parts }, GroupReply::Commit { parts: said }) => {
+            (GroupRequest::Commit { who, parts }, GroupResponse::Commit { parts: said }) => {
                 for (named, error) in said {
                     let commit = parts.iter().find(|(of, _)| of == named);
                     if let Some((_, commit)) = commit {
@@ -231,12 +233,12 @@ impl Commits {
                 let succeeded = said.iter().any(|(_, error)| *error == 0);
                 self.check_member(asked, who, succeeded)
             }
-            (GroupAsk::Heartbeat { who }, GroupReply::Heartbeat { error }) => {
+            (GroupRequest::Heartbeat { who }, GroupResponse::Heartbeat { error }) => {
                 self.check_member(asked, who, *error == 0)
             }
             (
-                GroupAsk::DeleteOffsets { group, .. },
-                GroupReply::DeleteOffsets { error: 0, parts },
+                GroupRequest::DeleteOffsets { group, .. },
+                GroupResponse::DeleteOffsets { error: 0, parts },
             ) => {
                 for (named, _) in parts.iter().filter(|(_, error)| *error == 0) {
                     let of = self.deleted.entry(key(group, named)).or_default();
@@ -246,7 +248,7 @@ impl Commits {
                 }
                 Ok(())
             }
-            (GroupAsk::Delete { group }, GroupReply::Delete { error: 0 }) => {
+            (GroupRequest::Delete { group }, GroupResponse::Delete { error: 0 }) => {
                 let of = self.ended.entry(Arc::clone(group)).or_default();
                 if let Some(deleted) = of.get_mut(&asked.number) {
                     deleted.done = Some(scene.at);
@@ -254,10 +256,10 @@ impl Commits {
                 Ok(())
             }
             (
-                GroupAsk::Fetch {
+                GroupRequest::Fetch {
                     group, parts, who, ..
                 },
-                GroupReply::Fetch {
+                GroupResponse::Fetch {
                     error: 0,
                     parts: said,
                 },
@@ -285,7 +287,7 @@ impl Commits {
     }
 
     /// Reports a missing offset if a later request shows that its member is still in the group.
-    fn check_member(&mut self, asked: &Asked, who: &Who, succeeded: bool) -> Verdict {
+    fn check_member(&mut self, asked: &SentRequest, who: &Who, succeeded: bool) -> Verdict {
         let misses = self.missing.get(&who.member);
         if misses.is_none_or(|(since, _)| asked.at < *since) {
             return Ok(());
@@ -299,7 +301,7 @@ impl Commits {
     fn shown(
         &mut self,
         scene: &Scene<'_>,
-        asked: &Asked,
+        asked: &SentRequest,
         group: &Arc<str>,
         wanted: Option<&[Named]>,
         who: Option<&Who>,
@@ -411,7 +413,7 @@ impl Commits {
     fn absent(
         &mut self,
         scene: &Scene<'_>,
-        asked: &Asked,
+        asked: &SentRequest,
         who: Option<&Who>,
         key: &Key,
     ) -> Verdict {
@@ -423,7 +425,7 @@ impl Commits {
             "#{}: {group} has nothing for {topic}-{index}, but commit #{} was acknowledged",
             asked.number, made.number
         );
-        if !(excuses::may_have_looked(scene) && made.may_have_expired(scene, scene.at)) {
+        if !(excuses::may_have_checked_expiry(scene) && made.may_have_expired(scene, scene.at)) {
             return fired(NAME, what);
         }
         // The member was in the group when it committed.
@@ -531,7 +533,7 @@ mod tests {
             let lost = rig.ask(commit(&who("a", 3), 5, "old"));
             passes(rig.see(&Seen::Lost(&lost)));
             let asked = rig.ask(commit(&who("b", generation), 9, "new"));
-            let asked = Asked { link: 2, ..asked };
+            let asked = SentRequest { link: 2, ..asked };
             passes(rig.answer(&asked, &committed(0)));
             let of = rig.oracle.made.values_mut().flat_map(BTreeMap::values_mut);
             let lost = of.into_iter().find(|made| made.offset == 5);
@@ -547,9 +549,9 @@ mod tests {
         let mut rig = two();
         let group: Arc<str> = Arc::from("g1");
         let parts = vec![part()];
-        let ask = Ask::Group(GroupAsk::DeleteOffsets { group, parts });
+        let ask = Ask::Group(GroupRequest::DeleteOffsets { group, parts });
         let parts = vec![(part(), 0)];
-        let done = Reply::Group(GroupReply::DeleteOffsets { error: 0, parts });
+        let done = Reply::Group(GroupResponse::DeleteOffsets { error: 0, parts });
         passes(rig.exchange(ask, &done));
         passes(rig.exchange(look(None), &none()));
         rig.die(Death::Kill);

@@ -44,7 +44,7 @@ impl Oracle for Compaction {
     fn rehearsed(&mut self, scene: &Scene<'_>, rehearsal: &Rehearsal<'_>) -> Verdict {
         for (partition, log) in scene.logs(scene.media) {
             let hurt = scene.atlas.damaged_from(partition).is_some();
-            let gone = scene.ledger.may_be_gone(&partition.topic);
+            let gone = scene.ledger.may_be_deleted(&partition.topic);
             if hurt || gone || !scene.ledger.is_compacted(partition) {
                 continue;
             }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::history::{Ask, Asked, Named, Partition, Reply, Seen};
+use crate::history::{Ask, Named, Partition, Reply, Seen, SentRequest};
 
 #[derive(Clone, Debug, Default)]
 pub struct Deletions {
@@ -24,7 +24,7 @@ impl Oracle for Deletions {
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Asked(asked) => {
+            Seen::SentRequest(asked) => {
                 if let Ask::Fetch { .. } | Ask::ListOffsets { .. } = asked.ask {
                     self.open.insert(asked.number, self.answers);
                 }
@@ -64,7 +64,7 @@ impl Deletions {
     fn deleted(
         &mut self,
         scene: &Scene<'_>,
-        asked: &Asked,
+        asked: &SentRequest,
         answers: &[(Named, i64, i16)],
     ) -> Verdict {
         let Ask::DeleteRecords { parts } = &asked.ask else {

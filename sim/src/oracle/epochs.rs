@@ -40,10 +40,10 @@ impl Oracle for Epochs {
                     };
                     // An offset at or above the high watermark has no batch to compare with.
                     let book = scene.ledger.books.get(&partition);
-                    let told = book.map_or(0, |book| book.told_before(asked.at).1);
+                    let told = book.map_or(0, |book| book.offsets_seen_before(asked.at).1);
                     // The last stable offset is reported with the leader's current epoch.
                     let is_checked = listed.error == 0
-                        && !scene.is_held_up(asked, named)
+                        && !scene.may_stop_at_open_transaction(asked, named)
                         && scene.is_from_leader(asked, named);
                     if is_checked && (0..told).contains(&listed.offset) {
                         let reported = Reported::At {
@@ -101,12 +101,18 @@ fn check(scene: &Scene<'_>, at: Nanos, partition: Partition, reported: &Reported
         return Ok(());
     };
     let struck = book.struck.is_some_and(|struck| struck >= at);
-    let gone = scene.ledger.may_be_gone(&partition.topic);
+    let gone = scene.ledger.may_be_deleted(&partition.topic);
     let damaged = scene.atlas.damaged_from(partition).is_some();
-    if struck || gone || damaged || scene.atlas.hurt_epochs() {
+    if struck || gone || damaged || scene.atlas.has_corrupt_epoch_checkpoint() {
         return Ok(());
     }
     let odd = match *reported {
+        // A replica that fetched a compacted log has no epoch for offsets before its first batch.
+        Reported::At { epoch: -1, .. }
+            if scene.script.is_cluster() && scene.ledger.is_compacted(partition) =>
+        {
+            None
+        }
         Reported::At { offset, epoch } => at_offset(book, offset, epoch),
         // The newest epoch ends at the log end offset, which a crash may lower.
         Reported::Ends { .. } if scene.ledger.died_since(at) => None,

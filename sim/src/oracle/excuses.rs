@@ -9,7 +9,7 @@ use ottla_coordinator::partition_of;
 use super::Scene;
 use crate::atlas::Entry;
 use crate::group_log::TOPIC;
-use crate::groups::GroupReply;
+use crate::groups::GroupResponse;
 use crate::history::{Ask, Death, Reply, Seen};
 use crate::ledger::Sent;
 use crate::observer::ClusterEvent;
@@ -38,9 +38,9 @@ pub(super) fn setting(scene: &Scene<'_>, name: &str, otherwise: u64) -> u64 {
 
 /// Whether the disk was wiped or the group's log corrupted since then. Both happen while the node
 /// is down, so its later responses are reliable.
-pub(super) fn hurt_since(scene: &Scene<'_>, group: &str, since: Nanos) -> bool {
+pub(super) fn group_corrupted_since(scene: &Scene<'_>, group: &str, since: Nanos) -> bool {
     let partitions = setting(scene, "offsets.topic.num.partitions", PARTITIONS) as i32;
-    hurt_log_since(scene, partition_of(group, partitions), since)
+    log_corrupted_since(scene, partition_of(group, partitions), since)
 }
 
 /// Whether the node has a replica of this group's log. A single node is expected to have all.
@@ -51,8 +51,8 @@ pub(super) fn has_replica_of(scene: &Scene<'_>, group: &str) -> bool {
     !scene.script.is_cluster() || partition.is_some_and(|it| it.replicas.contains(&scene.node))
 }
 
-/// As [`hurt_since`], for a partition of `__consumer_offsets`.
-pub(super) fn hurt_log_since(scene: &Scene<'_>, index: i32, since: Nanos) -> bool {
+/// As [`group_corrupted_since`], for a partition of `__consumer_offsets`.
+pub(super) fn log_corrupted_since(scene: &Scene<'_>, index: i32, since: Nanos) -> bool {
     let dir = format!("{TOPIC}-{index}/");
     let hurts = |entry: &Entry| match entry {
         Entry::Wiped => true,
@@ -87,7 +87,7 @@ pub(super) fn loses(scene: &Scene<'_>, how: &Death) -> bool {
 
 /// Whether a coordinator may have checked for expired offsets. It does so periodically, and when a
 /// topic is deleted.
-pub(super) fn may_have_looked(scene: &Scene<'_>) -> bool {
+pub(super) fn may_have_checked_expiry(scene: &Scene<'_>) -> bool {
     let often = setting(scene, "offsets.retention.check.interval.ms", CHECKS);
     scene.at >= often * MS || !scene.ledger.unsure.is_empty()
 }
@@ -112,7 +112,12 @@ pub(super) fn forgets(scene: &Scene<'_>, topic: &str, index: i32, id: i64, now: 
         let newest = sent.batch.records.iter().map(|(_, time)| *time).max();
         newest.is_none_or(|newest| latest - newest >= kept)
     };
-    scene.clock.aged(0, now, now) >= kept || its_own.any(is_old)
+    // A replica that starts again at its leader's log start offset has no earlier producer state.
+    let mut partitions = scene.observer.partitions.iter();
+    let restarted = scene.script.is_cluster()
+        && partitions
+            .any(|(id, it)| *it.topic == *topic && id.index == index && it.highest_start > 0);
+    scene.clock.aged(0, now, now) >= kept || restarted || its_own.any(is_old)
 }
 
 /// Since when each group's coordinator is known to be loaded. Until then, as in Kafka, heartbeats
@@ -161,32 +166,32 @@ fn loading(error: i16) -> bool {
 }
 
 /// Whether a response shows that the coordinator has loaded the group.
-fn is_loaded(reply: &GroupReply) -> bool {
+fn is_loaded(reply: &GroupResponse) -> bool {
     match reply {
-        GroupReply::Join { error, .. }
-        | GroupReply::Sync { error, .. }
-        | GroupReply::Leave { error } => *error == 0,
+        GroupResponse::Join { error, .. }
+        | GroupResponse::Sync { error, .. }
+        | GroupResponse::Leave { error } => *error == 0,
         // The oldest versions report the error for each partition.
-        GroupReply::Fetch { error, parts } => {
+        GroupResponse::Fetch { error, parts } => {
             *error == 0 && parts.iter().all(|(.., error)| !loading(*error))
         }
-        GroupReply::Heartbeat { error } => matches!(error, 22 | 25 | 27),
-        GroupReply::Commit { parts } => parts.iter().any(|(_, error)| *error == 0),
+        GroupResponse::Heartbeat { error } => matches!(error, 22 | 25 | 27),
+        GroupResponse::Commit { parts } => parts.iter().any(|(_, error)| *error == 0),
         _ => false,
     }
 }
 
 /// Whether a response shows that the coordinator is loading or has resigned.
-fn is_loading(reply: &GroupReply) -> bool {
+fn is_loading(reply: &GroupResponse) -> bool {
     match reply {
-        GroupReply::Join { error, .. }
-        | GroupReply::Sync { error, .. }
-        | GroupReply::Leave { error }
-        | GroupReply::Heartbeat { error } => loading(*error),
-        GroupReply::Fetch { error, parts } => {
+        GroupResponse::Join { error, .. }
+        | GroupResponse::Sync { error, .. }
+        | GroupResponse::Leave { error }
+        | GroupResponse::Heartbeat { error } => loading(*error),
+        GroupResponse::Fetch { error, parts } => {
             loading(*error) || parts.iter().any(|(.., error)| loading(*error))
         }
-        GroupReply::Commit { parts } => parts.iter().any(|(_, error)| loading(*error)),
+        GroupResponse::Commit { parts } => parts.iter().any(|(_, error)| loading(*error)),
         _ => false,
     }
 }
@@ -219,7 +224,7 @@ pub(super) fn turns(scene: &Scene<'_>) -> Nanos {
 }
 
 /// Whether `queued.max.request.bytes` is so low that a request may wait until others have arrived.
-pub(super) fn is_cramped(scene: &Scene<'_>) -> bool {
+pub(super) fn has_small_request_queue(scene: &Scene<'_>) -> bool {
     let room = scene.script.settings.get("queued.max.request.bytes");
     let room = room.and_then(|value| value.parse::<u64>().ok());
     room.is_some_and(|room| room < AMPLE_QUEUE_BYTES || room < 2 * largest_request(scene))
@@ -296,7 +301,7 @@ mod tests {
                 metadata: "".into(),
             };
             let parts = vec![(topic("t", 1), none, error)];
-            GroupReply::Fetch { error: 0, parts }
+            GroupResponse::Fetch { error: 0, parts }
         };
         assert!(is_loaded(&fetched(0)) && !is_loading(&fetched(0)));
         assert!(is_loading(&fetched(14)) && !is_loaded(&fetched(14)));
@@ -326,7 +331,11 @@ mod tests {
         let mut rig = Rig::<NoRules>::with("offsets.topic.num.partitions", "2");
         let hurt = |rig: &mut Rig<NoRules>, group: &str, since: Nanos, wanted: bool| {
             passes(rig.judge(None, |_, scene| {
-                assert_eq!(hurt_since(scene, group, since), wanted, "{group}");
+                assert_eq!(
+                    group_corrupted_since(scene, group, since),
+                    wanted,
+                    "{group}"
+                );
                 Ok(())
             }));
         };

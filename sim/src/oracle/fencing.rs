@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::history::{Ask, Asked, Named, Partition, Reply, Seen};
+use crate::history::{Ask, Named, Partition, Reply, Seen, SentRequest};
 use crate::ledger::same;
 
 /// The epoch in a request, and the highest epoch that clients had seen when it was sent.
@@ -43,7 +43,7 @@ impl Oracle for Fencing {
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Asked(asked) => {
+            Seen::SentRequest(asked) => {
                 let requested = self.requested(scene, asked);
                 if !requested.is_empty() {
                     self.open.insert(asked.number, requested);
@@ -68,7 +68,7 @@ impl Oracle for Fencing {
 }
 
 impl Fencing {
-    fn requested(&self, scene: &Scene<'_>, asked: &Asked) -> Vec<RequestedEpoch> {
+    fn requested(&self, scene: &Scene<'_>, asked: &SentRequest) -> Vec<RequestedEpoch> {
         let (parts, epochs): (Vec<&Named>, _) = match &asked.ask {
             Ask::Fetch { wanted, epochs, .. } => (wanted.iter().map(|of| &of.0).collect(), epochs),
             Ask::ListOffsets { parts, epochs, .. } => {
@@ -124,7 +124,7 @@ impl Fencing {
         )
     }
 
-    fn learn(&mut self, scene: &Scene<'_>, asked: &Asked, reply: &Reply) {
+    fn learn(&mut self, scene: &Scene<'_>, asked: &SentRequest, reply: &Reply) {
         let mut told = Vec::new();
         match reply {
             Reply::Metadata { topics } => {
@@ -162,7 +162,7 @@ impl Fencing {
     fn over(&self, scene: &Scene<'_>) -> Verdict {
         for (partition, epoch, error) in &self.answers {
             let last = self.told.get(partition);
-            let Some(last) = last.filter(|_| !scene.ledger.may_be_gone(&partition.topic)) else {
+            let Some(last) = last.filter(|_| !scene.ledger.may_be_deleted(&partition.topic)) else {
                 continue;
             };
             let odd = match *error {
@@ -274,7 +274,7 @@ mod tests {
             let mut rig = Rig::new();
             led(&mut rig, &topic, 3);
             rig.exchange(ask, &reply)?;
-            rig.last_reading();
+            rig.start_final_read();
             led(&mut rig, &topic, 4);
             rig.over()
         })

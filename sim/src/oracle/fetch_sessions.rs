@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::history::Asked;
+use crate::history::SentRequest;
 use crate::history::{Ask, Reply, Seen};
 use ottla_machine::NodeId;
 
@@ -65,7 +65,7 @@ impl FetchSessions {
 
     fn answered(
         &mut self,
-        asked: &Asked,
+        asked: &SentRequest,
         (id, epoch): (i32, i32),
         error: i16,
         given: i32,

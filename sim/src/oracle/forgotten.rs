@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Scene, excuses};
-use crate::groups::{GroupAsk, GroupReply, Who};
-use crate::history::{Ask, Asked, Reply, Seen};
+use crate::groups::{GroupRequest, GroupResponse, Who};
+use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::script::{MS, Nanos};
 
 /// The members and offsets that are known to exist.
@@ -63,7 +63,7 @@ impl Forgotten {
     /// Records an event.
     pub fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) {
         match seen {
-            Seen::Asked(asked) => self.asked(asked),
+            Seen::SentRequest(asked) => self.asked(asked),
             Seen::Answered(asked, Reply::Group(reply)) => self.answered(scene, asked, reply),
             _ => {}
         }
@@ -72,18 +72,18 @@ impl Forgotten {
     /// Whether this group may have been removed since then.
     pub fn since(&self, scene: &Scene<'_>, group: &Arc<str>, since: Nanos) -> bool {
         let known = self.groups.get(group);
-        excuses::may_have_looked(scene)
+        excuses::may_have_checked_expiry(scene)
             && !known.is_some_and(|known| known.has_existed_since(scene, group, since))
     }
 
-    fn asked(&mut self, asked: &Asked) {
+    fn asked(&mut self, asked: &SentRequest) {
         match &asked.ask {
-            Ask::Group(GroupAsk::Leave { who }) => {
+            Ask::Group(GroupRequest::Leave { who }) => {
                 let group = self.groups.entry(Arc::clone(&who.group)).or_default();
                 let member = group.members.entry(Arc::clone(&who.member)).or_default();
                 member.leaves = true;
             }
-            Ask::Group(GroupAsk::DeleteOffsets { group, parts }) => {
+            Ask::Group(GroupRequest::DeleteOffsets { group, parts }) => {
                 let group = self.groups.entry(Arc::clone(group)).or_default();
                 let parts = parts.iter();
                 let parts = parts.map(|named| (Arc::clone(&named.topic), named.index));
@@ -93,7 +93,7 @@ impl Forgotten {
         }
     }
 
-    fn answered(&mut self, scene: &Scene<'_>, asked: &Asked, reply: &GroupReply) {
+    fn answered(&mut self, scene: &Scene<'_>, asked: &SentRequest, reply: &GroupResponse) {
         let Ask::Group(ask) = &asked.ask else {
             return;
         };
@@ -103,13 +103,13 @@ impl Forgotten {
         let group = self.groups.entry(Arc::clone(group)).or_default();
         match (ask, reply) {
             (
-                GroupAsk::Join {
+                GroupRequest::Join {
                     who,
                     session_ms,
                     rebalance_ms,
                     ..
                 },
-                GroupReply::Join {
+                GroupResponse::Join {
                     error: 0, member, ..
                 },
             ) => {
@@ -120,10 +120,10 @@ impl Forgotten {
                 };
                 group.is_in(scene, asked, &who, Some(lasts));
             }
-            (GroupAsk::Sync { who, .. }, GroupReply::Sync { error: 0, .. }) => {
+            (GroupRequest::Sync { who, .. }, GroupResponse::Sync { error: 0, .. }) => {
                 group.is_in(scene, asked, who, None);
             }
-            (GroupAsk::Commit { parts, .. }, GroupReply::Commit { parts: said }) => {
+            (GroupRequest::Commit { parts, .. }, GroupResponse::Commit { parts: said }) => {
                 for (named, _) in said.iter().filter(|(_, error)| *error == 0) {
                     if parts.iter().any(|(of, _)| of == named) {
                         let of = (Arc::clone(&named.topic), named.index);
@@ -138,7 +138,7 @@ impl Forgotten {
 
 impl Group {
     /// Records an acknowledged commit.
-    fn committed(&mut self, scene: &Scene<'_>, asked: &Asked, of: (Arc<str>, i32)) {
+    fn committed(&mut self, scene: &Scene<'_>, asked: &SentRequest, of: (Arc<str>, i32)) {
         let (asked, at) = (asked.at, scene.at);
         let before = self.commits.get(&of);
         let before = before.filter(|kept| !kept.may_have_expired(scene));
@@ -147,7 +147,7 @@ impl Group {
     }
 
     /// Records a successful JoinGroup, which has the timeout `lasts`, or SyncGroup.
-    fn is_in(&mut self, scene: &Scene<'_>, asked: &Asked, who: &Who, lasts: Option<Nanos>) {
+    fn is_in(&mut self, scene: &Scene<'_>, asked: &SentRequest, who: &Who, lasts: Option<Nanos>) {
         if who.instance.is_some() {
             return;
         }
@@ -165,7 +165,7 @@ impl Group {
     fn has_existed_since(&self, scene: &Scene<'_>, name: &str, since: Nanos) -> bool {
         let whole = |from: Nanos| {
             from <= since
-                && !excuses::hurt_since(scene, name, from)
+                && !excuses::group_corrupted_since(scene, name, from)
                 && !excuses::lossy_since(scene, from)
         };
         let topics = &scene.ledger.topics;
@@ -239,7 +239,7 @@ mod tests {
         assert_may_be_removed(&mut rig, then, false);
         assert_may_be_removed(&mut rig, then - 1, true);
         // A requested deletion ends that guarantee.
-        rig.ask(Ask::Group(GroupAsk::DeleteOffsets {
+        rig.ask(Ask::Group(GroupRequest::DeleteOffsets {
             group: Arc::from("g1"),
             parts: vec![part()],
         }));

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use super::forgotten::Forgotten;
 use super::{Oracle, Scene, Verdict, excuses, fired};
-use crate::groups::{GroupAsk, GroupReply, Who};
-use crate::history::{Ask, Asked, Reply, Seen};
+use crate::groups::{GroupRequest, GroupResponse, Who};
+use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::script::Nanos;
 
 #[derive(Clone, Debug, Default)]
@@ -51,8 +51,8 @@ impl Oracle for Generations {
         self.loaded.see(scene, seen);
         self.forgotten.see(scene, seen);
         match seen {
-            Seen::Asked(Asked {
-                ask: Ask::Group(GroupAsk::Delete { group }),
+            Seen::SentRequest(SentRequest {
+                ask: Ask::Group(GroupRequest::Delete { group }),
                 ..
             }) => self.deleted.push(Arc::clone(group)),
             Seen::Answered(asked, Reply::Group(reply)) => {
@@ -70,33 +70,38 @@ impl Oracle for Generations {
 }
 
 impl Generations {
-    fn answered(&mut self, scene: &Scene<'_>, asked: &Asked, reply: &GroupReply) -> Verdict {
+    fn answered(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &SentRequest,
+        reply: &GroupResponse,
+    ) -> Verdict {
         let Ask::Group(ask) = &asked.ask else {
             return Ok(());
         };
         let (who, generation) = match (ask, reply) {
             (
-                GroupAsk::Join { who, .. },
-                GroupReply::Join {
+                GroupRequest::Join { who, .. },
+                GroupResponse::Join {
                     error: 0,
                     generation,
                     ..
                 },
             ) => (who, *generation),
-            (GroupAsk::Sync { who, .. }, GroupReply::Sync { error: 0, .. }) => {
+            (GroupRequest::Sync { who, .. }, GroupResponse::Sync { error: 0, .. }) => {
                 (who, who.generation)
             }
-            (GroupAsk::Heartbeat { who }, GroupReply::Heartbeat { error: 0 })
+            (GroupRequest::Heartbeat { who }, GroupResponse::Heartbeat { error: 0 })
                 if self.loaded.hears(scene, &who.group, asked.at) =>
             {
                 (who, who.generation)
             }
-            (GroupAsk::Commit { who, .. }, GroupReply::Commit { parts })
+            (GroupRequest::Commit { who, .. }, GroupResponse::Commit { parts })
                 if who.generation >= 0 && parts.iter().any(|(_, error)| *error == 0) =>
             {
                 (who, who.generation)
             }
-            (GroupAsk::Leave { who }, GroupReply::Leave { error: 0 }) => {
+            (GroupRequest::Leave { who }, GroupResponse::Leave { error: 0 }) => {
                 if self.is_certain(scene, who) {
                     self.left
                         .insert(Arc::clone(&who.group), (who.generation, scene.at));
@@ -143,7 +148,7 @@ impl Generations {
                 asked: asked.at,
                 at: scene.at,
                 // The response may have been in flight during a power loss.
-                durable: matches!(reply, GroupReply::Sync { .. })
+                durable: matches!(reply, GroupResponse::Sync { .. })
                     && !excuses::lossy_since(scene, asked.at),
             };
             // Keep the first and the last report of each number, because a lost number may be
@@ -165,7 +170,7 @@ impl Generations {
     /// Whether the group's generations may have restarted since then.
     fn may_have_reset(&self, scene: &Scene<'_>, group: &Arc<str>, since: Nanos) -> bool {
         self.deleted.contains(group)
-            || excuses::hurt_since(scene, group, since)
+            || excuses::group_corrupted_since(scene, group, since)
             || self.forgotten.since(scene, group, since)
     }
 
@@ -173,18 +178,18 @@ impl Generations {
     fn check_leader_rejoin(
         &mut self,
         scene: &Scene<'_>,
-        asked: &Asked,
-        ask: &GroupAsk,
-        reply: &GroupReply,
+        asked: &SentRequest,
+        ask: &GroupRequest,
+        reply: &GroupResponse,
     ) -> Verdict {
         match (ask, reply) {
-            (GroupAsk::Sync { who, .. }, _) => {
+            (GroupRequest::Sync { who, .. }, _) => {
                 let of = (Arc::clone(&who.group), Arc::clone(&who.member));
                 self.synced.insert(of, (who.generation, scene.at));
             }
             (
-                GroupAsk::Join { who, .. },
-                GroupReply::Join {
+                GroupRequest::Join { who, .. },
+                GroupResponse::Join {
                     generation,
                     leader,
                     member,
@@ -229,11 +234,11 @@ impl Generations {
     fn check_no_member_left(
         &self,
         scene: &Scene<'_>,
-        asked: &Asked,
-        ask: &GroupAsk,
+        asked: &SentRequest,
+        ask: &GroupRequest,
         generation: i32,
     ) -> Verdict {
-        let (GroupAsk::Sync { who, .. } | GroupAsk::Heartbeat { who }) = ask else {
+        let (GroupRequest::Sync { who, .. } | GroupRequest::Heartbeat { who }) = ask else {
             return Ok(());
         };
         let left = self.left.get(&who.group);
@@ -349,7 +354,7 @@ mod tests {
         let a = who("a", 5);
         passes(rig.exchange(join(&a), &joined(&a, &["a"])));
         let group = Arc::from("g1");
-        rig.ask(Ask::Group(GroupAsk::Delete { group }));
+        rig.ask(Ask::Group(GroupRequest::Delete { group }));
         let again = who("a", 1);
         passes(rig.exchange(join(&again), &joined(&again, &["a"])));
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_coordinator::{Groups, StoredGroup};
 
 use super::{Oracle, Scene, Verdict, excuses, fired};
-use crate::group_log::{self, Formed, Group};
+use crate::group_log::{self, Group, GroupMetadataRecord};
 use crate::groups::Commit;
 use crate::observer::ReplicaState;
 use ottla_machine::NodeId;
@@ -71,7 +71,7 @@ fn compare(scene: &Scene<'_>, selected: impl Fn(i32) -> bool) -> Verdict {
     };
     for (partition, groups, end) in broker.groups() {
         let dir = format!("{}-{}", group_log::TOPIC, partition.index);
-        if !selected(partition.index) || excuses::hurt_log_since(scene, partition.index, 0) {
+        if !selected(partition.index) || excuses::log_corrupted_since(scene, partition.index, 0) {
             continue;
         }
         let mut replayed = BTreeMap::new();
@@ -116,7 +116,7 @@ fn shown(stored: &StoredGroup) -> Group {
             let id = Arc::clone(&member.id);
             (id, member.instance.clone(), member.assignment.clone())
         });
-        Formed {
+        GroupMetadataRecord {
             generation: it.generation,
             protocol: it.protocol.clone(),
             leader: it.leader.clone(),

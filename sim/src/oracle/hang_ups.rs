@@ -5,6 +5,7 @@
 //! - The request may have crossed the close of an idle connection.
 //! - The connection has never been served, so it may exceed `max.connections`.
 //! - It carried a request that is rejected by closing: acks=0, or a Produce version below 3.
+//! - An older controller may lack the version of a forwarded request. Kafka closes then too.
 //! - A disk stall may have blocked the response for the idle timeout. The node cannot distinguish
 //!   that from a client that does not read.
 
@@ -13,10 +14,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::excuses::{is_cramped, setting, stalled, turns};
+use super::excuses::{has_small_request_queue, setting, stalled, turns};
 use super::{Oracle, Scene, Verdict, fired};
-use crate::groups::GroupAsk;
-use crate::history::{Ask, Asked, Seen};
+use crate::groups::GroupRequest;
+use crate::history::{Ask, Seen, SentRequest};
 use crate::script::{MS, Nanos};
 
 #[derive(Clone, Debug, Default)]
@@ -41,7 +42,7 @@ impl Oracle for HangUps {
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Asked(asked) => {
+            Seen::SentRequest(asked) => {
                 if let Ask::Produce { acks, .. } = &asked.ask
                     && (*acks == 0 || asked.version < PRODUCE_SINCE)
                 {
@@ -63,17 +64,19 @@ impl Oracle for HangUps {
 }
 
 impl HangUps {
-    fn check(&self, scene: &Scene<'_>, asked: &Asked) -> Verdict {
+    fn check(&self, scene: &Scene<'_>, asked: &SentRequest) -> Verdict {
         let Some(served) = self.served.get(&asked.link) else {
             return Ok(());
         };
-        let may_end = self.ended.contains(&asked.link);
+        let has_older = scene.script.topology.nodes.iter().any(|node| node.older);
+        let may_end =
+            self.ended.contains(&asked.link) || has_older && matches!(asked.ask, Ask::Admin(_));
         let journey = round_trip(scene, asked);
         // The request may have crossed an earlier close.
         let before = asked.at.saturating_sub(journey);
         let disturbed = scene.ledger.died_since(before)
-            || scene.atlas.of(asked.node).heard_since(asked.client) > before;
-        let cramped = is_cramped(scene);
+            || scene.atlas.of(asked.node).connected_since(asked.client) > before;
+        let cramped = has_small_request_queue(scene);
         let age = scene.at - asked.at;
         let crossed = age <= journey && scene.at - served + journey >= idle(scene);
         if may_end || disturbed || cramped || stuck(scene, age) || crossed {
@@ -102,7 +105,7 @@ fn stuck(scene: &Scene<'_>, age: Nanos) -> bool {
 }
 
 /// The worst-case time for the request to arrive and a close to travel back.
-fn round_trip(scene: &Scene<'_>, asked: &Asked) -> Nanos {
+fn round_trip(scene: &Scene<'_>, asked: &SentRequest) -> Nanos {
     let bytes = match &asked.ask {
         Ask::Produce { parts, .. } => parts.iter().map(|(_, batch)| batch.bytes).sum(),
         Ask::Fetch { wanted, .. } => 100 * wanted.len(),
@@ -115,13 +118,13 @@ fn round_trip(scene: &Scene<'_>, asked: &Asked) -> Nanos {
 }
 
 /// The approximate size of a group request, in bytes.
-fn group_request_bytes(ask: &GroupAsk) -> usize {
+fn group_request_bytes(ask: &GroupRequest) -> usize {
     let words =
         |words: &[(Arc<str>, Bytes)]| words.iter().map(|(_, bytes)| 100 + bytes.len()).sum();
     match ask {
-        GroupAsk::Join { protocols, .. } => words(protocols),
-        GroupAsk::Sync { assignments, .. } => words(assignments),
-        GroupAsk::Commit { parts, .. } => {
+        GroupRequest::Join { protocols, .. } => words(protocols),
+        GroupRequest::Sync { assignments, .. } => words(assignments),
+        GroupRequest::Commit { parts, .. } => {
             let each = parts.iter().map(|(_, commit)| 50 + commit.metadata.len());
             each.sum()
         }

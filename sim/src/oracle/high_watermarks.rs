@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::history::{Ask, Asked, Named, Partition, Reply, Seen};
+use crate::history::{Ask, Named, Partition, Reply, Seen, SentRequest};
 use crate::ledger::same;
 use crate::script::Nanos;
 
@@ -51,7 +51,8 @@ impl Oracle for HighWatermarks {
                 };
                 for (named, listed) in answers.iter().filter(|(_, listed)| listed.error == 0) {
                     let latest = |(of, time): &(Named, i64)| same(of, named) && *time == LATEST;
-                    if parts.iter().any(latest) && !scene.is_held_up(asked, named) {
+                    if parts.iter().any(latest) && !scene.may_stop_at_open_transaction(asked, named)
+                    {
                         self.check(scene, asked, named, listed.offset)?;
                         self.record(scene, asked, named, listed.offset);
                     }
@@ -64,7 +65,7 @@ impl Oracle for HighWatermarks {
 }
 
 impl HighWatermarks {
-    fn check(&self, scene: &Scene<'_>, asked: &Asked, named: &Named, end: i64) -> Verdict {
+    fn check(&self, scene: &Scene<'_>, asked: &SentRequest, named: &Named, end: i64) -> Verdict {
         let Some(partition) = scene.ledger.sure(named) else {
             return Ok(());
         };
@@ -91,7 +92,7 @@ impl HighWatermarks {
         )
     }
 
-    fn record(&mut self, scene: &Scene<'_>, asked: &Asked, named: &Named, end: i64) {
+    fn record(&mut self, scene: &Scene<'_>, asked: &SentRequest, named: &Named, end: i64) {
         let Some(partition) = scene.ledger.sure(named) else {
             return;
         };
@@ -145,7 +146,7 @@ mod tests {
             let ask = rig::list_offsets(&topic, LATEST);
             let list = rig.ask(ask);
             let fetch = rig.ask(rig::fetch(&topic, 0));
-            let fetch = Asked { link, ..fetch };
+            let fetch = SentRequest { link, ..fetch };
             let told = Reply::ListOffsets {
                 parts: vec![(topic.clone(), latest(5))],
             };

@@ -75,7 +75,8 @@ impl Oracle for Idempotence {
 fn is_known(scene: &Scene<'_>, named: &Named) -> bool {
     scene.ledger.sure(named).is_some_and(|partition| {
         let book = scene.ledger.books.get(&partition);
-        book.is_none_or(|book| book.struck.is_none()) && !scene.atlas.hurt_producers(partition)
+        book.is_none_or(|book| book.struck.is_none())
+            && !scene.atlas.has_corrupt_producer_snapshot(partition)
     })
 }
 
@@ -154,7 +155,7 @@ fn check_offset(
     let Some(producer) = batch.producer else {
         return Ok(());
     };
-    if scene.atlas.hurt_producers(partition) {
+    if scene.atlas.has_corrupt_producer_snapshot(partition) {
         return Ok(());
     }
     let other = book
@@ -184,7 +185,9 @@ fn forgets(scene: &Scene<'_>, partition: Partition, id: i64) -> bool {
 /// Checks the fetched batches for duplicates and sequence gaps at the end of the run.
 fn over(scene: &Scene<'_>) -> Verdict {
     let books = scene.ledger.books.iter();
-    for (partition, book) in books.filter(|(of, _)| !scene.atlas.hurt_producers(**of)) {
+    for (partition, book) in
+        books.filter(|(of, _)| !scene.atlas.has_corrupt_producer_snapshot(**of))
+    {
         let mut copies: BTreeMap<(u32, u32, u16), u32> = BTreeMap::new();
         let mut last: BTreeMap<i64, (Producer, i32)> = BTreeMap::new();
         let mut next = None;

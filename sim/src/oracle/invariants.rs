@@ -51,7 +51,7 @@ fn broker_to_check<'a>(scene: &Scene<'a>) -> Option<&'a Broker> {
 fn holds(check: impl FnOnce()) -> Verdict {
     match catch_unwind(AssertUnwindSafe(check)) {
         Ok(()) => Ok(()),
-        Err(payload) => fired(NAME, crate::panics::words(&*payload)),
+        Err(payload) => fired(NAME, crate::panics::message(&*payload)),
     }
 }
 

@@ -11,9 +11,9 @@ use ottla_protocol::ErrorCode;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::atlas::Entry;
-use crate::groups::{GroupAsk, GroupReply};
-use crate::history::{Ask, Asked, Named, Reply, Seen};
-use crate::transactions::{TransactionAsk, TransactionReply};
+use crate::groups::{GroupRequest, GroupResponse};
+use crate::history::{Ask, Named, Reply, Seen, SentRequest};
+use crate::transactions::{TransactionRequest, TransactionResponse};
 
 #[derive(Clone, Debug, Default)]
 pub struct KnownErrors {
@@ -108,12 +108,12 @@ fn errors(reply: &Reply) -> Vec<(Option<&Named>, i16)> {
         Reply::DeleteRecords { parts } => parts.iter().map(|(.., error)| (None, *error)).collect(),
         Reply::Metadata { topics } => topics.iter().map(|it| (None, it.error)).collect(),
         Reply::Transaction(
-            TransactionReply::AddPartitions { parts } | TransactionReply::Commit { parts },
+            TransactionResponse::AddPartitions { parts } | TransactionResponse::Commit { parts },
         ) => parts.iter().map(|(_, error)| (None, *error)).collect(),
         Reply::Transaction(
-            TransactionReply::Init { error, .. }
-            | TransactionReply::AddOffsets { error }
-            | TransactionReply::End { error, .. },
+            TransactionResponse::Init { error, .. }
+            | TransactionResponse::AddOffsets { error }
+            | TransactionResponse::End { error, .. },
         )
         | Reply::InitProducerId { error, .. }
         | Reply::CreateTopic { error, .. }
@@ -125,7 +125,7 @@ fn errors(reply: &Reply) -> Vec<(Option<&Named>, i16)> {
 }
 
 /// Whether clients retry this error, or the request itself may deserve it.
-fn is_handled(scene: &Scene<'_>, asked: &Asked, error: ErrorCode) -> bool {
+fn is_handled(scene: &Scene<'_>, asked: &SentRequest, error: ErrorCode) -> bool {
     use ErrorCode as E;
     let is_coordinators = matches!(
         error,
@@ -133,7 +133,7 @@ fn is_handled(scene: &Scene<'_>, asked: &Asked, error: ErrorCode) -> bool {
     );
     let is_missing = matches!(error, E::UnknownTopicOrPartition | E::UnknownTopicId);
     let deserved: &[E] = match &asked.ask {
-        Ask::Transaction(TransactionAsk::Commit { .. }) => {
+        Ask::Transaction(TransactionRequest::Commit { .. }) => {
             let is_retried = error == E::ConcurrentTransactions && asked.version >= 5;
             return is_coordinators || is_missing || is_retried || error == E::RequestTimedOut;
         }
@@ -190,21 +190,21 @@ fn is_handled(scene: &Scene<'_>, asked: &Asked, error: ErrorCode) -> bool {
         || error == E::UnknownServerError && scene.atlas.entries().any(has_failed)
 }
 
-fn check_group(ask: &GroupAsk, reply: &GroupReply) -> Verdict {
+fn check_group(ask: &GroupRequest, reply: &GroupResponse) -> Verdict {
     match (ask, reply) {
-        (GroupAsk::Join { .. }, GroupReply::Join { error, .. }) => {
+        (GroupRequest::Join { .. }, GroupResponse::Join { error, .. }) => {
             check_code("JoinGroup", JOIN, *error)
         }
-        (GroupAsk::Sync { .. }, GroupReply::Sync { error, .. }) => {
+        (GroupRequest::Sync { .. }, GroupResponse::Sync { error, .. }) => {
             check_code("SyncGroup", SYNC, *error)
         }
-        (GroupAsk::Heartbeat { .. }, GroupReply::Heartbeat { error }) => {
+        (GroupRequest::Heartbeat { .. }, GroupResponse::Heartbeat { error }) => {
             check_code("Heartbeat", SYNC, *error)
         }
-        (GroupAsk::Commit { .. }, GroupReply::Commit { parts }) => parts
+        (GroupRequest::Commit { .. }, GroupResponse::Commit { parts }) => parts
             .iter()
             .try_for_each(|(_, error)| check_code("OffsetCommit", COMMIT, *error)),
-        (GroupAsk::Fetch { .. }, GroupReply::Fetch { error, parts }) => {
+        (GroupRequest::Fetch { .. }, GroupResponse::Fetch { error, parts }) => {
             check_code("OffsetFetch", FETCH, *error)?;
             let mut parts = parts.iter();
             parts.try_for_each(|(.., error)| check_code("OffsetFetch", FETCH, *error))
@@ -237,7 +237,7 @@ mod tests {
     fn group_apis_return_only_codes_that_consumers_handle() {
         let who = groups::who("m", 1);
         let sync = |error: ErrorCode| {
-            let reply = Reply::Group(GroupReply::Sync {
+            let reply = Reply::Group(GroupResponse::Sync {
                 error: error.code(),
                 assignment: bytes::Bytes::new(),
             });
@@ -290,11 +290,14 @@ mod tests {
         let commit = |version, error: ErrorCode| {
             let (id, producer, name) = ("x".into(), (7, 0), (1, 1));
             let (of, group, parts) = (Of { id, producer, name }, "g1".into(), Vec::new());
-            let ask = Ask::Transaction(TransactionAsk::Commit { of, group, parts });
+            let ask = Ask::Transaction(TransactionRequest::Commit { of, group, parts });
             let parts = vec![(groups::part(), error.code())];
             let mut rig = Rig::<KnownErrors>::new();
             rig.version = version;
-            rig.exchange(ask, &Reply::Transaction(TransactionReply::Commit { parts }))
+            rig.exchange(
+                ask,
+                &Reply::Transaction(TransactionResponse::Commit { parts }),
+            )
         };
         passes(commit(4, ErrorCode::NotCoordinator));
         passes(commit(5, ErrorCode::ConcurrentTransactions));

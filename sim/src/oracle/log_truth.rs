@@ -1,8 +1,8 @@
 //! The data at a fetched offset never changes. A fetch returns consecutive batches and records,
 //! starting at its fetch offset. Compaction may leave gaps.
 
-use super::{Oracle, Scene, Verdict, asked_from, fired};
-use crate::history::{BatchShown, Named, RecordShown, Reply, Seen};
+use super::{Oracle, Scene, Verdict, fetch_offset, fired};
+use crate::history::{FetchedBatch, FetchedRecord, Named, Reply, Seen};
 
 #[derive(Clone, Debug, Default)]
 pub struct LogTruth;
@@ -21,7 +21,7 @@ impl Oracle for LogTruth {
         for (named, fetched) in parts {
             let batches = scene.sound(asked, named, fetched);
             let compacted = scene.compacted(named);
-            check_consecutive(named, batches, asked_from(asked, named), compacted)?;
+            check_consecutive(named, batches, fetch_offset(asked, named), compacted)?;
             check_unchanged(scene, named, batches, compacted)?;
         }
         Ok(())
@@ -31,7 +31,7 @@ impl Oracle for LogTruth {
 /// Checks that the batches are consecutive, or only ordered if the log is `compacted`.
 fn check_consecutive(
     named: &Named,
-    batches: &[BatchShown],
+    batches: &[FetchedBatch],
     from: Option<i64>,
     compacted: bool,
 ) -> Verdict {
@@ -67,7 +67,7 @@ fn check_consecutive(
     Ok(())
 }
 
-fn check_records_consecutive(named: &Named, batch: &BatchShown, compacted: bool) -> Verdict {
+fn check_records_consecutive(named: &Named, batch: &FetchedBatch, compacted: bool) -> Verdict {
     let mut offsets = batch.records.iter().map(|(offset, ..)| *offset);
     let range = batch.base_offset..=batch.last_offset;
     let fits = match compacted {
@@ -77,7 +77,7 @@ fn check_records_consecutive(named: &Named, batch: &BatchShown, compacted: bool)
         }
         false => offsets.eq(range),
     };
-    if batch.crc_fits && !fits {
+    if batch.crc_is_valid && !fits {
         return fired(
             NAME,
             format!(
@@ -92,7 +92,7 @@ fn check_records_consecutive(named: &Named, batch: &BatchShown, compacted: bool)
 fn check_unchanged(
     scene: &Scene<'_>,
     named: &Named,
-    batches: &[BatchShown],
+    batches: &[FetchedBatch],
     compacted: bool,
 ) -> Verdict {
     let Some(partition) = scene.ledger.sure(named) else {
@@ -129,8 +129,8 @@ fn check_unchanged(
 }
 
 /// Whether two versions of a batch have the same last offset and agree on their common records.
-fn same_records(one: &BatchShown, other: &BatchShown) -> bool {
-    let differs = |record: &RecordShown| {
+fn same_records(one: &FetchedBatch, other: &FetchedBatch) -> bool {
+    let differs = |record: &FetchedRecord| {
         let twin = other
             .records
             .iter()
@@ -218,7 +218,7 @@ mod tests {
             }
             let mut far = shown(&one, 0);
             far.last_offset = 1 << 30;
-            far.crc_fits = false;
+            far.crc_is_valid = false;
             passes_or_fires(rig.fetch(&t, 0, fetched(5, vec![far])), damaged);
             rig.fetch(&t, 2, fetched(5, vec![shown(&two, 2)]))
         };

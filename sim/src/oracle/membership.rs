@@ -17,8 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Oracle, Scene, Verdict, excuses, fired};
-use crate::groups::{GroupAsk, GroupReply, Who};
-use crate::history::{Ask, Asked, Reply, Seen};
+use crate::groups::{GroupRequest, GroupResponse, Who};
+use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::script::{MS, Nanos};
 use shown::Shown;
 
@@ -112,9 +112,9 @@ impl Oracle for Membership {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.loaded.see(scene, seen);
         match seen {
-            Seen::Asked(asked) => self.asked(scene, asked),
+            Seen::SentRequest(asked) => self.asked(scene, asked),
             Seen::Lost(asked) => {
-                if let Ask::Group(GroupAsk::Join { who, .. }) = &asked.ask {
+                if let Ask::Group(GroupRequest::Join { who, .. }) = &asked.ask {
                     self.begun.insert(Arc::clone(&who.group), scene.at);
                 }
                 if let Some(member) = self.of(asked) {
@@ -135,14 +135,14 @@ impl Oracle for Membership {
 }
 
 /// The member that sends a request, if any.
-fn sender(asked: &Asked) -> Option<&Who> {
+fn sender(asked: &SentRequest) -> Option<&Who> {
     match &asked.ask {
         Ask::Group(
-            GroupAsk::Join { who, .. }
-            | GroupAsk::Sync { who, .. }
-            | GroupAsk::Heartbeat { who }
-            | GroupAsk::Leave { who }
-            | GroupAsk::Commit { who, .. },
+            GroupRequest::Join { who, .. }
+            | GroupRequest::Sync { who, .. }
+            | GroupRequest::Heartbeat { who }
+            | GroupRequest::Leave { who }
+            | GroupRequest::Commit { who, .. },
         ) => (!who.member.is_empty()).then_some(who),
         _ => None,
     }
@@ -153,15 +153,15 @@ fn of(who: &Who) -> MemberKey {
 }
 
 impl Membership {
-    fn of(&mut self, asked: &Asked) -> Option<&mut Member> {
+    fn of(&mut self, asked: &SentRequest) -> Option<&mut Member> {
         self.members.get_mut(&of(sender(asked)?))
     }
 
-    fn asked(&mut self, scene: &Scene<'_>, asked: &Asked) {
+    fn asked(&mut self, scene: &Scene<'_>, asked: &SentRequest) {
         let Ask::Group(ask) = &asked.ask else {
             return;
         };
-        if let GroupAsk::Join { who, .. } = ask
+        if let GroupRequest::Join { who, .. } = ask
             && let Some(instance) = &who.instance
         {
             let static_id = (Arc::clone(&who.group), Arc::clone(instance));
@@ -192,8 +192,8 @@ impl Membership {
         }
         member.open += 1;
         match ask {
-            GroupAsk::Leave { .. } => member.may_be_removed = true,
-            GroupAsk::Join {
+            GroupRequest::Leave { .. } => member.may_be_removed = true,
+            GroupRequest::Join {
                 session_ms,
                 rebalance_ms,
                 ..
@@ -205,12 +205,17 @@ impl Membership {
                     told.asked = None;
                 }
             }
-            GroupAsk::Sync { who, .. } => member.asked = Some(who.generation),
+            GroupRequest::Sync { who, .. } => member.asked = Some(who.generation),
             _ => {}
         }
     }
 
-    fn answered(&mut self, scene: &Scene<'_>, asked: &Asked, reply: &GroupReply) -> Verdict {
+    fn answered(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &SentRequest,
+        reply: &GroupResponse,
+    ) -> Verdict {
         let Ask::Group(ask) = &asked.ask else {
             return Ok(());
         };
@@ -220,13 +225,13 @@ impl Membership {
             member.ended = scene.at;
         }
         if let (
-            GroupAsk::Join {
+            GroupRequest::Join {
                 who,
                 session_ms,
                 rebalance_ms,
                 ..
             },
-            GroupReply::Join { error, member, .. },
+            GroupResponse::Join { error, member, .. },
         ) = (ask, reply)
         {
             if let Some(instance) = &who.instance {
@@ -246,16 +251,16 @@ impl Membership {
             return Ok(());
         };
         let error = match reply {
-            GroupReply::Heartbeat { error: 0 }
+            GroupResponse::Heartbeat { error: 0 }
                 if !self.loaded.hears(scene, &who.group, asked.at) =>
             {
                 return Ok(());
             }
-            GroupReply::Join { error, .. }
-            | GroupReply::Sync { error, .. }
-            | GroupReply::Heartbeat { error }
-            | GroupReply::Leave { error } => *error,
-            GroupReply::Commit { parts } => match parts.first() {
+            GroupResponse::Join { error, .. }
+            | GroupResponse::Sync { error, .. }
+            | GroupResponse::Heartbeat { error }
+            | GroupResponse::Leave { error } => *error,
+            GroupResponse::Commit { parts } => match parts.first() {
                 Some((_, error)) => *error,
                 None => return Ok(()),
             },
@@ -320,8 +325,14 @@ impl Membership {
     }
 
     /// Records the generation in a JoinGroup response.
-    fn shown(&mut self, scene: &Scene<'_>, asked: &Asked, group: &Arc<str>, reply: &GroupReply) {
-        let GroupReply::Join {
+    fn shown(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &SentRequest,
+        group: &Arc<str>,
+        reply: &GroupResponse,
+    ) {
+        let GroupResponse::Join {
             error,
             generation,
             member,
@@ -360,7 +371,7 @@ impl Membership {
     fn check_generation(
         &mut self,
         scene: &Scene<'_>,
-        asked: &Asked,
+        asked: &SentRequest,
         who: &Who,
         synced: bool,
     ) -> Verdict {
@@ -380,10 +391,10 @@ impl Membership {
     fn check_success(
         &mut self,
         scene: &Scene<'_>,
-        asked: &Asked,
+        asked: &SentRequest,
         who: &Who,
         silent: Option<Nanos>,
-        ask: &GroupAsk,
+        ask: &GroupRequest,
     ) -> Verdict {
         let member = self.members.entry(of(who)).or_default();
         let name = |why: String| {
@@ -395,7 +406,7 @@ impl Membership {
         };
         if let Some(silent) = silent
             && !scene.ledger.died_since(asked.at)
-            && !matches!(ask, GroupAsk::Leave { .. })
+            && !matches!(ask, GroupRequest::Leave { .. })
         {
             let session = member.session / MS;
             let silent = silent / MS;
@@ -410,27 +421,27 @@ impl Membership {
             return fired(NAME, name(why.to_owned()));
         }
         match ask {
-            GroupAsk::Leave { .. } => {
+            GroupRequest::Leave { .. } => {
                 let why = "it has left";
                 member.out.get_or_insert((scene.at, asked.at, why));
             }
             // A crash since the request may have lost the generation.
-            GroupAsk::Sync { .. } if !excuses::lossy_since(scene, asked.at) => {
+            GroupRequest::Sync { .. } if !excuses::lossy_since(scene, asked.at) => {
                 member.synced = Some(who.generation);
                 member.last_success = Some(asked.at);
             }
-            GroupAsk::Heartbeat { .. } if member.synced == Some(who.generation) => {
+            GroupRequest::Heartbeat { .. } if member.synced == Some(who.generation) => {
                 member.last_success = member.last_success.max(Some(asked.at));
             }
-            GroupAsk::Heartbeat { .. } if member.is_overdue(scene, who, asked.at) => {
+            GroupRequest::Heartbeat { .. } if member.is_overdue(scene, who, asked.at) => {
                 let why = "it never sent SyncGroup";
                 return fired(NAME, name(why.to_owned()));
             }
             _ => {}
         }
         match ask {
-            GroupAsk::Sync { .. } => self.check_generation(scene, asked, who, true),
-            GroupAsk::Heartbeat { .. } => self.check_generation(scene, asked, who, false),
+            GroupRequest::Sync { .. } => self.check_generation(scene, asked, who, true),
+            GroupRequest::Heartbeat { .. } => self.check_generation(scene, asked, who, false),
             _ => Ok(()),
         }
     }
@@ -439,7 +450,7 @@ impl Membership {
     fn check_rejection(
         &mut self,
         scene: &Scene<'_>,
-        asked: &Asked,
+        asked: &SentRequest,
         who: &Who,
         error: i16,
     ) -> Verdict {
@@ -455,7 +466,7 @@ impl Membership {
             return Ok(());
         };
         let lasts = member.session.min(member.rebalance);
-        let hurt = excuses::hurt_since(scene, &who.group, success);
+        let hurt = excuses::group_corrupted_since(scene, &who.group, success);
         if scene.at >= success + lasts || hurt || asked.at < success {
             return Ok(());
         }
@@ -584,7 +595,7 @@ mod tests {
             rig
         };
         let a = fixed(who("a", 3), "i0");
-        let unknown = Reply::Group(GroupReply::Sync {
+        let unknown = Reply::Group(GroupResponse::Sync {
             error: 25,
             assignment: bytes::Bytes::new(),
         });

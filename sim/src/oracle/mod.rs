@@ -61,8 +61,8 @@ use ottla_media::Media;
 use crate::atlas::Atlas;
 use crate::clock::Clock;
 use crate::group_log;
-use crate::groups::GroupAsk;
-use crate::history::{Ask, Asked, BatchShown, Fetched, Named, Partition, Seen, TopicId};
+use crate::groups::GroupRequest;
+use crate::history::{Ask, Fetched, FetchedBatch, Named, Partition, Seen, SentRequest, TopicId};
 use crate::ledger::{Ledger, same};
 use crate::observer::{ClusterEvent, Guarantee, NodeView, Observer, ReplicaState};
 use crate::on_disk::{self, LogOnDisk};
@@ -136,7 +136,7 @@ impl Scene<'_> {
 
     /// Whether the partition's current leader has served the request. A follower, or a leader that
     /// does not know that it was replaced, serves committed data but may lag.
-    pub fn is_from_leader(&self, asked: &Asked, named: &Named) -> bool {
+    pub fn is_from_leader(&self, asked: &SentRequest, named: &Named) -> bool {
         let has_led = |partition| {
             let current = self
                 .observer
@@ -151,7 +151,7 @@ impl Scene<'_> {
     }
 
     /// As [`Scene::is_from_leader`], for the coordinator of a group.
-    fn is_from_coordinator(&self, asked: &Asked, group: &str) -> bool {
+    fn is_from_coordinator(&self, asked: &SentRequest, group: &str) -> bool {
         let Some(topic) = self.observer.image().topic_named(group_log::TOPIC) else {
             return false;
         };
@@ -165,10 +165,12 @@ impl Scene<'_> {
 
     /// Whether this is a response from the memory of a node that may not be the group's coordinator
     /// any more. It proves nothing, unlike the acknowledgement of a write.
-    fn is_stale(&self, asked: &Asked) -> bool {
+    fn is_stale(&self, asked: &SentRequest) -> bool {
         match &asked.ask {
             Ask::Group(
-                GroupAsk::Commit { .. } | GroupAsk::DeleteOffsets { .. } | GroupAsk::Delete { .. },
+                GroupRequest::Commit { .. }
+                | GroupRequest::DeleteOffsets { .. }
+                | GroupRequest::Delete { .. },
             ) => false,
             Ask::Group(ask) if self.script.is_cluster() => ask
                 .group()
@@ -204,15 +206,15 @@ impl Scene<'_> {
     /// their offsets, which no checksum covers.
     pub fn sound<'f>(
         &self,
-        asked: &Asked,
+        asked: &SentRequest,
         named: &Named,
         fetched: &'f Fetched,
-    ) -> &'f [BatchShown] {
+    ) -> &'f [FetchedBatch] {
         let Some(damaged) = self.damaged(named) else {
             return &fetched.batches;
         };
-        let mut next = asked_from(asked, named).unwrap_or(damaged);
-        let given_behind = |batch: &BatchShown| {
+        let mut next = fetch_offset(asked, named).unwrap_or(damaged);
+        let given_behind = |batch: &FetchedBatch| {
             let behind = next >= damaged;
             next = batch.last_offset.saturating_add(1);
             behind
@@ -228,7 +230,7 @@ impl Scene<'_> {
 
     /// Whether this is a `read_committed` request that an open transaction may hold back. The
     /// `transactions` oracle checks how far those may read.
-    pub fn is_held_up(&self, asked: &Asked, named: &Named) -> bool {
+    pub fn may_stop_at_open_transaction(&self, asked: &SentRequest, named: &Named) -> bool {
         let committed = match asked.ask {
             Ask::Fetch { committed, .. } | Ask::ListOffsets { committed, .. } => committed,
             _ => false,
@@ -256,7 +258,7 @@ impl Scene<'_> {
 }
 
 /// The fetch offset of a partition in a request.
-fn asked_from(asked: &Asked, named: &Named) -> Option<i64> {
+fn fetch_offset(asked: &SentRequest, named: &Named) -> Option<i64> {
     let Ask::Fetch { wanted, .. } = &asked.ask else {
         return None;
     };

@@ -10,7 +10,7 @@ use ottla_machine::{Inspect, Machine, Offset};
 use ottla_protocol::Uuid;
 
 use super::{Oracle, Rest, Scene, Verdict, fired};
-use crate::history::{Ask, Reply, Seen, TopicShown};
+use crate::history::{Ask, Reply, Seen, TopicMetadata};
 
 const NAME: &str = "monitoring";
 /// The first version of Metadata with topic ids. All such versions have offline replicas.
@@ -31,7 +31,7 @@ impl Oracle for Monitoring {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         let applied = || scene.broker.map(|broker| broker.image().offset);
         match seen {
-            Seen::Asked(asked)
+            Seen::SentRequest(asked)
                 if matches!(asked.ask, Ask::Metadata { .. }) && asked.version >= WITH_IDS =>
             {
                 self.images.extend(
@@ -100,7 +100,7 @@ impl Oracle for Monitoring {
     }
 }
 
-fn check_offline_replicas(scene: &Scene<'_>, topic: &TopicShown) -> Verdict {
+fn check_offline_replicas(scene: &Scene<'_>, topic: &TopicMetadata) -> Verdict {
     let Some(image) = scene.broker.map(|broker| broker.image()) else {
         return Ok(());
     };

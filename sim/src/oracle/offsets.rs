@@ -45,7 +45,7 @@ impl Oracle for Offsets {
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Asked(asked) => {
+            Seen::SentRequest(asked) => {
                 if let Ask::ListOffsets { parts, .. } = &asked.ask {
                     let told = parts.iter().filter_map(|(named, _)| {
                         let partition = scene.ledger.sure(named)?;
@@ -84,7 +84,7 @@ impl Oracle for Offsets {
                         told: told.map_or(0, |(_, told)| *told),
                     };
                     let is_checked = listed.error == 0
-                        && !scene.is_held_up(asked, named)
+                        && !scene.may_stop_at_open_transaction(asked, named)
                         && scene.is_from_leader(asked, named);
                     if is_checked && self.lookups.len() < MAX_RESPONSES {
                         self.lookups.push(answer);
@@ -110,7 +110,7 @@ fn check(scene: &Scene<'_>, answer: &Lookup, crashed: bool) -> Verdict {
     // A crash may have lost records of a partition that the ledger did not have yet.
     let lost = scene.ledger.lossy.filter(|_| !scene.atlas.flush_on_ack);
     let struck = book.struck.max(lost) >= Some(answer.asked);
-    let gone = scene.ledger.may_be_gone(&answer.partition.topic);
+    let gone = scene.ledger.may_be_deleted(&answer.partition.topic);
     if struck || gone || scene.atlas.damaged_from(answer.partition).is_some() {
         return Ok(());
     }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 
 use super::forgotten::Forgotten;
 use super::{Oracle, Scene, Verdict, excuses, fired};
-use crate::groups::{Assignment, GroupAsk, GroupReply, Owned, Who};
-use crate::history::{Ask, Asked, Reply, Seen};
+use crate::groups::{Assignment, GroupRequest, GroupResponse, Owned, Who};
+use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::script::Nanos;
 
 /// A group and a generation.
@@ -48,7 +48,7 @@ impl Oracle for Ownership {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.forgotten.see(scene, seen);
         match seen {
-            Seen::Asked(Asked {
+            Seen::SentRequest(SentRequest {
                 ask: Ask::Group(ask),
                 ..
             }) => self.asked(ask),
@@ -65,14 +65,14 @@ impl Oracle for Ownership {
 }
 
 impl Ownership {
-    fn asked(&mut self, ask: &GroupAsk) {
+    fn asked(&mut self, ask: &GroupRequest) {
         match ask {
-            GroupAsk::Sync { who, assignments } if !assignments.is_empty() => {
+            GroupRequest::Sync { who, assignments } if !assignments.is_empty() => {
                 let plan = assignments.iter().cloned().collect();
                 let of = (Arc::clone(&who.group), who.generation);
                 self.plans.entry(of).or_default().push(plan);
             }
-            GroupAsk::Delete { group } => self.deleted.push(Arc::clone(group)),
+            GroupRequest::Delete { group } => self.deleted.push(Arc::clone(group)),
             _ => {}
         }
     }
@@ -81,13 +81,13 @@ impl Ownership {
         &mut self,
         scene: &Scene<'_>,
         number: u64,
-        ask: &GroupAsk,
-        reply: &GroupReply,
+        ask: &GroupRequest,
+        reply: &GroupResponse,
     ) -> Verdict {
         match (ask, reply) {
             (
-                GroupAsk::Join { who, .. },
-                GroupReply::Join {
+                GroupRequest::Join { who, .. },
+                GroupResponse::Join {
                     member, members, ..
                 },
             ) => {
@@ -104,8 +104,8 @@ impl Ownership {
                 Ok(())
             }
             (
-                GroupAsk::Sync { who, .. },
-                GroupReply::Sync {
+                GroupRequest::Sync { who, .. },
+                GroupResponse::Sync {
                     error: 0,
                     assignment,
                 },
@@ -172,7 +172,7 @@ impl Ownership {
         if received.mark != assignment.mark {
             let reset = self.forgotten.since(scene, &who.group, received.at)
                 || self.deleted.contains(&who.group)
-                || excuses::hurt_since(scene, &who.group, received.at)
+                || excuses::group_corrupted_since(scene, &who.group, received.at)
                 || !scene.atlas.flush_on_ack;
             if !reset {
                 let what = "received a different plan than the rest of its generation".to_owned();

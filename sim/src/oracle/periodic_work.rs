@@ -212,7 +212,7 @@ fn groups(scene: &Scene<'_>, broker: &Broker, statics: &StaticConfig, rest: Rest
     let checked = rest.covers(statics.integer("offsets.retention.check.interval.ms"));
     let kept_ms = statics.integer("offsets.retention.minutes") * 60_000;
     for (partition, groups, _) in broker.groups() {
-        if excuses::hurt_log_since(scene, partition.index, 0) {
+        if excuses::log_corrupted_since(scene, partition.index, 0) {
             continue;
         }
         let dir = format!("{}-{}", group_log::TOPIC, partition.index);

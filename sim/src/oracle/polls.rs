@@ -9,9 +9,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::excuses::{is_cramped, setting, shortly, stalled, turns};
+use super::excuses::{has_small_request_queue, setting, shortly, stalled, turns};
 use super::{Oracle, Scene, Verdict, fired};
-use crate::history::{Ask, Asked, Fetched, Named, Reply, Seen};
+use crate::history::{Ask, Fetched, Named, Reply, Seen, SentRequest};
 use crate::ledger::same;
 use crate::on_disk;
 use crate::script::{MS, Nanos, Operation, SECOND};
@@ -45,7 +45,7 @@ impl Oracle for Polls {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Ready { .. } => self.ready = scene.at,
-            Seen::Asked(asked) => {
+            Seen::SentRequest(asked) => {
                 let open = self.links.entry(asked.link).or_default();
                 *open += 1;
                 if *open == 1 && matches!(asked.ask, Ask::Fetch { .. }) {
@@ -71,7 +71,7 @@ impl Oracle for Polls {
 
 impl Polls {
     /// Checks that a fetch has completed in time.
-    fn ended(&mut self, scene: &Scene<'_>, asked: &Asked, how: &str) -> Verdict {
+    fn ended(&mut self, scene: &Scene<'_>, asked: &SentRequest, how: &str) -> Verdict {
         if let Some(open) = self.links.get_mut(&asked.link) {
             *open -= 1;
             if *open == 0 {
@@ -83,7 +83,7 @@ impl Polls {
             return Ok(());
         };
         let other_life = asked.at < self.ready || scene.ledger.died_since(asked.at);
-        if !alone || other_life || is_cramped(scene) {
+        if !alone || other_life || has_small_request_queue(scene) {
             return Ok(());
         }
         let wait = u64::from(max_wait_ms.max(&0).unsigned_abs()) * MS;
@@ -103,7 +103,7 @@ impl Polls {
     }
 
     /// The worst-case duration of a fetch, apart from its wait.
-    fn slack(&mut self, scene: &Scene<'_>, asked: &Asked) -> Nanos {
+    fn slack(&mut self, scene: &Scene<'_>, asked: &SentRequest) -> Nanos {
         let Ask::Fetch {
             wanted, max_bytes, ..
         } = &asked.ask
@@ -131,7 +131,7 @@ impl Polls {
 }
 
 /// The worst-case time to open the fetched logs, one segment after another.
-fn opening(scene: &Scene<'_>, asked: &Asked) -> Nanos {
+fn opening(scene: &Scene<'_>, asked: &SentRequest) -> Nanos {
     let Ask::Fetch { wanted, .. } = &asked.ask else {
         return 0;
     };
@@ -152,7 +152,7 @@ fn largest(scene: &Scene<'_>) -> u64 {
 }
 
 /// Checks a fetch that timed out empty.
-fn check_empty(scene: &Scene<'_>, asked: &Asked, parts: &[(Named, Fetched)]) -> Verdict {
+fn check_empty(scene: &Scene<'_>, asked: &SentRequest, parts: &[(Named, Fetched)]) -> Verdict {
     let Ask::Fetch {
         max_wait_ms,
         min_bytes,
@@ -186,7 +186,7 @@ fn check_empty(scene: &Scene<'_>, asked: &Asked, parts: &[(Named, Fetched)]) -> 
 }
 
 /// Checks that a response omits no readable partition.
-fn check_omitted(scene: &Scene<'_>, asked: &Asked, parts: &[(Named, Fetched)]) -> Verdict {
+fn check_omitted(scene: &Scene<'_>, asked: &SentRequest, parts: &[(Named, Fetched)]) -> Verdict {
     let Ask::Fetch {
         max_bytes, wanted, ..
     } = &asked.ask
@@ -225,22 +225,22 @@ fn is_empty(fetched: &Fetched) -> bool {
 /// Describes the records from `from` on that were known to be readable at `known`, if any.
 fn readable(
     scene: &Scene<'_>,
-    asked: &Asked,
+    asked: &SentRequest,
     named: &Named,
     from: i64,
     known: Nanos,
 ) -> Option<String> {
     let partition = scene.ledger.sure(named)?;
-    if scene.is_held_up(asked, named) || !scene.is_from_leader(asked, named) {
+    if scene.may_stop_at_open_transaction(asked, named) || !scene.is_from_leader(asked, named) {
         return None;
     }
     let book = scene.ledger.books.get(&partition)?;
     let struck = book.struck.is_some_and(|struck| struck >= asked.at);
     let damaged = scene.atlas.damaged_from(partition).is_some();
-    if struck || damaged || scene.ledger.may_be_gone(&partition.topic) {
+    if struck || damaged || scene.ledger.may_be_deleted(&partition.topic) {
         return None;
     }
-    let (_, high) = book.told_before(known);
+    let (_, high) = book.offsets_seen_before(known);
     let mut acked = book.acked.range(from..);
     let taken = acked.find(|(_, acked)| acked.acks == -1 && acked.at < known);
     if high <= from && taken.is_none() {

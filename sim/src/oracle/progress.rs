@@ -99,7 +99,7 @@ fn healthy_majority(scene: &Scene<'_>) -> Option<Vec<NodeId>> {
         .iter()
         .any(|it| script.chances.rates.contains_key(it));
     // A tick ago, the faults were different.
-    if since + crate::liveness::TICK > scene.at || is_unrecorded && scene.at < script.horizon {
+    if since + crate::script::TICK > scene.at || is_unrecorded && scene.at < script.horizon {
         return None;
     }
     let healthy: Vec<NodeId> = script
@@ -193,10 +193,9 @@ fn find_stalled_replicas(
             replica(*follower).map_or(-1, |it| it.written.0),
         );
     }
-    if assignment.isr.len()
-        < node_config::min_isr(scene.script, scene.observer.image(), &truth.topic, leader)
-            .min(assignment.replicas.len())
-    {
+    let min_isr =
+        || node_config::min_isr(scene.script, scene.observer.image(), &truth.topic, leader);
+    if assignment.isr.len() < assignment.replicas.len() && assignment.isr.len() < min_isr() {
         return;
     }
     if log.high_watermark < log.assigned {

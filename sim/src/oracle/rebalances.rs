@@ -10,10 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::excuses::{is_cramped, stalled, turns};
+use super::excuses::{has_small_request_queue, stalled, turns};
 use super::{Oracle, Scene, Verdict, excuses, fired};
-use crate::groups::{GroupAsk, GroupReply, MemberShown};
-use crate::history::{Ask, Asked, Reply, Seen};
+use crate::groups::{GroupRequest, GroupResponse, MemberDescription};
+use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::on_disk;
 use crate::script::{MS, Nanos, Operation, SECOND};
 
@@ -60,7 +60,7 @@ impl Oracle for Rebalances {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Ready { .. } => self.ready = scene.at,
-            Seen::Asked(asked) => self.asked(scene, asked),
+            Seen::SentRequest(asked) => self.asked(scene, asked),
             Seen::Lost(asked) => return self.ended(scene, asked),
             Seen::Answered(asked, reply) => {
                 self.ended(scene, asked)?;
@@ -75,15 +75,17 @@ impl Oracle for Rebalances {
 }
 
 /// The group whose rebalance a request waits for.
-fn waits_for(asked: &Asked) -> Option<&Arc<str>> {
+fn waits_for(asked: &SentRequest) -> Option<&Arc<str>> {
     match &asked.ask {
-        Ask::Group(GroupAsk::Join { who, .. } | GroupAsk::Sync { who, .. }) => Some(&who.group),
+        Ask::Group(GroupRequest::Join { who, .. } | GroupRequest::Sync { who, .. }) => {
+            Some(&who.group)
+        }
         _ => None,
     }
 }
 
 impl Rebalances {
-    fn asked(&mut self, scene: &Scene<'_>, asked: &Asked) {
+    fn asked(&mut self, scene: &Scene<'_>, asked: &SentRequest) {
         if scene
             .script
             .clients
@@ -97,7 +99,7 @@ impl Rebalances {
         if *open == 1 && waits_for(asked).is_some() {
             self.alone.insert(asked.number);
         }
-        if let Ask::Group(GroupAsk::Join {
+        if let Ask::Group(GroupRequest::Join {
             who, rebalance_ms, ..
         }) = &asked.ask
         {
@@ -113,7 +115,7 @@ impl Rebalances {
     }
 
     /// Checks that a request has completed in time.
-    fn ended(&mut self, scene: &Scene<'_>, asked: &Asked) -> Verdict {
+    fn ended(&mut self, scene: &Scene<'_>, asked: &SentRequest) -> Verdict {
         if let Some(open) = self.links.get_mut(&asked.link) {
             *open -= 1;
             if *open == 0 {
@@ -125,7 +127,7 @@ impl Rebalances {
             return Ok(());
         };
         let other_life = asked.at < self.ready || scene.ledger.died_since(asked.at);
-        if other_life || is_cramped(scene) {
+        if other_life || has_small_request_queue(scene) {
             return Ok(());
         }
         let quiet = scene.atlas.quiet_since().max(stalled(scene));
@@ -154,8 +156,13 @@ impl Rebalances {
         )
     }
 
-    fn answered(&mut self, scene: &Scene<'_>, asked: &Asked, reply: &GroupReply) -> Verdict {
-        if let (Ask::Group(GroupAsk::Join { who, .. }), GroupReply::Join { error: 1.., .. }) =
+    fn answered(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &SentRequest,
+        reply: &GroupResponse,
+    ) -> Verdict {
+        if let (Ask::Group(GroupRequest::Join { who, .. }), GroupResponse::Join { error: 1.., .. }) =
             (&asked.ask, reply)
             && let Some(instance) = &who.instance
         {
@@ -165,7 +172,7 @@ impl Rebalances {
         }
         let (
             Some(group),
-            GroupReply::Join {
+            GroupResponse::Join {
                 error: 0,
                 generation,
                 members,
@@ -184,7 +191,7 @@ impl Rebalances {
                 before: told.at,
             };
         }
-        let keeps_a_place = |member: &&MemberShown| {
+        let keeps_a_place = |member: &&MemberDescription| {
             let place = member.instance.clone().map(|id| (Arc::clone(group), id));
             place.is_some_and(|place| self.asked.get(&place).is_none_or(|at| *at <= told.before))
         };
@@ -323,7 +330,7 @@ mod tests {
             }
             let next = who("a", 2);
             let mut reply = joined(&next, &["a", "i", "b"]);
-            if let Reply::Group(GroupReply::Join { members, .. }) = &mut reply {
+            if let Reply::Group(GroupResponse::Join { members, .. }) = &mut reply {
                 members[1].instance = Some(Arc::from("i"));
             }
             rig.exchange(join(&next), &reply)

@@ -51,7 +51,8 @@ impl Oracle for Recovery {
             // Deleted offsets are not reused, even if only the checkpoint records them.
             let end = left.end.max(starts.get(&left.dir).copied().unwrap_or(0));
             // Coordinators append by themselves when members expire and transactions end.
-            let goes_on = held.assigned.0 > end && scene.ledger.goes_on(held.topic, held.id.index);
+            let goes_on = held.assigned.0 > end
+                && scene.ledger.has_internal_writes(held.topic, held.id.index);
             if held.assigned.0 != end && !goes_on {
                 return fired(
                     NAME,
@@ -200,8 +201,8 @@ fn acknowledged(
     forgets: impl Fn(i64) -> bool,
 ) -> Verdict {
     let book = scene.ledger.books.get(&partition);
-    let sure = scene.atlas.flush_on_ack && !scene.ledger.may_be_gone(&partition.topic);
-    let sure = sure && !scene.atlas.hurt_producers(partition);
+    let sure = scene.atlas.flush_on_ack && !scene.ledger.may_be_deleted(&partition.topic);
+    let sure = sure && !scene.atlas.has_corrupt_producer_snapshot(partition);
     let Some(book) = book.filter(|book| sure && book.struck.is_none()) else {
         return Ok(());
     };

@@ -5,7 +5,7 @@
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::atlas::Entry;
-use crate::history::{Ask, Asked, Death, Named, Partition, Reply, Seen};
+use crate::history::{Ask, Death, Named, Partition, Reply, Seen, SentRequest};
 use crate::on_disk;
 use crate::script::{DamageKind, Nanos, Target};
 
@@ -138,7 +138,7 @@ impl Refusal {
         }
     }
 
-    fn check(&self, scene: &Scene<'_>, asked: &Asked, named: &Named, end: i64) -> Verdict {
+    fn check(&self, scene: &Scene<'_>, asked: &SentRequest, named: &Named, end: i64) -> Verdict {
         let Some(partition) = scene.ledger.sure(named) else {
             return Ok(());
         };
@@ -146,7 +146,7 @@ impl Refusal {
             corrupt.partition == partition && corrupt.at <= asked.at && end < corrupt.durable
         };
         let excused =
-            self.excused.contains(&partition) || scene.ledger.may_be_gone(&partition.topic);
+            self.excused.contains(&partition) || scene.ledger.may_be_deleted(&partition.topic);
         match self.corrupt.iter().find(lower).filter(|_| !excused) {
             Some(Corruption { from, durable, .. }) => fired(
                 NAME,

@@ -110,7 +110,7 @@ impl Retention {
             if log.first <= began.max(given_up)
                 || *how == Death::PowerCut && !was_durable(scene, partition, began)
                 || hurt
-                || scene.ledger.may_be_gone(&partition.topic)
+                || scene.ledger.may_be_deleted(&partition.topic)
             {
                 continue;
             }

@@ -34,7 +34,7 @@ impl Oracle for Topics {
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Asked(asked) => {
+            Seen::SentRequest(asked) => {
                 let applied = scene.broker.map(|broker| broker.image().offset);
                 if scene.script.is_cluster()
                     && matches!(asked.ask, Ask::Metadata { .. })
@@ -102,7 +102,7 @@ impl Topics {
         scene: &Scene<'_>,
         asked_at: Nanos,
         asked: Option<&[Arc<str>]>,
-        shown: &[crate::history::TopicShown],
+        shown: &[crate::history::TopicMetadata],
     ) -> Verdict {
         let wiped = scene.atlas.wiped().unwrap_or(0);
         let mut names = BTreeSet::new();

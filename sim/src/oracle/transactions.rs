@@ -18,7 +18,7 @@ use decided::Decided;
 use ottla_broker::ReplicaView;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::history::{Ask, Asked, BatchShown, Fetched, Named, Partition, Reply, Seen};
+use crate::history::{Ask, Fetched, FetchedBatch, Named, Partition, Reply, Seen, SentRequest};
 use crate::ledger::same;
 use crate::visited::Transactions as Known;
 
@@ -74,7 +74,7 @@ fn known<'s>(scene: &'s Scene<'_>, named: &Named) -> Option<(Partition, &'s Know
 }
 
 /// Whether the request queries the last stable offset.
-fn queries_last_stable(asked: &Asked, named: &Named) -> bool {
+fn queries_last_stable(asked: &SentRequest, named: &Named) -> bool {
     match &asked.ask {
         Ask::ListOffsets {
             committed: true,
@@ -159,10 +159,10 @@ fn shown(
     partition: Partition,
     known: &Known,
     fetched: &Fetched,
-    batches: &[BatchShown],
+    batches: &[FetchedBatch],
     committed: bool,
 ) -> Verdict {
-    let place = |batch: &BatchShown| known.with(batch.base_offset).and_then(|of| of.end);
+    let place = |batch: &FetchedBatch| known.with(batch.base_offset).and_then(|of| of.end);
     let stray = batches.iter().filter(|batch| batch.is_control());
     let mut stray =
         stray.filter(|batch| place(batch).is_none_or(|(at, _)| at != batch.base_offset));
@@ -182,7 +182,12 @@ fn shown(
     Ok(())
 }
 
-fn wrong_batch(scene: &Scene<'_>, partition: Partition, batch: &BatchShown, what: &str) -> Verdict {
+fn wrong_batch(
+    scene: &Scene<'_>,
+    partition: Partition,
+    batch: &FetchedBatch,
+    what: &str,
+) -> Verdict {
     let (name, base) = (scene.name(partition), batch.base_offset);
     fired(NAME, format!("{name}: at {base} a consumer fetched {what}"))
 }
@@ -190,8 +195,8 @@ fn wrong_batch(scene: &Scene<'_>, partition: Partition, batch: &BatchShown, what
 /// The transactional batches, each with whether a `read_committed` consumer discards it.
 pub(crate) fn read<'f>(
     fetched: &Fetched,
-    batches: &'f [BatchShown],
-) -> impl Iterator<Item = (&'f BatchShown, bool)> + use<'f> {
+    batches: &'f [FetchedBatch],
+) -> impl Iterator<Item = (&'f FetchedBatch, bool)> + use<'f> {
     let mut listed = fetched.aborted.clone();
     listed.sort_unstable_by_key(|(_, first)| *first);
     let mut listed = listed.into_iter().peekable();

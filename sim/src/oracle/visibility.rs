@@ -3,7 +3,7 @@
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{
-    Ask, Batch, BatchShown, Fetched, Named, Partition, RecordShown, Reply, Seen, Wrong,
+    Ask, Batch, Fetched, FetchedBatch, FetchedRecord, Named, Partition, Reply, Seen, Wrong,
 };
 use crate::script::Nanos;
 
@@ -47,8 +47,8 @@ impl Oracle for Visibility {
     }
 }
 
-fn check_intact(named: &Named, batches: &[BatchShown], garbled: Option<&String>) -> Verdict {
-    let torn = batches.iter().find(|batch| !batch.crc_fits);
+fn check_intact(named: &Named, batches: &[FetchedBatch], garbled: Option<&String>) -> Verdict {
+    let torn = batches.iter().find(|batch| !batch.crc_is_valid);
     let what = match (garbled, torn) {
         (Some(what), _) => what.clone(),
         (None, Some(batch)) => format!(
@@ -64,7 +64,7 @@ fn check_bounds(
     named: &Named,
     fetched: &Fetched,
     committed: bool,
-    batches: &[BatchShown],
+    batches: &[FetchedBatch],
 ) -> Verdict {
     if fetched.error != 0 {
         return Ok(());
@@ -102,10 +102,11 @@ fn check_monotonic(
     let Some(book) = scene.ledger.books.get(&partition) else {
         return Ok(());
     };
-    let (start, high) = book.told_before(asked);
+    let (start, high) = book.offsets_seen_before(asked);
     let struck = book.struck.is_some_and(|struck| struck >= asked);
-    let back =
-        fetched.high_watermark < high || (fetched.log_start >= 0 && fetched.log_start < start);
+    // As in Kafka, retention moves each replica's log start offset, and a new leader may lag.
+    let has_start = fetched.log_start >= 0 && !scene.script.is_cluster();
+    let back = fetched.high_watermark < high || has_start && fetched.log_start < start;
     if back && !struck {
         return fired(
             NAME,
@@ -121,7 +122,7 @@ fn check_monotonic(
 }
 
 /// Checks that the records were sent to this partition, with these bytes, timestamps and order.
-fn check_contents(scene: &Scene<'_>, named: &Named, batch: &BatchShown) -> Verdict {
+fn check_contents(scene: &Scene<'_>, named: &Named, batch: &FetchedBatch) -> Verdict {
     let wrong = |what: String| {
         fired(
             NAME,
@@ -189,12 +190,12 @@ fn check_contents(scene: &Scene<'_>, named: &Named, batch: &BatchShown) -> Verdi
 }
 
 /// A record of a compacted batch whose offset or content differs from what was sent.
-fn changed_record(batch: &BatchShown, sent: &Batch) -> Option<RecordShown> {
+fn changed_record(batch: &FetchedBatch, sent: &Batch) -> Option<FetchedRecord> {
     let by_broker = batch
         .records
         .iter()
         .all(|(_, time, ..)| *time == batch.records[0].1);
-    let fits = |(offset, time, id, hash): &RecordShown| {
+    let fits = |(offset, time, id, hash): &FetchedRecord| {
         let place = usize::try_from(offset - batch.base_offset).unwrap_or(usize::MAX);
         let made = sent.records.get(place).zip(sent.contents.get(place));
         made.is_some_and(|((made, stamped), content)| {
@@ -208,7 +209,7 @@ fn changed_record(batch: &BatchShown, sent: &Batch) -> Option<RecordShown> {
 mod tests {
     use super::super::rig::{self, Rig, batch, fetched, fires, passes, shown, topic};
     use super::Visibility;
-    use crate::history::{BatchShown, Fetched};
+    use crate::history::{Fetched, FetchedBatch};
 
     /// Produces two records at offset 0, and fetches them with `change` applied.
     fn given(change: impl FnOnce(&mut Fetched)) -> super::Verdict {
@@ -220,7 +221,7 @@ mod tests {
         rig.fetch(&t, 0, given)
     }
 
-    fn changed_batch(change: impl FnOnce(&mut BatchShown)) -> super::Verdict {
+    fn changed_batch(change: impl FnOnce(&mut FetchedBatch)) -> super::Verdict {
         given(|given| change(&mut given.batches[0]))
     }
 
@@ -228,7 +229,7 @@ mod tests {
     fn batch_is_fetched_as_it_was_sent() {
         passes(given(|_| {}));
         fires(
-            changed_batch(|batch| batch.crc_fits = false),
+            changed_batch(|batch| batch.crc_is_valid = false),
             "the checksum",
         );
         let garbled = |given: &mut Fetched| given.garbled = Some("half a length".to_owned());

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::draw::{Domain, Draw};
-pub use crate::nanos::{MS, Nanos, SECOND, US};
+pub use crate::nanos::{MS, Nanos, SECOND, TICK, US};
 pub use crate::topology::{NodeScript, Role, Topology};
 pub use faults::{
     Aim, BreakHow, Chance, Chances, Damage, DamageKind, Direction, Fault, Fired, Target,
@@ -97,7 +97,7 @@ impl Script {
     }
 
     /// Removes the faults and operations that start at or after `horizon`.
-    pub fn cut_at(&mut self, horizon: Nanos) {
+    pub fn truncate_at(&mut self, horizon: Nanos) {
         self.horizon = horizon;
         self.faults.retain(|fault| fault.at < horizon);
         for client in &mut self.clients {

@@ -23,6 +23,16 @@ const UNUSUAL: [(&str, &[&str]); 6] = [
     ),
 ];
 
+/// Settings that cause local disk work, which single nodes test at a fraction of the cost.
+const CHORES: [&str; 6] = [
+    "log.roll.ms",
+    "log.index.size.max.bytes",
+    "log.flush.offset.checkpoint.interval.ms",
+    "metadata.log.max.snapshot.interval.ms",
+    "internal.metadata.log.segment.bytes",
+    "metadata.log.segment.ms",
+];
+
 /// Settings whose values may differ between the nodes' files.
 const PER_NODE: [(&str, u64, u64); 5] = [
     ("log.roll.ms", 500, 30_000),
@@ -131,6 +141,10 @@ pub(super) fn configure(stream: &mut Stream, script: &mut Script) {
     script
         .settings
         .retain(|name, _| !["max.connections", "queued.max.request.bytes"].contains(&&**name));
+    let keeps_chores = stream.one_in(6);
+    script
+        .settings
+        .retain(|name, _| keeps_chores || !CHORES.contains(&&**name) || stream.one_in(6));
     let mut settings = vec![
         ("default.replication.factor", replicas),
         ("min.insync.replicas", min_isr),

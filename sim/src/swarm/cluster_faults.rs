@@ -161,7 +161,7 @@ fn keep_guarded(script: &mut Script) {
     script
         .chances
         .rates
-        .retain(|chance, _| !faults::of_the_disk(*chance));
+        .retain(|chance, _| !faults::is_disk_fault(*chance));
     script.faults.retain_mut(|fault| match &mut fault.what {
         Fault::Kill { effects } | Fault::PowerCut { effects } => {
             *effects = None;

@@ -19,8 +19,8 @@ pub fn chances(stream: &mut Stream, profile: Profile) -> Chances {
                 chance,
                 Chance::ShortRead | Chance::ShortWrite | Chance::Interrupted
             ),
-            Profile::Network => !of_the_disk(chance),
-            Profile::Idle => !of_the_disk(chance) || stream.one_in(4),
+            Profile::Network => !is_disk_fault(chance),
+            Profile::Idle => !is_disk_fault(chance) || stream.one_in(4),
             _ => true,
         };
         if enabled && fits {
@@ -39,7 +39,7 @@ fn least(chance: Chance) -> u64 {
     }
 }
 
-pub(super) fn of_the_disk(chance: Chance) -> bool {
+pub(super) fn is_disk_fault(chance: Chance) -> bool {
     !matches!(
         chance,
         Chance::ShortWrite

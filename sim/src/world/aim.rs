@@ -3,7 +3,7 @@
 use ottla_machine::NodeId;
 
 use super::{Phase, World};
-use crate::agenda::{Happening, Occasion};
+use crate::agenda::{Occasion, ScheduledEvent};
 use crate::history::Seen;
 use crate::net::RpcEvent;
 use crate::observer::{Assignment, ClusterEvent};
@@ -27,7 +27,7 @@ impl World {
                 .after
                 .filter(|(awaited, _)| *awaited == trigger);
             if let Some((_, delay)) = delay.filter(|_| self.phase == Phase::Faulty) {
-                agenda.at(now + delay, Happening::Triggered(*place, occasion));
+                agenda.at(now + delay, ScheduledEvent::Triggered(*place, occasion));
             }
             delay.is_none()
         });

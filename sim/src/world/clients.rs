@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::World;
-use crate::agenda::Happening;
+use crate::agenda::ScheduledEvent;
 use crate::client::{Act, Client};
 use crate::history::Seen;
-use crate::net::ClientTell;
+use crate::net::ClientSocketEvent;
 use crate::script::Script;
 use crate::trace::Lane;
 
@@ -34,11 +34,11 @@ impl World {
         self.perform(place, acts);
     }
 
-    pub(super) fn on_client_net(&mut self, id: u32, tell: ClientTell) {
+    pub(super) fn on_client_net(&mut self, id: u32, tell: ClientSocketEvent) {
         let Some(place) = self.place_of(id) else {
             return;
         };
-        if let ClientTell::Received(_, bytes) = &tell {
+        if let ClientSocketEvent::Received(_, bytes) = &tell {
             self.hash.bytes(bytes);
         }
         let mut acts = Vec::new();
@@ -61,9 +61,9 @@ impl World {
                     net.client_send(link, bytes, &mut air);
                 }
                 Act::Close(link) => net.client_close(link, &mut air),
-                Act::Asked(asked) => {
+                Act::SentRequest(asked) => {
                     self.counts.asked += 1;
-                    self.tell(lane, asked.node, &Seen::Asked(&asked));
+                    self.tell(lane, asked.node, &Seen::SentRequest(&asked));
                 }
                 Act::Answered(asked, reply) => {
                     self.counts.answered += 1;
@@ -110,7 +110,7 @@ impl World {
             self.awake[place] = Some(at);
             self.around
                 .agenda
-                .at(at, Happening::Client(self.clients[place].id()));
+                .at(at, ScheduledEvent::Client(self.clients[place].id()));
         }
     }
 }

@@ -4,10 +4,10 @@ use ottla_machine::NodeId;
 
 use super::process::{Crash, StopOpening};
 use super::{Phase, World};
-use crate::agenda::{Happening, Occasion, Over};
+use crate::agenda::{Occasion, Over, ScheduledEvent};
 use crate::atlas::{Entry, Slow};
 use crate::draw::Domain;
-use crate::net::{Link, Whose};
+use crate::net::{Link, LinkSelector};
 use crate::script::{Aim, BreakHow, Direction, Fault, Nanos};
 use crate::topology::index;
 use crate::trace::Lane;
@@ -71,7 +71,7 @@ impl World {
                         self.crash(id, Crash::of(power), None);
                         self.around
                             .agenda
-                            .at(self.until(after), Happening::Start(id));
+                            .at(self.until(after), ScheduledEvent::Start(id));
                     }
                 }
             }
@@ -160,7 +160,9 @@ impl World {
             Fault::StallPeers { lasts } => {
                 self.late(id, Slow::Node, lasts);
                 for link in self.some_peer_links(id, link) {
-                    self.around.net.cut(Whose::Link(link), self.until(lasts));
+                    self.around
+                        .net
+                        .cut(LinkSelector::Link(link), self.until(lasts));
                 }
             }
             Fault::BreakPeers { how } => {
@@ -170,7 +172,7 @@ impl World {
                 };
                 self.late(id, Slow::Node, lasts);
                 for link in self.some_peer_links(id, link) {
-                    self.break_links(Whose::Link(link), how);
+                    self.break_links(LinkSelector::Link(link), how);
                 }
             }
             Fault::Refuse { lasts } => {
@@ -183,7 +185,7 @@ impl World {
                     .peer_links()
                     .filter(|(_, from, to)| [*from, *to].contains(&id));
                 for (link, ..) in links.collect::<Vec<_>>() {
-                    self.break_links(Whose::Link(link), BreakHow::Reset);
+                    self.break_links(LinkSelector::Link(link), BreakHow::Reset);
                 }
             }
             _ => {}
@@ -206,7 +208,7 @@ impl World {
         links.map(|(link, ..)| link).collect()
     }
 
-    fn break_links(&mut self, whose: Whose, how: BreakHow) {
+    fn break_links(&mut self, whose: LinkSelector, how: BreakHow) {
         let (net, mut air) = self.around.air(self.now);
         net.break_links(whose, how, &mut air, &mut self.said);
     }
@@ -234,7 +236,7 @@ impl World {
             }
         }
         if clients {
-            net.cut(Whose::Node(id), until);
+            net.cut(LinkSelector::Node(id), until);
         }
     }
 
@@ -256,7 +258,7 @@ impl World {
     }
 
     pub(super) fn over_at(&mut self, at: Nanos, over: Over) {
-        self.around.agenda.at(at, Happening::Over(over));
+        self.around.agenda.at(at, ScheduledEvent::Over(over));
     }
 
     pub(super) fn on_over(&mut self, over: Over) {

@@ -6,7 +6,7 @@ use ottla_media::Media;
 
 use super::process::{Crash, Process, StopOpening};
 use super::{Phase, World, add};
-use crate::agenda::{Happening, Occasion};
+use crate::agenda::{Occasion, ScheduledEvent};
 use crate::atlas::Entry;
 use crate::draw::Domain;
 use crate::history::{Death, Seen};
@@ -218,7 +218,7 @@ impl World {
             0 => soon,
             down => (self.now + down).min(self.script.horizon.max(soon)),
         };
-        self.around.agenda.at(until, Happening::Start(id));
+        self.around.agenda.at(until, ScheduledEvent::Start(id));
         if self.script.is_cluster() {
             node.start_at = until;
             self.atlas.note_for(id, self.now, Entry::Away { until });

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use ottla_broker::Broker;
 use ottla_machine::NodeId;
 
-use crate::agenda::Happening;
+use crate::agenda::ScheduledEvent;
 use crate::atlas::{Atlas, Entry};
 use crate::client::Client;
 use crate::clock::Clock;
@@ -30,7 +30,7 @@ use crate::export::Export;
 use crate::history::{Death, Seen};
 use crate::host::{Outside, Surroundings};
 pub use crate::liveness::Phase;
-use crate::net::{Air, Net, NetTell};
+use crate::net::{Net, NetContext, Notification};
 pub use crate::node_config::ROOT;
 use crate::observer::{Guarantee, NodeView, Observer};
 use crate::oracle::{Oracles, Stage, Verdict, Violation};
@@ -120,7 +120,7 @@ pub struct World {
     sites: BTreeMap<&'static str, u64>,
     failure: Option<Failure>,
     /// Network events that have not been delivered yet.
-    said: Vec<NetTell>,
+    said: Vec<Notification>,
 }
 
 impl World {
@@ -176,15 +176,15 @@ impl World {
         }
         let agenda = &mut self.around.agenda;
         for (place, fault) in script.faults.iter().enumerate() {
-            agenda.at(fault.at, Happening::Fault(place));
+            agenda.at(fault.at, ScheduledEvent::Fault(place));
         }
-        agenda.at(script.horizon, Happening::Horizon);
+        agenda.at(script.horizon, ScheduledEvent::Horizon);
         for id in script.topology.ids() {
             self.clock.skew(id, script.topology.node(id).skew_ms);
-            agenda.at(0, Happening::Start(id));
+            agenda.at(0, ScheduledEvent::Start(id));
         }
         if script.is_cluster() {
-            agenda.at(liveness::TICK, Happening::Tick);
+            agenda.at(crate::script::TICK, ScheduledEvent::Tick);
         }
     }
 
@@ -252,7 +252,7 @@ impl World {
         if let Err(payload) = catch_unwind(AssertUnwindSafe(|| act(self))) {
             self.fail(Violation {
                 oracle: "panic",
-                what: format!("a panic: {}", crate::panics::words(&*payload)),
+                what: format!("a panic: {}", crate::panics::message(&*payload)),
             });
         }
     }
@@ -262,11 +262,11 @@ impl World {
             return self.fail(liveness::stuck(self.phase));
         };
         self.now = self.now.max(at);
-        if self.now > self.patience && !self.let_go() {
+        if self.now > self.patience && !self.abandon_corrupt() {
             return self.fail(liveness::late(self.phase, &self.pending()));
         }
         // The end of a cluster's phase is expensive to detect.
-        let checks_phase = matches!(what, Happening::Tick) || !self.script.is_cluster();
+        let checks_phase = matches!(what, ScheduledEvent::Tick) || !self.script.is_cluster();
         self.happen(what);
         self.deliver();
         if checks_phase {
@@ -279,30 +279,30 @@ impl World {
         }
     }
 
-    fn happen(&mut self, what: Happening) {
+    fn happen(&mut self, what: ScheduledEvent) {
         match what {
-            Happening::Net(event) => {
+            ScheduledEvent::Net(event) => {
                 let (net, mut air) = self.around.air(self.now);
                 net.happen(event, &mut air, &mut self.said);
             }
-            Happening::Host(life, event) => {
+            ScheduledEvent::Host(life, event) => {
                 if let Some((process, mut outside)) = self.outside_life(life) {
                     process.happen(event, &mut outside);
                 }
             }
-            Happening::Turn(life) => self.on_turn(life),
-            Happening::Job(life, number) => {
+            ScheduledEvent::Turn(life) => self.on_turn(life),
+            ScheduledEvent::Job(life, number) => {
                 if let Some((process, _)) = self.outside_life(life) {
                     process.job_done(number);
                 }
             }
-            Happening::Client(id) => self.on_client_time(id),
-            Happening::Fault(place) => self.on_fault_due(place),
-            Happening::Triggered(place, occasion) => self.inject(place, Some(occasion)),
-            Happening::Over(over) => self.on_over(over),
-            Happening::Start(id) => self.start(id),
-            Happening::Tick => self.on_tick(),
-            Happening::Horizon => self.heal(),
+            ScheduledEvent::Client(id) => self.on_client_time(id),
+            ScheduledEvent::Fault(place) => self.on_fault_due(place),
+            ScheduledEvent::Triggered(place, occasion) => self.inject(place, Some(occasion)),
+            ScheduledEvent::Over(over) => self.on_over(over),
+            ScheduledEvent::Start(id) => self.start(id),
+            ScheduledEvent::Tick => self.on_tick(),
+            ScheduledEvent::Horizon => self.heal(),
         }
     }
 
@@ -314,14 +314,14 @@ impl World {
             assert!(rounds < 10_000, "the network never becomes idle");
             for tell in std::mem::take(&mut self.said) {
                 match tell {
-                    NetTell::Node(id, tell) => {
+                    Notification::Node(id, tell) => {
                         if let Some((process, mut outside)) =
                             self.outside_life(self.nodes[index(id)].life)
                         {
                             process.net(tell, &mut outside);
                         }
                     }
-                    NetTell::Client(id, tell) => self.on_client_net(id, tell),
+                    Notification::Client(id, tell) => self.on_client_net(id, tell),
                 }
             }
         }
@@ -423,7 +423,7 @@ impl World {
         self.nodes.iter().filter_map(Node::broker)
     }
 
-    fn air(&mut self) -> (&mut Net, Air<'_>) {
+    fn air(&mut self) -> (&mut Net, NetContext<'_>) {
         self.around.air(self.now)
     }
 

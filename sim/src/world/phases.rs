@@ -13,7 +13,7 @@ use std::sync::Arc;
 use ottla_machine::{Machine, Time};
 
 use super::{Phase, World};
-use crate::agenda::{Happening, Over};
+use crate::agenda::{Over, ScheduledEvent};
 use crate::client::{Client, Hurt};
 use crate::history::{Death, Seen};
 use crate::net::NODE;
@@ -45,7 +45,7 @@ impl World {
     pub(super) fn on_tick(&mut self) {
         self.around
             .agenda
-            .at(self.now + liveness::TICK, Happening::Tick);
+            .at(self.now + crate::script::TICK, ScheduledEvent::Tick);
         if self.is_tolerated() {
             self.forget_repaired_losses();
         }
@@ -146,7 +146,7 @@ impl World {
 
     /// The phase is overdue. Lets clients give up on corrupt partitions, and extends the phase if
     /// one did and none waits for anything else. Returns whether it was extended.
-    pub(super) fn let_go(&mut self) -> bool {
+    pub(super) fn abandon_corrupt(&mut self) -> bool {
         let patience = match self.phase {
             Phase::Healing if self.is_whole() => liveness::HEALING,
             Phase::Checking if self.is_whole() => liveness::CHECKING,
@@ -159,13 +159,13 @@ impl World {
                 .map(|(of, _)| of)
                 .filter(|_| !self.script.is_cluster())
                 .collect(),
-            groups: self.atlas.hurt_a_segment(group_log::TOPIC),
+            groups: self.atlas.has_corrupt_segment(group_log::TOPIC),
         };
         let busy: Vec<usize> = (0..self.clients.len())
             .filter(|place| !self.clients[*place].is_idle())
             .collect();
         for place in &busy {
-            if !self.clients[*place].let_go(&hurt) {
+            if !self.clients[*place].abandon_corrupt(&hurt) {
                 return false;
             }
             self.wake(*place);

@@ -20,7 +20,7 @@ use crate::history::Death;
 use crate::host::contract::Contract;
 use crate::host::driver::DriverHost;
 use crate::host::{Host, HostEvent, Outside};
-use crate::net::NodeTell;
+use crate::net::SocketEvent;
 use crate::node_config::ROOT;
 use crate::planted::plant;
 use crate::script::{Arm, Nanos, Script};
@@ -82,7 +82,7 @@ impl From<Crash> for Death {
 
 /// The outcome of a turn.
 #[derive(Debug, Default)]
-pub(crate) struct Turned {
+pub(crate) struct TurnOutcome {
     /// The broker's replies to commands.
     pub tells: Vec<BrokerReply>,
     /// Its log messages.
@@ -216,7 +216,7 @@ impl Process {
         self.asks.push_back(ask);
     }
 
-    pub(crate) fn net(&mut self, tell: NodeTell, outside: &mut Outside<'_>) {
+    pub(crate) fn net(&mut self, tell: SocketEvent, outside: &mut Outside<'_>) {
         self.host.get_mut().net(tell, outside);
     }
 
@@ -253,8 +253,8 @@ impl Process {
         now: Now,
         outside: &mut Outside<'_>,
         watch: &mut dyn Watch,
-    ) -> Turned {
-        let mut turned = Turned::default();
+    ) -> TurnOutcome {
+        let mut turned = TurnOutcome::default();
         self.turns += 1;
         let n = self.turns + (u64::from(outside.life) << 32);
         let most = 1 + outside
@@ -313,11 +313,11 @@ impl Process {
     }
 
     /// Calls the broker, and returns false if it panics.
-    fn guarded(&mut self, turned: &mut Turned, act: impl FnOnce(&mut Process)) -> bool {
+    fn guarded(&mut self, turned: &mut TurnOutcome, act: impl FnOnce(&mut Process)) -> bool {
         match catch_unwind(AssertUnwindSafe(|| act(self))) {
             Ok(()) => true,
             Err(payload) => {
-                turned.panicked = Some(crate::panics::words(&*payload));
+                turned.panicked = Some(crate::panics::message(&*payload));
                 false
             }
         }
@@ -334,7 +334,7 @@ impl Process {
     /// Performs the emitted effects. Returns false if the process crashes in between.
     fn perform(
         &mut self,
-        turned: &mut Turned,
+        turned: &mut TurnOutcome,
         outside: &mut Outside<'_>,
         watch: &mut dyn Watch,
     ) -> bool {
@@ -378,7 +378,7 @@ impl Process {
             return self.crash_syncing;
         }
         if let (Some((before, crash)), Some(dir)) =
-            (self.crash_removing, removes_of_segment(effect))
+            (self.crash_removing, removed_segment_dir(effect))
         {
             let removed = self.removed.entry(dir).or_insert(0);
             if *removed >= before {
@@ -444,7 +444,7 @@ fn ends_transaction(effect: &Effect<Broker>) -> bool {
 }
 
 /// The directory from which the effect removes a segment's file.
-fn removes_of_segment(effect: &Effect<Broker>) -> Option<Dir> {
+fn removed_segment_dir(effect: &Effect<Broker>) -> Option<Dir> {
     let Effect::Disk(_, DiskOp::Remove { dir, name }) = effect else {
         return None;
     };

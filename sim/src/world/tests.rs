@@ -6,7 +6,7 @@ use ottla_broker::{Broker, BrokerCommand};
 use ottla_machine::{Conn, Effect, Want};
 use ottla_media::{Media, Opening};
 
-use super::process::{Crash, Process, Turned};
+use super::process::{Crash, Process, TurnOutcome};
 use super::turns::RESTLESS;
 use super::{Phase, World};
 use crate::agenda::Agenda;
@@ -174,9 +174,9 @@ fn spinning_broker_is_a_violation() {
     let spin = |busy_at: u32| {
         let mut world = calm(Arm::Contract);
         for turn in 0..=RESTLESS {
-            let turned = Turned {
+            let turned = TurnOutcome {
                 idle: turn != busy_at,
-                ..Turned::default()
+                ..TurnOutcome::default()
             };
             world.after_turn(NODE, turned);
         }

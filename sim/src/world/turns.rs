@@ -3,9 +3,9 @@
 use ottla_broker::{Broker, BrokerReply, StopReason};
 use ottla_machine::{DiskOp, Effect, Event, NodeId, Output, Spent};
 
-use super::process::{Turned, Watch};
+use super::process::{TurnOutcome, Watch};
 use super::{Counts, World};
-use crate::agenda::Happening;
+use crate::agenda::ScheduledEvent;
 use crate::atlas::Entry;
 use crate::draw::Domain;
 use crate::history::{Death, Seen};
@@ -127,7 +127,7 @@ impl World {
         let at = (wanted + late).max(node.paused);
         if process.turn_at.is_none_or(|known| at < known) {
             process.turn_at = Some(at);
-            self.around.agenda.at(at, Happening::Turn(node.life));
+            self.around.agenda.at(at, ScheduledEvent::Turn(node.life));
         }
     }
 
@@ -253,7 +253,7 @@ impl World {
         }
     }
 
-    pub(super) fn after_turn(&mut self, id: NodeId, turned: Turned) {
+    pub(super) fn after_turn(&mut self, id: NodeId, turned: TurnOutcome) {
         let node = &mut self.nodes[index(id)];
         node.restless = if turned.idle { node.restless + 1 } else { 0 };
         let (life, restless) = (node.life, node.restless);
@@ -285,7 +285,7 @@ impl World {
                 .draw(self.around.draw, Domain::Job, 0, n);
             self.around
                 .agenda
-                .at(self.now + lasts, Happening::Job(life, number));
+                .at(self.now + lasts, ScheduledEvent::Job(life, number));
         }
         for reply in turned.tells {
             match reply {

@@ -11,50 +11,52 @@ use ottla_protocol::messages::{
 };
 
 use super::{Invalid, Parts, invalid};
-use crate::groups::{Commit, GroupAsk, GroupReply, MemberShown};
+use crate::groups::{Commit, GroupRequest, GroupResponse, MemberDescription};
 use crate::history::Named;
 
 pub(super) fn response(
     reader: &mut Reader<'_>,
     version: i16,
-    ask: &GroupAsk,
-) -> Result<GroupReply, Invalid> {
+    ask: &GroupRequest,
+) -> Result<GroupResponse, Invalid> {
     Ok(match ask {
-        GroupAsk::FindCoordinator { group } => find_coordinator(reader, version, group)?,
-        GroupAsk::Join { .. } => join(reader, version)?,
-        GroupAsk::Sync { .. } => {
+        GroupRequest::FindCoordinator { group } => find_coordinator(reader, version, group)?,
+        GroupRequest::Join { .. } => join(reader, version)?,
+        GroupRequest::Sync { .. } => {
             let response = SyncGroupResponse::decode(reader, version)?;
-            GroupReply::Sync {
+            GroupResponse::Sync {
                 error: response.error_code,
                 assignment: Bytes::copy_from_slice(&response.assignment),
             }
         }
-        GroupAsk::Heartbeat { .. } => GroupReply::Heartbeat {
+        GroupRequest::Heartbeat { .. } => GroupResponse::Heartbeat {
             error: HeartbeatResponse::decode(reader, version)?.error_code,
         },
-        GroupAsk::Leave { who } => leave(reader, version, &who.member)?,
-        GroupAsk::Commit { parts, .. } => commit(
+        GroupRequest::Leave { who } => leave(reader, version, &who.member)?,
+        GroupRequest::Commit { parts, .. } => commit(
             reader,
             version,
             Parts::new(parts.iter().map(|part| &part.0)),
         )?,
-        GroupAsk::Fetch { group, parts, .. } => fetch(reader, version, group, parts.as_deref())?,
-        GroupAsk::DeleteOffsets { parts, .. } => delete_offsets(reader, version, parts)?,
-        GroupAsk::Describe { group } => describe(reader, version, group)?,
-        GroupAsk::List => {
+        GroupRequest::Fetch { group, parts, .. } => {
+            fetch(reader, version, group, parts.as_deref())?
+        }
+        GroupRequest::DeleteOffsets { parts, .. } => delete_offsets(reader, version, parts)?,
+        GroupRequest::Describe { group } => describe(reader, version, group)?,
+        GroupRequest::List => {
             let response = ListGroupsResponse::decode(reader, version)?;
             let groups = response.groups.iter();
             let groups =
                 groups.map(|group| (Arc::from(&*group.group_id), Arc::from(&*group.group_state)));
-            GroupReply::List {
+            GroupResponse::List {
                 error: response.error_code,
                 groups: groups.collect(),
             }
         }
-        GroupAsk::Delete { group } => {
+        GroupRequest::Delete { group } => {
             let response = DeleteGroupsResponse::decode(reader, version)?;
             match &response.results[..] {
-                [entry] if entry.group_id == **group => GroupReply::Delete {
+                [entry] if entry.group_id == **group => GroupResponse::Delete {
                     error: entry.error_code,
                 },
                 entries => {
@@ -69,16 +71,16 @@ fn find_coordinator(
     reader: &mut Reader<'_>,
     version: i16,
     group: &str,
-) -> Result<GroupReply, Invalid> {
+) -> Result<GroupResponse, Invalid> {
     let response = FindCoordinatorResponse::decode(reader, version)?;
     if version < 4 {
-        return Ok(GroupReply::FindCoordinator {
+        return Ok(GroupResponse::FindCoordinator {
             error: response.error_code,
             node: response.node_id,
         });
     }
     match &response.coordinators[..] {
-        [entry] if entry.key == group => Ok(GroupReply::FindCoordinator {
+        [entry] if entry.key == group => Ok(GroupResponse::FindCoordinator {
             error: entry.error_code,
             node: entry.node_id,
         }),
@@ -89,14 +91,14 @@ fn find_coordinator(
     }
 }
 
-fn join(reader: &mut Reader<'_>, version: i16) -> Result<GroupReply, Invalid> {
+fn join(reader: &mut Reader<'_>, version: i16) -> Result<GroupResponse, Invalid> {
     let response = JoinGroupResponse::decode(reader, version)?;
-    let members = response.members.iter().map(|member| MemberShown {
+    let members = response.members.iter().map(|member| MemberDescription {
         member: Arc::from(&*member.member_id),
         instance: member.group_instance_id.as_deref().map(Arc::from),
         bytes: Bytes::copy_from_slice(&member.metadata),
     });
-    Ok(GroupReply::Join {
+    Ok(GroupResponse::Join {
         error: response.error_code,
         generation: response.generation_id,
         protocol: response.protocol_name.as_deref().map(Arc::from),
@@ -107,14 +109,14 @@ fn join(reader: &mut Reader<'_>, version: i16) -> Result<GroupReply, Invalid> {
     })
 }
 
-fn leave(reader: &mut Reader<'_>, version: i16, member: &str) -> Result<GroupReply, Invalid> {
+fn leave(reader: &mut Reader<'_>, version: i16, member: &str) -> Result<GroupResponse, Invalid> {
     let response = LeaveGroupResponse::decode(reader, version)?;
     if version < 3 || response.error_code != 0 {
         let error = response.error_code;
-        return Ok(GroupReply::Leave { error });
+        return Ok(GroupResponse::Leave { error });
     }
     match &response.members[..] {
-        [entry] if entry.member_id == member => Ok(GroupReply::Leave {
+        [entry] if entry.member_id == member => Ok(GroupResponse::Leave {
             error: entry.error_code,
         }),
         entries => invalid(format!("{} members, expected only {member}", entries.len())),
@@ -125,7 +127,7 @@ fn commit(
     reader: &mut Reader<'_>,
     version: i16,
     mut asked: Parts<'_>,
-) -> Result<GroupReply, Invalid> {
+) -> Result<GroupResponse, Invalid> {
     let response = OffsetCommitResponse::decode(reader, version)?;
     let mut parts = Vec::new();
     for topic in &response.topics {
@@ -135,7 +137,7 @@ fn commit(
         }
     }
     asked.all()?;
-    Ok(GroupReply::Commit { parts })
+    Ok(GroupResponse::Commit { parts })
 }
 
 /// A partition in an OffsetFetch response: topic, id, index, offset, metadata, error.
@@ -146,7 +148,7 @@ fn fetch(
     version: i16,
     group: &str,
     asked: Option<&[Named]>,
-) -> Result<GroupReply, Invalid> {
+) -> Result<GroupResponse, Invalid> {
     let response = OffsetFetchResponse::decode(reader, version)?;
     let mut error = response.error_code;
     let mut entries: Vec<OffsetEntry<'_>> = Vec::new();
@@ -202,14 +204,14 @@ fn fetch(
     if let Some(expected) = expected.filter(|_| error == 0) {
         expected.all()?;
     }
-    Ok(GroupReply::Fetch { error, parts })
+    Ok(GroupResponse::Fetch { error, parts })
 }
 
 fn delete_offsets(
     reader: &mut Reader<'_>,
     version: i16,
     asked: &[Named],
-) -> Result<GroupReply, Invalid> {
+) -> Result<GroupResponse, Invalid> {
     let response = OffsetDeleteResponse::decode(reader, version)?;
     let mut expected = Parts::new(asked.iter());
     let mut parts = Vec::new();
@@ -222,24 +224,24 @@ fn delete_offsets(
     if response.error_code == 0 {
         expected.all()?;
     }
-    Ok(GroupReply::DeleteOffsets {
+    Ok(GroupResponse::DeleteOffsets {
         error: response.error_code,
         parts,
     })
 }
 
-fn describe(reader: &mut Reader<'_>, version: i16, group: &str) -> Result<GroupReply, Invalid> {
+fn describe(reader: &mut Reader<'_>, version: i16, group: &str) -> Result<GroupResponse, Invalid> {
     let response = DescribeGroupsResponse::decode(reader, version)?;
     let entry = match &response.groups[..] {
         [entry] if entry.group_id == group => entry,
         entries => return invalid(format!("{} groups, expected only {group}", entries.len())),
     };
-    let members = entry.members.iter().map(|member| MemberShown {
+    let members = entry.members.iter().map(|member| MemberDescription {
         member: Arc::from(&*member.member_id),
         instance: member.group_instance_id.as_deref().map(Arc::from),
         bytes: Bytes::copy_from_slice(&member.member_assignment),
     });
-    Ok(GroupReply::Describe {
+    Ok(GroupResponse::Describe {
         error: entry.error_code,
         state: Arc::from(&*entry.group_state),
         members: members.collect(),

@@ -16,7 +16,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader};
 
 use crate::batch;
-use crate::history::{Ask, EpochEnd, Fetched, Listed, Named, Produced, Reply, TopicShown};
+use crate::history::{Ask, EpochEnd, Fetched, Listed, Named, Produced, Reply, TopicMetadata};
 use crate::script::Operation;
 
 const UNSUPPORTED_VERSION: i16 = 35;
@@ -187,7 +187,7 @@ fn metadata(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Invalid> {
             let nodes = it.offline_replicas.iter();
             nodes.map(|node| (it.partition_index, *node))
         });
-        topics.push(TopicShown {
+        topics.push(TopicMetadata {
             error: topic.error_code,
             name: topic.name.as_deref().unwrap_or("").into(),
             id: topic.topic_id.0,

@@ -7,7 +7,7 @@ use ottla_protocol::messages::{
 };
 
 use super::{Invalid, Parts};
-use crate::transactions::{TransactionAsk, TransactionReply};
+use crate::transactions::{TransactionRequest, TransactionResponse};
 
 /// The first EndTxn version that returns the next producer id and epoch.
 const NEXT_SINCE: i16 = 5;
@@ -15,17 +15,17 @@ const NEXT_SINCE: i16 = 5;
 pub(super) fn response(
     reader: &mut Reader<'_>,
     version: i16,
-    ask: &TransactionAsk,
-) -> Result<TransactionReply, Invalid> {
+    ask: &TransactionRequest,
+) -> Result<TransactionResponse, Invalid> {
     Ok(match ask {
-        TransactionAsk::Init { .. } => {
+        TransactionRequest::Init { .. } => {
             let response = InitProducerIdResponse::decode(reader, version)?;
-            TransactionReply::Init {
+            TransactionResponse::Init {
                 error: response.error_code,
                 producer: (response.producer_id, response.producer_epoch),
             }
         }
-        TransactionAsk::AddPartitions { parts, .. } => {
+        TransactionRequest::AddPartitions { parts, .. } => {
             let response = AddPartitionsToTxnResponse::decode(reader, version)?;
             let mut asked = Parts::new(parts.iter());
             let mut parts = Vec::new();
@@ -36,12 +36,12 @@ pub(super) fn response(
                 }
             }
             asked.all()?;
-            TransactionReply::AddPartitions { parts }
+            TransactionResponse::AddPartitions { parts }
         }
-        TransactionAsk::AddOffsets { .. } => TransactionReply::AddOffsets {
+        TransactionRequest::AddOffsets { .. } => TransactionResponse::AddOffsets {
             error: AddOffsetsToTxnResponse::decode(reader, version)?.error_code,
         },
-        TransactionAsk::Commit { parts, .. } => {
+        TransactionRequest::Commit { parts, .. } => {
             let response = TxnOffsetCommitResponse::decode(reader, version)?;
             let mut asked = Parts::new(parts.iter().map(|(named, _)| named));
             let mut parts = Vec::new();
@@ -52,12 +52,12 @@ pub(super) fn response(
                 }
             }
             asked.all()?;
-            TransactionReply::Commit { parts }
+            TransactionResponse::Commit { parts }
         }
-        TransactionAsk::End { .. } => {
+        TransactionRequest::End { .. } => {
             let response = EndTxnResponse::decode(reader, version)?;
             let next = (response.producer_id, response.producer_epoch);
-            TransactionReply::End {
+            TransactionResponse::End {
                 error: response.error_code,
                 next: (version >= NEXT_SINCE && response.error_code == 0).then_some(next),
             }

@@ -9,8 +9,8 @@ use super::mock_broker::{Faults, MockBroker, Reaction};
 use crate::batch;
 use crate::client::{Act, Client};
 use crate::draw::{Domain, Draw, Stream, entity, mix};
-use crate::history::{Ask, Asked, Batch, RecordId, Reply};
-use crate::net::{ClientTell, Link};
+use crate::history::{Ask, Batch, RecordId, Reply, SentRequest};
+use crate::net::{ClientSocketEvent, Link};
 use crate::script::{
     Arm, Chances, ClientScript, MS, Nanos, Operation, Place, SECOND, Script, Span, TimedOp,
     Topology, Versions, Weather,
@@ -21,7 +21,7 @@ pub(super) const WALL: i64 = 1_700_000_000_000;
 
 pub(super) enum Event {
     ToNode(Link, Bytes),
-    ToClient(usize, ClientTell),
+    ToClient(usize, ClientSocketEvent),
     Time(usize),
 }
 
@@ -42,9 +42,9 @@ pub(super) struct Harness {
     pub(super) stream: Stream,
     /// Corrupts each response before it is sent.
     pub(super) corrupt: Option<fn(&mut Vec<u8>)>,
-    pub(super) open: BTreeMap<u64, Arc<Asked>>,
-    pub(super) answered: Vec<(Arc<Asked>, Reply)>,
-    pub(super) lost: Vec<Arc<Asked>>,
+    pub(super) open: BTreeMap<u64, Arc<SentRequest>>,
+    pub(super) answered: Vec<(Arc<SentRequest>, Reply)>,
+    pub(super) lost: Vec<Arc<SentRequest>>,
     pub(super) garbled: Vec<String>,
     /// The hash of all acts, if enabled.
     pub(super) trace: Option<u64>,
@@ -152,7 +152,7 @@ impl Harness {
                 Reaction::HangUp => {
                     self.wires.remove(&link);
                     let at = self.now + self.latency();
-                    self.at(at, Event::ToClient(client, ClientTell::Gone(link)));
+                    self.at(at, Event::ToClient(client, ClientSocketEvent::Gone(link)));
                 }
                 Reaction::Bytes(bytes, ms) => self.send(link, &bytes, ms as u64 * MS),
             }
@@ -174,7 +174,7 @@ impl Harness {
         wire.last = at + 1;
         let client = wire.client;
         for (piece, at) in [(&bytes[..cut], at), (&bytes[cut..], at + 1)] {
-            let tell = ClientTell::Received(link, Bytes::copy_from_slice(piece));
+            let tell = ClientSocketEvent::Received(link, Bytes::copy_from_slice(piece));
             self.at(at, Event::ToClient(client, tell));
         }
     }
@@ -196,7 +196,10 @@ impl Harness {
                     };
                     self.wires.insert(link, wire);
                     let at = self.now + self.latency();
-                    self.at(at, Event::ToClient(client, ClientTell::Connected(link)));
+                    self.at(
+                        at,
+                        Event::ToClient(client, ClientSocketEvent::Connected(link)),
+                    );
                 }
                 Act::Send(link, bytes) => {
                     let at = self.now + 3 * MS;
@@ -205,7 +208,7 @@ impl Harness {
                 Act::Close(link) => {
                     self.wires.remove(&link);
                 }
-                Act::Asked(asked) => {
+                Act::SentRequest(asked) => {
                     let before = self.open.insert(asked.number, asked);
                     assert!(before.is_none(), "request numbers are unique");
                 }
@@ -218,7 +221,7 @@ impl Harness {
                     self.lost.push(asked);
                 }
                 Act::HungUp(_, open) => {
-                    let known = |asked: &Arc<Asked>| self.open.contains_key(&asked.number);
+                    let known = |asked: &Arc<SentRequest>| self.open.contains_key(&asked.number);
                     assert!(open.iter().all(known), "HungUp lists only open requests");
                 }
                 Act::Garbled(_, what) => self.garbled.push(what),
@@ -230,7 +233,7 @@ impl Harness {
     }
 
     /// Checks that each request ends exactly once.
-    pub(super) fn end(&mut self, asked: &Asked) {
+    pub(super) fn end(&mut self, asked: &SentRequest) {
         let open = self.open.remove(&asked.number);
         assert!(open.is_some(), "{asked:?} ended but was not open");
     }
@@ -252,7 +255,7 @@ impl Harness {
     }
 
     /// Each produced batch, with its request, error and base offset.
-    pub(super) fn produced(&self) -> impl Iterator<Item = (&Asked, &Arc<Batch>, i16, i64)> {
+    pub(super) fn produced(&self) -> impl Iterator<Item = (&SentRequest, &Arc<Batch>, i16, i64)> {
         self.answered.iter().flat_map(|(asked, reply)| {
             let (Ask::Produce { parts, .. }, Reply::Produce { parts: results }) =
                 (&asked.ask, reply)

@@ -20,10 +20,10 @@ use ottla_machine::{CloseMode, CloseReason, Conn, Fault, File, Part, Parts, Peer
 
 use super::disk::Disk;
 use super::ready::{Coming, Line, Ready};
-use crate::agenda::Happening;
+use crate::agenda::ScheduledEvent;
 use crate::draw::{Domain, entity};
 use crate::host::{HostEvent, Outside};
-use crate::net::{Got, Link, NodeTell, Took};
+use crate::net::{Got, Link, SocketEvent, Took};
 use crate::script::Span;
 use ottla_machine::Endpoint;
 
@@ -192,7 +192,7 @@ impl State {
     fn poll_later(&mut self, conn: Conn, by: Span, outside: &mut Outside<'_>) {
         self.draws += 1;
         let after = by.draw(outside.draw, Domain::Connection, self.entity, self.draws);
-        let poll = Happening::Host(outside.life, HostEvent::Look(conn.0));
+        let poll = ScheduledEvent::Host(outside.life, HostEvent::Poll(conn.0));
         outside.agenda.at(outside.now + after, poll);
     }
 
@@ -366,13 +366,13 @@ impl Connections {
     /// Handles a notification from the network.
     pub(super) fn on_tell(
         &mut self,
-        tell: NodeTell,
+        tell: SocketEvent,
         disk: &mut Disk,
         outside: &mut Outside<'_>,
         ready: &mut Ready,
     ) {
         let link = match tell {
-            NodeTell::Incoming {
+            SocketEvent::Incoming {
                 link,
                 listener,
                 address,
@@ -387,17 +387,17 @@ impl Connections {
                 self.states.insert(conn, state);
                 return;
             }
-            NodeTell::Connected(link, _)
-            | NodeTell::Readable(link)
-            | NodeTell::Writable(link)
-            | NodeTell::Gone(link, _) => link,
+            SocketEvent::Connected(link, _)
+            | SocketEvent::Readable(link)
+            | SocketEvent::Writable(link)
+            | SocketEvent::Gone(link, _) => link,
         };
         let Some(conn) = self.links.get(&link).copied() else {
             return;
         };
         match tell {
-            NodeTell::Gone(_, why) => self.end(conn, why, outside, ready),
-            NodeTell::Connected(_, address) => {
+            SocketEvent::Gone(_, why) => self.end(conn, why, outside, ready),
+            SocketEvent::Connected(_, address) => {
                 if let Some(state) = self.states.get_mut(&conn) {
                     state.connecting = false;
                     let bits = state.bits(outside);
@@ -412,7 +412,7 @@ impl Connections {
                 }
                 self.poll(conn, disk, outside, ready);
             }
-            NodeTell::Writable(_) => {
+            SocketEvent::Writable(_) => {
                 if let Some(state) = self.states.get_mut(&conn) {
                     state.full = false;
                 }

@@ -8,7 +8,7 @@ use ottla_media::{Covered, CoveredNames};
 
 use super::Finished;
 use super::files::Files;
-use crate::agenda::Happening;
+use crate::agenda::ScheduledEvent;
 use crate::draw::Domain;
 use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
@@ -90,7 +90,9 @@ impl Lane {
 
     fn schedule(&self, at: u64, outside: &mut Outside<'_>) {
         let stage = HostEvent::Stage(self.stage);
-        outside.agenda.at(at, Happening::Host(outside.life, stage));
+        outside
+            .agenda
+            .at(at, ScheduledEvent::Host(outside.life, stage));
     }
 
     /// Completes the running call and starts the next, unless the disk is stalled.

@@ -10,11 +10,11 @@ use ottla_machine::{CloseReason, Conn};
 
 use super::Finished;
 use super::files::{Files, interrupted, short};
-use crate::agenda::Happening;
+use crate::agenda::ScheduledEvent;
 use crate::draw::{Domain, entity};
 use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
-use crate::net::{Got, Link, NodeTell, Took};
+use crate::net::{Got, Link, SocketEvent, Took};
 use crate::script::{Chance, MS, Nanos};
 
 /// How long accepting pauses when descriptors run out.
@@ -260,14 +260,14 @@ impl Sockets {
     }
 
     /// Handles a notification from the network.
-    pub(super) fn on_tell(&mut self, tell: NodeTell, outside: &Outside<'_>) {
+    pub(super) fn on_tell(&mut self, tell: SocketEvent, outside: &Outside<'_>) {
         let mut connected = None;
         let (link, why) = match tell {
-            NodeTell::Connected(link, address) => {
+            SocketEvent::Connected(link, address) => {
                 connected = Some(address);
                 (link, None)
             }
-            NodeTell::Incoming {
+            SocketEvent::Incoming {
                 link,
                 listener,
                 address,
@@ -282,8 +282,8 @@ impl Sockets {
                 });
                 return;
             }
-            NodeTell::Readable(link) | NodeTell::Writable(link) => (link, None),
-            NodeTell::Gone(link, why) => (link, Some(why)),
+            SocketEvent::Readable(link) | SocketEvent::Writable(link) => (link, None),
+            SocketEvent::Gone(link, why) => (link, Some(why)),
         };
         let Some(conn) = self.conns.get(&link) else {
             if why.is_some() {
@@ -328,7 +328,7 @@ impl Sockets {
         if outside.dice.fires(Chance::Busy, entity, n) {
             self.incoming.push_front(accepted);
             self.paused = true;
-            let look = Happening::Host(outside.life, HostEvent::Look(0));
+            let look = ScheduledEvent::Host(outside.life, HostEvent::Poll(0));
             outside.agenda.at(outside.now + ACCEPT_PAUSE, look);
             return None;
         }

@@ -13,7 +13,7 @@ use crate::host::rig::{
     DONE, Disk, DiskResult, ROOT, Rig, bytes, list, make_dir, open, read, remove, rename, sync,
     write,
 };
-use crate::net::{Link, NODE, Whose};
+use crate::net::{Link, LinkSelector, NODE};
 use crate::script::{Arm, BreakHow, Chance, MS, SECOND};
 
 const FILE: File = File(1);
@@ -301,7 +301,7 @@ fn blocked_receive_fails_when_the_connection_times_out() {
     }
     let mut out = Vec::new();
     let how = BreakHow::HalfOpen { lasts: MS };
-    rig.on_net(|net, air| net.break_links(Whose::All, how, air, &mut out));
+    rig.on_net(|net, air| net.break_links(LinkSelector::All, how, air, &mut out));
     rig.deliver(out);
     let events = rig.next_events();
     assert!(

@@ -11,7 +11,8 @@ use ottla_protocol::{ApiKey, request, response};
 use super::{Wire, weather};
 use crate::net::tap::Tap;
 use crate::net::{
-    CONTROLLER_PORT, Got, Link, NODE, Net, NetTell, NodeId, NodeTell, RpcEvent, Took, Whose,
+    CONTROLLER_PORT, Got, Link, LinkSelector, NODE, Net, NodeId, Notification, RpcEvent,
+    SocketEvent, Took,
 };
 use crate::script::{NodeScript, SECOND, Topology};
 use crate::topology::host;
@@ -52,7 +53,7 @@ fn exchange(correlation_id: i32) -> (Vec<u8>, Vec<u8>) {
 fn bytes_arrive_in_order_and_each_request_is_observed() {
     let mut wire = two_nodes();
     let (outbound, inbound) = dial(&mut wire, CONTROLLER_PORT);
-    let connected = NetTell::Node(NODE, NodeTell::Connected(outbound, host(PEER).into()));
+    let connected = Notification::Node(NODE, SocketEvent::Connected(outbound, host(PEER).into()));
     assert!(wire.events.iter().any(|(_, event)| *event == connected));
     let (requests, responses): (Vec<_>, Vec<_>) = (0..20).map(exchange).unzip();
     for (from, to, frames) in [
@@ -108,7 +109,8 @@ fn stalled_connection_delivers_after_its_sender_closed_it() {
     let (outbound, inbound) = dial(&mut wire, CONTROLLER_PORT);
     let (request, _) = exchange(1);
     // Longer than any retransmission timeout.
-    wire.net.cut(Whose::Link(inbound), wire.now + 100 * SECOND);
+    wire.net
+        .cut(LinkSelector::Link(inbound), wire.now + 100 * SECOND);
     wire.node_sends(outbound, &request);
     wire.with(|net, air, _| net.node_close(outbound, air));
     wire.run(99 * SECOND);

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use ottla_protocol::ErrorCode;
 use ottla_record::sequence_after;
 
-use crate::history::{Ask, Asked, Batch, Named, Reply, Seen};
+use crate::history::{Ask, Batch, Named, Reply, Seen, SentRequest};
 use crate::ledger::same;
 use crate::oracle::{Scene, excuses};
 use crate::script::{Fault, MS, Nanos};
-use crate::transactions::{Epoch, TransactionAsk, TransactionReply};
+use crate::transactions::{Epoch, TransactionRequest, TransactionResponse};
 
 /// The errors with which a producer is fenced or its transaction fails.
 const FENCING: [ErrorCode; 5] = [
@@ -49,10 +49,10 @@ pub(super) struct Producers {
 
 impl Producers {
     pub(super) fn see(&mut self, seen: &Seen<'_>) {
-        let (Seen::Asked(asked) | Seen::Lost(asked) | Seen::Answered(asked, _)) = seen else {
+        let (Seen::SentRequest(asked) | Seen::Lost(asked) | Seen::Answered(asked, _)) = seen else {
             return;
         };
-        if let Ask::Transaction(TransactionAsk::Init { id, timeout_ms, .. }) = &asked.ask {
+        if let Ask::Transaction(TransactionRequest::Init { id, timeout_ms, .. }) = &asked.ask {
             return self.on_init(seen, asked, id, *timeout_ms);
         }
         let Some(session) = self
@@ -63,11 +63,11 @@ impl Producers {
             return;
         };
         match seen {
-            Seen::Asked(_) => _ = session.begun.get_or_insert(asked.at),
-            Seen::Answered(_, Reply::Transaction(TransactionReply::End { error: 0, .. })) => {
+            Seen::SentRequest(_) => _ = session.begun.get_or_insert(asked.at),
+            Seen::Answered(_, Reply::Transaction(TransactionResponse::End { error: 0, .. })) => {
                 (session.begun, session.is_registered) = (None, false);
             }
-            Seen::Answered(_, Reply::Transaction(TransactionReply::AddPartitions { parts })) => {
+            Seen::Answered(_, Reply::Transaction(TransactionResponse::AddPartitions { parts })) => {
                 session.is_registered |= parts.iter().all(|(_, error)| *error == 0);
             }
             Seen::Answered(_, Reply::Produce { parts }) => {
@@ -93,9 +93,9 @@ impl Producers {
         }
     }
 
-    fn on_init(&mut self, seen: &Seen<'_>, asked: &Asked, id: &Arc<str>, timeout_ms: i32) {
+    fn on_init(&mut self, seen: &Seen<'_>, asked: &SentRequest, id: &Arc<str>, timeout_ms: i32) {
         let inits = self.inits.entry(Arc::clone(id)).or_default();
-        let Seen::Answered(_, Reply::Transaction(TransactionReply::Init { error, .. })) = seen
+        let Seen::Answered(_, Reply::Transaction(TransactionResponse::Init { error, .. })) = seen
         else {
             inits.insert(asked.number, Nanos::MAX);
             return;
@@ -124,7 +124,7 @@ impl Producers {
     pub(super) fn justifies(
         &self,
         scene: &Scene<'_>,
-        asked: &Asked,
+        asked: &SentRequest,
         named: Option<&Named>,
         error: ErrorCode,
     ) -> bool {
@@ -135,7 +135,7 @@ impl Producers {
             return named
                 .is_some_and(|named| self.may_be_out_of_order(scene, asked, named, session));
         }
-        let is_init = matches!(asked.ask, Ask::Transaction(TransactionAsk::Init { .. }));
+        let is_init = matches!(asked.ask, Ask::Transaction(TransactionRequest::Init { .. }));
         let mut inits = self.inits.get(&session.id).into_iter().flatten();
         let is_replaced = inits.any(|(number, over)| {
             let is_own = (number >> 32) as u32 == asked.client;
@@ -156,7 +156,7 @@ impl Producers {
             .is_some();
         let aborts_nothing = matches!(
             asked.ask,
-            Ask::Transaction(TransactionAsk::End { commit: false, .. })
+            Ask::Transaction(TransactionRequest::End { commit: false, .. })
         ) && !session.is_registered;
         let is_explained = is_replaced
             || session.has_lost
@@ -171,7 +171,7 @@ impl Producers {
     fn may_be_out_of_order(
         &self,
         scene: &Scene<'_>,
-        asked: &Asked,
+        asked: &SentRequest,
         named: &Named,
         session: &Session,
     ) -> bool {
@@ -197,7 +197,7 @@ fn is_transactional(ask: &Ask) -> bool {
     }
 }
 
-fn batch_for<'a>(asked: &'a Asked, named: &Named) -> Option<&'a Batch> {
+fn batch_for<'a>(asked: &'a SentRequest, named: &Named) -> Option<&'a Batch> {
     let Ask::Produce { parts, .. } = &asked.ask else {
         return None;
     };
@@ -221,7 +221,7 @@ mod tests {
 
     fn init() -> Ask {
         let (id, known, timeout_ms) = ("x".into(), None, 1_000);
-        Ask::Transaction(TransactionAsk::Init {
+        Ask::Transaction(TransactionRequest::Init {
             id,
             known,
             timeout_ms,
@@ -232,7 +232,7 @@ mod tests {
     fn initialized() -> TestRig {
         let mut rig = Rig::new();
         let (error, producer) = (0, (7, 0));
-        let reply = TransactionReply::Init { error, producer };
+        let reply = TransactionResponse::Init { error, producer };
         passes(rig.exchange(init(), &Reply::Transaction(reply)));
         rig
     }
@@ -251,12 +251,12 @@ mod tests {
     fn end(commit: bool) -> Ask {
         let (id, producer, name) = ("x".into(), (7, 0), (1, 1));
         let of = Of { id, producer, name };
-        Ask::Transaction(TransactionAsk::End { of, commit })
+        Ask::Transaction(TransactionRequest::End { of, commit })
     }
 
     fn ended(error: ErrorCode) -> Reply {
         let (error, next) = (error.code(), None);
-        Reply::Transaction(TransactionReply::End { error, next })
+        Reply::Transaction(TransactionResponse::End { error, next })
     }
 
     #[test]

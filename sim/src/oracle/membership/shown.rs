@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use super::super::{Scene, excuses};
 use super::{Member, MemberKey};
-use crate::groups::MemberShown;
-use crate::history::Asked;
+use crate::groups::MemberDescription;
+use crate::history::SentRequest;
 use crate::script::{MS, Nanos};
 
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ pub(super) struct Shown {
 
 impl Shown {
     /// The generation in a leader's JoinGroup response.
-    pub fn new(generation: i32, asked: Nanos, at: Nanos, members: &[MemberShown]) -> Shown {
+    pub fn new(generation: i32, asked: Nanos, at: Nanos, members: &[MemberDescription]) -> Shown {
         let members = members.iter().map(|shown| Arc::clone(&shown.member));
         Shown {
             generation,
@@ -56,7 +56,7 @@ impl Shown {
     }
 
     /// Records a MEMBER_ID_REQUIRED response.
-    pub fn on_member_id(&mut self, scene: &Scene<'_>, asked: &Asked) {
+    pub fn on_member_id(&mut self, scene: &Scene<'_>, asked: &SentRequest) {
         let most = excuses::setting(scene, "group.max.size", u64::MAX);
         if self.members.len() as u64 >= most && asked.at > self.at {
             self.let_in.get_or_insert((asked.number, scene.at));
@@ -67,7 +67,7 @@ impl Shown {
     pub fn check(
         &self,
         scene: &Scene<'_>,
-        asked: &Asked,
+        asked: &SentRequest,
         (group, by): &MemberKey,
         members: &BTreeMap<MemberKey, Member>,
         loaded: Option<Nanos>,
@@ -90,7 +90,7 @@ impl Shown {
         }
         let lost = excuses::undone_since(scene, self.asked)
             || excuses::lossy_since(scene, self.asked)
-            || excuses::hurt_since(scene, group, self.asked);
+            || excuses::group_corrupted_since(scene, group, self.asked);
         let Some(loaded) = loaded.filter(|_| !ended || (self.stored && !lost)) else {
             return Ok(());
         };

@@ -2,7 +2,7 @@
 //! as a run does, and a test fills in the disk and the atlas. A valid history [`passes`], and the
 //! same history with one change [`fires`].
 //!
-//! Each request and response takes a millisecond. Requests after [`Rig::last_reading`] belong to
+//! Each request and response takes a millisecond. Requests after [`Rig::start_final_read`] belong to
 //! the final client. [`node`] provides a real broker for oracles that inspect one.
 
 use std::collections::BTreeMap;
@@ -15,8 +15,8 @@ use ottla_media::Media;
 use crate::atlas::{Atlas, Entry};
 use crate::clock::Clock;
 use crate::history::{
-    Ask, Asked, Batch, BatchShown, Death, Fetched, Key, Listed, Named, Partition, Produced,
-    Producer, RecordId, Reply, Seen, TopicShown,
+    Ask, Batch, Death, Fetched, FetchedBatch, Key, Listed, Named, Partition, Produced, Producer,
+    RecordId, Reply, Seen, SentRequest, TopicMetadata,
 };
 use crate::ledger::Ledger;
 use crate::observer::{NodeView, Observer};
@@ -96,10 +96,10 @@ impl<O: Oracle + Default> Rig<O> {
     }
 
     /// Sends a request, which the oracle must accept.
-    pub fn ask(&mut self, ask: Ask) -> Asked {
+    pub fn ask(&mut self, ask: Ask) -> SentRequest {
         self.at += MS;
         self.asked += 1;
-        let asked = Asked {
+        let asked = SentRequest {
             number: self.asked,
             client: 1,
             node: NodeId(1),
@@ -108,12 +108,12 @@ impl<O: Oracle + Default> Rig<O> {
             version: self.version,
             ask,
         };
-        passes(self.see(&Seen::Asked(&asked)));
+        passes(self.see(&Seen::SentRequest(&asked)));
         asked
     }
 
     /// Delivers the response to a request.
-    pub fn answer(&mut self, asked: &Asked, reply: &Reply) -> Verdict {
+    pub fn answer(&mut self, asked: &SentRequest, reply: &Reply) -> Verdict {
         self.at += MS;
         self.see(&Seen::Answered(asked, reply))
     }
@@ -130,7 +130,7 @@ impl<O: Oracle + Default> Rig<O> {
     }
 
     /// Requests the metadata of all topics, and receives these.
-    pub fn metadata(&mut self, topics: Vec<TopicShown>) -> Verdict {
+    pub fn metadata(&mut self, topics: Vec<TopicMetadata>) -> Verdict {
         let ask = Ask::Metadata {
             topics: None,
             creates: false,
@@ -209,7 +209,7 @@ impl<O: Oracle + Default> Rig<O> {
     }
 
     /// Advances to the start of the final client.
-    pub fn last_reading(&mut self) {
+    pub fn start_final_read(&mut self) {
         self.at = self.at.max(HORIZON);
     }
 
@@ -295,8 +295,8 @@ pub(crate) fn topic(name: &str, id: u8) -> Named {
 }
 
 /// A topic with one partition, as Metadata shows it.
-pub(crate) fn listed(named: &Named) -> TopicShown {
-    TopicShown {
+pub(crate) fn listed(named: &Named) -> TopicMetadata {
+    TopicMetadata {
         error: 0,
         name: Arc::clone(&named.topic),
         id: named.id,
@@ -367,19 +367,19 @@ pub(crate) fn in_sequence(batch: &Batch, id: i64, sequence: i32) -> Arc<Batch> {
 }
 
 /// The batch as a consumer fetches it at `base`.
-pub(crate) fn shown(batch: &Batch, base: i64) -> BatchShown {
+pub(crate) fn shown(batch: &Batch, base: i64) -> FetchedBatch {
     let offsets = base..;
     let records = offsets
         .zip(&batch.records)
         .zip(&batch.contents)
         .map(|((offset, (id, time)), content)| (offset, *time, Some(*id), *content));
-    BatchShown {
+    FetchedBatch {
         base_offset: base,
         last_offset: base + batch.records.len() as i64 - 1,
         leader_epoch: 0,
         producer: batch.producer,
         attributes: 0,
-        crc_fits: true,
+        crc_is_valid: true,
         hash: batch.contents.first().map_or(0, |content| content + 1),
         ends: None,
         records: records.collect(),
@@ -387,7 +387,7 @@ pub(crate) fn shown(batch: &Batch, base: i64) -> BatchShown {
 }
 
 /// A fetch result from a log that starts at 0.
-pub(crate) fn fetched(high_watermark: i64, batches: Vec<BatchShown>) -> Fetched {
+pub(crate) fn fetched(high_watermark: i64, batches: Vec<FetchedBatch>) -> Fetched {
     Fetched {
         error: 0,
         high_watermark,

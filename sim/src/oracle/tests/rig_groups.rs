@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::rig::topic;
-use crate::groups::{Assignment, Commit, GroupAsk, GroupReply, MemberShown, Who};
+use crate::groups::{Assignment, Commit, GroupRequest, GroupResponse, MemberDescription, Who};
 use crate::history::{Ask, Named, Reply};
 use crate::script::{Assignor, Operation};
 
@@ -60,7 +60,7 @@ pub(crate) fn join(who: &Who) -> Ask {
         generation: -1,
         ..who.clone()
     };
-    Ask::Group(GroupAsk::Join {
+    Ask::Group(GroupRequest::Join {
         who,
         session_ms: 1_000,
         rebalance_ms: 2_000,
@@ -71,12 +71,12 @@ pub(crate) fn join(who: &Who) -> Ask {
 
 /// A successful JoinGroup response that lists these members.
 pub(crate) fn joined(who: &Who, members: &[&str]) -> Reply {
-    let members = members.iter().map(|member| MemberShown {
+    let members = members.iter().map(|member| MemberDescription {
         member: Arc::from(*member),
         instance: None,
         bytes: Bytes::new(),
     });
-    Reply::Group(GroupReply::Join {
+    Reply::Group(GroupResponse::Join {
         error: 0,
         generation: who.generation,
         protocol: Some(Arc::from("range")),
@@ -89,7 +89,7 @@ pub(crate) fn joined(who: &Who, members: &[&str]) -> Reply {
 
 /// A MEMBER_ID_REQUIRED response.
 pub(crate) fn required(member: &str) -> Reply {
-    Reply::Group(GroupReply::Join {
+    Reply::Group(GroupResponse::Join {
         error: 79,
         generation: -1,
         protocol: None,
@@ -101,7 +101,7 @@ pub(crate) fn required(member: &str) -> Reply {
 }
 
 pub(crate) fn sync(who: &Who, plan: &[(Arc<str>, Bytes)]) -> Ask {
-    Ask::Group(GroupAsk::Sync {
+    Ask::Group(GroupRequest::Sync {
         who: who.clone(),
         assignments: plan.to_vec(),
     })
@@ -110,26 +110,26 @@ pub(crate) fn sync(who: &Who, plan: &[(Arc<str>, Bytes)]) -> Ask {
 /// A SyncGroup response with this member's part of the plan.
 pub(crate) fn synced(plan: &Plan, member: &str) -> Reply {
     let given = plan.iter().find(|(of, _)| **of == *member);
-    Reply::Group(GroupReply::Sync {
+    Reply::Group(GroupResponse::Sync {
         error: 0,
         assignment: given.map(|(_, bytes)| bytes.clone()).unwrap_or_default(),
     })
 }
 
 pub(crate) fn heartbeat(who: &Who) -> Ask {
-    Ask::Group(GroupAsk::Heartbeat { who: who.clone() })
+    Ask::Group(GroupRequest::Heartbeat { who: who.clone() })
 }
 
 pub(crate) fn heard(error: i16) -> Reply {
-    Reply::Group(GroupReply::Heartbeat { error })
+    Reply::Group(GroupResponse::Heartbeat { error })
 }
 
 pub(crate) fn leave(who: &Who) -> Ask {
-    Ask::Group(GroupAsk::Leave { who: who.clone() })
+    Ask::Group(GroupRequest::Leave { who: who.clone() })
 }
 
 pub(crate) fn left() -> Reply {
-    Reply::Group(GroupReply::Leave { error: 0 })
+    Reply::Group(GroupResponse::Leave { error: 0 })
 }
 
 /// Partition 0 of `t1`.
@@ -144,21 +144,21 @@ fn written(offset: i64, metadata: &str) -> Commit {
 
 /// A commit to [`part`].
 pub(crate) fn commit(who: &Who, offset: i64, metadata: &str) -> Ask {
-    Ask::Group(GroupAsk::Commit {
+    Ask::Group(GroupRequest::Commit {
         who: who.clone(),
         parts: vec![(part(), written(offset, metadata))],
     })
 }
 
 pub(crate) fn committed(error: i16) -> Reply {
-    Reply::Group(GroupReply::Commit {
+    Reply::Group(GroupResponse::Commit {
         parts: vec![(part(), error)],
     })
 }
 
 /// An OffsetFetch request for [`part`], optionally from a member.
 pub(crate) fn look(who: Option<&Who>) -> Ask {
-    Ask::Group(GroupAsk::Fetch {
+    Ask::Group(GroupRequest::Fetch {
         group: Arc::from("g1"),
         parts: Some(vec![part()]),
         who: who.cloned(),
@@ -167,7 +167,7 @@ pub(crate) fn look(who: Option<&Who>) -> Ask {
 }
 
 pub(crate) fn shows(offset: i64, metadata: &str) -> Reply {
-    Reply::Group(GroupReply::Fetch {
+    Reply::Group(GroupResponse::Fetch {
         error: 0,
         parts: vec![(part(), written(offset, metadata), 0)],
     })

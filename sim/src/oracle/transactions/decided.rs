@@ -14,13 +14,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_machine::NodeId;
+
 use super::super::{Scene, Verdict, excuses, fired};
 use super::log::Log;
 use super::{NAME, read};
-use crate::groups::{Commit, GroupAsk, GroupReply};
-use crate::history::{Ask, Asked, Fetched, Named, Partition, Reply, Seen};
+use crate::groups::{Commit, GroupRequest, GroupResponse};
+use crate::history::{Ask, Fetched, Named, Partition, Reply, Seen, SentRequest};
 use crate::script::{Fault, MS, Nanos, TimedFault};
-use crate::transactions::{Epoch, Name, TransactionAsk, TransactionReply};
+use crate::transactions::{Epoch, Name, TransactionRequest, TransactionResponse};
 
 /// The most last stable offsets to keep.
 const MAX_STABLE_OFFSETS: usize = 20_000;
@@ -59,8 +61,8 @@ pub(super) struct Decided {
     made: BTreeMap<Name, ClientTransaction>,
     /// Whether `read_committed` consumers kept or discarded the batch at each offset.
     read: BTreeMap<(Partition, i64), bool>,
-    /// The high watermark and last stable offset of each fetch.
-    stable: BTreeSet<(Partition, i64, i64)>,
+    /// The high watermark and last stable offset of each fetch, and whether the latter is exact.
+    stable: BTreeSet<(Partition, i64, i64, bool)>,
     /// The request that was assigned each producer id and epoch.
     given: BTreeMap<Epoch, u64>,
     /// The latest of those for each transactional id, and when it was returned.
@@ -73,19 +75,19 @@ pub(super) struct Decided {
 impl Decided {
     pub fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Asked(asked) => self.asked(asked),
+            Seen::SentRequest(asked) => self.asked(asked),
             Seen::Answered(asked, reply) => match (&asked.ask, reply) {
                 (Ask::Transaction(ask), Reply::Transaction(reply)) => {
                     return self.answered(scene, asked, ask, reply);
                 }
                 (Ask::Fetch { committed, .. }, Reply::Fetch { parts, .. }) => {
                     for (named, fetched) in parts.iter().filter(|(_, of)| of.error == 0) {
-                        self.fetched(scene, named, fetched, *committed)?;
+                        self.fetched(scene, asked.node, named, fetched, *committed)?;
                     }
                 }
                 (
-                    Ask::Group(GroupAsk::Fetch { group, stable, .. }),
-                    Reply::Group(GroupReply::Fetch { error: 0, parts }),
+                    Ask::Group(GroupRequest::Fetch { group, stable, .. }),
+                    Reply::Group(GroupResponse::Fetch { error: 0, parts }),
                 ) if scene.ledger.is_transacted(group) => {
                     for (named, commit, _) in parts.iter().filter(|(.., error)| *error == 0) {
                         let key = (Arc::clone(group), Arc::clone(&named.topic), named.index);
@@ -100,26 +102,26 @@ impl Decided {
         Ok(())
     }
 
-    fn asked(&mut self, asked: &Asked) {
+    fn asked(&mut self, asked: &SentRequest) {
         if let Some(name) = begins(&asked.ask) {
             self.begun.entry(name).or_insert(asked.at);
         }
         match &asked.ask {
-            Ask::Transaction(TransactionAsk::Init { id, timeout_ms, .. }) => {
+            Ask::Transaction(TransactionRequest::Init { id, timeout_ms, .. }) => {
                 let lasts = Nanos::try_from(*timeout_ms).unwrap_or(0) * MS;
                 self.timeouts.insert(Arc::clone(id), lasts);
                 // This aborts any open transaction of the id.
                 let of_id = self.made.values_mut().filter(|made| made.id == *id);
                 of_id.for_each(|made| made.open = None);
             }
-            Ask::Transaction(TransactionAsk::End { of, commit }) => {
+            Ask::Transaction(TransactionRequest::End { of, commit }) => {
                 let made = self.made.entry(of.name).or_default();
                 made.open = None;
                 if *commit {
                     made.commits.insert(asked.number);
                 }
             }
-            Ask::Transaction(TransactionAsk::Commit { of, group, parts }) => {
+            Ask::Transaction(TransactionRequest::Commit { of, group, parts }) => {
                 let made = self.made.entry(of.name).or_default();
                 if made.offsets.is_empty() {
                     made.asked = asked.at;
@@ -136,15 +138,16 @@ impl Decided {
     fn answered(
         &mut self,
         scene: &Scene<'_>,
-        asked: &Asked,
-        ask: &TransactionAsk,
-        reply: &TransactionReply,
+        asked: &SentRequest,
+        ask: &TransactionRequest,
+        reply: &TransactionResponse,
     ) -> Verdict {
         match (ask, reply) {
-            (TransactionAsk::Init { id, .. }, TransactionReply::Init { error: 0, producer }) => {
-                self.given(scene, asked, id, *producer)
-            }
-            (TransactionAsk::Commit { of, .. }, TransactionReply::Commit { parts }) => {
+            (
+                TransactionRequest::Init { id, .. },
+                TransactionResponse::Init { error: 0, producer },
+            ) => self.given(scene, asked, id, *producer),
+            (TransactionRequest::Commit { of, .. }, TransactionResponse::Commit { parts }) => {
                 let begun = self.begun.get(&of.name).copied().unwrap_or(0);
                 let lasts = self.timeouts.get(&of.id).copied().unwrap_or(0);
                 let made = self.made.entry(of.name).or_default();
@@ -154,7 +157,7 @@ impl Decided {
                 made.open = is_taken.then_some((scene.at, begun + lasts / 2));
                 Ok(())
             }
-            (TransactionAsk::End { of, commit }, TransactionReply::End { error, next }) => {
+            (TransactionRequest::End { of, commit }, TransactionResponse::End { error, next }) => {
                 let made = self.made.entry(of.name).or_default();
                 let again = ottla_protocol::ErrorCode::from_code(*error);
                 if *error == 0 {
@@ -172,7 +175,13 @@ impl Decided {
     }
 
     /// Checks a newly assigned producer id and epoch.
-    fn given(&mut self, scene: &Scene<'_>, asked: &Asked, id: &Arc<str>, to: Epoch) -> Verdict {
+    fn given(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &SentRequest,
+        id: &Arc<str>,
+        to: Epoch,
+    ) -> Verdict {
         let (number, (producer, epoch)) = (asked.number, to);
         if let Some(before) = self.given.insert(to, number) {
             let what = format!("#{before} and #{number} were both given {producer}/{epoch}");
@@ -193,6 +202,7 @@ impl Decided {
     fn fetched(
         &mut self,
         scene: &Scene<'_>,
+        node: NodeId,
         named: &Named,
         fetched: &Fetched,
         committed: bool,
@@ -205,7 +215,14 @@ impl Decided {
         {
             return Ok(());
         }
-        let told = (partition, fetched.high_watermark, fetched.last_stable);
+        // As in Kafka, a reopened log does not wait for the markers above its high watermark.
+        let is_exact = !scene.script.is_cluster() || scene.atlas.of(node).last_death().is_none();
+        let told = (
+            partition,
+            fetched.high_watermark,
+            fetched.last_stable,
+            is_exact,
+        );
         self.stable.insert(told);
         for (batch, hidden) in read(fetched, &fetched.batches).filter(|_| committed) {
             let at = (partition, batch.base_offset);
@@ -221,7 +238,7 @@ impl Decided {
     fn offset(
         &mut self,
         scene: &Scene<'_>,
-        asked: &Asked,
+        asked: &SentRequest,
         key: &Key,
         commit: &Commit,
         stable: bool,
@@ -285,7 +302,7 @@ impl Decided {
                 let written = &scene.ledger.written_in_transactions;
                 written.contains(&(Arc::clone(&topic.name), partition.index))
             });
-            let excused = scene.ledger.may_be_gone(&partition.topic)
+            let excused = scene.ledger.may_be_deleted(&partition.topic)
                 || scene.ledger.is_compacted(*partition)
                 || scene.atlas.damaged_from(*partition).is_some();
             if !is_written || excused {
@@ -330,14 +347,14 @@ impl Decided {
 
     /// Checks the last stable offsets that fetches returned.
     fn check_last_stable(&self, scene: &Scene<'_>, partition: Partition, log: &Log) -> Verdict {
-        let all = (partition, 0, i64::MIN)..=(partition, log.next, i64::MAX);
-        for (_, high, told) in self.stable.range(all).filter(|_| log.is_whole) {
+        let all = (partition, 0, i64::MIN, false)..=(partition, log.next, i64::MAX, true);
+        for (_, high, told, is_exact) in self.stable.range(all).filter(|_| log.is_whole) {
             let open = |(first, end): &&(i64, Option<i64>)| {
                 first < high && end.is_none_or(|end| end >= *high)
             };
             let first = log.spans.iter().filter(open).map(|(first, _)| *first).min();
             let expected = first.unwrap_or(*high);
-            if *told != expected {
+            if *told < expected || *told > expected && *is_exact {
                 let name = scene.name(partition);
                 let what = format!(
                     "{name}: with high watermark {high} the last stable offset is {expected}, but a fetch returned {told}"
@@ -359,9 +376,9 @@ fn begins(ask: &Ask) -> Option<Name> {
             Some((first.client, first.op))
         }
         Ask::Transaction(
-            TransactionAsk::AddPartitions { of, .. }
-            | TransactionAsk::AddOffsets { of, .. }
-            | TransactionAsk::Commit { of, .. },
+            TransactionRequest::AddPartitions { of, .. }
+            | TransactionRequest::AddOffsets { of, .. }
+            | TransactionRequest::Commit { of, .. },
         ) => Some(of.name),
         _ => None,
     }

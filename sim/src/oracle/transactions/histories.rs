@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::Transactions;
-use crate::groups::{Commit, GroupAsk, GroupReply};
+use crate::groups::{Commit, GroupRequest, GroupResponse};
 use crate::history::{Ask, Named, Producer, Reply};
 use crate::oracle::Verdict;
 use crate::oracle::rig::{self, Rig, batch, fetch, fetched, fires, passes, shown, topic};
-use crate::transactions::{Epoch, Of, TransactionAsk, TransactionReply};
+use crate::transactions::{Epoch, Of, TransactionRequest, TransactionResponse};
 
 const PRODUCER: Epoch = (7, 3);
 
@@ -39,24 +39,24 @@ impl History {
     }
 
     fn end(&mut self, commit: bool, error: i16, next: Epoch) -> Verdict {
-        let ask = TransactionAsk::End {
+        let ask = TransactionRequest::End {
             of: History::of(),
             commit,
         };
         let next = (error == 0).then_some(next);
-        let reply = TransactionReply::End { error, next };
+        let reply = TransactionResponse::End { error, next };
         self.rig
             .exchange(Ask::Transaction(ask), &Reply::Transaction(reply))
     }
 
     /// Sends InitProducerId for the transactional id.
     fn init(&mut self, producer: Epoch) -> Verdict {
-        let ask = TransactionAsk::Init {
+        let ask = TransactionRequest::Init {
             id: "x".into(),
             known: None,
             timeout_ms: 1_000,
         };
-        let reply = TransactionReply::Init { error: 0, producer };
+        let reply = TransactionResponse::Init { error: 0, producer };
         self.rig
             .exchange(Ask::Transaction(ask), &Reply::Transaction(reply))
     }
@@ -84,7 +84,7 @@ impl History {
         if marker == Some(false) {
             given.aborted = vec![(PRODUCER.0, 0)];
         }
-        self.rig.last_reading();
+        self.rig.start_final_read();
         let mut ask = fetch(&self.to, 0);
         if let Ask::Fetch { committed, .. } = &mut ask {
             *committed = marker.is_some();
@@ -102,23 +102,23 @@ impl History {
             metadata: "x1.1".into(),
         };
         let parts = vec![(self.to.clone(), commit.clone())];
-        let ask = TransactionAsk::Commit {
+        let ask = TransactionRequest::Commit {
             of: History::of(),
             group: Arc::clone(&group),
             parts,
         };
         let parts = vec![(self.to.clone(), 0)];
-        let reply = Reply::Transaction(TransactionReply::Commit { parts });
+        let reply = Reply::Transaction(TransactionResponse::Commit { parts });
         passes(self.rig.exchange(Ask::Transaction(ask), &reply));
         passes(self.end(committed, 0, (7, 5)));
-        let ask = GroupAsk::Fetch {
+        let ask = GroupRequest::Fetch {
             group,
             parts: Some(vec![self.to.clone()]),
             who: None,
             stable: true,
         };
         let parts = vec![(self.to.clone(), commit, 0)];
-        let reply = GroupReply::Fetch { error: 0, parts };
+        let reply = GroupResponse::Fetch { error: 0, parts };
         self.rig.exchange(Ask::Group(ask), &Reply::Group(reply))
     }
 }

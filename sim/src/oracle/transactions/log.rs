@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::BatchShown;
+use crate::history::FetchedBatch;
 use crate::ledger::Book;
 use crate::transactions::Name;
 
@@ -52,7 +52,7 @@ impl Log {
         log
     }
 
-    fn take(&mut self, batch: &BatchShown, open: &mut BTreeMap<i64, Vec<Written>>) {
+    fn take(&mut self, batch: &FetchedBatch, open: &mut BTreeMap<i64, Vec<Written>>) {
         let Some(producer) = batch.producer.filter(|_| batch.is_transactional()) else {
             return;
         };

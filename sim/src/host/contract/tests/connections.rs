@@ -9,7 +9,7 @@ use ottla_machine::{
 };
 
 use super::{DONE, Disk, ROOT, Rig, bytes, open, read, remove, sync, write};
-use crate::net::{ClientTell, Link, NODE};
+use crate::net::{ClientSocketEvent, Link, NODE};
 use crate::script::Chance;
 
 const SEEDS: std::ops::Range<u64> = 0..40;
@@ -48,7 +48,7 @@ impl Rig {
     /// The number of bytes that the client received.
     fn arrived(&self) -> usize {
         let pieces = self.client_events.iter().map(|tell| match tell {
-            ClientTell::Received(_, bytes) => bytes.len(),
+            ClientSocketEvent::Received(_, bytes) => bytes.len(),
             _ => 0,
         });
         pieces.sum()
@@ -159,7 +159,7 @@ fn close_now_may_leave_a_range_partly_sent() {
         rig.issue(write(1, 0, &[8; 50_000]));
         rig.turns();
         let received = rig.client_events.iter().filter_map(|tell| match tell {
-            ClientTell::Received(_, bytes) => Some(bytes),
+            ClientSocketEvent::Received(_, bytes) => Some(bytes),
             _ => None,
         });
         assert!(received.flatten().all(|byte| *byte == 7));
