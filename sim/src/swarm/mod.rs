@@ -1,5 +1,5 @@
-//! From a seed to a script. Every class of fault and every feature of a workload is off with probability one half, then its ranges are
-//! drawn: what a run leaves out shows as much as what it does.
+//! Generates a script from a seed (swarm testing). Each fault class and workload feature is either
+//! disabled, with probability 1/2, or given random parameters. Omitting features exposes more bugs.
 
 mod cluster;
 mod cluster_faults;
@@ -16,29 +16,29 @@ use crate::draw::{Domain, Draw, Stream};
 use crate::script::{Arm, ClientScript, MS, Nanos, Operation, SECOND, Script, Span, US, Weather};
 use crate::script::{Fault, TimedFault};
 
-/// How hard a campaign is on the node.
+/// Selects the faults, workload and cluster size of the generated runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
-    /// All of the below, drawn per seed.
+    /// A mix of the other profiles, chosen at random for each seed.
     Mixed,
-    /// Nothing goes wrong: what fires here is wrong in broad daylight.
+    /// No faults except short or interrupted I/O. A violation is a bug in normal operation.
     Calm,
-    /// Processes die, power goes, disks fail.
+    /// Process crashes, power loss and disk failures.
     Crashes,
-    /// Connections break and clients are slow.
+    /// Broken connections and slow clients.
     Network,
-    /// Long, with little to do: time passes.
+    /// Long, mostly idle runs that exercise timers.
     Idle,
-    /// As `Mixed`, always on one node.
+    /// Like `Mixed`, but always on one node.
     Single,
-    /// As `Mixed`, always on two to five nodes.
+    /// Like `Mixed`, but always on two to five nodes.
     Cluster,
     /// Voters and one broker, with metadata changes as the only workload. These runs are short.
     Quorum,
 }
 
 impl Profile {
-    /// All, by name.
+    /// All profiles with their names.
     pub const ALL: [(&'static str, Profile); 8] = [
         ("mixed", Profile::Mixed),
         ("calm", Profile::Calm),
@@ -51,7 +51,7 @@ impl Profile {
     ];
 }
 
-/// The script of a seed.
+/// Generates the script for a seed and profile.
 pub fn script(seed: u64, profile: Profile) -> Script {
     let draw = Draw::new(seed);
     let stream = |of: u64| draw.stream(Domain::Script, of);

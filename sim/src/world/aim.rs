@@ -11,7 +11,7 @@ use crate::script::{Aim, Trigger};
 use crate::trace::Lane;
 
 impl World {
-    /// The time of a fault has come: it is injected, or starts to wait for its trigger.
+    /// Injects a fault that is due, or arms it if it has a trigger.
     pub(super) fn on_fault_due(&mut self, place: usize) {
         match self.script.faults[place].after {
             Some(_) => self.armed.push(place),
@@ -52,7 +52,7 @@ impl World {
         }
     }
 
-    /// Fires the triggers of a decision that this node has made.
+    /// Fires the triggers that match a cluster event from this node.
     pub(super) fn trigger_by(&mut self, node: NodeId, event: &ClusterEvent) {
         let between = |source, target| Occasion {
             source,
@@ -82,7 +82,7 @@ impl World {
         }
     }
 
-    /// The nodes that a fault affects. There are none if no node has the role that it aims at.
+    /// The nodes that a fault affects. Empty if no node has the targeted role.
     pub(super) fn targets(&self, aim: Aim, occasion: Option<Occasion>) -> Vec<NodeId> {
         let controller = self.observer.controller.map(|(id, ..)| id);
         let replicas =

@@ -1,4 +1,4 @@
-//! Connects the clients to the network, the agenda and the oracles.
+//! Connects the clients to the network, the event queue and the oracles.
 
 use std::sync::Arc;
 
@@ -92,7 +92,7 @@ impl World {
         self.wake(place);
     }
 
-    /// Calls `change` on every client, which may then want to act.
+    /// Calls `change` on every client and reschedules the client's timer.
     pub(super) fn each_client(&mut self, change: fn(&mut Client)) {
         for place in 0..self.clients.len() {
             change(&mut self.clients[place]);

@@ -1,9 +1,9 @@
-//! Faults of a disk, and the decision whether a cluster tolerates the loss of data on one.
+//! Injects disk faults, and decides whether the cluster can tolerate the resulting data loss.
 //!
 //! A cluster tolerates fewer affected nodes than its smallest `min.insync.replicas` (KIP-966), and
-//! a minority of affected voters. A node counts as affected until it has caught up. A loss beyond
-//! that is skipped, unless the script asks for it; then only the `preservation` oracle applies.
-//! A single node gets every loss, and the atlas tells the oracles what to excuse.
+//! a minority of affected voters. A node counts as affected until it has caught up. Further losses
+//! are skipped unless the script requests them; then only the `preservation` oracle applies. On a
+//! single node no loss is skipped, and the oracles accept the losses that the atlas records.
 
 use ottla_broker::clean_shutdown;
 use ottla_machine::NodeId;
@@ -20,7 +20,7 @@ use crate::topology::index;
 use crate::trace::Lane;
 use crate::{damage, on_disk};
 
-/// What a fault takes from a disk.
+/// The data that a disk fault destroys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Extent {
     /// Records of partitions. The metadata log is intact.
@@ -166,8 +166,8 @@ impl World {
         old
     }
 
-    /// Whether a marker on the disk says that it has all that the broker acknowledged since it last
-    /// served. The controller then keeps the broker eligible.
+    /// Whether a marker file claims that the disk has every record that the broker acknowledged.
+    /// The controller then keeps the broker eligible for leadership.
     fn claims_everything(&self, id: NodeId) -> bool {
         let served = self
             .observer
@@ -184,7 +184,7 @@ impl World {
             })
     }
 
-    /// No cluster survives the election of a replica that has lost records without anybody knowing.
+    /// Stops checking committed data if a replica with undetectable data loss becomes leader.
     pub(super) fn check_silent_leaders(&mut self) {
         let is_silent =
             |id: NodeId| self.observer.losses[index(id)].is_some_and(|loss| loss.is_silent);
@@ -212,7 +212,7 @@ impl World {
         }
     }
 
-    /// Without `log.flush.on.ack`, a cluster must assume that a crashed node has lost records.
+    /// Crashes a node, unless the cluster cannot tolerate the possible loss of its unsynced data.
     pub(super) fn crash_if_tolerated(&mut self, id: NodeId, crash: Crash, effects: Option<u32>) {
         let has_lost_data = self
             .observer
@@ -228,7 +228,7 @@ impl World {
         }
     }
 
-    /// A node without `log.flush.on.ack` has ended uncleanly.
+    /// Handles the unclean shutdown of a node that runs without `log.flush.on.ack`.
     pub(super) fn on_unsynced_death(&mut self, id: NodeId, how: &Death) {
         let of_data = *how == Death::PowerCut || self.atlas.of(id).failed_in_last_life();
         let is_risky = of_data
@@ -256,7 +256,7 @@ impl World {
         });
     }
 
-    /// Committed data may legitimately be lost or replaced from now on.
+    /// Stops checking committed data, which may legitimately be lost or replaced from now on.
     pub(super) fn stop_observing(&mut self) {
         self.observer.guarantee = Guarantee::None;
     }

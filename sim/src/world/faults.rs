@@ -1,4 +1,4 @@
-//! The effect of each scheduled fault, and its end.
+//! Injects each scheduled fault and ends it when it expires.
 
 use ottla_machine::NodeId;
 
@@ -213,7 +213,7 @@ impl World {
         net.break_links(whose, how, &mut air, &mut self.said);
     }
 
-    /// Drops all packets to and from a node until then.
+    /// Drops all packets to and from a node until the given time.
     pub(super) fn isolate_completely(&mut self, id: NodeId, until: Nanos) {
         self.isolate(id, self.script.topology.ids(), Direction::Both, true, until);
     }
@@ -240,12 +240,12 @@ impl World {
         }
     }
 
-    /// The end of a fault that lasts this long, unless the horizon comes first.
+    /// The end time of a fault of this duration, capped at the script's horizon.
     pub(super) fn end_of(&self, lasts: Nanos) -> Nanos {
         self.until(lasts).min(self.script.horizon.max(self.now + 1))
     }
 
-    /// Records that whatever needs this part of a node may be late.
+    /// Records in the atlas that operations which use this part of a node may be delayed.
     pub(super) fn late(&mut self, id: NodeId, what: Slow, lasts: Nanos) {
         self.atlas.note_for(
             id,

@@ -1,4 +1,4 @@
-//! How the processes of a node start and end, and what their end leaves on the disk.
+//! Starts, stops and crashes a node's processes, and applies the effects of a crash to the disk.
 
 use ottla_broker::{Broker, BrokerCommand};
 use ottla_machine::{NodeId, Time};
@@ -28,13 +28,13 @@ pub(super) struct Node {
     pub life: u32,
     /// Whether the process has finished starting.
     pub ready: bool,
-    /// The process takes no turn until then.
+    /// The process is paused until this time.
     pub paused: Nanos,
     /// The number of consecutive turns that did nothing.
     pub restless: u32,
-    /// How long the node stays down after its next death; zero for a short random time.
+    /// How long the node stays down after its next exit; zero for a short random time.
     pub down: Nanos,
-    /// The node does not start before then.
+    /// The earliest time at which the node may start.
     pub start_at: Nanos,
     /// How many of the next processes crash while they start, and how.
     pub loops: (u32, Crash),
@@ -85,7 +85,7 @@ impl Node {
         }
     }
 
-    /// Cancels every fault that waits for a chance to end the process.
+    /// Cancels all pending faults that would end the process.
     pub(super) fn disarm(&mut self) {
         (self.paused, self.down, self.loops.0) = (0, 0, 0);
         (self.stop_opening, self.crash_swapping, self.visitor) = (None, None, false);
@@ -96,7 +96,7 @@ impl Node {
 }
 
 impl World {
-    /// Starts a process, unless one is running or the node is still to stay down.
+    /// Starts a process, unless one is running or the node's downtime has not elapsed.
     pub(super) fn start(&mut self, id: NodeId) {
         let (draw, now) = (self.around.draw, self.now);
         let node = &mut self.nodes[index(id)];
@@ -148,7 +148,7 @@ impl World {
         }
     }
 
-    /// Ends the process now, or after it has performed so many more effects.
+    /// Crashes the process now, or after the given number of further effects.
     pub(super) fn crash(&mut self, id: NodeId, crash: Crash, effects: Option<u32>) {
         match (effects, &mut self.node(id).process) {
             (_, None) if crash == Crash::PowerCut => self.lose_power(id),
@@ -263,7 +263,7 @@ impl World {
         self.tell(Lane::Node(id), id, &Seen::Died { life, how });
     }
 
-    /// Cuts the power of a node that is down. After a clean shutdown that must lose nothing.
+    /// Cuts the power of a node that is down. After a clean shutdown, no data may be lost.
     fn lose_power(&mut self, id: NodeId) {
         self.cut_power(id);
         if self.atlas.of(id).last_death() != Some(&CLEAN) {
@@ -301,7 +301,7 @@ impl World {
         self.phase = Phase::Over;
     }
 
-    /// The end of something that starts now and lasts this long, at least a nanosecond.
+    /// The current time plus `lasts`, and at least one nanosecond from now.
     pub(super) fn until(&self, lasts: Nanos) -> Nanos {
         self.now + lasts.max(1)
     }

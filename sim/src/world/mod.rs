@@ -1,8 +1,8 @@
 //! One run: the nodes, their disks and network, the clients, the faults and the oracles.
 //!
 //! Events happen one at a time in virtual time, so a script always gives the same run. Checking and
-//! tracing never change a run. A violation ends it, and so does any panic, whether in a broker, in
-//! one of its jobs, or in a host whose contract it breaks.
+//! tracing never change a run. A run ends at the first violation or panic. A panic can come from a
+//! broker, from one of its jobs, or from the host when the broker breaks the driver contract.
 
 mod aim;
 mod clients;
@@ -42,7 +42,7 @@ use crate::{liveness, node_config};
 use lives::Node;
 use process::Process;
 
-/// How much was done.
+/// Activity counters of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Calls of `step`.
@@ -51,7 +51,7 @@ pub struct Counts {
     pub lives: u64,
     /// Requests that clients sent.
     pub asked: u64,
-    /// Responses that they received.
+    /// Responses that clients received.
     pub answered: u64,
 }
 
@@ -62,13 +62,13 @@ pub struct Report {
     pub failure: Option<Failure>,
     /// The hash of everything that happened.
     pub hash: String,
-    /// How much was done.
+    /// The activity counters.
     pub counts: Counts,
     /// How many requests of each kind succeeded.
     pub tally: Tally,
     /// The virtual time at the end.
     pub ended: Nanos,
-    /// How often each rare situation occurred.
+    /// How often each coverage site was reached.
     pub sites: BTreeMap<&'static str, u64>,
     /// The calls that were made to fail.
     pub fired: Vec<Fired>,
@@ -89,7 +89,7 @@ pub struct Failure {
     pub violation: Violation,
 }
 
-/// A run.
+/// One simulation run.
 pub struct World {
     script: Arc<Script>,
     now: Nanos,
@@ -124,7 +124,7 @@ pub struct World {
 }
 
 impl World {
-    /// A run that has not started. With `lines`, it keeps a trace.
+    /// Creates a run without starting it. If `lines` is set, the run records a trace.
     pub fn new(script: Arc<Script>, lines: bool) -> World {
         let draw = Draw::new(script.seed);
         let mut atlas = Atlas::new(!script.is_lossy() || script.is_cluster());
@@ -238,7 +238,7 @@ impl World {
         self.failure.as_ref()
     }
 
-    /// One node.
+    /// A read-only view of one node.
     pub fn view(&self, id: NodeId) -> NodeView<'_> {
         self.nodes[index(id)].view(&self.around, self.now)
     }

@@ -3,9 +3,9 @@
 //! | Phase | Lasts until | Then |
 //! |---|---|---|
 //! | Faulty | the script's horizon | faults stop, and clients start nothing new |
-//! | Healing | all nodes are ready and in sync, and no request is open | a last client writes to and reads every partition |
+//! | Healing | nodes are ready and in sync, clients idle | a client tests every partition |
 //! | Checking | that client has finished | no client sends anything |
-//! | Resting | periodic work has had time to run, and every log is open | all nodes are asked to stop |
+//! | Resting | periodic work has run, and every log is open | all nodes are asked to stop |
 //! | Stopping | they have stopped cleanly | the run is over |
 
 use std::sync::Arc;
@@ -144,8 +144,8 @@ impl World {
                 && self.observer.assignments().all(|(.., it)| is_healthy(it))
     }
 
-    /// The phase is overdue. Lets clients give up on corrupt partitions, and extends the phase if
-    /// one did and none waits for anything else. Returns whether it was extended.
+    /// Handles a phase timeout: clients abandon requests for corrupt partitions. Extends the phase
+    /// and returns true if some client did so and no client waits for anything else.
     pub(super) fn abandon_corrupt(&mut self) -> bool {
         let patience = match self.phase {
             Phase::Healing if self.is_whole() => liveness::HEALING,

@@ -1,8 +1,8 @@
 //! One broker process: its state machine, its host and its turns.
 //!
-//! A turn steps, settles and performs effects as a driver does (see CONTRACT.md), with a random
-//! limit on its events. The process may crash between any two effects. A broker that has panicked
-//! is dropped and never called again.
+//! Each turn follows the driver contract (CONTRACT.md): step a random number of events, settle,
+//! then perform the effects. The process may crash between any two effects. A broker that has
+//! panicked is dropped and never called again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -93,7 +93,7 @@ pub(crate) struct TurnOutcome {
     pub panicked: Option<String>,
     /// The jobs to complete later.
     pub jobs: Vec<u64>,
-    /// The timeout of a shutdown to request now.
+    /// If set, the caller must request a shutdown with this timeout.
     pub stops: Option<Nanos>,
     /// Whether the turn did nothing although the broker's deadline is still due.
     pub idle: bool,
@@ -147,9 +147,9 @@ pub(crate) struct Process {
     performed: u64,
     /// When the broker needs a turn without an event. Only turns change it.
     deadline: Option<Time>,
-    /// The monotonic clock at the start of the run.
+    /// The value of the monotonic clock at the start of the run.
     pub origin: Nanos,
-    /// When the next turn is due on the agenda.
+    /// The time at which the next turn is scheduled.
     pub turn_at: Option<Nanos>,
     /// Crashes after this many more effects.
     pub crash_after: Option<(u32, Crash)>,
@@ -205,7 +205,7 @@ impl Process {
         }
     }
 
-    /// Cancels every fault that waits for a chance to end the process, and ends a pause.
+    /// Cancels all pending faults that would end the process, and resumes it if it is paused.
     pub(crate) fn disarm(&mut self) {
         (self.crash_after, self.crash_syncing, self.crash_removing) = (None, None, None);
         (self.crash_ending, self.crash_swapping, self.stop_opening) = (None, None, None);

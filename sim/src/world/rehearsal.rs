@@ -1,5 +1,5 @@
-//! A rehearsal starts the nodes on copies of their disks, without clients or faults, and shows the
-//! oracles what they recover. It does not affect the run.
+//! A rehearsal starts the nodes on copies of their disks, without clients or faults, and passes
+//! the recovered state to the oracles. It does not affect the run.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Runs with a defect that no script can express. Each must end with the right violation.
+//! Tests that inject defects which no script can express, and expect the matching violation.
 
 use std::sync::Arc;
 

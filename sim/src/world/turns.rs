@@ -16,9 +16,9 @@ use crate::script::Nanos;
 use crate::topology::{index, node_of};
 use crate::trace::{Hash, Lane, Lines};
 
-/// All state of a node is checked after so many of its turns.
+/// The number of turns between full checks of a node's state.
 const SWEEP: u64 = 1_500;
-/// A node with so few partitions never has more operations in flight.
+/// The limit on a node's in-flight operations. Simulated nodes have few partitions.
 const OPERATIONS: usize = 10_000;
 /// The most consecutive turns that may do nothing visible. Long work is done in slices.
 pub(super) const RESTLESS: u32 = 300;
