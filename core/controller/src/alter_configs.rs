@@ -7,14 +7,16 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::plant;
+use ottla_machine::{NodeId, plant};
 use ottla_metadata::config::{
     BadConfig, ConfigType, Layers, Scope, check_broker, check_client_metrics, check_group,
     check_topic, entries, lookup, normalize,
 };
 use ottla_metadata::{Image, Resource, resource_type};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, MetadataRecord};
+use ottla_protocol::messages::{
+    ClearElrRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord,
+};
 
 use crate::draft::Draft;
 use crate::features::ELR_VERSION;
@@ -101,8 +103,33 @@ pub(crate) fn write<'a>(
     if draft.image().feature(ELR_VERSION) > 0 && min_isr(draft) != min_isr_before {
         // A broker's value applies to all topics, which an empty name stands for.
         let is_topic = resource.kind == resource_type::TOPIC;
-        let topic_name = if is_topic { resource.name.as_str() } else { "" }.into();
-        draft.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
+        let topic_name = if is_topic { resource.name.as_str() } else { "" };
+        clear_elr(draft, topic_name);
+    }
+}
+
+/// Clears the ELR of a topic, or of all topics. A partition with an empty ISR keeps its ELR: it
+/// commits nothing under either minimum, and could otherwise never elect a leader cleanly.
+fn clear_elr(draft: &mut Draft, topic_name: &str) {
+    let ids = |nodes: &[NodeId]| Some(nodes.iter().map(|node| node.0).collect());
+    let mut kept = Vec::new();
+    let topics = draft.image().topics();
+    for topic in topics.filter(|topic| topic_name.is_empty() || *topic.name == *topic_name) {
+        let leaderless = (0..)
+            .zip(&topic.partitions)
+            .filter(|(_, it)| it.isr.is_empty());
+        kept.extend(leaderless.map(|(index, partition)| PartitionChangeRecord {
+            topic_id: topic.id,
+            partition_id: index,
+            eligible_leader_replicas: ids(&partition.elr),
+            last_known_elr: ids(&partition.last_known_elr),
+            ..PartitionChangeRecord::default()
+        }));
+    }
+    let topic_name = topic_name.into();
+    draft.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
+    for record in kept {
+        draft.push(MetadataRecord::PartitionChange(record));
     }
 }
 
