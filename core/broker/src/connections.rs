@@ -5,8 +5,8 @@
 //!
 //! - Memory budget: all connections share one budget for request bytes. Beyond it reading stops,
 //!   except that one connection at a time may finish a partial frame; otherwise partial frames
-//!   could deadlock. A connection without a partial frame never blocks that one, whose memory may
-//!   be what stalls the others.
+//!   could deadlock. Only a connection with a partial frame may exceed the budget, because
+//!   finishing the frame frees memory for the others.
 //! - One send: a connection's output in one turn is one `Send`.
 //! - Draining: during shutdown no connection is read, and each closes after its last pending
 //!   response.

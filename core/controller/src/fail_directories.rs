@@ -1,5 +1,5 @@
-//! Handles failed log directories of a broker, which keeps its other ones (KIP-858). In Kafka,
-//! heartbeats report these failures.
+//! Handles log directory failures (KIP-858). The broker keeps serving from its remaining
+//! directories. In Kafka, brokers report these failures in heartbeats.
 
 use ottla_machine::NodeId;
 use ottla_protocol::Uuid;

@@ -3,8 +3,8 @@
 //! that epoch, and may lead the partitions it was in sync for, as after a clean shutdown (KIP-966).
 //!
 //! Nothing waits for this file. It holds an older epoch if the incarnation ends before the write or
-//! acknowledges unsynced data, or if the directory is restored from a backup. The controller treats
-//! that as an unclean shutdown.
+//! acknowledges unsynced data. The controller treats that as an unclean shutdown. A backup from the
+//! last epoch would count as clean, so the operator must delete this file when restoring it.
 
 use ottla_log::{Progress, Rewrite};
 use ottla_machine::{DiskOutput, Emit, Fault, Name, Op, Owner, sometimes};

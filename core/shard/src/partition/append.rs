@@ -3,10 +3,10 @@
 //! | step | code | ends when |
 //! |---|---|---|
 //! | validate | [`Appender::process`] | the log is open; a job has validated it, if it is expensive |
-//! | append | `append_validated` | immediately: it has its offsets |
+//! | append | `append_validated` | the batch has been assigned offsets |
 //! | write | `Shard::settle_partition` | the turn ends; its appends form one write |
 //! | sync | [`Partitions::sync`] | it is written, and a waiter needs it durable |
-//! | respond | [`Partitions::advance`] | the cursor that its producer waits for has passed it |
+//! | respond | [`Partitions::advance`] | the offset that `acks` requires has passed the batch |
 //!
 //! A response carries the offsets that the log assigned, and is released by `Replica::advance`.
 
