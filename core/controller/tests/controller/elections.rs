@@ -175,3 +175,26 @@ fn enabling_unclean_election_gives_an_offline_partition_a_leader() {
     world.wait(300_000);
     assert_eq!(world.partition(id, 0).leader, ONE);
 }
+
+#[test]
+fn leaderless_partition_keeps_its_elr_when_min_isr_changes() {
+    let mut world = World::one_broker(&[]);
+    world.join(TWO, 2, -1);
+    let id = world.topic("t", &[&[2]]);
+    world.wait(10_000);
+    assert!(!world.partition(id, 0).has_leader());
+    assert_eq!(world.partition(id, 0).elr, [TWO]);
+    world.send(Request::AlterConfigs {
+        resources: vec![ottla_controller::ConfigAlteration {
+            resource: ottla_metadata::Resource::topic("t"),
+            replaces: false,
+            changes: vec![(
+                "min.insync.replicas".to_owned(),
+                ottla_controller::ConfigChange::Set("2".to_owned()),
+            )],
+        }],
+        validate_only: false,
+    });
+    assert_eq!(world.partition(id, 0).elr, [TWO]);
+    assert_eq!(world.partition(id, 0).last_known_elr, [TWO]);
+}
