@@ -272,7 +272,7 @@ fn file_in_place_of_a_partition_affects_only_that_partition() {
     fs::remove_file(&notes).expect("ours");
     assert_eq!(produced(&mut client, "notes", 1), [0].into());
     let (code, _, errors) = node.stop(Signal::TERM);
-    let needle = "data/notes-0: a directory is to be made here";
+    let needle = "data/notes-0: cannot create a directory";
     assert!(code == 0 && errors.contains(needle), "{code}: {errors}");
 }
 
