@@ -213,6 +213,13 @@ impl CommittedLog {
                 ));
             }
         }
+        if moved.offset < required.to && on_disk::segments(media, &self.dir).is_empty() {
+            // A log without segments starts and ends at its checkpointed log start offset.
+            let starts = on_disk::checkpoint(media, "log-start-offset-checkpoint");
+            moved.offset = moved
+                .offset
+                .max(starts.get(&self.dir).copied().unwrap_or(0));
+        }
         if moved.offset < required.to {
             let (has, to) = (moved.offset, required.to);
             return Err(format!(

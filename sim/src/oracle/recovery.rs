@@ -171,7 +171,8 @@ fn producers(
         // Compaction may have removed a batch in favor of a later one that was then truncated. A
         // snapshot still has the later state.
         let later = |known: &(i16, i32)| {
-            known.0 > last.0 || known.0 == last.0 && known.1.wrapping_sub(last.1) > 0
+            known.0 > last.0
+                || known.0 == last.0 && known.1 != last.1 && is_at_or_after(known.1, last.1)
         };
         let later = compacted && known.get(&id).is_some_and(later);
         // The restarted node may already have aborted the producer's open transaction.
@@ -191,6 +192,11 @@ fn producers(
         }
     }
     Ok(())
+}
+
+/// Compares two sequence numbers, which wrap to 0 after `i32::MAX`.
+fn is_at_or_after(one: i32, other: i32) -> bool {
+    one >= 0 && one.wrapping_sub(other) & i32::MAX < 1 << 30 || other == NO_SEQUENCE
 }
 
 /// Checks that the state of each producer covers its acknowledged batches, even deleted ones.
@@ -216,7 +222,7 @@ fn acknowledged(
     for (id, (base, of, records)) in newest {
         let last = ottla_record::sequence_after(of.sequence, records as i32 - 1);
         let is_known = |(epoch, known): &(i16, i32)| {
-            *epoch > of.epoch || *epoch == of.epoch && known.wrapping_sub(last) >= 0
+            *epoch > of.epoch || *epoch == of.epoch && is_at_or_after(*known, last)
         };
         if !known.get(&id).is_some_and(is_known) && !forgets(id) {
             return fired(

@@ -265,7 +265,7 @@ mod tests {
 
     fn visited(rig: &mut Rig<Transactions>, t: &Named, committed: bool) {
         let appended = |base, producer, what| Appended {
-            partition: rig::partition(&t),
+            partition: rig::partition(t),
             topic: t.topic.clone(),
             base,
             producer,

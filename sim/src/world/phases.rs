@@ -54,18 +54,20 @@ impl World {
         }
     }
 
+    /// Ends a run whose cluster may never recover, once it has had time to destroy data.
+    fn end_if_overdue(&mut self) {
+        if self.now > self.script.horizon + self.atlas.recovery {
+            self.sweep();
+            self.phase = Phase::Over;
+        }
+    }
+
     /// Enters the next phase if the current one is complete.
     pub(super) fn go_on(&mut self) {
         let is_idle = || self.clients.iter().all(Client::is_idle);
         match self.phase {
             Phase::Faulty | Phase::Over => {}
-            _ if self.script.is_cluster() && !self.is_tolerated() => {
-                // The cluster may never recover. It has had time to destroy data.
-                if self.now > self.script.horizon + self.atlas.recovery {
-                    self.sweep();
-                    self.phase = Phase::Over;
-                }
-            }
+            _ if self.script.is_cluster() && !self.is_tolerated() => self.end_if_overdue(),
             Phase::Healing if is_idle() && self.is_whole() => self.start_checking(),
             Phase::Checking if is_idle() => self.start_resting(),
             Phase::Resting
