@@ -45,7 +45,10 @@ impl Oracle for Compaction {
         for (partition, log) in scene.logs(scene.media) {
             let hurt = scene.atlas.damaged_from(partition).is_some();
             let gone = scene.ledger.may_be_deleted(&partition.topic);
-            if hurt || gone || !scene.ledger.is_compacted(partition) {
+            // A node that was down during a reassignment keeps a stale directory.
+            let assignment = scene.observer.assignment(partition);
+            let is_stale = assignment.is_some_and(|it| !it.replicas.contains(&scene.node));
+            if hurt || gone || is_stale || !scene.ledger.is_compacted(partition) {
                 continue;
             }
             // There is nothing to check if the directory was rejected before the log was complete.
