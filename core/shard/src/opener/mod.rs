@@ -6,8 +6,8 @@
 //!
 //! Invariants
 //! - At most [`limits::OPENING`] replicas are opening.
-//! - A log is opened only in its own directory (`partition::directory`), or without a directory if
-//!   no checkpoint lists a predecessor.
+//! - A log opens only a directory that belongs to its partition (`partition::directory`).
+//! - A log without a directory opens only if no checkpoint lists an earlier topic of that name.
 
 mod lost;
 mod names;
