@@ -12,6 +12,7 @@ import re
 import signal
 import socket
 import subprocess
+import sys
 import time
 import uuid
 from pathlib import Path
@@ -29,6 +30,7 @@ START_SECONDS = 60
 STOP_SECONDS = 60
 
 _running: list[subprocess.Popen] = []
+_reservations: list[socket.socket] = []
 
 
 @atexit.register
@@ -50,11 +52,21 @@ def wait_until(condition, what, seconds=30.0, pause=0.005):
 
 
 def free_port():
-    """A port nobody listens on now (only for Apache Kafka, which cannot say which port 0 became)."""
-    with socket.socket() as s:
-        s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+    """Reserves a port for a process that will listen on it later.
+
+    The socket stays bound, so the kernel gives the port to no other test in the meantime. It does
+    not listen, so connections are refused, and a server that sets SO_REUSEADDR can bind the port.
+    """
+    reservation = socket.socket()
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind(("127.0.0.1", 0))
+    port = reservation.getsockname()[1]
+    if sys.platform == "linux":
+        _reservations.append(reservation)
+    else:
+        # Other systems do not let the server share the port.
+        reservation.close()
+    return port
 
 
 def random_id():
@@ -126,14 +138,15 @@ class Broker:
         self.launch()
         return self.await_ready(pause)
 
+    def serves(self):
+        """Whether the launched process serves. Fails if it has exited."""
+        assert self.process.poll() is None, \
+            f"the broker ended with {self.process.returncode} instead of starting:\n{self.log()}"
+        return self.ready()
+
     def await_ready(self, pause=0.005):
         """Until the process that was launched serves."""
-        def up():
-            assert self.process.poll() is None, \
-                f"the broker ended with {self.process.returncode} instead of starting:\n{self.log()}"
-            return self.ready()
-
-        wait_until(up, f"the broker to serve; it said:\n{self.log()}", START_SECONDS, pause)
+        await_serving([self], pause)
         return self
 
     def kill(self):
@@ -167,6 +180,22 @@ class Broker:
 
     def descriptors(self):
         return len(os.listdir(f"/proc/{self.pid}/fd"))
+
+
+def await_serving(nodes, pause=0.005):
+    """Waits until all nodes serve. A node may need the others, so this fails as soon as any exits."""
+    starting = list(nodes)
+
+    def all_serve():
+        starting[:] = [node for node in starting if not node.serves()]
+        return not starting
+
+    try:
+        wait_until(all_serve, "the brokers to serve", START_SECONDS, pause)
+    except AssertionError as error:
+        for node in nodes:
+            error.add_note(f"output of {node.directory.name}:\n{node.log()}")
+        raise
 
 
 def clean_environment():

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any, Self
 
-from brokers import Apache, Broker, Ottla, free_port, random_id
+from brokers import Apache, Broker, Ottla, await_serving, free_port, random_id
 from confluent_kafka.admin import AdminClient, NewTopic
 from wire import Connection, Refused
 
@@ -23,7 +23,6 @@ class Cluster:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.nodes: dict[int, Any] = {}
-        self._ports: set[int] = set()
 
     @classmethod
     def static(cls, directory: Path, count: int = 3, kind: type[Broker] = Ottla,
@@ -46,7 +45,7 @@ class Cluster:
         Without `roles`, the node is a broker and a controller. `ports` are the client port and the
         controller port. `options` go to `kind`.
         """
-        port, controller_port = ports or (self._free_port(), self._free_port())
+        port, controller_port = ports or (free_port(), free_port())
         listeners = {"broker": f"PLAINTEXT://{host}:{port}", "controller": f"CONTROLLER://{host}:{controller_port}"}
         used = roles.split(",") if roles else list(listeners)
         node = kind(self.directory / f"node-{node_id}", **options, settings={
@@ -57,13 +56,6 @@ class Cluster:
         node.controller_port = controller_port if "controller" in used else 0
         self.nodes[node_id] = node
         return node
-
-    def _free_port(self) -> int:
-        # The kernel may offer a port twice, because no node has bound it yet.
-        while (port := free_port()) in self._ports:
-            pass
-        self._ports.add(port)
-        return port
 
     def configure(self, settings: Mapping[str, str]) -> None:
         """Changes settings on all nodes, with effect from their next start."""
@@ -100,8 +92,7 @@ class Cluster:
         # No node serves before the quorum has formed, so launch all of them first.
         for node in nodes:
             node.launch()
-        for node in nodes:
-            node.await_ready()
+        await_serving(nodes)
 
     def stop(self) -> None:
         """Shuts down the running nodes. Asserts that they exit cleanly and that no node panicked."""
