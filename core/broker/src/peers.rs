@@ -341,7 +341,7 @@ impl Peers {
 
     /// Takes the result of the next completed call.
     pub fn next_result(&mut self, fx: &mut impl Emit) -> Option<PeerResult> {
-        let Completed { call, result } = self.ended.pop()?;
+        let Completed { call, result, .. } = self.ended.pop()?;
         if let Err(Failure::Unsupported { offered }) = result {
             if let PeerCall::Raft(number, request) = &call.what
                 && let Some(response) = raft::without_pre_vote(request, offered)

@@ -16,6 +16,10 @@ pub trait OutboundRequest {
     /// The timeout, counted from the call. On a channel that is not pipelined, it starts again when
     /// the request is sent.
     fn timeout_ms(&self) -> i64;
+    /// The data for the holes that `encode` leaves, in order. It is sent without being copied.
+    fn payloads(&self) -> &[Bytes] {
+        &[]
+    }
 }
 
 /// A completed call.
@@ -25,6 +29,18 @@ pub struct Completed<C> {
     pub call: C,
     /// The version and body of the response.
     pub result: Result<(i16, Bytes), Failure>,
+    /// Whether the request was handed to a connection. If not, the node has not processed it.
+    pub was_sent: bool,
+}
+
+impl<C> Completed<C> {
+    pub(crate) fn unsent(call: C, failure: Failure) -> Completed<C> {
+        Completed {
+            call,
+            result: Err(failure),
+            was_sent: false,
+        }
+    }
 }
 
 /// The reason a call got no response.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_machine::{
-    CloseMode, CloseReason, Conn, Effect, Effects, Endpoint, Machine, Now, Rng, Time, Want, age,
-    sometimes,
+    CloseMode, CloseReason, Conn, Effect, Effects, Endpoint, Machine, Now, Part, Parts, Rng, Time,
+    Want, age, sometimes,
 };
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use ottla_protocol::{ApiKey, ErrorCode, Reader, ResponseHeader, request};
+use ottla_protocol::{ApiKey, ErrorCode, Frame, Reader, ResponseHeader, request};
 
 use crate::call::read_all;
 use crate::{Completed, ConnectionIds, Failure, OutboundRequest, Versions, limits};
@@ -138,8 +138,7 @@ impl<C: OutboundRequest> Channel<C> {
     /// reachable.
     pub fn call(&mut self, now: Now, call: C, completed: &mut Vec<Completed<C>>) {
         if self.len() >= limits::MAX_PENDING_REQUESTS {
-            let result = Err(Failure::QueueFull);
-            return completed.push(Completed { call, result });
+            return completed.push(Completed::unsent(call, Failure::QueueFull));
         }
         if let ChannelState::Disconnected(until) = self.state
             && until.after_ms(limits::RECONNECT_BACKOFF_MAX_MS) <= now.mono
@@ -327,8 +326,7 @@ impl<C: OutboundRequest> Channel<C> {
                 let offered = versions.offered(call.key());
                 let failure = Failure::Unsupported { offered };
                 self.outcome = Some((now.mono, Err(failure)));
-                let (call, result) = (waiting.call, Err(failure));
-                completed.push(Completed { call, result });
+                completed.push(Completed::unsent(waiting.call, failure));
                 continue;
             };
             if !self.settings.pipelined {
@@ -336,7 +334,7 @@ impl<C: OutboundRequest> Channel<C> {
                 waiting.until = now.mono.after_ms(call.timeout_ms());
             }
             self.correlation_id = correlation_id;
-            fx.send(conn, frame.bytes.into());
+            fx.send(conn, fill_holes(frame, waiting.call.payloads()));
             self.sent.push_back(SentRequest {
                 correlation_id,
                 version,
@@ -366,6 +364,7 @@ impl<C: OutboundRequest> Channel<C> {
         completed.push(Completed {
             call: sent.waiting.call,
             result: Ok((sent.version, body)),
+            was_sent: true,
         });
         Some(())
     }
@@ -423,8 +422,7 @@ impl<C: OutboundRequest> Channel<C> {
         if self.waiting.iter().any(late) {
             for waiting in std::mem::take(&mut self.waiting) {
                 if late(&waiting) {
-                    let (call, result) = (waiting.call, Err(Failure::TimedOut));
-                    completed.push(Completed { call, result });
+                    completed.push(Completed::unsent(waiting.call, Failure::TimedOut));
                 } else {
                     self.waiting.push_back(waiting);
                 }
@@ -432,7 +430,8 @@ impl<C: OutboundRequest> Channel<C> {
         }
     }
 
-    fn fail<M: Machine>(
+    /// Closes the connection and fails all pending calls.
+    pub fn fail<M: Machine>(
         &mut self,
         now: Now,
         failure: Failure,
@@ -450,11 +449,13 @@ impl<C: OutboundRequest> Channel<C> {
         if !self.is_empty() {
             self.outcome = Some((now.mono, Err(failure)));
         }
-        let sent = self.sent.drain(..).map(|sent| sent.waiting);
-        for Queued { call, .. } in sent.chain(self.waiting.drain(..)) {
-            let result = Err(failure);
-            completed.push(Completed { call, result });
-        }
+        completed.extend(self.sent.drain(..).map(|sent| Completed {
+            call: sent.waiting.call,
+            result: Err(failure),
+            was_sent: true,
+        }));
+        let unsent = self.waiting.drain(..);
+        completed.extend(unsent.map(|waiting| Completed::unsent(waiting.call, failure)));
         // Half of the backoff is jitter, so that the peers of a failed node do not all reconnect
         // together. An established connection is retried immediately, which shows whether the
         // peer's process has ended.
@@ -471,6 +472,20 @@ impl<C: OutboundRequest> Channel<C> {
         self.is_receiving = false;
         self.correlation_id = 0;
     }
+}
+
+/// Interleaves a frame with the data for its holes.
+fn fill_holes(frame: Frame, payloads: &[Bytes]) -> Parts {
+    assert_eq!(frame.holes.len(), payloads.len(), "every hole is filled");
+    let (mut parts, mut from) = (Parts::default(), 0);
+    for (hole, payload) in frame.holes.iter().zip(payloads) {
+        assert_eq!(hole.len, payload.len(), "a payload fits its hole");
+        parts.push(Part::Bytes(frame.bytes.slice(from..hole.at)));
+        parts.push(Part::Bytes(payload.clone()));
+        from = hole.at;
+    }
+    parts.push(Part::Bytes(frame.bytes.slice(from..)));
+    parts
 }
 
 /// Extra buffer space for the bytes that follow the expected frame.

@@ -1,5 +1,5 @@
 //! An outgoing Kafka protocol connection. It connects on demand, negotiates API versions, and can
-//! pipeline requests. A broker uses channels to reach other nodes.
+//! pipeline requests. Brokers and clients use channels to reach nodes.
 //!
 //! The inputs are the owner's [`OutboundRequest`]s and the driver's connection events. All effects
 //! concern that connection. The outcome of each call is returned as [`Completed`].
