@@ -96,6 +96,11 @@ impl Builder {
         }
     }
 
+    /// Allocates space for `bytes` more bytes of records.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve_exact(bytes);
+    }
+
     /// Appends a record at the next offset and returns that offset.
     pub fn append(
         &mut self,

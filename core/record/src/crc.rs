@@ -18,6 +18,11 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     }
 }
 
+/// Computes zlib's CRC-32, with which librdkafka's default partitioner hashes keys.
+pub fn crc32(bytes: &[u8]) -> u32 {
+    crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, bytes) as u32
+}
+
 /// Whether the CPU supports carry-less multiplication, which crc-fast's kernels need.
 #[cfg(any(target_arch = "x86", target_arch = "x86_64"))]
 fn folds() -> bool {

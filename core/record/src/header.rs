@@ -25,6 +25,7 @@ pub(crate) const MAGIC_AT: usize = 16;
 pub(crate) const CRC_AT: usize = 17;
 pub(crate) const ATTRIBUTES_AT: usize = 21;
 pub(crate) const MAX_TIMESTAMP_AT: usize = 35;
+pub(crate) const PRODUCER_ID_AT: usize = 43;
 
 pub(crate) const MAGIC: i8 = 2;
 pub(crate) const CODEC_MASK: i16 = 0x07;
@@ -104,7 +105,7 @@ impl Header {
                 last_offset_delta: i32::from_be_bytes(field(bytes, 23)),
                 base_timestamp: i64::from_be_bytes(field(bytes, 27)),
                 max_timestamp: i64::from_be_bytes(field(bytes, MAX_TIMESTAMP_AT)),
-                producer_id: i64::from_be_bytes(field(bytes, 43)),
+                producer_id: i64::from_be_bytes(field(bytes, PRODUCER_ID_AT)),
                 producer_epoch: i16::from_be_bytes(field(bytes, 51)),
                 base_sequence: i32::from_be_bytes(field(bytes, 53)),
                 records_count: i32::from_be_bytes(field(bytes, 57)),
@@ -127,7 +128,7 @@ impl Header {
         put(23, &self.last_offset_delta.to_be_bytes());
         put(27, &self.base_timestamp.to_be_bytes());
         put(MAX_TIMESTAMP_AT, &self.max_timestamp.to_be_bytes());
-        put(43, &self.producer_id.to_be_bytes());
+        put(PRODUCER_ID_AT, &self.producer_id.to_be_bytes());
         put(51, &self.producer_epoch.to_be_bytes());
         put(53, &self.base_sequence.to_be_bytes());
         put(57, &self.records_count.to_be_bytes());

@@ -57,7 +57,7 @@ pub use control::{
     ABORT, COMMIT, KRAFT_VERSION, KRAFT_VOTERS, LEADER_CHANGE, SNAPSHOT_FOOTER, SNAPSHOT_HEADER,
     control_batch, control_key, control_kind, end_transaction_epoch, end_transaction_value,
 };
-pub use crc::crc32c;
+pub use crc::{crc32, crc32c};
 pub use header::{
     HEADER_LEN, Header, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP,
     TimestampType, sequence_after,
@@ -65,5 +65,6 @@ pub use header::{
 pub use malformed::Malformed;
 pub use records::{Headers, Record, RecordHeader, Records, RecordsIter};
 pub use rewrite::{
-    clear_timestamp_type_bit, recompress, restamp_append_time, set_max_timestamp, stamp,
+    clear_timestamp_type_bit, recompress, restamp_append_time, set_max_timestamp, set_producer,
+    stamp,
 };

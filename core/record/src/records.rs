@@ -74,6 +74,11 @@ impl<'r> RecordsIter<'r> {
         }
     }
 
+    /// The number of bytes from the next record to the end of the input.
+    pub fn remaining_bytes(&self) -> usize {
+        self.cursor.0.len()
+    }
+
     /// Whether the input ended before the declared number of records.
     pub(crate) fn is_short(&self) -> bool {
         self.left > 0 && self.cursor.is_empty()

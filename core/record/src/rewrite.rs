@@ -1,5 +1,5 @@
-//! The changes that a leader makes to a produced batch. It always rewrites the first 16 bytes, and
-//! may also change the timestamp type, the maximum timestamp or the compression codec.
+//! Changes to a finished batch. A producer sets the producer fields. A leader always rewrites the
+//! first 16 bytes, and may also change the timestamp type, the maximum timestamp or the codec.
 //!
 //! The caller must have parsed the batch already; passing an invalid batch is a bug.
 //!
@@ -7,10 +7,12 @@
 //! - Stamping keeps the checksum: `stamp` changes no byte that the checksum covers.
 //! - Valid checksum: every other function returns a batch with a correct checksum.
 
+use bytes::{Bytes, BytesMut};
+
 use crate::compression::compress_within;
 use crate::header::{
     APPEND_TIME_BIT, ATTRIBUTES_AT, CODEC_MASK, CRC_AT, EPOCH_AT, HEADER_LEN, LENGTH_END,
-    MAX_TIMESTAMP_AT,
+    MAX_TIMESTAMP_AT, PRODUCER_ID_AT,
 };
 use crate::{Batch, Compression, Malformed, crc32c, decompress};
 
@@ -50,6 +52,18 @@ pub fn set_max_timestamp(batch: &[u8], max_timestamp: i64) -> Vec<u8> {
     out[MAX_TIMESTAMP_AT..MAX_TIMESTAMP_AT + 8].copy_from_slice(&max_timestamp.to_be_bytes());
     seal(&mut out);
     out
+}
+
+/// Sets the producer fields of a batch, which a producer does just before it sends the batch. The
+/// batch is copied only if its buffer is shared.
+pub fn set_producer(batch: Bytes, id: i64, epoch: i16, base_sequence: i32) -> Bytes {
+    let mut out = BytesMut::from(batch);
+    let fields = &mut out[PRODUCER_ID_AT..];
+    fields[..8].copy_from_slice(&id.to_be_bytes());
+    fields[8..10].copy_from_slice(&epoch.to_be_bytes());
+    fields[10..14].copy_from_slice(&base_sequence.to_be_bytes());
+    seal(&mut out);
+    out.freeze()
 }
 
 /// Recompresses a batch with the codec that the topic's `compression.type` requires. `limit` bounds
