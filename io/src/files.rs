@@ -61,6 +61,32 @@ pub trait Files {
     fn close(self: Box<Self>) -> Threads;
 }
 
+/// The backend of a machine that uses no files.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NoFiles;
+
+impl Files for NoFiles {
+    fn roots(&self) -> Vec<Dir> {
+        Vec::new()
+    }
+
+    fn wake_by(&mut self, _: Arc<Notifier>) {}
+
+    fn submit(&mut self, _: CallId, _: Lane, _: Dir, _: FileCall) -> Option<CallDone> {
+        unreachable!("a machine without directories makes no file calls")
+    }
+
+    fn reap(&mut self, _: &mut Vec<Finished>) {}
+
+    fn range(&mut self, _: Fd, _: u64, _: u32) -> Result<Range<'_>, Errno> {
+        unreachable!("a machine without directories sends no file ranges")
+    }
+
+    fn close(self: Box<Self>) -> Threads {
+        Threads::default()
+    }
+}
+
 /// Threads that exit on their own once their last calls return.
 #[derive(Debug, Default)]
 pub struct Threads {

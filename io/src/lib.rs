@@ -55,7 +55,7 @@ mod tcp;
 mod worker;
 
 pub use disk_faults::DiskFaults;
-pub use files::{Files, Finished, Range, Threads};
+pub use files::{Files, Finished, NoFiles, Range, Threads};
 pub use handle::{CommandSender, FromMachine, Gone, Handle};
 pub use host::{Host, Setup};
 pub use listen::{Listener, Port, bind, reserve};
