@@ -13,17 +13,18 @@ use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Reader};
 
-use crate::client::ConnectionPool;
+use crate::connection_pool::ConnectionPool;
 use crate::error::malformed;
 use crate::error::{Error, ErrorKind};
 use crate::groups::{self, Group};
-use crate::message::{Message, Position, Record};
+use crate::message::Record;
 use crate::records::{self, Records};
 use crate::topics::{self, LATEST, Topic};
 use crate::transport::{
     Body, ByLeader, Fetches, PartitionCounts, Target, Transport, coordinator, retry_until,
 };
 use crate::wait::Wait;
+use crate::{Message, Position};
 use crate::{admin, locked, produce};
 
 /// Supported since Kafka 3.0.

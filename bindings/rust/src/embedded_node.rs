@@ -20,7 +20,7 @@ use ottla_io::{DiskFaults, Memory, NetworkFaults, Port};
 use ottla_media::{Fate, Media};
 use ottla_protocol::ApiKey;
 
-use crate::client::ConnectionPool;
+use crate::connection_pool::ConnectionPool;
 use crate::error::stopped_error;
 use crate::error::{Error, ErrorKind};
 use crate::locked;

@@ -2,55 +2,19 @@
 
 use std::fmt;
 
+pub(crate) use ottla_client::ErrorKind;
+use ottla_client::{Outcome, Recovery};
 use ottla_protocol::{DecodeError, ErrorCode};
-
 use ottla_runtime::node::Failure;
 use ottla_runtime::settings::Misuse;
 
-/// The category of an error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ErrorKind {
-    /// An argument or a setting is invalid.
-    Invalid,
-    /// The broker is stopped, paused or closed.
-    Stopped,
-    /// The broker responded with a Kafka error. See [`Error::code`].
-    Kafka,
-    /// A request or a wait timed out.
-    TimedOut,
-    /// A disk or a thread failed, or Ottla has a bug.
-    Broken,
-}
-
-impl ErrorKind {
-    /// Its name, for languages without this type.
-    pub fn name(self) -> &'static str {
-        match self {
-            ErrorKind::Invalid => "invalid",
-            ErrorKind::Stopped => "stopped",
-            ErrorKind::Kafka => "kafka",
-            ErrorKind::TimedOut => "timed-out",
-            ErrorKind::Broken => "broken",
-        }
-    }
-}
-
 /// A failed operation, with a category and a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Error {
-    kind: ErrorKind,
-    code: Option<ErrorCode>,
-    message: String,
-}
+pub struct Error(ottla_client::Error);
 
 impl Error {
     pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
-        Error {
-            kind,
-            code: None,
-            message: message.into(),
-        }
+        Error(ottla_client::Error::new(kind, message))
     }
 
     /// An error of kind [`ErrorKind::Invalid`], for language bindings that validate arguments.
@@ -60,35 +24,44 @@ impl Error {
 
     /// An error code in a response. `what` describes the failed operation.
     pub(crate) fn kafka(what: &str, code: i16, message: Option<&str>) -> Error {
-        let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
-        let why = message.filter(|why| !why.is_empty());
-        let why = why.map_or(String::new(), |why| format!(": {why}"));
-        Error {
-            kind: ErrorKind::Kafka,
-            code: Some(code),
-            message: format!("{what}: {code}{why}"),
-        }
+        Error(ottla_client::Error::kafka(what, code, message))
     }
 
     /// Whether the broker responded with this error code.
     pub(crate) fn is(&self, code: ErrorCode) -> bool {
-        self.code == Some(code)
+        self.0.is(code)
     }
 
     /// Its category.
     pub fn kind(&self) -> ErrorKind {
-        self.kind
+        self.0.kind()
     }
 
     /// The Kafka error name, such as `TOPIC_ALREADY_EXISTS`, if the broker responded with one.
     pub fn code(&self) -> Option<&'static str> {
-        self.code.map(ErrorCode::name)
+        self.0.code()
+    }
+
+    /// Whether to retry, abort the transaction or give up.
+    pub fn recovery(&self) -> Recovery {
+        self.0.recovery()
+    }
+
+    /// Whether a write of the [`client`](crate::client) may have taken effect.
+    pub fn outcome(&self) -> Outcome {
+        self.0.outcome()
+    }
+}
+
+impl From<ottla_client::Error> for Error {
+    fn from(error: ottla_client::Error) -> Error {
+        Error(error)
     }
 }
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
+        self.0.fmt(f)
     }
 }
 

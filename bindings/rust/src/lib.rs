@@ -9,6 +9,7 @@
 //!
 //! | Purpose | Items |
 //! |---|---|
+//! | A client for any Kafka cluster | [`client`] |
 //! | An embedded broker or cluster | [`Broker`], [`Builder`], [`Error`] |
 //! | The same helpers for an external cluster | [`Cluster`] |
 //! | Configuration | [`settings`], [`configuration`], [`listeners`], [`address`], [`paths`], [`security`] |
@@ -22,8 +23,8 @@ mod admin;
 mod baseline;
 mod broker;
 mod builder;
-mod client;
 mod cluster;
+mod connection_pool;
 mod embedded_node;
 mod error;
 mod faults;
@@ -48,12 +49,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use broker::Broker;
 pub use builder::Builder;
 pub use cluster::Cluster;
-pub use error::{Error, ErrorKind};
+pub use error::Error;
 pub use faults::Requests;
 pub use groups::{Committed, Group, Member};
 pub use log_lines::LogLines;
-pub use message::{Message, Position, Record, RecordState};
+pub use message::{Record, RecordState};
 pub use new_topic::NewTopic;
+pub use ottla_client::{self as client, ErrorKind, Message, Position};
 pub use ottla_machine::Level;
 pub use ottla_runtime::{
     address, binding, configuration, directory, listeners, paths, quorum, security, settings,

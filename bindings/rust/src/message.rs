@@ -1,97 +1,10 @@
-//! The records that a program produces ([`Message`]) and reads ([`Record`]).
+//! The records that the test helpers read.
 
 use std::str::FromStr;
 
 use bytes::Bytes;
 
 use crate::error::Error;
-
-/// A record to produce. A plain value converts into one: `"text"`, `Vec<u8>` or [`Bytes`].
-///
-/// ```
-/// use ottla::Message;
-/// let message = Message::new("paid").key("order 7").header("source", "till");
-/// # let broker = ottla::Broker::new()?;
-/// broker.produce("orders", message)?;
-/// broker.produce("orders", "a plain value")?;
-/// # Ok::<(), ottla::Error>(())
-/// ```
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Message {
-    pub(crate) key: Option<Bytes>,
-    pub(crate) value: Option<Bytes>,
-    pub(crate) headers: Vec<(String, Option<Bytes>)>,
-    pub(crate) timestamp: Option<i64>,
-    pub(crate) partition: Option<i32>,
-}
-
-impl Message {
-    /// A message with a value.
-    pub fn new(value: impl Into<Bytes>) -> Message {
-        Message {
-            value: Some(value.into()),
-            ..Message::default()
-        }
-    }
-
-    /// A message with a null value, which deletes its key from a compacted topic.
-    pub fn tombstone(key: impl Into<Bytes>) -> Message {
-        Message::default().key(key)
-    }
-
-    /// Sets the key, which selects the partition as in Kafka's Java client.
-    pub fn key(mut self, key: impl Into<Bytes>) -> Message {
-        self.key = Some(key.into());
-        self
-    }
-
-    /// Adds a header.
-    pub fn header(mut self, name: &str, value: impl Into<Bytes>) -> Message {
-        self.headers.push((name.to_owned(), Some(value.into())));
-        self
-    }
-
-    /// Adds a header with a null value.
-    pub fn null_header(mut self, name: &str) -> Message {
-        self.headers.push((name.to_owned(), None));
-        self
-    }
-
-    /// Sets the timestamp in milliseconds since the epoch. The default is now.
-    pub fn timestamp(mut self, ms: i64) -> Message {
-        self.timestamp = Some(ms);
-        self
-    }
-
-    /// Sets the partition.
-    pub fn partition(mut self, partition: i32) -> Message {
-        self.partition = Some(partition);
-        self
-    }
-
-    /// About how many bytes it takes in a batch.
-    pub(crate) fn size(&self) -> usize {
-        let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let headers = self.headers.iter();
-        let headers = headers.map(|(name, value)| name.len() + len(value) + 10);
-        32 + len(&self.key) + len(&self.value) + headers.sum::<usize>()
-    }
-}
-
-impl<T: Into<Bytes>> From<T> for Message {
-    fn from(value: T) -> Message {
-        Message::new(value)
-    }
-}
-
-/// Where a message was stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Position {
-    /// The partition.
-    pub partition: i32,
-    /// The offset in it.
-    pub offset: i64,
-}
 
 /// The outcome of a record's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

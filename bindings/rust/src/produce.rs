@@ -2,18 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use ottla_client::{Message, Outgoing, Partitioner, Position, Producer};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_protocol::{ErrorCode, Reader, Records};
-use ottla_record::{Builder, BuilderSettings, RecordHeader};
+use ottla_record::{Builder, BuilderSettings};
 
 use crate::broker::Broker;
 use crate::error::Error;
 use crate::error::malformed;
-use crate::message::{Message, Position};
 use crate::topics;
 use crate::transport::{Target, Transport, retry_on_leader_change};
 
@@ -59,16 +58,14 @@ pub(crate) fn store(
     let mut positions = Vec::new();
     let mut batches: BTreeMap<i32, Batch> = BTreeMap::new();
     for message in messages {
-        let partition = match (message.partition, &message.key) {
-            (Some(partition), _) => partition,
-            (None, Some(key)) => partition_of(key, partitions),
-            (None, None) => {
-                let round_robin = transport.round_robin().fetch_add(1, Ordering::Relaxed);
-                (round_robin % partitions.unsigned_abs()) as i32
-            }
-        };
+        let (partition, size) = message.with_outgoing(0, |record| {
+            (
+                partition_of(transport, record, partitions.unsigned_abs()),
+                record.max_size(),
+            )
+        });
         let batch = batches.entry(partition).or_default();
-        if batch.bytes > 0 && batch.bytes + message.size() > BATCH_BYTES {
+        if batch.bytes > 0 && batch.bytes + size > BATCH_BYTES {
             send_batch(
                 transport,
                 topic,
@@ -77,7 +74,7 @@ pub(crate) fn store(
                 &mut positions,
             )?;
         }
-        batch.bytes += message.size();
+        batch.bytes += size;
         batch.messages.push((positions.len(), message));
         positions.push(Position {
             partition,
@@ -88,6 +85,16 @@ pub(crate) fn store(
         send_batch(transport, topic, partition, &batch, &mut positions)?;
     }
     Ok(positions)
+}
+
+fn partition_of(transport: &dyn Transport, record: &Outgoing<'_>, count: u32) -> i32 {
+    record.partition.unwrap_or_else(|| {
+        let keyed = record
+            .key
+            .and_then(|key| Partitioner::MURMUR2.partition(key, count));
+        keyed.unwrap_or_else(|| transport.round_robin().fetch_add(1, Ordering::Relaxed) % count)
+            as i32
+    })
 }
 
 fn send_batch(
@@ -157,70 +164,13 @@ struct Batch {
 
 impl Batch {
     fn encode(&self) -> Bytes {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.map_or(0, |since| since.as_millis() as i64);
+        let now_ms = Producer::now_ms();
         let mut builder = Builder::new(BuilderSettings::default());
         for (_, message) in &self.messages {
-            let headers = message.headers.iter().map(|(name, value)| RecordHeader {
-                key: name.as_bytes(),
-                value: value.as_deref(),
+            message.with_outgoing(now_ms, |it| {
+                builder.append(it.timestamp, it.key, it.value, it.headers)
             });
-            builder.append(
-                message.timestamp.unwrap_or(now),
-                message.key.as_deref(),
-                message.value.as_deref(),
-                &headers.collect::<Vec<_>>(),
-            );
         }
         builder.finish()
-    }
-}
-
-/// Kafka's default: murmur2 of the key.
-fn partition_of(key: &[u8], partitions: i32) -> i32 {
-    (murmur2(key) & 0x7fff_ffff) as i32 % partitions
-}
-
-/// MurmurHash2 with 32 bits and the seed of Kafka's clients.
-fn murmur2(bytes: &[u8]) -> u32 {
-    const M: u32 = 0x5bd1_e995;
-    let mut hash = 0x9747_b28c ^ bytes.len() as u32;
-    let (words, rest) = bytes.as_chunks::<4>();
-    for word in words {
-        let mut word = u32::from_le_bytes(*word).wrapping_mul(M);
-        word = (word ^ word >> 24).wrapping_mul(M);
-        hash = hash.wrapping_mul(M) ^ word;
-    }
-    if !rest.is_empty() {
-        for (at, byte) in rest.iter().enumerate() {
-            hash ^= u32::from(*byte) << (8 * at);
-        }
-        hash = hash.wrapping_mul(M);
-    }
-    hash = (hash ^ hash >> 13).wrapping_mul(M);
-    hash ^ hash >> 15
-}
-
-#[cfg(test)]
-mod tests {
-    use super::murmur2;
-
-    /// The expected values are from Apache Kafka's test of this hash.
-    #[test]
-    fn keys_hash_as_in_kafka() {
-        let known: [(&[u8], i32); 6] = [
-            (b"21", -973932308),
-            (b"foobar", -790332482),
-            (b"a-little-bit-long-string", -985981536),
-            (b"a-little-bit-longer-string", -1486304829),
-            (
-                b"lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8",
-                -58897971,
-            ),
-            (b"abc", 479470107),
-        ];
-        for (key, hash) in known {
-            assert_eq!(murmur2(key) as i32, hash);
-        }
     }
 }

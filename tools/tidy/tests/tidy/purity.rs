@@ -113,6 +113,7 @@ fn nothing_is_process_wide_outside_the_server() {
     for source in sources("core", ".rs")
         .into_iter()
         .chain(sources("io", ".rs"))
+        .chain(sources("client", ".rs"))
         .chain(sources("runtime", ".rs"))
         .chain(sources("bindings", ".rs"))
         .filter(|s| !s.is_test())

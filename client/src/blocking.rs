@@ -1,0 +1,47 @@
+//! Runs the client's futures on the calling thread.
+
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+/// Lets blocking code wait for a future.
+pub trait Blocking: Future + Sized {
+    /// Blocks the thread until the future completes.
+    fn wait(self) -> Self::Output {
+        let mut future = pin!(self);
+        loop {
+            if let Poll::Ready(output) = Self::wait_for(future.as_mut(), Duration::MAX) {
+                return output;
+            }
+        }
+    }
+
+    /// Blocks the thread for at most `limit`. The future can be waited for again afterwards, so the
+    /// caller can check for signals in between.
+    fn wait_for(mut future: Pin<&mut Self>, limit: Duration) -> Poll<Self::Output> {
+        let deadline = Instant::now().checked_add(limit);
+        let waker = Waker::from(Arc::new(Unpark(thread::current())));
+        loop {
+            if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+                return Poll::Ready(output);
+            }
+            match deadline.map(|at| at.saturating_duration_since(Instant::now())) {
+                Some(Duration::ZERO) => return Poll::Pending,
+                Some(left) => thread::park_timeout(left),
+                None => thread::park(),
+            }
+        }
+    }
+}
+
+impl<F: Future> Blocking for F {}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}

@@ -1,0 +1,267 @@
+//! The consumer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client_core::{
+    self as core, Batch, ConsumerRecord, Error, Offset, Polled, Role, Start, Status, TopicPartition,
+};
+
+use crate::builder::Builder;
+use crate::link::Owner;
+use crate::state::State;
+
+/// Reads records, as a member of a group or from assigned partitions.
+///
+/// A record is *finished* when the application asks for more. The consumer commits only finished
+/// records, and keeps a partition during a rebalance until its records in hand are finished. So
+/// only one task may poll; any other may call [`Consumer::stop`], [`Consumer::status`] and
+/// [`Consumer::close`].
+///
+/// Clones share one client. Dropping the last clone blocks for up to five seconds to commit and
+/// leave the group; prefer [`Consumer::close`].
+#[derive(Clone)]
+pub struct Consumer(Arc<Owner>);
+
+impl Builder<Consumer> {
+    /// Sets `group.id`.
+    pub fn group(self, group: &str) -> Builder<Consumer> {
+        self.set("group.id", group)
+    }
+
+    /// Subscribes to topics, which needs a group.
+    pub fn topics<T: AsRef<str>>(
+        mut self,
+        topics: impl IntoIterator<Item = T>,
+    ) -> Builder<Consumer> {
+        self.topics = Some(
+            topics
+                .into_iter()
+                .map(|it| it.as_ref().to_owned())
+                .collect(),
+        );
+        self
+    }
+
+    /// Makes [`Consumer::poll`] and [`Consumer::poll_record`] return each change of the assignment.
+    pub fn listen_for_rebalances(mut self) -> Builder<Consumer> {
+        self.listens = true;
+        self
+    }
+
+    /// Starts the consumer.
+    pub fn build(mut self) -> Result<Consumer, Error> {
+        let (topics, listens) = (self.topics.take(), self.listens);
+        let consumer = Consumer(Owner::start(self, Role::Consumer)?);
+        consumer.with(|it| {
+            if listens {
+                it.listen_for_rebalances();
+            }
+            topics.map_or(Ok(()), |topics| {
+                it.subscribe(topics.iter().map(String::as_str))
+            })
+        })?;
+        Ok(consumer)
+    }
+}
+
+impl Consumer {
+    /// Configures a consumer for the brokers in `servers`, a list of `HOST:PORT`.
+    pub fn builder(servers: &str) -> Builder<Consumer> {
+        Builder::new(servers)
+    }
+
+    #[inline]
+    pub(crate) fn with<T>(
+        &self,
+        call: impl FnOnce(&mut core::Consumer) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.0.with(|state| call(state.client.consumer()))
+    }
+
+    /// `max.poll.records`.
+    pub fn max_poll_records(&self) -> usize {
+        self.0.config.max_poll_records
+    }
+
+    /// Waits for the next batch. Returns `None` after [`Consumer::stop`].
+    pub async fn next(&self) -> Result<Option<Batch>, Error> {
+        loop {
+            match self.poll(self.max_poll_records(), Duration::MAX).await? {
+                Some(Polled::Records(batch)) => return Ok(Some(batch)),
+                Some(Polled::Rebalance(_)) => {}
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// Waits for up to `most` records. Returns `None` after the timeout or [`Consumer::stop`].
+    pub async fn poll(
+        &self,
+        most: usize,
+        timeout: Duration,
+    ) -> Result<Option<Polled<Batch>>, Error> {
+        if most == 0 {
+            return Err(Error::invalid("a poll must ask for at least one record"));
+        }
+        Ok(self
+            .0
+            .until(timeout, |state| take(state, |it| it.poll_batch(most)))
+            .await?
+            .flatten())
+    }
+
+    /// Waits for one record. Returns `None` after the timeout or [`Consumer::stop`].
+    pub async fn poll_record(
+        &self,
+        timeout: Duration,
+    ) -> Result<Option<Polled<ConsumerRecord>>, Error> {
+        Ok(self
+            .0
+            .until(timeout, |state| take(state, core::Consumer::poll_record))
+            .await?
+            .flatten())
+    }
+
+    /// Like `poll`, without waiting.
+    pub fn try_poll(&self, most: usize) -> Result<Option<Polled<Batch>>, Error> {
+        Ok(self
+            .0
+            .with(|state| take(state, |it| it.poll_batch(most)))?
+            .flatten())
+    }
+
+    /// Like `poll_record`, without waiting.
+    #[inline]
+    pub fn try_poll_record(&self) -> Result<Option<Polled<ConsumerRecord>>, Error> {
+        Ok(self
+            .0
+            .with(|state| take(state, core::Consumer::poll_record))?
+            .flatten())
+    }
+
+    /// Waits until a poll may return something, without taking it. This finishes the last records.
+    /// A binding uses it where a cancellation could otherwise drop records that were already taken.
+    pub async fn readable(&self, timeout: Duration) -> Result<bool, Error> {
+        let check = |state: &mut State| take(state, |it| Ok(it.is_readable()?.then_some(())));
+        Ok(self.0.until(timeout, check).await?.is_some())
+    }
+
+    /// Takes back the end of the last batch, as returned by [`Batch::after`]. These records do not
+    /// count as finished, and the next poll returns them again.
+    pub fn put_back(&self, unread: &Batch) -> Result<(), Error> {
+        self.with(|it| {
+            it.put_back(unread);
+            Ok(())
+        })
+    }
+
+    /// Makes the current and all later polls return `None`. The application can then finish its
+    /// records and close the consumer, which is how to shut down without duplicates.
+    pub fn stop(&self) -> Result<(), Error> {
+        self.0.broadcast(|state| {
+            state.is_stopping = true;
+            Ok(())
+        })
+    }
+
+    /// Whether [`Consumer::stop`] has been called.
+    pub fn is_stopped(&self) -> Result<bool, Error> {
+        self.0.with(|state| Ok(state.is_stopping))
+    }
+
+    /// Joins the group with these topics, or replaces the subscription.
+    pub fn subscribe<'a>(&self, topics: impl IntoIterator<Item = &'a str>) -> Result<(), Error> {
+        let topics: Vec<_> = topics.into_iter().collect();
+        self.with(|it| it.subscribe(topics))
+    }
+
+    /// Reads exactly these partitions, without joining a group.
+    pub fn assign(
+        &self,
+        partitions: impl IntoIterator<Item = (TopicPartition, Start)>,
+    ) -> Result<(), Error> {
+        let partitions: Vec<_> = partitions.into_iter().collect();
+        self.with(|it| it.assign(partitions))
+    }
+
+    /// The partitions whose records the consumer returns.
+    pub fn assignment(&self) -> Result<Vec<TopicPartition>, Error> {
+        self.with(|it| Ok(it.assignment()))
+    }
+
+    /// Waits until the group is stable and all positions are known. From then on, a consumer that
+    /// starts at the latest offsets sees every new record.
+    pub async fn ready(&self, timeout: Duration) -> Result<(), Error> {
+        let is_ready = |state: &mut State| Ok(state.client.consumer().is_ready()?.then_some(()));
+        self.0
+            .within(timeout, "get an assignment and its positions", is_ready)
+            .await
+    }
+
+    /// The offset of the next record that a poll returns from the partition.
+    pub async fn position(&self, partition: &TopicPartition) -> Result<i64, Error> {
+        let position = |state: &mut State| state.client.consumer().position(partition);
+        self.0
+            .within(self.0.api_timeout(), "look up the position", position)
+            .await
+    }
+
+    /// Moves the position of an assigned partition.
+    pub fn seek(&self, partition: &TopicPartition, to: Start) -> Result<(), Error> {
+        self.with(|it| it.seek([(partition.clone(), to)]))
+    }
+
+    /// Stops returning the records of assigned partitions.
+    pub fn pause(&self, partitions: &[TopicPartition]) -> Result<(), Error> {
+        self.with(|it| it.set_paused(partitions, true))
+    }
+
+    /// Continues paused partitions where they stopped.
+    pub fn resume(&self, partitions: &[TopicPartition]) -> Result<(), Error> {
+        self.with(|it| it.set_paused(partitions, false))
+    }
+
+    /// Commits all records returned so far, including those of the last poll. The commit starts
+    /// when this is called, and the future only reports its result.
+    pub fn commit(&self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+        let output = self.0.call(|client| client.consumer().commit());
+        async { output.await.map(drop) }
+    }
+
+    /// Like `commit`, for specific offsets such as [`ConsumerRecord::next_offset`].
+    pub fn commit_offsets(
+        &self,
+        offsets: Vec<(TopicPartition, Offset)>,
+    ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+        let output = self
+            .0
+            .call(|client| client.consumer().commit_offsets(offsets));
+        async { output.await.map(drop) }
+    }
+
+    /// What the consumer is doing, each partition's lag, and why it is waiting.
+    pub fn status(&self) -> Result<Status, Error> {
+        self.0.status()
+    }
+
+    /// Commits the finished records, leaves the group and closes the connections. It returns by the
+    /// timeout. The records of the last poll are not finished, so they will be read again.
+    pub async fn close(&self, timeout: Duration) -> Result<(), Error> {
+        self.0.close(timeout).await
+    }
+}
+
+/// Polls the consumer. The outer `None` means to wait, and the inner one that it has stopped.
+#[inline]
+fn take<T>(
+    state: &mut State,
+    poll: impl FnOnce(&mut core::Consumer) -> Result<Option<T>, Error>,
+) -> Result<Option<Option<T>>, Error> {
+    let consumer = state.client.consumer();
+    if state.is_stopping {
+        consumer.finish();
+        return Ok(Some(None));
+    }
+    Ok(poll(consumer)?.map(Some))
+}

@@ -1,0 +1,112 @@
+//! The adapter through which the I/O driver runs the shared state machine. It holds the lock only
+//! while the machine computes; the driver performs the effects afterwards.
+
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::Instant;
+
+use ottla_client_core::{Client, Error, ErrorKind, Work};
+use ottla_machine::{Effect, Effects, Event, Inspect, Machine, Now, Output, Time};
+
+use crate::state::{Shared, State, locked};
+
+pub(crate) struct Hosted {
+    shared: Arc<Shared>,
+    fx: Effects<Client>,
+    deadline: Option<Time>,
+}
+
+impl Hosted {
+    pub(crate) fn new(shared: Arc<Shared>) -> Hosted {
+        Hosted {
+            shared,
+            fx: Effects::new(),
+            deadline: Some(Time::ZERO),
+        }
+    }
+}
+
+/// Passes the machine's effects on, and stores its replies. Returns whether there is progress.
+fn forward(from: &mut Effects<Client>, state: &mut State, to: &mut Effects<Hosted>) -> bool {
+    let mut has_progress = false;
+    for effect in from.drain() {
+        match effect {
+            Effect::Reply(reply) => has_progress |= state.on_reply(reply),
+            Effect::Connect(conn, endpoint) => to.push(Effect::Connect(conn, endpoint)),
+            Effect::Receive(conn, want) => to.receive(conn, want),
+            Effect::Send(conn, parts) => to.send(conn, parts),
+            Effect::Close(conn, mode) => to.close(conn, mode),
+            Effect::Work(op, job) => to.work(op, job),
+            Effect::Note(note) => to.push(Effect::Note(note)),
+            Effect::Disk(..) => unreachable!("the client uses no files"),
+        }
+    }
+    has_progress
+}
+
+impl Machine for Hosted {
+    type Command = ();
+    type Reply = ();
+    type Job = Work;
+
+    fn step(&mut self, now: Now, event: Event<Hosted>, _: &mut Effects<Hosted>) {
+        let event = match event {
+            Event::Opened(conn, peer) => Event::Opened(conn, peer),
+            Event::Received(conn, bytes) => Event::Received(conn, bytes),
+            Event::Closed(conn, why) => Event::Closed(conn, why),
+            Event::Done(op, Ok(Output::Product(product))) => {
+                Event::Done(op, Ok(Output::Product(product)))
+            }
+            Event::Command(()) | Event::Sent(..) | Event::Done(..) => return,
+        };
+        if let Ok(mut state) = self.shared.lock() {
+            state.client.step(now, event, &mut self.fx);
+        }
+    }
+
+    fn settle(&mut self, now: Now, fx: &mut Effects<Hosted>) {
+        let Ok(mut state) = self.shared.lock() else {
+            // An application thread has panicked in the machine. Every future now fails.
+            self.deadline = None;
+            let waiters = locked(&self.shared.0).take_waiters();
+            return waiters.into_iter().for_each(Waker::wake);
+        };
+        state.is_woken = false;
+        state.client.settle(now, &mut self.fx);
+        let has_progress = forward(&mut self.fx, &mut state, fx);
+        let left = state
+            .alarm
+            .map(|at| at.saturating_duration_since(Instant::now()));
+        let wakes = has_progress || left.is_some_and(|left| left.is_zero());
+        let waiters = if wakes {
+            state.take_waiters()
+        } else {
+            Vec::new()
+        };
+        let alarm = left.filter(|_| !wakes).map(|left| now.mono.after(left));
+        self.deadline = state.client.deadline().into_iter().chain(alarm).min();
+        drop(state);
+        waiters.into_iter().for_each(Waker::wake);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        self.deadline
+    }
+
+    fn inspect(&self, out: &mut dyn Inspect) {
+        if let Ok(state) = self.shared.lock() {
+            state.client.inspect(out);
+        }
+    }
+}
+
+impl Drop for Hosted {
+    /// Makes sure that no future waits for a machine that no longer runs.
+    fn drop(&mut self) {
+        let why = "the client's thread has failed; please report this bug";
+        let error = Error::new(ErrorKind::Broken, why);
+        let stopped = self.shared.lock().map(|mut state| state.stop(&error));
+        let waiters = stopped.unwrap_or_else(|_| locked(&self.shared.0).take_waiters());
+        waiters.into_iter().for_each(Waker::wake);
+    }
+}

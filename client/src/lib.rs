@@ -1,0 +1,38 @@
+//! A Kafka client for Kafka 3.0 and later: a [`Producer`], a [`Consumer`] and an [`Admin`] client.
+//!
+//! Every method that can wait returns a future that runs on any executor. Blocking code calls
+//! [`Blocking::wait`] on it. `docs/client/rust.md` is the guide.
+//!
+//! The protocol logic is the state machine in `core/client`. A background thread runs it, and the
+//! application's threads call it directly under a lock that is never held during I/O or
+//! compression. A future only waits for that state to change, so dropping one loses nothing.
+#![forbid(unsafe_code)]
+
+pub mod admin;
+mod blocking;
+mod builder;
+mod consumer;
+mod delivery;
+mod hosted;
+mod link;
+mod message;
+mod producer;
+mod runtime;
+mod state;
+mod transaction;
+
+pub use admin::Admin;
+pub use blocking::Blocking;
+pub use builder::Builder;
+pub use consumer::Consumer;
+pub use delivery::{Delivery, Position};
+pub use message::Message;
+pub use ottla_client_core::{
+    Batch, Chunk, ConsumerRecord, Entry, Error, ErrorCode, ErrorKind, Iter, Offset, Outcome,
+    Outgoing, PartitionStatus, Partitioner, Polled, Rebalance, RecordHeader, Recovery, SETTINGS,
+    Setting, Slice, Span, Start, Status, TopicPartition,
+};
+pub use ottla_machine::Level;
+pub use producer::Producer;
+pub use runtime::Runtime;
+pub use transaction::{Ended, Transaction};

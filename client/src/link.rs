@@ -1,0 +1,312 @@
+//! The application's side of a running client: it calls the state machine, wakes the client's
+//! thread, and waits for results.
+
+use std::future::poll_fn;
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Poll, Waker};
+use std::time::{Duration, Instant};
+
+use ottla_client_core::{Client, Config, Error, ErrorKind, Recovery, Role, Status, Ticket};
+use ottla_io::{CommandSender, Handle, NoFiles, Setup};
+use ottla_machine::{Level, Note, Rng};
+
+use crate::blocking::Blocking;
+use crate::builder::{Builder, Log};
+use crate::hosted::Hosted;
+use crate::runtime::Runtime;
+use crate::state::{Output, Shared, State, locked};
+
+/// How long dropping a client that was not closed may block.
+const DROP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Everything that a future needs. It does not keep the client open.
+pub(crate) struct Link {
+    shared: Arc<Shared>,
+    commands: CommandSender<Hosted>,
+    runtime: Runtime,
+    pub(crate) config: Config,
+}
+
+impl Link {
+    #[inline]
+    fn lock(&self) -> Result<MutexGuard<'_, State>, Error> {
+        self.check_process()?;
+        self.shared.lock()
+    }
+
+    #[inline]
+    pub(crate) fn check_process(&self) -> Result<(), Error> {
+        match self.runtime.is_forked() {
+            true => Err(Error::new(
+                ErrorKind::Stopped,
+                "the client was created before fork: create it in the child process",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Unlocks the state, and wakes the client's thread if it has work.
+    #[inline]
+    fn release(&self, mut state: MutexGuard<'_, State>, needs_turn: bool) {
+        let wakes = (needs_turn || state.client.wants_turn()) && !state.is_woken;
+        state.is_woken |= wakes;
+        drop(state);
+        if wakes {
+            self.commands.send(());
+        }
+    }
+
+    /// Calls the state machine.
+    #[inline]
+    pub(crate) fn with<T>(
+        &self,
+        call: impl FnOnce(&mut State) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let mut state = self.lock()?;
+        let result = call(&mut state);
+        self.release(state, false);
+        result
+    }
+
+    /// Changes the state in a way that concerns other threads' futures.
+    pub(crate) fn broadcast<T>(
+        &self,
+        change: impl FnOnce(&mut State) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let (result, waiters) = self.with(|state| Ok((change(state), state.take_waiters())))?;
+        waiters.into_iter().for_each(Waker::wake);
+        result
+    }
+
+    /// Polls once: returns the result of `check`, or else arranges for `waker` to be woken after
+    /// the next change or at the deadline. `waiter` identifies the future, and starts as 0.
+    pub(crate) fn poll<T>(
+        &self,
+        (waiter, waker): (&mut u64, &Waker),
+        deadline: Option<Instant>,
+        check: impl FnOnce(&mut State) -> Result<Option<T>, Error>,
+    ) -> Poll<Result<Option<T>, Error>> {
+        let mut state = self.lock()?;
+        let result = check(&mut state);
+        if !matches!(result, Ok(None)) || deadline.is_some_and(|at| at <= Instant::now()) {
+            let old = state.waiters.remove(&std::mem::take(waiter));
+            self.release(state, false);
+            drop(old);
+            return Poll::Ready(result);
+        }
+        if *waiter == 0 {
+            state.last_waiter += 1;
+            *waiter = state.last_waiter;
+        }
+        let old = state.waiters.insert(*waiter, waker.clone());
+        let is_earlier = deadline.is_some_and(|at| state.alarm.is_none_or(|alarm| at < alarm));
+        if is_earlier {
+            state.alarm = deadline;
+        }
+        self.release(state, is_earlier);
+        // Dropping a waker can run arbitrary code, so it happens outside the lock.
+        drop(old);
+        Poll::Pending
+    }
+
+    /// Removes the waker of a future that is dropped while it waits.
+    #[inline]
+    pub(crate) fn forget(&self, waiter: u64) {
+        if waiter != 0 && !self.runtime.is_inherited() {
+            let old = locked(&self.shared.0).waiters.remove(&waiter);
+            drop(old);
+        }
+    }
+
+    /// Waits until `check` returns a value, or returns `None` after the timeout.
+    pub(crate) async fn until<T>(
+        &self,
+        timeout: Duration,
+        mut check: impl FnMut(&mut State) -> Result<Option<T>, Error>,
+    ) -> Result<Option<T>, Error> {
+        let deadline = Instant::now().checked_add(timeout);
+        let mut waiter = OnDrop(0, |id: &mut u64| self.forget(*id));
+        poll_fn(|context| self.poll((&mut waiter.0, context.waker()), deadline, &mut check)).await
+    }
+
+    /// Like `until`, but a timeout is an error that names its cause.
+    pub(crate) async fn within<T>(
+        &self,
+        timeout: Duration,
+        what: &str,
+        check: impl FnMut(&mut State) -> Result<Option<T>, Error>,
+    ) -> Result<T, Error> {
+        let found = self.until(timeout, check).await?;
+        found.ok_or_else(|| self.timed_out(what, timeout))
+    }
+
+    pub(crate) fn timed_out(&self, what: &str, timeout: Duration) -> Error {
+        let what = format!("cannot {what} within {} ms", timeout.as_millis());
+        Error::timed_out(&what, self.cause().as_deref())
+    }
+
+    /// The reason the client is waiting.
+    pub(crate) fn cause(&self) -> Option<String> {
+        let Status {
+            waiting,
+            partitions,
+            ..
+        } = self.status().ok()?;
+        // A partition that already has a position cannot be the one that a caller waits for.
+        let partitions = partitions.into_iter().filter(|it| it.position.is_none());
+        waiting.or_else(|| partitions.filter_map(|it| it.waiting).next())
+    }
+
+    pub(crate) fn status(&self) -> Result<Status, Error> {
+        self.with(|state| Ok(state.client.status()))
+    }
+
+    /// `default.api.timeout.ms`.
+    pub(crate) fn api_timeout(&self) -> Duration {
+        Duration::from_millis(self.config.api_timeout_ms as u64)
+    }
+
+    /// Starts a commit or an admin call now, and returns the future of its result.
+    pub(crate) fn call<S>(self: &Arc<Link>, start: S) -> impl Future<Output = Output> + use<S>
+    where
+        S: FnOnce(&mut Client) -> Result<Ticket, Error>,
+    {
+        let started = self.with(|state| {
+            let ticket = start(&mut state.client)?;
+            state.calls.insert(ticket, None);
+            Ok(ticket)
+        });
+        let pending = started.map(|ticket| {
+            OnDrop(
+                (self.clone(), ticket),
+                |(link, ticket): &mut (Arc<Link>, Ticket)| {
+                    if !link.runtime.is_inherited() {
+                        locked(&link.shared.0).calls.remove(ticket);
+                    }
+                },
+            )
+        });
+        async move {
+            let pending = pending?;
+            let (link, ticket) = &pending.0;
+            let take = |state: &mut State| Ok(state.calls.get_mut(ticket).and_then(Option::take));
+            link.within(Duration::MAX, "complete the call", take)
+                .await?
+        }
+    }
+
+    /// Shuts down in order, and stops after the timeout in any case.
+    pub(crate) async fn close(&self, timeout: Duration) -> Result<(), Error> {
+        self.broadcast(|state| {
+            state.client.close();
+            Ok(())
+        })?;
+        let closed = self
+            .within(timeout, "close the client", |state| {
+                Ok(state.client.closed())
+            })
+            .await
+            .flatten();
+        let error = closed
+            .clone()
+            .err()
+            .filter(|it| it.kind() == ErrorKind::TimedOut);
+        let error = error.map_or_else(Error::closed, |it| it.with_recovery(Recovery::Fatal));
+        let mut state = self.lock()?;
+        let (waiters, undelivered) = (state.stop(&error), state.failures.take());
+        self.release(state, true);
+        waiters.into_iter().for_each(Waker::wake);
+        undelivered.and(closed.map_err(|it| error_after_close(it, &error)))
+    }
+}
+
+/// Work that was cut off by the timeout of `close` may still take effect.
+fn error_after_close(error: Error, cause: &Error) -> Error {
+    match error.kind() {
+        ErrorKind::TimedOut => cause.clone().unknown_if(true),
+        _ => error,
+    }
+}
+
+/// A value with a cleanup that runs even if its future is dropped.
+struct OnDrop<T, F: FnMut(&mut T)>(T, F);
+
+impl<T, F: FnMut(&mut T)> Drop for OnDrop<T, F> {
+    fn drop(&mut self) {
+        (self.1)(&mut self.0);
+    }
+}
+
+/// Keeps a client running. Dropping it closes the client.
+pub(crate) struct Owner {
+    link: Arc<Link>,
+    handle: Mutex<Option<Handle<Hosted>>>,
+    log: Arc<Mutex<Log>>,
+}
+
+impl Owner {
+    pub(crate) fn start<C>(builder: Builder<C>, role: Role) -> Result<Arc<Owner>, Error> {
+        let broken =
+            |why: String| Error::new(ErrorKind::Broken, format!("cannot start the client: {why}"));
+        let config = Config::parse(
+            builder
+                .settings
+                .iter()
+                .map(|(name, value)| (&**name, &**value)),
+        )?;
+        let runtime = builder.runtime.map_or_else(Runtime::start, Ok)?;
+        if runtime.is_inherited() {
+            return Err(Error::invalid(
+                "the runtime was started before fork: start another in the child process",
+            ));
+        }
+        let mut seed = [0; 32];
+        getrandom::fill(&mut seed).map_err(|why| broken(why.to_string()))?;
+        let client = Client::new(role, config.clone(), Rng::new(seed));
+        let shared = Arc::new(Shared(Mutex::new(State::new(client))));
+        let log = Arc::new(Mutex::new(builder.log));
+        let notes = log.clone();
+        let setup = Setup {
+            sockets: ottla_io::tcp(Vec::new()),
+            files: Box::new(NoFiles),
+            notes: Box::new(move |Note { level, text }| locked(&notes)(level, &text)),
+        };
+        let handle = runtime.host().add(Hosted::new(shared.clone()), setup);
+        let link = Arc::new(Link {
+            shared,
+            commands: handle.commands(),
+            runtime,
+            config,
+        });
+        Ok(Arc::new(Owner {
+            link,
+            handle: Mutex::new(Some(handle)),
+            log,
+        }))
+    }
+}
+
+impl Deref for Owner {
+    type Target = Arc<Link>;
+
+    #[inline]
+    fn deref(&self) -> &Arc<Link> {
+        &self.link
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        if self.link.runtime.is_inherited() {
+            // The sockets and the thread belong to the parent process.
+            return std::mem::forget(locked(&self.handle).take());
+        }
+        if let Err(error) = self.link.close(DROP_TIMEOUT).wait() {
+            locked(&self.log)(
+                Level::Error,
+                &format!("a client was dropped without close: {error}"),
+            );
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! The producer.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use ottla_client_core::{Batch, Error, ErrorKind, Outgoing, Role, Status};
+
+use crate::builder::Builder;
+use crate::consumer::Consumer;
+use crate::delivery::Delivery;
+use crate::link::Owner;
+use crate::message::Message;
+use crate::state::State;
+use crate::transaction::Transaction;
+
+/// Sends records. By default it is idempotent and waits for all in-sync replicas, so an
+/// acknowledged record is stored once, in the order of the calls.
+///
+/// Clones share one client, and any thread may use it. Dropping the last clone blocks for up to
+/// five seconds to deliver the remaining records; prefer [`Producer::close`].
+#[derive(Clone)]
+pub struct Producer(Arc<Owner>);
+
+impl Builder<Producer> {
+    /// Starts the producer.
+    pub fn build(self) -> Result<Producer, Error> {
+        let owner = Owner::start(self, Role::Producer)?;
+        owner.with(|state| {
+            state.is_transactional = state.client.producer().is_transactional();
+            Ok(())
+        })?;
+        Ok(Producer(owner))
+    }
+}
+
+impl Producer {
+    /// Configures a producer for the brokers in `servers`, a list of `HOST:PORT`.
+    pub fn builder(servers: &str) -> Builder<Producer> {
+        Builder::new(servers)
+    }
+
+    /// The current time, as the timestamp of an [`Outgoing`] record.
+    #[inline]
+    pub fn now_ms() -> i64 {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH);
+        since.map_or(0, |since| since.as_millis() as i64)
+    }
+
+    /// Hands a record to the producer. This waits only for the topic's metadata and for buffer
+    /// space, for up to `max.block.ms`. Await the [`Delivery`] for the acknowledgement.
+    pub async fn send(&self, topic: &str, message: impl Into<Message>) -> Result<Delivery, Error> {
+        let message = message.into();
+        let now_ms = Producer::now_ms();
+        self.accept(topic, |state| {
+            message.with_outgoing(now_ms, |record| self.append(state, topic, record))
+        })
+        .await
+    }
+
+    /// Like `send`, for a record that borrows its data.
+    pub async fn send_outgoing(
+        &self,
+        topic: &str,
+        record: &Outgoing<'_>,
+    ) -> Result<Delivery, Error> {
+        self.accept(topic, |state| self.append(state, topic, record))
+            .await
+    }
+
+    /// Like `send`, but fails with [`ErrorKind::Full`] instead of waiting.
+    pub fn try_send(&self, topic: &str, message: impl Into<Message>) -> Result<Delivery, Error> {
+        let offered = message
+            .into()
+            .with_outgoing(Producer::now_ms(), |record| self.offer(topic, record))?;
+        offered.ok_or_else(|| self.full(topic))
+    }
+
+    /// Hands a record to the producer, or returns `None` if that would have to wait.
+    #[inline]
+    pub fn offer(&self, topic: &str, record: &Outgoing<'_>) -> Result<Option<Delivery>, Error> {
+        self.0.with(|state| self.append(state, topic, record))
+    }
+
+    /// Offers many records under one lock, and appends their deliveries to `deliveries`. It stops at
+    /// the first record that would have to wait or is invalid.
+    pub fn offer_all<'a>(
+        &self,
+        topic: &str,
+        records: impl IntoIterator<Item = Outgoing<'a>>,
+        deliveries: &mut Vec<Delivery>,
+    ) -> Result<(), Error> {
+        self.0.with(|state| {
+            for record in records {
+                match self.append(state, topic, &record)? {
+                    Some(delivery) => deliveries.push(delivery),
+                    None => break,
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// The error for a record that [`Producer::offer`] did not accept.
+    pub fn full(&self, topic: &str) -> Error {
+        let cause = self
+            .0
+            .cause()
+            .unwrap_or_else(|| "the producer was busy".into());
+        Error::new(
+            ErrorKind::Full,
+            format!("cannot send to topic {topic} without waiting: {cause}"),
+        )
+    }
+
+    #[inline]
+    fn append(
+        &self,
+        state: &mut State,
+        topic: &str,
+        record: &Outgoing<'_>,
+    ) -> Result<Option<Delivery>, Error> {
+        let queued = state.client.producer().send(topic, record)?;
+        Ok(queued.map(|it| {
+            Delivery::new(
+                Arc::clone(&self.0),
+                state.completion(it.batch).clone(),
+                it.index,
+            )
+        }))
+    }
+
+    async fn accept(
+        &self,
+        topic: &str,
+        mut append: impl FnMut(&mut State) -> Result<Option<Delivery>, Error>,
+    ) -> Result<Delivery, Error> {
+        if let Some(delivery) = self.0.with(&mut append)? {
+            return Ok(delivery);
+        }
+        let timeout = Duration::from_millis(self.0.config.max_block_ms as u64);
+        self.0
+            .within(timeout, &format!("send to topic {topic}"), append)
+            .await
+    }
+
+    /// Waits until every record sent so far has its result. Fails if any record has failed whose
+    /// [`Delivery`] has not reported that, or if the open transaction can no longer commit.
+    pub async fn flush(&self, timeout: Duration) -> Result<(), Error> {
+        let batch = self.0.with(|state| Ok(state.client.producer().hurry()))?;
+        let is_flushed =
+            |state: &mut State| Ok(state.client.producer().is_flushed(batch).then_some(()));
+        self.0
+            .within(timeout, "deliver all records", is_flushed)
+            .await
+            .map_err(|it| it.unknown_if(true))?;
+        self.0.with(|state| {
+            state
+                .client
+                .producer()
+                .check_transaction()
+                .and_then(|()| state.failures.take())
+        })
+    }
+
+    /// Begins a transaction, which takes all records sent until it ends. The producer needs a
+    /// `transactional.id`.
+    pub async fn begin(&self) -> Result<Transaction, Error> {
+        Transaction::begin(self.0.clone(), None).await
+    }
+
+    /// Begins a transaction that also commits the offsets of `batch`. If it does not commit, the
+    /// consumer returns the batch's records again. This is the whole exactly-once loop.
+    pub async fn begin_with(
+        &self,
+        consumer: &Consumer,
+        batch: &Batch,
+    ) -> Result<Transaction, Error> {
+        Transaction::begin(self.0.clone(), Some((consumer.clone(), batch.clone()))).await
+    }
+
+    /// What the producer is doing, and why each partition is waiting.
+    pub fn status(&self) -> Result<Status, Error> {
+        self.0.status()
+    }
+
+    /// Delivers the remaining records, aborts an open transaction and closes the connections. It
+    /// returns by the timeout, and reports failures as [`Producer::flush`] does.
+    pub async fn close(&self, timeout: Duration) -> Result<(), Error> {
+        self.0.close(timeout).await
+    }
+}

@@ -1,0 +1,76 @@
+//! The background thread that runs clients.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ottla_client_core::{Error, ErrorKind};
+use ottla_io::Host;
+
+/// One thread for the network I/O of any number of clients, and one more for compression and
+/// decoding. A client that is given no runtime starts its own. The threads end when the runtime and
+/// all its clients have been dropped.
+#[derive(Clone)]
+pub struct Runtime(Arc<Threads>);
+
+struct Threads {
+    /// `None` only while it is being dropped.
+    host: Option<Host>,
+    process: u32,
+    is_forked: AtomicBool,
+}
+
+impl Runtime {
+    /// Starts the thread.
+    pub fn start() -> Result<Runtime, Error> {
+        let host = Host::start("ottla-client").map_err(|why| {
+            Error::new(
+                ErrorKind::Broken,
+                format!("cannot start the client's thread: {why}"),
+            )
+        })?;
+        Ok(Runtime(Arc::new(Threads {
+            host: Some(host),
+            process: std::process::id(),
+            is_forked: AtomicBool::new(false),
+        })))
+    }
+
+    /// Call this in the child after `fork`. The child has no background thread, and may have
+    /// inherited held locks. All calls on this runtime's clients then fail instead of hanging.
+    pub fn mark_forked(&self) {
+        self.0.is_forked.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Runtime::mark_forked`] has been called.
+    #[inline]
+    pub fn is_forked(&self) -> bool {
+        self.0.is_forked.load(Ordering::Relaxed)
+    }
+
+    /// Whether this process is a fork of the one that started the runtime. Takes a system call.
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.0.is_inherited()
+    }
+
+    pub(crate) fn host(&self) -> &Host {
+        self.0
+            .host
+            .as_ref()
+            .expect("the runtime is not being dropped")
+    }
+}
+
+impl Threads {
+    fn is_inherited(&self) -> bool {
+        self.process != std::process::id()
+    }
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        if self.is_inherited() {
+            // Joining the parent's thread would never return.
+            std::mem::forget(self.host.take());
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! An open transaction, and its link to the consumer whose offsets it commits.
+
+use std::sync::Arc;
+
+use ottla_client_core::{Batch, Error, GroupOffsets, Outcome, Recovery};
+
+use crate::consumer::Consumer;
+use crate::link::Owner;
+use crate::state::State;
+
+/// How a commit has ended without an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ended {
+    /// The transaction has committed.
+    Committed,
+    /// The group has rebalanced, so the transaction was aborted. The owners of the batch's
+    /// partitions read it again, and the application can simply continue.
+    Rebalanced,
+}
+
+/// An open transaction. Dropping it, or the future of its commit, aborts it unless the coordinator
+/// has already been asked to commit.
+pub struct Transaction {
+    producer: Arc<Owner>,
+    input: Input,
+    is_ended: bool,
+}
+
+/// The batch whose offsets a transaction commits. It is read again unless the transaction commits.
+struct Input {
+    batch: Option<(Consumer, Batch)>,
+    outcome: Outcome,
+}
+
+impl Input {
+    fn offsets(&self) -> Result<Option<GroupOffsets>, Error> {
+        let offsets = |(consumer, batch): &(Consumer, Batch)| {
+            consumer.with(|it| it.transaction_offsets(batch))
+        };
+        self.batch.as_ref().map(offsets).transpose()
+    }
+}
+
+impl Drop for Input {
+    fn drop(&mut self) {
+        if let Some((consumer, batch)) = &self.batch {
+            // This fails only if the consumer is unusable, and then it returns no more records.
+            let _ = consumer.with(|it| {
+                it.rewind(batch, self.outcome);
+                Ok(())
+            });
+        }
+    }
+}
+
+impl Transaction {
+    pub(crate) async fn begin(
+        producer: Arc<Owner>,
+        batch: Option<(Consumer, Batch)>,
+    ) -> Result<Transaction, Error> {
+        let input = Input {
+            batch,
+            outcome: Outcome::NotWritten,
+        };
+        // This turns automatic commits off. The commit reports a lost partition.
+        if let Err(error) = input.offsets()
+            && !error.is_rebalance()
+        {
+            return Err(error);
+        }
+        let begin =
+            |state: &mut State| Ok(state.client.producer().begin_transaction()?.then_some(()));
+        producer
+            .within(producer.api_timeout(), "begin a transaction", begin)
+            .await?;
+        Ok(Transaction {
+            producer,
+            input,
+            is_ended: false,
+        })
+    }
+
+    /// Delivers the records and commits, within `default.api.timeout.ms`.
+    ///
+    /// After an error whose outcome is [`Outcome::NotWritten`], the transaction is aborted. After
+    /// one with [`Outcome::Unknown`], it may still commit. In both cases the consumer continues
+    /// with the first record that is not committed.
+    pub async fn commit(mut self) -> Result<Ended, Error> {
+        let error = match self.try_commit().await {
+            Ok(()) => {
+                (self.is_ended, self.input.batch) = (true, None);
+                return Ok(Ended::Committed);
+            }
+            Err(error) => error,
+        };
+        let is_aborted = self.request_abort();
+        match error.recovery() {
+            Recovery::Abort if error.is_rebalance() && is_aborted => Ok(Ended::Rebalanced),
+            Recovery::Retry if is_aborted => Err(error.with_recovery(Recovery::Abort)),
+            Recovery::Retry => Err(error.with_recovery(Recovery::Fatal).unknown_if(true)),
+            _ => Err(error.unknown_if(!is_aborted)),
+        }
+    }
+
+    async fn try_commit(&self) -> Result<(), Error> {
+        let (offsets, producer) = (self.input.offsets()?, &self.producer);
+        producer.broadcast(|state| state.client.producer().commit_transaction(offsets))?;
+        let result = |state: &mut State| Ok(state.client.producer().transaction_result());
+        producer
+            .within(producer.api_timeout(), "commit the transaction", result)
+            .await?
+    }
+
+    /// Aborts, and waits until the coordinator has confirmed that. Even after an error, the
+    /// transaction never commits.
+    pub async fn abort(mut self) -> Result<(), Error> {
+        self.request_abort();
+        self.input = Input {
+            batch: None,
+            outcome: Outcome::NotWritten,
+        };
+        let (producer, timeout) = (&self.producer, self.producer.api_timeout());
+        let result = |state: &mut State| Ok(state.client.producer().transaction_result());
+        match producer
+            .within(timeout, "abort the transaction", result)
+            .await?
+        {
+            Err(error) if error.recovery() == Recovery::Fatal => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether the transaction is certain not to commit.
+    fn request_abort(&mut self) -> bool {
+        self.is_ended = true;
+        let is_aborted = self
+            .producer
+            .broadcast(|state| state.client.producer().abort_transaction())
+            == Ok(true);
+        if !is_aborted {
+            self.input.outcome = Outcome::Unknown;
+        }
+        is_aborted
+    }
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        if !self.is_ended {
+            self.request_abort();
+        }
+    }
+}

@@ -1,0 +1,338 @@
+//! Runs admin calls. A call proceeds in rounds: it sends one request to each of its destinations,
+//! and starts again if any of them fails with a retriable error.
+//!
+//! | state | event | next |
+//! |---|---|---|
+//! | routing | all destinations are known, and the backoff has elapsed | waiting |
+//! | waiting | all responses succeed | done, or routing to confirm the new state of a topic |
+//! | waiting | a retriable error | routing |
+//! | any | another error, or the timeout | done |
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_machine::Time;
+use ottla_protocol::ErrorCode;
+
+use super::operation::{Expected, Operation, Route};
+use super::topics::Confirm;
+use crate::backoff::Backoff;
+use crate::cluster::{Body, Call, Key, Lane, Request, Response};
+use crate::context::{Context, Outputs};
+use crate::error::{Error, ErrorKind, Outcome, Recovery};
+use crate::limits::MAX_ADMIN_CALLS;
+use crate::offsets::{TopicPartition, check_topic};
+use crate::reply::{Reply, Ticket};
+
+type Output = Arc<dyn Any + Send + Sync>;
+
+/// An operation with its output so far, without their types.
+trait Erased: Send {
+    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request>;
+    fn read(&mut self, body: &Body) -> Result<(), Error>;
+    fn take(&mut self) -> Output;
+}
+
+impl<O: Operation> Erased for (O, O::Output) {
+    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
+        self.0.request(partitions, timeout_ms)
+    }
+
+    fn read(&mut self, body: &Body) -> Result<(), Error> {
+        self.0.read(body, &mut self.1)
+    }
+
+    fn take(&mut self) -> Output {
+        Arc::new(std::mem::take(&mut self.1))
+    }
+}
+
+struct Pending {
+    operation: Box<dyn Erased>,
+    what: String,
+    route: Route,
+    writes: bool,
+    attempts_once: bool,
+    expected: Option<Expected>,
+    /// The output of a call that has succeeded and is being confirmed.
+    output: Option<Output>,
+    deadline: Option<Time>,
+    /// The metadata version that routing waits for.
+    metadata: Option<u64>,
+    in_flight: BTreeSet<u64>,
+    may_be_written: bool,
+    backoff: Backoff,
+}
+
+#[derive(Default)]
+pub(crate) struct Admin {
+    calls: BTreeMap<u64, Pending>,
+    last_ticket: u64,
+    pub(crate) wants_turn: bool,
+}
+
+impl Admin {
+    pub(crate) fn is_idle(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    pub(crate) fn start<O: Operation>(&mut self, operation: O) -> Result<Ticket, Error> {
+        operation.validate()?;
+        let route = operation.route();
+        match &route {
+            Route::Topic(topic) => check_topic(topic)?,
+            Route::Leaders(all) => all.iter().try_for_each(|id| check_topic(&id.topic))?,
+            _ => {}
+        }
+        if MAX_ADMIN_CALLS <= self.calls.len() {
+            let why = format!(
+                "{MAX_ADMIN_CALLS} admin calls are already running: wait for their results"
+            );
+            return Err(Error::new(ErrorKind::Full, why));
+        }
+        let pending = Pending {
+            what: format!("cannot {}", operation.describe()),
+            route,
+            writes: O::WRITES,
+            attempts_once: O::ATTEMPTS_ONCE,
+            expected: operation.expected(),
+            operation: Box::new((operation, O::Output::default())),
+            output: None,
+            deadline: None,
+            metadata: None,
+            in_flight: BTreeSet::new(),
+            may_be_written: false,
+            backoff: Backoff::default(),
+        };
+        (self.last_ticket, self.wants_turn) = (self.last_ticket + 1, true);
+        self.calls.insert(self.last_ticket, pending);
+        Ok(Ticket::Admin(self.last_ticket))
+    }
+
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) {
+        self.wants_turn = false;
+        self.calls.retain(|ticket, call| {
+            let result = call.poll(cx).transpose();
+            result
+                .map(|result| cx.reply(call.reply(*ticket, result)))
+                .is_none()
+        });
+    }
+
+    pub(crate) fn on_response(&mut self, cx: &mut Context<'_>, response: &Response) {
+        let mut calls = self.calls.iter_mut();
+        if let Some((&ticket, call)) = calls.find(|(_, it)| it.in_flight.contains(&response.id))
+            && let Some(result) = call.on_response(cx, response).transpose()
+        {
+            cx.reply(call.reply(ticket, result));
+            self.calls.remove(&ticket);
+        }
+    }
+
+    pub(crate) fn stop(&mut self, error: &Error, out: &mut Outputs) {
+        for (ticket, mut call) in std::mem::take(&mut self.calls) {
+            out.replies.push(call.reply(ticket, Err(error.clone())));
+        }
+    }
+}
+
+impl Pending {
+    fn reply(&mut self, ticket: u64, result: Result<Output, Error>) -> Reply {
+        let may_be_written = self.writes && (self.may_be_written || !self.in_flight.is_empty());
+        let result = result.map_err(|error| {
+            error
+                .within(&self.what)
+                .with_outcome(Outcome::NotWritten)
+                .unknown_if(may_be_written)
+        });
+        Reply::Done(Ticket::Admin(ticket), self.output.take().map_or(result, Ok))
+    }
+
+    fn key(&self) -> Option<Key> {
+        match &self.route {
+            Route::Group(name) => Some(Key::Group(name.as_str().into())),
+            Route::Transaction(name) => Some(Key::Transaction(name.as_str().into())),
+            _ => None,
+        }
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Result<Option<Output>, Error> {
+        let timeout_ms = cx.config.api_timeout_ms;
+        let deadline = *self.deadline.get_or_insert(cx.now.after_ms(timeout_ms));
+        if cx.is_due(deadline) {
+            let lookup = || {
+                self.key()
+                    .and_then(|key| cx.cluster.why_no_coordinator(&key))
+            };
+            let cause = cx
+                .cluster
+                .why_unreachable()
+                .or_else(lookup)
+                .or_else(|| self.backoff.reason());
+            let what = format!("timed out after {timeout_ms} ms (default.api.timeout.ms)");
+            return Err(Error::timed_out(&what, cause.as_deref()));
+        }
+        if !self.in_flight.is_empty() || !cx.is_due(self.backoff.until) {
+            return Ok(None);
+        }
+        let Some(targets) = self.targets(cx)? else {
+            return Ok(None);
+        };
+        self.operation.take();
+        if targets.is_empty() {
+            return Ok(Some(self.operation.take()));
+        }
+        let left_ms = deadline.since(cx.now).as_millis() as i64;
+        let timeout_ms = cx.config.request_timeout_ms.min(left_ms + 1);
+        for (node, partitions) in targets {
+            let call = Call::boxed(
+                self.operation.request(&partitions, timeout_ms as i32),
+                timeout_ms,
+            );
+            self.in_flight
+                .insert(cx.cluster.network.call(node, Lane::Admin, call));
+        }
+        Ok(None)
+    }
+
+    /// The brokers to send to, each with the partitions that it leads, once they are known.
+    fn targets(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<BTreeMap<i32, Vec<TopicPartition>>>, Error> {
+        let single = |node: Option<i32>| node.map(|node| BTreeMap::from([(node, Vec::new())]));
+        if let Some(key) = self.key() {
+            return cx.cluster.coordinator(&key).map(single);
+        }
+        let topics: BTreeSet<Arc<str>> = match &self.route {
+            Route::Any => return Ok(single(cx.cluster.any_broker())),
+            Route::Broker(node @ 0..) if cx.cluster.network.knows(*node) => {
+                return Ok(single(Some(*node)));
+            }
+            Route::Topic(topic) => [topic.as_str().into()].into(),
+            Route::Leaders(all) => all.iter().map(|id| id.topic.clone()).collect(),
+            _ => BTreeSet::new(),
+        };
+        topics.iter().for_each(|topic| cx.cluster.watch(topic));
+        if cx.cluster.version
+            < *self
+                .metadata
+                .get_or_insert_with(|| cx.cluster.refresh_now())
+        {
+            return Ok(None);
+        }
+        self.metadata = None;
+        for topic in &topics {
+            let error = cx.cluster.topics.get(topic).and_then(|it| it.error.clone());
+            if let Some(error) = error.filter(|it| !it.is(ErrorCode::LeaderNotAvailable)) {
+                return Err(error.with_recovery(Recovery::Fatal));
+            }
+        }
+        let partitions = match &self.route {
+            Route::Broker(node @ 0..) if cx.cluster.network.knows(*node) => {
+                return Ok(single(Some(*node)));
+            }
+            Route::Broker(node) => {
+                return Err(Error::invalid(format!(
+                    "the cluster has no running broker {node}"
+                )));
+            }
+            Route::Leaders(all) => all.clone(),
+            Route::Topic(topic) => (0..cx.cluster.topics.count(topic).max(1) as i32)
+                .map(|index| TopicPartition::new(topic.as_str(), index))
+                .collect(),
+            _ => {
+                return Ok(Some(
+                    cx.cluster
+                        .network
+                        .brokers()
+                        .map(|node| (node, Vec::new()))
+                        .collect(),
+                ));
+            }
+        };
+        self.by_leader(cx, partitions)
+    }
+
+    fn by_leader(
+        &mut self,
+        cx: &mut Context<'_>,
+        partitions: Vec<TopicPartition>,
+    ) -> Result<Option<BTreeMap<i32, Vec<TopicPartition>>>, Error> {
+        let mut targets: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+        for id in partitions {
+            let Some(leader) = cx.cluster.topics.leader(&id) else {
+                let (why, count) = (
+                    cx.cluster.why_no_leader(&id.topic, Some(id.partition)),
+                    cx.cluster.topics.count(&id.topic),
+                );
+                if 0 < count && count <= id.partition as usize {
+                    return Err(Error::invalid(why));
+                }
+                cx.back_off(&mut self.backoff, Error::new(ErrorKind::Network, why));
+                cx.is_due(self.backoff.until);
+                return Ok(None);
+            };
+            targets.entry(leader.node).or_default().push(id);
+        }
+        Ok(Some(targets))
+    }
+
+    fn on_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        response: &Response,
+    ) -> Result<Option<Output>, Error> {
+        self.in_flight.remove(&response.id);
+        let result = response
+            .body
+            .clone()
+            .and_then(|body| self.operation.read(&body));
+        let Err(error) = result else {
+            self.may_be_written = true;
+            return Ok(self
+                .in_flight
+                .is_empty()
+                .then(|| self.succeed(cx))
+                .flatten());
+        };
+        // A controller rejects an unknown topic with certainty. A leader may just be behind.
+        let is_by_leader = matches!(self.route, Route::Leaders(_) | Route::Topic(_));
+        let is_final =
+            error.is(ErrorCode::UnknownTopicOrPartition) && !is_by_leader && self.output.is_none();
+        let is_unknown = error.outcome() == Outcome::Unknown
+            || error.is(ErrorCode::RequestTimedOut)
+            || error.suspects_coordinator() && response.body.is_ok();
+        self.may_be_written |= is_unknown;
+        if is_final {
+            return Err(error.with_recovery(Recovery::Fatal));
+        }
+        if !error.is_retriable() || is_unknown && self.attempts_once {
+            return Err(error);
+        }
+        match self.key() {
+            Some(key) => cx.cluster.on_coordinator_error(&key, response.node, &error),
+            None => cx.cluster.avoid(response.node),
+        }
+        self.may_be_written |= !self.in_flight.is_empty();
+        self.in_flight.clear();
+        cx.back_off(&mut self.backoff, error);
+        Ok(None)
+    }
+
+    /// Returns the output, unless the call has to be confirmed first.
+    fn succeed(&mut self, cx: &mut Context<'_>) -> Option<Output> {
+        let output = self.operation.take();
+        let Some(expected) = self.expected.take() else {
+            return Some(output);
+        };
+        (self.operation, self.route) = (Box::new((Confirm(expected), ())), Route::All);
+        (self.output, self.deadline) = (
+            Some(output),
+            Some(cx.now.after_ms(cx.config.propagation_ms)),
+        );
+        self.backoff.reset();
+        None
+    }
+}

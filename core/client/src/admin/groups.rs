@@ -1,0 +1,416 @@
+//! Admin calls for consumer groups and their offsets.
+
+use ottla_machine::quoted;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::leave_group_request::MemberIdentity;
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use ottla_protocol::messages::*;
+use serde::{Deserialize, Serialize};
+
+use super::operation::{Operation, Route, check, check_partition, only};
+use super::topics::PartitionOffset;
+use crate::cluster::{Body, Request, owned};
+use crate::consumer::decode_share;
+use crate::error::Error;
+use crate::offsets::{TopicPartition, by_topic};
+
+/// A group in a list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct GroupListing {
+    /// The group id.
+    pub group: String,
+    /// Kafka's name for its state, such as `Stable` or `Empty`.
+    pub state: String,
+    /// `consumer` for consumer groups, or empty if it only has offsets.
+    pub protocol_type: String,
+}
+
+/// Lists all groups, sorted by id.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListGroups {}
+
+impl Operation for ListGroups {
+    type Output = Vec<GroupListing>;
+
+    fn describe(&self) -> String {
+        "list the groups".into()
+    }
+
+    fn route(&self) -> Route {
+        Route::All
+    }
+
+    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        Box::new(ListGroupsRequest::default())
+    }
+
+    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
+        let response = body.decode(ListGroupsResponse::decode)?;
+        check(response.error_code, None)?;
+        output.extend(response.groups.iter().map(|it| GroupListing {
+            group: it.group_id.to_string(),
+            state: it.group_state.to_string(),
+            protocol_type: it.protocol_type.to_string(),
+        }));
+        output.sort();
+        // Two brokers can list a group while its coordinator moves.
+        output.dedup_by(|a, b| a.group == b.group);
+        Ok(())
+    }
+}
+
+/// A classic group and its members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct GroupDescription {
+    /// The group id.
+    pub group: String,
+    /// Kafka's name for its state, such as `Stable` or `Empty`.
+    pub state: String,
+    /// `consumer` for consumer groups.
+    pub protocol_type: String,
+    /// The assignor in use.
+    pub protocol: String,
+    /// The coordinator's node id.
+    pub coordinator: i32,
+    /// The members, sorted by id.
+    pub members: Vec<MemberDescription>,
+}
+
+/// A member of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct MemberDescription {
+    /// The member id.
+    pub member_id: String,
+    /// The `group.instance.id` of a static member.
+    pub instance_id: Option<String>,
+    /// Its `client.id`.
+    pub client_id: String,
+    /// Its address.
+    pub host: String,
+    /// Its partitions, if it is a consumer.
+    pub partitions: Vec<TopicPartition>,
+}
+
+/// Describes a classic group.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DescribeGroup {
+    /// The group id.
+    pub group: String,
+}
+
+impl Operation for DescribeGroup {
+    type Output = GroupDescription;
+
+    fn describe(&self) -> String {
+        format!("describe group {}", quoted(&self.group))
+    }
+
+    fn route(&self) -> Route {
+        Route::Group(self.group.clone())
+    }
+
+    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        Box::new(DescribeGroupsRequest {
+            groups: vec![owned(&self.group)],
+            include_authorized_operations: false,
+        })
+    }
+
+    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
+        let response = body.decode(DescribeGroupsResponse::decode)?;
+        let group = only(body, &response.groups)?;
+        check(group.error_code, None)?;
+        if group.group_state == "Dead" {
+            return check(
+                ErrorCode::GroupIdNotFound.code(),
+                Some("there is no classic group with this id"),
+            );
+        }
+        let mut members = Vec::new();
+        for it in &group.members {
+            let assignment = if group.protocol_type == "consumer" {
+                &*it.member_assignment
+            } else {
+                &[]
+            };
+            let mut share =
+                decode_share(assignment).map_err(|why| body.malformed(&why.to_string()))?;
+            share.partitions.sort();
+            members.push(MemberDescription {
+                member_id: it.member_id.to_string(),
+                instance_id: it.group_instance_id.as_deref().map(String::from),
+                client_id: it.client_id.to_string(),
+                host: it.client_host.to_string(),
+                partitions: share.partitions,
+            });
+        }
+        members.sort();
+        *output = GroupDescription {
+            group: self.group.clone(),
+            state: group.group_state.to_string(),
+            protocol_type: group.protocol_type.to_string(),
+            protocol: group.protocol_data.to_string(),
+            coordinator: body.node,
+            members,
+        };
+        Ok(())
+    }
+}
+
+/// Deletes a group without members, and its offsets.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DeleteGroup {
+    /// The group id.
+    pub group: String,
+}
+
+impl Operation for DeleteGroup {
+    type Output = ();
+    const WRITES: bool = true;
+
+    fn describe(&self) -> String {
+        format!("delete group {}", quoted(&self.group))
+    }
+
+    fn route(&self) -> Route {
+        Route::Group(self.group.clone())
+    }
+
+    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        Box::new(DeleteGroupsRequest {
+            groups_names: vec![owned(&self.group)],
+        })
+    }
+
+    fn read(&self, body: &Body, (): &mut ()) -> Result<(), Error> {
+        check(
+            only(body, &body.decode(DeleteGroupsResponse::decode)?.results)?.error_code,
+            None,
+        )
+    }
+}
+
+/// Removes a static member without waiting for its session to expire.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RemoveMember {
+    /// The group id.
+    pub group: String,
+    /// The member's `group.instance.id`.
+    pub instance_id: String,
+}
+
+impl Operation for RemoveMember {
+    type Output = ();
+    const WRITES: bool = true;
+
+    fn describe(&self) -> String {
+        format!(
+            "remove member {} from group {}",
+            quoted(&self.instance_id),
+            quoted(&self.group)
+        )
+    }
+
+    fn route(&self) -> Route {
+        Route::Group(self.group.clone())
+    }
+
+    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        let member = MemberIdentity {
+            group_instance_id: Some(owned(&self.instance_id)),
+            ..MemberIdentity::default()
+        };
+        Box::new(LeaveGroupRequest {
+            group_id: owned(&self.group),
+            members: vec![member],
+            ..LeaveGroupRequest::default()
+        })
+    }
+
+    fn read(&self, body: &Body, (): &mut ()) -> Result<(), Error> {
+        let response = body.decode(LeaveGroupResponse::decode)?;
+        check(response.error_code, None)?;
+        check(only(body, &response.members)?.error_code, None)
+    }
+}
+
+/// Lists the committed offsets of a group, sorted by partition.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListGroupOffsets {
+    /// The group id.
+    pub group: String,
+    /// Whether to wait for the outcome of transactions that have offsets for the group.
+    #[serde(default)]
+    pub require_stable: bool,
+}
+
+impl Operation for ListGroupOffsets {
+    type Output = Vec<PartitionOffset>;
+
+    fn describe(&self) -> String {
+        format!("list the offsets of group {}", quoted(&self.group))
+    }
+
+    fn route(&self) -> Route {
+        Route::Group(self.group.clone())
+    }
+
+    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        Box::new(OffsetFetchRequest {
+            group_id: owned(&self.group),
+            topics: None,
+            groups: Vec::new(),
+            require_stable: self.require_stable,
+        })
+    }
+
+    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
+        let response = body.decode(OffsetFetchResponse::decode)?;
+        check(response.error_code, None)?;
+        for topic in &response.topics {
+            for it in &topic.partitions {
+                check_partition(&topic.name, it.partition_index, it.error_code, None)?;
+                output.push(PartitionOffset::new(
+                    &topic.name,
+                    it.partition_index,
+                    it.committed_offset,
+                ));
+            }
+        }
+        output.retain(|it| 0 <= it.offset);
+        output.sort();
+        Ok(())
+    }
+}
+
+/// Sets offsets of a group without members.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AlterGroupOffsets {
+    /// The group id.
+    pub group: String,
+    /// The offsets of the next records to read.
+    pub offsets: Vec<PartitionOffset>,
+}
+
+impl Operation for AlterGroupOffsets {
+    type Output = ();
+    const WRITES: bool = true;
+
+    fn describe(&self) -> String {
+        format!("alter the offsets of group {}", quoted(&self.group))
+    }
+
+    fn validate(&self) -> Result<(), Error> {
+        match self.offsets.iter().find(|it| it.offset < 0) {
+            Some(it) => Err(Error::invalid(format!("offset {} is negative", it.offset))),
+            None => Ok(()),
+        }
+    }
+
+    fn route(&self) -> Route {
+        Route::Group(self.group.clone())
+    }
+
+    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        let ids: Vec<_> = self.offsets.iter().map(PartitionOffset::id).collect();
+        let entries = self.offsets.iter().map(|it| OffsetCommitRequestPartition {
+            partition_index: it.partition,
+            committed_offset: it.offset,
+            ..OffsetCommitRequestPartition::default()
+        });
+        let topics = by_topic(ids.iter().zip(entries), |name, partitions| {
+            OffsetCommitRequestTopic {
+                name: name.into(),
+                partitions,
+                ..OffsetCommitRequestTopic::default()
+            }
+        });
+        Box::new(OffsetCommitRequest {
+            group_id: owned(&self.group),
+            topics,
+            ..OffsetCommitRequest::default()
+        })
+    }
+
+    fn read(&self, body: &Body, (): &mut ()) -> Result<(), Error> {
+        let response = body.decode(OffsetCommitResponse::decode)?;
+        let mut entries = response
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let is_partial = entries.clone().any(|(_, it)| it.error_code == 0);
+        entries.try_for_each(|(topic, it)| {
+            let has_members = it.error_code == ErrorCode::UnknownMemberId.code();
+            let advice = has_members.then_some("stop the group's consumers first");
+            check_partition(&topic.name, it.partition_index, it.error_code, advice)
+                .map_err(|it| it.unknown_if(is_partial))
+        })
+    }
+}
+
+/// Deletes offsets of topics to which the group does not subscribe.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DeleteGroupOffsets {
+    /// The group id.
+    pub group: String,
+    /// The partitions.
+    pub partitions: Vec<TopicPartition>,
+}
+
+impl Operation for DeleteGroupOffsets {
+    type Output = ();
+    const WRITES: bool = true;
+
+    fn describe(&self) -> String {
+        format!("delete offsets of group {}", quoted(&self.group))
+    }
+
+    fn route(&self) -> Route {
+        Route::Group(self.group.clone())
+    }
+
+    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        let entries = self.partitions.iter().map(|id| {
+            (
+                id,
+                OffsetDeleteRequestPartition {
+                    partition_index: id.partition,
+                },
+            )
+        });
+        let topics = by_topic(entries, |name, partitions| OffsetDeleteRequestTopic {
+            name: name.into(),
+            partitions,
+        });
+        Box::new(OffsetDeleteRequest {
+            group_id: owned(&self.group),
+            topics,
+        })
+    }
+
+    fn read(&self, body: &Body, (): &mut ()) -> Result<(), Error> {
+        let response = body.decode(OffsetDeleteResponse::decode)?;
+        check(response.error_code, None)?;
+        let mut entries = response
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let is_partial = entries.clone().any(|(_, it)| it.error_code == 0);
+        entries.try_for_each(|(topic, it)| {
+            check_partition(&topic.name, it.partition_index, it.error_code, None)
+                .map_err(|it| it.unknown_if(is_partial))
+        })
+    }
+}

@@ -1,0 +1,23 @@
+//! Admin calls. Each is a struct that implements [`Operation`]: it names its destination, builds
+//! its request and reads the response. The client routes it, retries it until
+//! `default.api.timeout.ms`, and merges the responses if several brokers are involved.
+//!
+//! The structs and their outputs support serde, which is how other languages use them.
+
+mod calls;
+mod cluster;
+mod configs;
+mod groups;
+mod operation;
+mod topics;
+mod transactions;
+
+pub(crate) use calls::Admin;
+pub use cluster::*;
+pub use configs::*;
+pub use groups::*;
+pub use operation::{Expected, Operation, Raw, Route};
+pub use topics::*;
+pub use transactions::*;
+
+pub use crate::cluster::{Body, Request};

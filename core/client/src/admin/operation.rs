@@ -1,0 +1,147 @@
+//! The interface of an admin call, and a call with a caller-encoded request.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use ottla_protocol::{ApiKey, EncodeError, Writer};
+
+use crate::cluster::{Body, Request};
+use crate::error::Error;
+use crate::offsets::TopicPartition;
+
+/// The destination of a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// Any broker. It forwards the request to the controller if necessary.
+    Any,
+    /// This broker.
+    Broker(i32),
+    /// Every broker.
+    All,
+    /// The leaders of these partitions. Each gets one request with its partitions.
+    Leaders(Vec<TopicPartition>),
+    /// The leaders of all partitions of a topic.
+    Topic(String),
+    /// The coordinator of a group.
+    Group(String),
+    /// The coordinator of a transactional id.
+    Transaction(String),
+}
+
+/// The state of a topic that a call has caused. The call returns once all brokers know of it, or
+/// after `topic.metadata.propagation.max.ms`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expected {
+    /// The topic's name.
+    pub topic: String,
+    /// Its least partition count, or 0 if it has been deleted.
+    pub partitions: usize,
+}
+
+/// An admin call.
+pub trait Operation: Send + 'static {
+    /// The result.
+    type Output: Clone + Default + Send + Sync + 'static;
+
+    /// Whether the call changes anything, so that the outcome of a failure can be unknown.
+    const WRITES: bool = false;
+
+    /// Whether the call fails instead of being repeated if its request may have arrived.
+    const ATTEMPTS_ONCE: bool = false;
+
+    /// Completes "cannot ..." in an error message.
+    fn describe(&self) -> String;
+
+    /// Rejects arguments that the request cannot express.
+    fn validate(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// The destination.
+    fn route(&self) -> Route {
+        Route::Any
+    }
+
+    /// Builds a request. `partitions` are those that the broker leads, if the route has any.
+    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request>;
+
+    /// Adds one response to the output. After a retriable error, the call starts again.
+    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error>;
+
+    /// What to wait for after the call has succeeded.
+    fn expected(&self) -> Option<Expected> {
+        None
+    }
+}
+
+/// Checks an error code. The runner adds the description of the call.
+pub(super) fn check(code: i16, detail: Option<&str>) -> Result<(), Error> {
+    Error::check(code, detail, String::new)
+}
+
+/// Checks the error code of one partition.
+pub(super) fn check_partition(
+    topic: &str,
+    index: i32,
+    code: i16,
+    detail: Option<&str>,
+) -> Result<(), Error> {
+    Error::check(code, detail, || format!("{}-{index}", topic.escape_debug()))
+}
+
+/// The only entry of a response.
+pub(super) fn only<'a, T>(body: &Body, entries: &'a [T]) -> Result<&'a T, Error> {
+    entries.first().ok_or_else(|| body.incomplete())
+}
+
+/// Any request, encoded by the caller in one version. The output is the response body. The client
+/// does not look into it, and retries only if the request cannot have arrived.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Raw {
+    /// The destination, which must be a single broker.
+    pub route: Route,
+    /// The API key.
+    pub key: ApiKey,
+    /// The API version.
+    pub version: i16,
+    /// The bytes after the request header.
+    pub body: Bytes,
+}
+
+impl Request for Raw {
+    fn key(&self) -> ApiKey {
+        self.key
+    }
+
+    fn versions(&self) -> RangeInclusive<i16> {
+        self.version..=self.version
+    }
+
+    fn encode(&self, w: &mut Writer, _: i16) -> Result<(), EncodeError> {
+        w.raw(&self.body);
+        Ok(())
+    }
+}
+
+impl Operation for Raw {
+    type Output = Bytes;
+    const WRITES: bool = true;
+    const ATTEMPTS_ONCE: bool = true;
+
+    fn describe(&self) -> String {
+        format!("complete the {} request", self.key)
+    }
+
+    fn route(&self) -> Route {
+        self.route.clone()
+    }
+
+    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        Box::new(self.clone())
+    }
+
+    fn read(&self, body: &Body, output: &mut Bytes) -> Result<(), Error> {
+        *output = body.bytes.clone();
+        Ok(())
+    }
+}

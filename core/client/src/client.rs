@@ -1,0 +1,323 @@
+//! The client's state machine. It routes events to the cluster view, the producer, the consumer
+//! and the admin calls, and lets each of them act once per turn.
+
+use ottla_machine::{
+    Effects, Emit, Event, Inspect, Job, Level, Machine, Now, Output, Owner, Rng, Time,
+};
+use ottla_protocol::ApiKey;
+
+use crate::admin::{Admin, Operation};
+use crate::cluster::{Cluster, Key, Lane, Response};
+use crate::config::Config;
+use crate::consumer::{Consumer, Decode, Decoded};
+use crate::context::{Context, Outputs};
+use crate::error::Error;
+use crate::producer::{Compress, Compressed, Producer};
+use crate::reply::{Reply, Ticket};
+use crate::status::Status;
+
+/// What a client is for. Every client can make admin calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It produces records.
+    Producer,
+    /// It consumes records.
+    Consumer,
+    /// It only makes admin calls.
+    Admin,
+}
+
+/// CPU-bound work that runs outside the client's turns.
+#[derive(Debug)]
+pub struct Work(Task<Compress, Decode>);
+
+/// The result of [`Work`].
+#[derive(Debug)]
+pub struct Product(Task<Compressed, Decoded>);
+
+#[derive(Debug)]
+enum Task<P, C> {
+    Producer(P),
+    Consumer(C),
+}
+
+impl Job for Work {
+    type Product = Product;
+
+    fn run(self) -> Product {
+        Product(match self.0 {
+            Task::Producer(job) => Task::Producer(job.run()),
+            Task::Consumer(job) => Task::Consumer(job.run()),
+        })
+    }
+}
+
+/// A Kafka client. Its only command is `()`, which requests a turn: the owner sends one after it
+/// has called a method, unless [`Client::wants_turn`] is false.
+pub struct Client {
+    config: Config,
+    cluster: Cluster,
+    parts: Parts,
+    out: Outputs,
+    last_job: u64,
+    /// When unused topics and coordinators are next forgotten.
+    sweep_at: Option<Time>,
+    /// The error of every call, once the client has stopped.
+    stopped: Option<Error>,
+}
+
+struct Parts {
+    producer: Option<Producer>,
+    consumer: Option<Consumer>,
+    admin: Admin,
+}
+
+impl Client {
+    /// Creates a client. It connects in its first turn.
+    pub fn new(role: Role, config: Config, rng: Rng) -> Client {
+        Client {
+            cluster: Cluster::new(&config, rng.child(0)),
+            parts: Parts {
+                producer: (role == Role::Producer).then(|| Producer::new(&config, rng.child(1))),
+                consumer: (role == Role::Consumer).then(|| Consumer::new(&config)),
+                admin: Admin::default(),
+            },
+            config,
+            out: Outputs {
+                deadline: Some(Time::ZERO),
+                ..Outputs::default()
+            },
+            last_job: 0,
+            sweep_at: None,
+            stopped: None,
+        }
+    }
+
+    /// The producer. Panics if the client has another role.
+    #[inline]
+    pub fn producer(&mut self) -> &mut Producer {
+        self.parts
+            .producer
+            .as_mut()
+            .expect("the client is a producer")
+    }
+
+    /// The consumer. Panics if the client has another role.
+    #[inline]
+    pub fn consumer(&mut self) -> &mut Consumer {
+        self.parts
+            .consumer
+            .as_mut()
+            .expect("the client is a consumer")
+    }
+
+    /// Starts an admin call. Its reply holds an `O::Output`.
+    pub fn run<O: Operation>(&mut self, operation: O) -> Result<Ticket, Error> {
+        self.stopped.clone().map_or(Ok(()), Err)?;
+        self.parts.admin.start(operation)
+    }
+
+    /// Whether a method call since the last turn has left work that should not wait for a timer.
+    #[inline]
+    pub fn wants_turn(&self) -> bool {
+        let Parts {
+            producer,
+            consumer,
+            admin,
+        } = &self.parts;
+        producer.as_ref().is_some_and(|it| it.wants_turn)
+            || consumer.as_ref().is_some_and(|it| it.wants_turn)
+            || admin.wants_turn
+    }
+
+    /// What the client is doing, and why it is waiting.
+    pub fn status(&self) -> Status {
+        let mut status = match (&self.parts.producer, &self.parts.consumer) {
+            (Some(producer), _) => producer.status(&self.cluster),
+            (_, Some(consumer)) => consumer.status(&self.cluster),
+            _ => Status::default(),
+        };
+        if status.state.is_empty() {
+            status.state = "running".into();
+        }
+        status.waiting = self.cluster.why_unreachable().or(status.waiting);
+        if let Some(error) = &self.stopped {
+            (status.state, status.waiting) = ("closed".into(), Some(error.to_string()));
+        }
+        status
+    }
+
+    /// Starts an orderly shutdown. A producer sends its records and aborts an open transaction. A
+    /// consumer commits its finished records and leaves its group.
+    pub fn close(&mut self) {
+        let Parts {
+            producer, consumer, ..
+        } = &mut self.parts;
+        producer.iter_mut().for_each(Producer::close);
+        consumer.iter_mut().for_each(Consumer::close);
+    }
+
+    /// The result of [`Client::close`], once it has finished.
+    pub fn closed(&self) -> Option<Result<(), Error>> {
+        match (&self.parts.producer, &self.parts.consumer) {
+            _ if self.stopped.is_some() => Some(Ok(())),
+            (Some(producer), _) => producer.is_closed().then_some(Ok(())),
+            (_, Some(consumer)) => consumer.closed(),
+            _ => Some(Ok(())),
+        }
+    }
+
+    /// Stops immediately. All pending work fails with `error`, as does every later call. Returns
+    /// the last replies.
+    pub fn stop(&mut self, error: &Error) -> Vec<Reply> {
+        if self.stopped.is_none() {
+            self.stopped = Some(error.clone());
+            let Parts {
+                producer,
+                consumer,
+                admin,
+            } = &mut self.parts;
+            producer
+                .iter_mut()
+                .for_each(|it| it.stop(error, &mut self.out));
+            consumer
+                .iter_mut()
+                .for_each(|it| it.stop(error, &mut self.out));
+            admin.stop(error, &mut self.out);
+            self.cluster.network.drop_where(|_, _| true);
+            self.out.replies.push(Reply::Progress);
+            self.out.deadline = Some(Time::ZERO);
+        }
+        std::mem::take(&mut self.out.replies)
+    }
+
+    fn split<'a>(&'a mut self, now: Now, fx: &'a mut dyn Emit) -> (&'a mut Parts, Context<'a>) {
+        let cx = Context {
+            now: now.mono,
+            config: &self.config,
+            cluster: &mut self.cluster,
+            out: &mut self.out,
+            fx,
+        };
+        (&mut self.parts, cx)
+    }
+
+    fn act(&mut self, now: Now, fx: &mut Effects<Client>) {
+        self.sweep(now.mono);
+        let (parts, mut cx) = self.split(now, fx);
+        while let Some(response) = cx.cluster.network.next_response() {
+            parts.on_response(&mut cx, &response);
+        }
+        let mut jobs = Vec::new();
+        if let Some(producer) = &mut parts.producer {
+            jobs.extend(producer.poll(&mut cx).into_iter().map(Task::Producer));
+        }
+        if let Some(consumer) = &mut parts.consumer {
+            jobs.extend(consumer.poll(&mut cx).into_iter().map(Task::Consumer));
+        }
+        parts.admin.poll(&mut cx);
+        for job in jobs {
+            self.last_job += 1;
+            let owner = Owner {
+                part: 0,
+                slot: 0,
+                generation: 0,
+            };
+            fx.work(owner.op(self.last_job), Work(job));
+        }
+        let lookup = self.cluster.poll(now.mono, &self.config);
+        self.out.deadline = self.out.deadline.into_iter().chain(lookup).min();
+    }
+
+    /// Forgets the topics and coordinators that nothing has used since the last sweep.
+    fn sweep(&mut self, now: Time) {
+        let next = now.after_ms(self.config.metadata_max_age_ms.max(60_000) * 5);
+        let Parts {
+            producer,
+            consumer,
+            admin,
+        } = &mut self.parts;
+        if now < *self.sweep_at.get_or_insert(next) || !admin.is_idle() {
+            return;
+        }
+        self.sweep_at = Some(next);
+        self.cluster.retain_topics(|topic| {
+            producer.as_mut().is_some_and(|it| it.retains(topic))
+                || consumer.as_ref().is_some_and(|it| it.uses(topic))
+        });
+        let config = &self.config;
+        self.cluster.retain_coordinators(|key| match key {
+            Key::Group(name) => config.consumer.group.as_ref() == Some(name),
+            Key::Transaction(name) => config.producer.transactional_id.as_ref() == Some(name),
+        });
+    }
+}
+
+impl Parts {
+    fn on_response(&mut self, cx: &mut Context<'_>, response: &Response) {
+        if response.body.is_err() && response.lane != Lane::Lookup {
+            cx.cluster.refresh();
+        }
+        match (response.key, &mut self.producer, &mut self.consumer) {
+            _ if response.lane == Lane::Admin => self.admin.on_response(cx, response),
+            (ApiKey::Metadata, ..) => cx.cluster.on_metadata(cx.now, cx.config, response, cx.fx),
+            (ApiKey::FindCoordinator, ..) => {
+                cx.cluster.on_find_coordinator(cx.now, cx.config, response)
+            }
+            (_, Some(producer), _) => producer.on_response(cx, response),
+            (_, _, Some(consumer)) => consumer.on_response(cx, response),
+            (key, ..) => unreachable!("no component sends {key} requests"),
+        }
+    }
+}
+
+impl Machine for Client {
+    type Command = ();
+    type Reply = Reply;
+    type Job = Work;
+
+    fn step(&mut self, now: Now, event: Event<Client>, fx: &mut Effects<Client>) {
+        let network = &mut self.cluster.network;
+        match event {
+            Event::Opened(conn, _) => network.on_opened(now, conn),
+            Event::Received(conn, bytes) => network.on_received(now, conn, bytes, fx),
+            Event::Closed(conn, why) => network.on_closed(now, conn, why),
+            Event::Done(_, Ok(Output::Product(Product(product)))) if self.stopped.is_none() => {
+                let (parts, mut cx) = self.split(now, fx);
+                match (product, &mut parts.producer, &mut parts.consumer) {
+                    (Task::Producer(done), Some(producer), _) => producer.on_compressed(done),
+                    (Task::Consumer(done), _, Some(consumer)) => consumer.on_decoded(&mut cx, done),
+                    _ => unreachable!("a job belongs to the component that started it"),
+                }
+            }
+            Event::Command(()) | Event::Sent(..) | Event::Done(..) => {}
+        }
+    }
+
+    fn settle(&mut self, now: Now, fx: &mut Effects<Client>) {
+        self.out.deadline = None;
+        if self.stopped.is_none() {
+            self.act(now, fx);
+        }
+        if let Some(error) = self.cluster.fatal.take() {
+            fx.note(Level::Error, error.to_string());
+            self.out.replies = self.stop(&error);
+        }
+        self.cluster.network.poll(now, fx);
+        while self.stopped.is_some() && self.cluster.network.next_response().is_some() {}
+        self.out.replies.drain(..).for_each(|reply| fx.reply(reply));
+        if std::mem::take(&mut self.out.has_progress) {
+            fx.reply(Reply::Progress);
+        }
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let network = self.cluster.network.deadline();
+        self.out.deadline.into_iter().chain(network).min()
+    }
+
+    fn inspect(&self, out: &mut dyn Inspect) {
+        let bytes = self.status().buffered_bytes as i64;
+        out.gauge("ottla_client_buffered_bytes", &[], bytes);
+    }
+}

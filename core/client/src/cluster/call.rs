@@ -1,0 +1,202 @@
+//! A request to a broker, and its response.
+
+use std::borrow::Cow;
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use ottla_channel::OutboundRequest;
+use ottla_protocol::messages::*;
+use ottla_protocol::{ApiKey, DecodeError, EncodeError, Reader, Writer};
+
+use crate::error::{Error, ErrorKind};
+
+/// A broker responds in order, so each kind of traffic that can wait has its own connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    /// Metadata, coordinators, offsets and producer ids.
+    Lookup,
+    Produce,
+    Fetch,
+    /// JoinGroup and SyncGroup.
+    Rebalance,
+    /// All other requests to a coordinator.
+    Coordinator,
+    Admin,
+}
+
+/// A request that owns its fields.
+pub trait Request: Send + 'static {
+    /// The API key.
+    fn key(&self) -> ApiKey;
+    /// The versions that the client uses. Each range includes a version of Kafka 3.0.
+    fn versions(&self) -> RangeInclusive<i16>;
+    /// Encodes the body.
+    fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
+}
+
+macro_rules! requests {
+    ($($request:ty: $versions:expr,)*) => {$(
+        impl Request for $request {
+            fn key(&self) -> ApiKey {
+                Self::KEY
+            }
+
+            fn versions(&self) -> RangeInclusive<i16> {
+                $versions
+            }
+
+            fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+                <$request>::encode(self, w, version)
+            }
+        }
+    )*};
+}
+
+requests! {
+    AddOffsetsToTxnRequest<'static>: 2..=4,
+    AddPartitionsToTxnRequest<'static>: 2..=3,
+    AlterPartitionReassignmentsRequest<'static>: 0..=0,
+    CreatePartitionsRequest<'static>: 2..=3,
+    CreateTopicsRequest<'static>: 5..=7,
+    DeleteGroupsRequest<'static>: 1..=2,
+    DeleteRecordsRequest<'static>: 1..=2,
+    DeleteTopicsRequest<'static>: 4..=5,
+    DescribeConfigsRequest<'static>: 2..=4,
+    DescribeGroupsRequest<'static>: 4..=5,
+    DescribeProducersRequest<'static>: 0..=0,
+    DescribeTransactionsRequest<'static>: 0..=0,
+    ElectLeadersRequest<'static>: 1..=2,
+    EndTxnRequest<'static>: 2..=5,
+    FetchRequest<'static>: 12..=16,
+    FindCoordinatorRequest<'static>: 2..=3,
+    HeartbeatRequest<'static>: 3..=4,
+    IncrementalAlterConfigsRequest<'static>: 0..=1,
+    InitProducerIdRequest<'static>: 3..=5,
+    JoinGroupRequest<'static>: 5..=9,
+    LeaveGroupRequest<'static>: 3..=5,
+    ListGroupsRequest<'static>: 4..=5,
+    ListOffsetsRequest<'static>: 4..=7,
+    ListPartitionReassignmentsRequest<'static>: 0..=0,
+    ListTransactionsRequest<'static>: 0..=0,
+    MetadataRequest<'static>: 9..=12,
+    OffsetCommitRequest<'static>: 7..=8,
+    OffsetDeleteRequest<'static>: 0..=0,
+    OffsetFetchRequest<'static>: 7..=7,
+    ProduceRequest<'static>: 8..=12,
+    SyncGroupRequest<'static>: 3..=5,
+    TxnOffsetCommitRequest<'static>: 3..=5,
+    WriteTxnMarkersRequest<'static>: 1..=1,
+}
+
+/// Copies a string into a request.
+pub(crate) fn owned(text: &str) -> Cow<'static, str> {
+    Cow::Owned(text.to_owned())
+}
+
+pub(crate) struct Call {
+    pub(crate) id: u64,
+    pub(crate) request: Box<dyn Request>,
+    pub(crate) versions: RangeInclusive<i16>,
+    pub(crate) timeout_ms: i64,
+    pub(crate) payloads: Vec<Bytes>,
+}
+
+impl Call {
+    pub(crate) fn new(request: impl Request, timeout_ms: i64) -> Call {
+        Call::boxed(Box::new(request), timeout_ms)
+    }
+
+    pub(crate) fn boxed(request: Box<dyn Request>, timeout_ms: i64) -> Call {
+        Call {
+            id: 0,
+            versions: request.versions(),
+            request,
+            timeout_ms,
+            payloads: Vec::new(),
+        }
+    }
+
+    /// Narrows the versions, where a version changes the meaning of the request.
+    pub(crate) fn versions(self, versions: RangeInclusive<i16>) -> Call {
+        Call { versions, ..self }
+    }
+}
+
+impl OutboundRequest for Call {
+    fn key(&self) -> ApiKey {
+        self.request.key()
+    }
+
+    fn versions(&self) -> RangeInclusive<i16> {
+        self.versions.clone()
+    }
+
+    fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        self.request.encode(w, version)
+    }
+
+    fn timeout_ms(&self) -> i64 {
+        self.timeout_ms
+    }
+
+    fn payloads(&self) -> &[Bytes] {
+        &self.payloads
+    }
+}
+
+/// The body of a response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Body {
+    /// The broker that responded.
+    pub node: i32,
+    /// The API key.
+    pub key: ApiKey,
+    /// The API version.
+    pub version: i16,
+    /// The bytes after the response header.
+    pub bytes: Bytes,
+}
+
+impl Body {
+    /// Decodes the body with a message's `decode` function.
+    pub fn decode<'a, T>(
+        &'a self,
+        decode: fn(&mut Reader<'a>, i16) -> Result<T, DecodeError>,
+    ) -> Result<T, Error> {
+        let mut reader = Reader::new(&self.bytes);
+        let decoded = decode(&mut reader, self.version);
+        let decoded = decoded.and_then(|message| reader.end().map(|()| message));
+        decoded.map_err(|error| self.malformed(&error.to_string()))
+    }
+
+    pub(crate) fn malformed(&self, why: &str) -> Error {
+        let (node, key) = (self.node, self.key);
+        let message = format!("broker {node} sent a malformed {key} response: {why}");
+        Error::new(ErrorKind::Broken, message).unknown_if(true)
+    }
+
+    /// The error for a response that lacks an entry for something that was requested.
+    pub(crate) fn incomplete(&self) -> Error {
+        self.malformed("a requested entry is missing")
+    }
+}
+
+/// A completed call.
+#[derive(Clone, Debug)]
+pub(crate) struct Response {
+    pub(crate) id: u64,
+    pub(crate) node: i32,
+    pub(crate) lane: Lane,
+    pub(crate) key: ApiKey,
+    /// The outcome of an error is unknown if the request was sent.
+    pub(crate) body: Result<Body, Error>,
+}
+
+impl Response {
+    pub(crate) fn decode<'a, T>(
+        &'a self,
+        decode: fn(&mut Reader<'a>, i16) -> Result<T, DecodeError>,
+    ) -> Result<T, Error> {
+        self.body.as_ref().map_err(Error::clone)?.decode(decode)
+    }
+}

@@ -1,0 +1,384 @@
+//! The client's view of the cluster: brokers, topics and coordinators, and the requests that keep
+//! it current. The other components ask for what they need in every turn, and proceed once it is
+//! known.
+//!
+//! | state | event | next |
+//! |---|---|---|
+//! | idle | a refresh is requested, a broker is silent, or the metadata is old | backing off |
+//! | backing off | the backoff has elapsed | requesting |
+//! | requesting | a response | idle |
+//! | requesting | a failure | backing off, with the next broker |
+
+mod call;
+mod network;
+mod topics;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_machine::{Emit, Level, Rng, Time};
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::{
+    FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
+};
+
+pub use call::{Body, Request};
+pub(crate) use call::{Call, Lane, Response, owned};
+pub(crate) use topics::{Leader, Topics};
+
+use crate::backoff::Backoff;
+use crate::config::Config;
+use crate::error::{Error, ErrorKind, Outcome};
+use crate::limits::{LOOKUP_TIMEOUT_MS, SILENCE_MS};
+use crate::offsets::TopicPartition;
+use network::Network;
+
+/// A group or a transactional id, whose coordinator the client needs.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Key {
+    Group(Arc<str>),
+    Transaction(Arc<str>),
+}
+
+#[derive(Debug, Default)]
+struct Coordinator {
+    node: Option<i32>,
+    is_wanted: bool,
+    call: Option<u64>,
+    backoff: Backoff,
+}
+
+pub(crate) struct Cluster {
+    pub(crate) network: Network,
+    pub(crate) topics: Topics,
+    /// The number of the last Metadata request that was answered. Requests are numbered from 1.
+    pub(crate) version: u64,
+    /// An error after which the client cannot continue.
+    pub(crate) fatal: Option<Error>,
+    id: Option<String>,
+    /// The node for requests that any broker can serve.
+    any: i32,
+    requested: u64,
+    is_requesting: bool,
+    is_wanted: bool,
+    /// Whether the next refresh skips the backoff, as it does for a new topic.
+    is_urgent: bool,
+    refreshed_at: Time,
+    /// The number of refreshes that have followed each other closely.
+    streak: u32,
+    backoff: Backoff,
+    coordinators: BTreeMap<Key, Coordinator>,
+}
+
+impl Cluster {
+    pub(crate) fn new(config: &Config, rng: Rng) -> Cluster {
+        let mut network = Network::new(config, rng);
+        Cluster {
+            any: network.random_node(),
+            network,
+            topics: Topics::default(),
+            version: 0,
+            fatal: None,
+            id: None,
+            requested: 0,
+            is_requesting: false,
+            is_wanted: true,
+            is_urgent: false,
+            refreshed_at: Time::ZERO,
+            streak: 0,
+            backoff: Backoff::default(),
+            coordinators: BTreeMap::new(),
+        }
+    }
+
+    /// Includes a topic in the metadata from now on.
+    pub(crate) fn watch(&mut self, topic: &Arc<str>) {
+        if !self.topics.0.contains_key(topic) {
+            self.topics.0.insert(topic.clone(), Default::default());
+            (self.is_wanted, self.is_urgent) = (true, true);
+        }
+    }
+
+    /// Stops watching the topics that are no longer in use.
+    pub(crate) fn retain_topics(&mut self, mut is_used: impl FnMut(&str) -> bool) {
+        self.topics.0.retain(|name, _| is_used(name));
+    }
+
+    /// Requests new metadata. It has arrived when [`Cluster::version`] reaches the result.
+    pub(crate) fn refresh(&mut self) -> u64 {
+        self.is_wanted = true;
+        self.requested + 1
+    }
+
+    /// Like `refresh`, but without a backoff, for a caller that is itself rate-limited.
+    pub(crate) fn refresh_now(&mut self) -> u64 {
+        self.is_urgent = true;
+        self.refresh()
+    }
+
+    /// Like `refresh`, for a caller that repeats the call in every turn while it waits.
+    pub(crate) fn keep_refreshing(&mut self) {
+        self.is_wanted |= !self.is_requesting;
+    }
+
+    /// The leader of a partition. If it is unknown, the metadata is refreshed.
+    pub(crate) fn leader(&mut self, id: &TopicPartition) -> Option<Leader> {
+        let leader = self.topics.leader(id);
+        let leader = leader.filter(|leader| self.network.knows(leader.node));
+        if leader.is_none() {
+            self.watch(&id.topic);
+            self.keep_refreshing();
+        }
+        leader
+    }
+
+    /// Explains why a topic, or one partition of it, has no known leader.
+    pub(crate) fn why_no_leader(&self, topic: &str, partition: Option<i32>) -> String {
+        let known = self.topics.get(topic);
+        let error = known.and_then(|it| it.error.as_ref());
+        if let Some(error) = self.backoff.cause.as_ref().or(error) {
+            return error.to_string();
+        }
+        match (known.map_or(0, |it| it.leaders.len()), partition) {
+            (0, _) | (_, None) => format!("waiting for the metadata of topic {topic}"),
+            (count, Some(index)) if count <= index as usize => {
+                format!("topic {topic} has no partition {index}: its partition count is {count}")
+            }
+            (_, Some(index)) => format!("{topic}-{index} has no leader"),
+        }
+    }
+
+    /// The reason the cluster is unreachable, if it is.
+    pub(crate) fn why_unreachable(&self) -> Option<String> {
+        let connecting = || (self.version == 0).then(|| "connecting to bootstrap.servers".into());
+        self.backoff.reason().or_else(connecting)
+    }
+
+    /// A broker that has responded recently, once the cluster has been reached.
+    pub(crate) fn any_broker(&self) -> Option<i32> {
+        (0 < self.version).then_some(self.any)
+    }
+
+    /// Picks another broker for lookups, if `node` is the current one.
+    pub(crate) fn avoid(&mut self, node: i32) {
+        if self.any == node {
+            self.any = self.network.node_after(node);
+        }
+    }
+
+    /// The coordinator, once it is known. A permanent lookup error is returned once per lookup.
+    pub(crate) fn coordinator(&mut self, key: &Key) -> Result<Option<i32>, Error> {
+        let coordinator = self.coordinators.entry(key.clone()).or_default();
+        coordinator.node.take_if(|node| !self.network.knows(*node));
+        if let Some(error) = coordinator.backoff.cause.take_if(|it| !it.is_retriable()) {
+            return Err(error.with_outcome(Outcome::NotWritten));
+        }
+        coordinator.is_wanted = coordinator.node.is_none();
+        Ok(coordinator.node)
+    }
+
+    /// Forgets the coordinator if the error of a request to `node` suggests that it has moved.
+    pub(crate) fn on_coordinator_error(&mut self, key: &Key, node: i32, error: &Error) {
+        if error.suspects_coordinator()
+            && let Some(coordinator) = self.coordinators.get_mut(key)
+        {
+            coordinator.node.take_if(|known| *known == node);
+        }
+    }
+
+    /// The reason a coordinator is unknown, if it is.
+    pub(crate) fn why_no_coordinator(&self, key: &Key) -> Option<String> {
+        let unknown = self.coordinators.get(key).filter(|it| it.node.is_none())?;
+        let reason = self.why_unreachable().or_else(|| unknown.backoff.reason());
+        reason.or_else(|| Some("looking up the coordinator".into()))
+    }
+
+    /// Drops the coordinators that are no longer in use.
+    pub(crate) fn retain_coordinators(&mut self, is_used: impl Fn(&Key) -> bool) {
+        self.coordinators.retain(|key, _| is_used(key));
+    }
+
+    /// Sends the lookups that are due, and returns when the next one will be.
+    pub(crate) fn poll(&mut self, now: Time, config: &Config) -> Option<Time> {
+        if !self.network.knows(self.any) {
+            self.any = self.network.random_node();
+        }
+        let metadata = self.poll_metadata(now, config);
+        let coordinators = self.poll_coordinators(now, config);
+        metadata.into_iter().chain(coordinators).min()
+    }
+
+    fn poll_metadata(&mut self, now: Time, config: &Config) -> Option<Time> {
+        if self.is_requesting {
+            return None;
+        }
+        let mut due = self.refreshed_at.after_ms(config.metadata_max_age_ms);
+        if let Some(since) = self.network.silent_since() {
+            due = due.min(since.max(self.refreshed_at).after_ms(SILENCE_MS));
+        }
+        if self.is_wanted {
+            let is_first = self.is_urgent || self.streak == 0;
+            let delay_ms = if is_first {
+                0
+            } else {
+                config.backoff_ms(self.streak - 1)
+            };
+            due = due.min(self.refreshed_at.after_ms(delay_ms));
+        }
+        due = due.max(self.backoff.until);
+        if now < due {
+            return Some(due);
+        }
+        let is_close = now
+            < self
+                .refreshed_at
+                .after_ms(config.retry_backoff_max_ms * 3 / 2);
+        self.streak = if is_close && !self.is_urgent {
+            self.streak.saturating_add(1)
+        } else {
+            1
+        };
+        if self.backoff.failures == 0 && (2 < self.streak || !self.is_wanted) {
+            // This broker's metadata has not helped so far. It may be cut off from the controller.
+            self.any = self.network.random_node();
+        }
+        let topic = |name: &Arc<str>| MetadataRequestTopic {
+            name: Some(owned(name)),
+            ..MetadataRequestTopic::default()
+        };
+        let request = MetadataRequest {
+            topics: Some(self.topics.0.keys().map(topic).collect()),
+            allow_auto_topic_creation: config.auto_create_topics,
+            ..MetadataRequest::default()
+        };
+        let call = Call::new(request, lookup_timeout_ms(config, &self.backoff));
+        self.network.call(self.any, Lane::Lookup, call);
+        (self.is_requesting, self.is_wanted, self.is_urgent) = (true, false, false);
+        self.requested += 1;
+        None
+    }
+
+    fn poll_coordinators(&mut self, now: Time, config: &Config) -> Option<Time> {
+        let node = self.any_broker()?;
+        let mut next = None;
+        for (key, it) in &mut self.coordinators {
+            if !it.is_wanted || it.call.is_some() {
+                continue;
+            }
+            if now < it.backoff.until {
+                next = next.into_iter().chain([it.backoff.until]).min();
+                continue;
+            }
+            let (key_type, name) = match key {
+                Key::Group(name) => (0, name),
+                Key::Transaction(name) => (1, name),
+            };
+            let request = FindCoordinatorRequest {
+                key: owned(name),
+                key_type,
+                ..FindCoordinatorRequest::default()
+            };
+            let call = Call::new(request, lookup_timeout_ms(config, &it.backoff));
+            it.call = Some(self.network.call(node, Lane::Lookup, call));
+        }
+        next
+    }
+
+    pub(crate) fn on_metadata(
+        &mut self,
+        now: Time,
+        config: &Config,
+        response: &Response,
+        fx: &mut dyn Emit,
+    ) {
+        self.is_requesting = false;
+        let decoded = response
+            .decode(MetadataResponse::decode)
+            .and_then(|metadata| {
+                // Kafka lists no brokers while it starts or stops.
+                match metadata.brokers.is_empty() {
+                    true => Err(Error::new(
+                        ErrorKind::Network,
+                        "the cluster lists no brokers",
+                    )),
+                    false => Ok(metadata),
+                }
+            });
+        let metadata = match decoded {
+            Ok(metadata) => metadata,
+            Err(error) => {
+                // One failure is routine: it happens whenever a broker restarts.
+                if self.backoff.failures == 5 {
+                    fx.note(
+                        Level::Warn,
+                        format!("cannot reach the cluster, retrying: {error}"),
+                    );
+                }
+                self.backoff.fail(now, config, error);
+                self.avoid(response.node);
+                self.is_wanted = true;
+                return;
+            }
+        };
+        let id = metadata.cluster_id.as_deref().unwrap_or_default();
+        let known = self.id.get_or_insert_with(|| id.to_owned());
+        if known != id {
+            let (known, id) = (ottla_machine::quoted(known), ottla_machine::quoted(id));
+            self.fatal = Some(Error::new(
+                ErrorKind::Broken,
+                format!(
+                    "the cluster id has changed from {known} to {id}, so offsets and producer ids are \
+                 no longer valid: check bootstrap.servers and create a new client"
+                ),
+            ));
+            return;
+        }
+        for broker in &metadata.brokers {
+            self.network
+                .set_broker(broker.node_id, &broker.host, broker.port);
+        }
+        self.network
+            .retain_brokers(|id| metadata.brokers.iter().any(|it| it.node_id == id));
+        if self.any < 0 {
+            self.any = self.network.random_node();
+            self.network.drop_bootstrap();
+        }
+        for topic in &metadata.topics {
+            self.topics.on_response(now, config, topic, fx);
+        }
+        (self.version, self.refreshed_at) = (self.requested, now);
+        self.backoff.reset();
+    }
+
+    pub(crate) fn on_find_coordinator(&mut self, now: Time, config: &Config, response: &Response) {
+        let mut all = self.coordinators.values_mut();
+        let Some(coordinator) = all.find(|it| it.call == Some(response.id)) else {
+            return;
+        };
+        (coordinator.call, coordinator.is_wanted) = (None, false);
+        let found = response
+            .decode(FindCoordinatorResponse::decode)
+            .and_then(|it| {
+                let what = || "cannot find the coordinator".to_owned();
+                Error::check(it.error_code, it.error_message.as_deref(), what).map(|()| it)
+            });
+        match found {
+            Ok(found) => {
+                self.network
+                    .set_broker(found.node_id, &found.host, found.port);
+                coordinator.node = Some(found.node_id).filter(|node| 0 <= *node);
+                coordinator.backoff.reset();
+                coordinator.backoff.until = now.after_ms(config.backoff_ms(0));
+            }
+            Err(error) => {
+                coordinator.backoff.fail(now, config, error);
+                self.avoid(response.node);
+            }
+        }
+    }
+}
+
+fn lookup_timeout_ms(config: &Config, backoff: &Backoff) -> i64 {
+    let doubled = LOOKUP_TIMEOUT_MS << (backoff.failures / 3).min(10);
+    doubled.min(config.request_timeout_ms)
+}

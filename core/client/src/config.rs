@@ -1,0 +1,349 @@
+//! The client's settings. They have Kafka's names, and one table defines their defaults and
+//! documentation.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use ottla_machine::{Endpoint, quoted};
+use ottla_record::Compression;
+
+use crate::error::Error;
+use crate::limits::{MAX_BYTES, MAX_IN_FLIGHT};
+
+mod table;
+
+pub use table::{SETTINGS, Setting};
+
+/// How keys are hashed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeyHash {
+    Murmur2,
+    Crc32,
+}
+
+/// A protocol of classic consumer groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Strategy {
+    CooperativeSticky,
+    Range,
+    RoundRobin,
+}
+
+impl Strategy {
+    pub(crate) const ALL: [(&str, Strategy); 3] = [
+        ("cooperative-sticky", Strategy::CooperativeSticky),
+        ("range", Strategy::Range),
+        ("roundrobin", Strategy::RoundRobin),
+    ];
+
+    pub(crate) fn name(self) -> &'static str {
+        Strategy::ALL[self as usize].0
+    }
+}
+
+/// The values of `auto.offset.reset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reset {
+    /// Not set: start at the earliest offset, and report an offset that is out of range.
+    Default,
+    Earliest,
+    Latest,
+    None,
+}
+
+/// Validated settings.
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub(crate) bootstrap: Vec<Endpoint>,
+    pub(crate) client_id: Arc<str>,
+    pub(crate) request_timeout_ms: i64,
+    /// `default.api.timeout.ms`.
+    pub api_timeout_ms: i64,
+    retry_backoff_ms: i64,
+    pub(crate) retry_backoff_max_ms: i64,
+    pub(crate) metadata_max_age_ms: i64,
+    pub(crate) propagation_ms: i64,
+    pub(crate) auto_create_topics: bool,
+    pub(crate) buffer_memory: usize,
+    /// `max.block.ms`.
+    pub max_block_ms: i64,
+    /// `max.poll.records`.
+    pub max_poll_records: usize,
+    pub(crate) producer: ProducerConfig,
+    pub(crate) consumer: ConsumerConfig,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ProducerConfig {
+    pub(crate) acks: i16,
+    pub(crate) idempotent: bool,
+    pub(crate) linger_ms: i64,
+    pub(crate) batch_size: usize,
+    pub(crate) max_request_size: usize,
+    pub(crate) delivery_timeout_ms: i64,
+    pub(crate) retries: u32,
+    pub(crate) max_in_flight: usize,
+    pub(crate) compression: Compression,
+    pub(crate) compression_level: Option<i32>,
+    pub(crate) key_hash: KeyHash,
+    pub(crate) transactional_id: Option<Arc<str>>,
+    pub(crate) transaction_timeout_ms: i32,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ConsumerConfig {
+    pub(crate) group: Option<Arc<str>>,
+    pub(crate) instance_id: Option<String>,
+    pub(crate) strategies: Vec<Strategy>,
+    pub(crate) session_timeout_ms: i64,
+    pub(crate) heartbeat_interval_ms: i64,
+    pub(crate) max_poll_interval_ms: i64,
+    pub(crate) auto_commit: bool,
+    pub(crate) auto_commit_interval_ms: i64,
+    pub(crate) reset: Reset,
+    pub(crate) read_committed: bool,
+    pub(crate) fetch_min_bytes: i32,
+    pub(crate) fetch_max_bytes: usize,
+    pub(crate) fetch_max_wait_ms: i64,
+    pub(crate) partition_max_bytes: i32,
+    pub(crate) check_crcs: bool,
+    pub(crate) rack: Option<String>,
+}
+
+impl Config {
+    /// Validates settings. A later value overrides an earlier one, and names may use `_` for `.`.
+    /// A producer ignores the consumer's settings and vice versa, so both can share one list.
+    pub fn parse<'a>(
+        settings: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Config, Error> {
+        let mut values = Values(BTreeMap::new());
+        for (name, value) in settings {
+            values.0.insert(table::find(name)?.name, value.trim());
+        }
+        if !values
+            .text("security.protocol")
+            .eq_ignore_ascii_case("plaintext")
+        {
+            return Err(values.rejected(
+                "security.protocol",
+                "PLAINTEXT, because this client does not support TLS or SASL yet",
+            ));
+        }
+        Ok(Config {
+            bootstrap: endpoints(values.text("bootstrap.servers"))?,
+            client_id: values.name("client.id")?.unwrap_or_default().into(),
+            request_timeout_ms: values.ms("request.timeout.ms", 1)?,
+            api_timeout_ms: values.ms("default.api.timeout.ms", 1)?,
+            retry_backoff_ms: values.ms("retry.backoff.ms", 1)?,
+            retry_backoff_max_ms: values.ms("retry.backoff.max.ms", 1)?,
+            metadata_max_age_ms: values.ms("metadata.max.age.ms", 10)?,
+            propagation_ms: values.ms("topic.metadata.propagation.max.ms", 0)?,
+            auto_create_topics: values.flag("allow.auto.create.topics")?,
+            buffer_memory: values.bytes("buffer.memory", 1024)?,
+            max_block_ms: values.ms("max.block.ms", 0)?,
+            max_poll_records: values.bytes("max.poll.records", 1)?,
+            producer: values.producer()?,
+            consumer: values.consumer()?,
+        })
+    }
+
+    /// The delay after `failures` earlier failures.
+    pub(crate) fn backoff_ms(&self, failures: u32) -> i64 {
+        (self.retry_backoff_ms << failures.min(20)).min(self.retry_backoff_max_ms)
+    }
+}
+
+/// The settings that the application has set.
+struct Values<'a>(BTreeMap<&'static str, &'a str>);
+
+impl Values<'_> {
+    fn producer(&self) -> Result<ProducerConfig, Error> {
+        // The client needs a response to report a delivery, so acks=0 is sent as acks=1.
+        let acks = self.choice("acks", &[("all", -1), ("-1", -1), ("1", 1), ("0", 1)])?;
+        let retries = self.integer("retries", 0..=i32::MAX.into())? as u32;
+        let in_flight = "max.in.flight.requests.per.connection";
+        let max_in_flight = self.integer(in_flight, 1..=i32::MAX.into())?;
+        let idempotent = match self.0.contains_key("enable.idempotence") {
+            true => self.flag("enable.idempotence")?,
+            false => acks == -1,
+        };
+        if idempotent && acks != -1 {
+            return Err(self.rejected("acks", "all if enable.idempotence is true"));
+        }
+        let transactional_id = self.name("transactional.id")?.map(Arc::from);
+        if transactional_id.is_some() && !idempotent {
+            let why = "transactional.id requires acks=all and enable.idempotence=true";
+            return Err(Error::invalid(why));
+        }
+        let codecs = Compression::ALL.map(|codec| (codec.name(), codec));
+        let compression = self.choice("compression.type", &codecs)?;
+        let levels = match compression {
+            Compression::Gzip => 1..=9,
+            _ => -131_072..=22,
+        };
+        let compression_level = match self.text("compression.level") {
+            "" | "-1" => None,
+            _ => Some(self.integer("compression.level", levels)? as i32),
+        };
+        let hashes = [
+            ("murmur2_random", KeyHash::Murmur2),
+            ("consistent_random", KeyHash::Crc32),
+        ];
+        Ok(ProducerConfig {
+            acks,
+            idempotent,
+            linger_ms: self.ms("linger.ms", 0)?,
+            batch_size: self.bytes("batch.size", 0)?,
+            max_request_size: self.bytes("max.request.size", 128)?,
+            delivery_timeout_ms: self.ms("delivery.timeout.ms", 1)?,
+            retries,
+            max_in_flight: max_in_flight.min(MAX_IN_FLIGHT) as usize,
+            compression,
+            compression_level,
+            key_hash: self.choice("partitioner", &hashes)?,
+            transactional_id,
+            transaction_timeout_ms: self.ms("transaction.timeout.ms", 1)? as i32,
+        })
+    }
+
+    fn consumer(&self) -> Result<ConsumerConfig, Error> {
+        self.choice("group.protocol", &[("classic", ())])?;
+        let session_timeout_ms = self.ms("session.timeout.ms", 2)?;
+        let heartbeat_interval_ms = self.ms("heartbeat.interval.ms", 1)?;
+        if heartbeat_interval_ms >= session_timeout_ms {
+            return Err(self.rejected("heartbeat.interval.ms", "less than session.timeout.ms"));
+        }
+        let resets = [
+            ("earliest", Reset::Earliest),
+            ("latest", Reset::Latest),
+            ("none", Reset::None),
+            ("error", Reset::None),
+        ];
+        let levels = [("read_committed", true), ("read_uncommitted", false)];
+        Ok(ConsumerConfig {
+            group: self.name("group.id")?.map(Arc::from),
+            instance_id: self.name("group.instance.id")?.map(String::from),
+            strategies: self.strategies()?,
+            session_timeout_ms,
+            heartbeat_interval_ms,
+            max_poll_interval_ms: self.ms("max.poll.interval.ms", 1)?,
+            auto_commit: self.flag("enable.auto.commit")?,
+            auto_commit_interval_ms: self.ms("auto.commit.interval.ms", 1)?,
+            reset: match self.text("auto.offset.reset") {
+                "" => Reset::Default,
+                _ => self.choice("auto.offset.reset", &resets)?,
+            },
+            read_committed: self.choice("isolation.level", &levels)?,
+            fetch_min_bytes: self.bytes("fetch.min.bytes", 1)? as i32,
+            fetch_max_bytes: self.bytes("fetch.max.bytes", 1)?,
+            fetch_max_wait_ms: self.ms("fetch.max.wait.ms", 1)?,
+            partition_max_bytes: self.bytes("max.partition.fetch.bytes", 1)? as i32,
+            check_crcs: self.flag("check.crcs")?,
+            rack: self.name("client.rack")?.map(String::from),
+        })
+    }
+
+    fn strategies(&self) -> Result<Vec<Strategy>, Error> {
+        let name = "partition.assignment.strategy";
+        let strategy = |word: &str| {
+            // Accept Java's class names too.
+            let class = word.trim().rsplit('.').next().unwrap_or_default();
+            let word = class.trim_end_matches("Assignor").to_ascii_lowercase();
+            let mut all = Strategy::ALL.iter();
+            let found = all.find(|it| it.0 == word || it.0.replace('-', "") == word);
+            let expected = "a list of cooperative-sticky, range and roundrobin";
+            found
+                .map(|it| it.1)
+                .ok_or_else(|| self.rejected(name, expected))
+        };
+        self.text(name).split(',').map(strategy).collect()
+    }
+
+    fn text(&self, name: &str) -> &str {
+        let default = || {
+            table::find(name)
+                .expect("the table has the setting")
+                .default
+        };
+        self.0.get(name).copied().unwrap_or_else(default)
+    }
+
+    /// An identifier, or `None` if it is empty.
+    fn name(&self, name: &str) -> Result<Option<&str>, Error> {
+        match self.text(name) {
+            "" => Ok(None),
+            text if text.len() <= i16::MAX as usize => Ok(Some(text)),
+            _ => Err(self.rejected(name, "at most 32767 bytes long")),
+        }
+    }
+
+    fn integer(&self, name: &str, range: RangeInclusive<i64>) -> Result<i64, Error> {
+        let number = self.text(name).parse().ok();
+        number.filter(|it| range.contains(it)).ok_or_else(|| {
+            let expected = format!("an integer from {} to {}", range.start(), range.end());
+            self.rejected(name, &expected)
+        })
+    }
+
+    fn ms(&self, name: &str, least: i64) -> Result<i64, Error> {
+        self.integer(name, least..=i32::MAX.into())
+    }
+
+    fn bytes(&self, name: &str, least: i64) -> Result<usize, Error> {
+        Ok(self.integer(name, least..=MAX_BYTES)? as usize)
+    }
+
+    fn flag(&self, name: &str) -> Result<bool, Error> {
+        self.choice(name, &[("true", true), ("false", false)])
+    }
+
+    fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<T, Error> {
+        let text = self.text(name);
+        let found = choices.iter().find(|it| it.0.eq_ignore_ascii_case(text));
+        found.map(|it| it.1).ok_or_else(|| {
+            let words: Vec<&str> = choices.iter().map(|it| it.0).collect();
+            self.rejected(name, &words.join(" or "))
+        })
+    }
+
+    fn rejected(&self, name: &str, expected: &str) -> Error {
+        let value = quoted(self.text(name));
+        Error::invalid(format!("{name} is {value}, but must be {expected}"))
+    }
+}
+
+fn endpoints(list: &str) -> Result<Vec<Endpoint>, Error> {
+    let addresses = list.split([',', ' ', '\n', '\r', '\t']);
+    let addresses = addresses.filter(|address| !address.is_empty());
+    let all: Vec<Endpoint> = addresses.map(endpoint).collect::<Result<_, _>>()?;
+    match all.is_empty() {
+        true => Err(Error::invalid(
+            "bootstrap.servers is empty: list at least one broker as HOST:PORT",
+        )),
+        false => Ok(all),
+    }
+}
+
+fn endpoint(text: &str) -> Result<Endpoint, Error> {
+    const DEFAULT_PORT: &str = "9092";
+    let rejected =
+        |why: &str| Error::invalid(format!("bootstrap.servers has {}, {why}", quoted(text)));
+    let address = match text.split_once("://") {
+        Some((scheme, address)) if scheme.eq_ignore_ascii_case("plaintext") => address,
+        Some(_) => return Err(rejected("but this client supports only PLAINTEXT")),
+        None => text,
+    };
+    let (host, port) = match address.strip_prefix('[').and_then(|it| it.split_once(']')) {
+        Some((host, "")) => (host, DEFAULT_PORT),
+        Some((host, rest)) => (host, rest.strip_prefix(':').unwrap_or_default()),
+        None => address.split_once(':').unwrap_or((address, DEFAULT_PORT)),
+    };
+    match port.parse() {
+        Ok(port @ 1..) if !host.is_empty() && !host.contains(char::is_control) => Ok(Endpoint {
+            host: host.into(),
+            port,
+        }),
+        _ => Err(rejected("which is not HOST:PORT or [IPV6]:PORT")),
+    }
+}

@@ -1,0 +1,363 @@
+//! The partitions that a consumer owns, their positions, and the prefetched records.
+//!
+//! A partition has three offsets. `fetch` is past the prefetched records, `position` is past those
+//! that the application has taken, and `finished` is past those that it has processed. A record is
+//! finished when the application asks for more.
+//!
+//! Invariants:
+//! - Contiguous prefetch: a partition's prefetched records lead from `position` to `fetch`.
+//! - Stale results: a lookup or fetch is applied only if the partition's stamps are unchanged.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use ottla_machine::{Switch, Time, plant};
+use ottla_protocol::Uuid;
+use slab::Slab;
+
+use super::records::{Chunk, Slice, Stamps};
+use crate::backoff::Backoff;
+use crate::error::Error;
+use crate::offsets::{Offset, Start, TopicPartition};
+
+/// A change of the partitions that a group member owns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rebalance {
+    /// The consumer now owns these partitions. It has returned none of their records yet.
+    Assigned(Vec<TopicPartition>),
+    /// The consumer gives these partitions up when the application next asks for records. Until
+    /// then, their offsets can still be committed.
+    Revoked(Vec<TopicPartition>),
+    /// Another member may already own these partitions. It is too late to commit.
+    Lost(Vec<TopicPartition>),
+}
+
+#[derive(Debug)]
+pub(super) struct Partition {
+    pub(super) id: TopicPartition,
+    pub(super) topic_id: Uuid,
+    /// Identifies this period of ownership.
+    pub(super) lease: u64,
+    pub(super) stamps: Stamps,
+    /// The lookup that has to finish before the partition can be fetched.
+    pub(super) start: Option<Start>,
+    /// Replaces `auto.offset.reset` if the group has no committed offset.
+    pub(super) fallback: Option<Offset>,
+    /// Whether `start` comes from `auto.offset.reset`.
+    pub(super) is_reset: bool,
+    pub(super) fetch: Offset,
+    pub(super) position: Option<Offset>,
+    pub(super) finished: Option<Offset>,
+    pub(super) committed: Option<i64>,
+    /// The offset after the last readable record, as of the last fetch.
+    pub(super) end: Option<i64>,
+    pub(super) is_paused: bool,
+    pub(super) is_revoked: bool,
+    /// The commit after which a revoked partition is released.
+    pub(super) release_after: Option<u64>,
+    /// Whether an error is waiting for the application to take it.
+    pub(super) has_error: bool,
+    /// Whether it has not been fetched since its position changed or it was resumed.
+    pub(super) is_new: bool,
+    /// The follower to fetch from, and until when (KIP-392).
+    pub(super) replica: Option<(i32, Time)>,
+    /// Since when the position has had a newer leader epoch than the metadata.
+    pub(super) ahead_since: Option<Time>,
+    pub(super) backoff: Backoff,
+}
+
+impl Partition {
+    pub(super) fn is_fetchable(&self) -> bool {
+        self.start.is_none() && !self.is_paused && !self.is_revoked && !self.has_error
+    }
+
+    /// Ends the lookup.
+    pub(super) fn resolve(&mut self, at: Offset) {
+        (self.start, self.fallback, self.is_reset) = (None, None, false);
+        (self.fetch, self.position, self.is_new) = (at, Some(at), true);
+        self.backoff.reset();
+    }
+
+    /// The finished offset, unless it is known to be committed.
+    pub(super) fn uncommitted(&self) -> Option<Offset> {
+        self.finished.filter(|it| Some(it.offset) != self.committed)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Assignment {
+    pub(super) partitions: Slab<Partition>,
+    pub(super) slots: BTreeMap<TopicPartition, usize>,
+    /// Prefetched records, and errors in the order in which they occurred.
+    ready: VecDeque<(usize, Result<Slice, Error>)>,
+    /// The records that the application has taken and not finished.
+    pub(super) in_hand: Vec<(usize, Slice)>,
+    /// Whether a partition was lost while the application held some of its records.
+    pub(super) has_lost_records: bool,
+    pub(super) buffered_bytes: usize,
+    /// The changes that the application has not taken yet, if it listens for them.
+    pub(super) events: Option<VecDeque<Rebalance>>,
+    /// An error that concerns no single partition.
+    pub(super) error: Option<Error>,
+    pub(super) switch: Switch,
+    clock: u64,
+}
+
+impl Assignment {
+    pub(super) fn get(&self, id: &TopicPartition) -> Option<&Partition> {
+        self.slots.get(id).map(|slot| &self.partitions[*slot])
+    }
+
+    /// The slot of a partition whose stamps are unchanged.
+    pub(super) fn current(&self, id: &TopicPartition, stamps: Stamps) -> Option<usize> {
+        let slot = *self.slots.get(id)?;
+        (self.partitions[slot].stamps == stamps).then_some(slot)
+    }
+
+    pub(super) fn add(&mut self, id: TopicPartition, start: Start) {
+        self.clock += 1;
+        let partition = Partition {
+            id: id.clone(),
+            topic_id: Uuid::ZERO,
+            lease: self.clock,
+            stamps: Stamps {
+                seek: self.clock,
+                fetch: self.clock,
+            },
+            start: Some(start),
+            fallback: None,
+            is_reset: false,
+            fetch: 0.into(),
+            position: None,
+            finished: None,
+            committed: None,
+            end: None,
+            is_paused: false,
+            is_revoked: false,
+            release_after: None,
+            has_error: false,
+            is_new: false,
+            replica: None,
+            ahead_since: None,
+            backoff: Backoff::default(),
+        };
+        let slot = self.partitions.insert(partition);
+        self.slots.insert(id, slot);
+        if let Start::Offset(offset) = start {
+            self.partitions[slot].resolve(offset.into());
+        }
+    }
+
+    /// Removes partitions, and returns them.
+    pub(super) fn remove(&mut self, matches: impl Fn(&Partition) -> bool) -> Vec<TopicPartition> {
+        self.discard(&matches);
+        self.in_hand
+            .retain(|(slot, _)| !matches(&self.partitions[*slot]));
+        let removed = self
+            .slots
+            .extract_if(.., |_, slot| matches(&self.partitions[*slot]));
+        let removed: Vec<_> = removed.collect();
+        for (_, slot) in &removed {
+            self.partitions.remove(*slot);
+        }
+        removed.into_iter().map(|(id, _)| id).collect()
+    }
+
+    /// Stops returning the records of partitions that have to be given up.
+    pub(super) fn revoke(&mut self, matches: impl Fn(&TopicPartition) -> bool) {
+        let is_new = |it: &Partition| !it.is_revoked && matches(&it.id);
+        self.discard(is_new);
+        let mut revoked = Vec::new();
+        for (_, partition) in self.partitions.iter_mut().filter(|(_, it)| is_new(it)) {
+            partition.is_revoked = true;
+            revoked.push(partition.id.clone());
+        }
+        self.announce(revoked, Rebalance::Revoked);
+    }
+
+    /// Removes all partitions without a commit. Returns how many there were.
+    pub(super) fn lose_all(&mut self) -> usize {
+        self.has_lost_records |= !self.in_hand.is_empty();
+        let lost = self.remove(|_| true);
+        let count = lost.len();
+        self.announce(lost, Rebalance::Lost);
+        count
+    }
+
+    pub(super) fn announce(
+        &mut self,
+        mut partitions: Vec<TopicPartition>,
+        event: fn(Vec<TopicPartition>) -> Rebalance,
+    ) {
+        if let Some(events) = self.events.as_mut().filter(|_| !partitions.is_empty()) {
+            partitions.sort();
+            events.push_back(event(partitions));
+        }
+    }
+
+    /// Drops prefetched records, so that they are fetched again.
+    pub(super) fn discard(&mut self, matches: impl Fn(&Partition) -> bool) {
+        self.ready.retain(|(slot, item)| {
+            let is_dropped = matches(&self.partitions[*slot]);
+            if is_dropped && let Ok(slice) = item {
+                self.buffered_bytes -= slice.weight();
+            }
+            !is_dropped
+        });
+        self.clock += 1;
+        for (_, it) in self.partitions.iter_mut().filter(|(_, it)| matches(it)) {
+            (it.stamps.fetch, it.has_error) = (self.clock, false);
+            plant!(self.switch, "client-pause-loses-prefetched-records" => continue);
+            it.fetch = it.position.unwrap_or(it.fetch);
+        }
+    }
+
+    /// Moves the positions of partitions. The new positions do not count as finished.
+    pub(super) fn seek(&mut self, targets: &BTreeMap<TopicPartition, Start>) {
+        self.discard(|it| targets.contains_key(&it.id));
+        for (id, start) in targets {
+            let partition = &mut self.partitions[self.slots[id]];
+            partition.stamps.seek = self.clock;
+            (partition.position, partition.finished) = (None, None);
+            (partition.start, partition.is_reset, partition.fallback) = (Some(*start), false, None);
+            partition.backoff.reset();
+            if let Start::Offset(offset) = *start {
+                partition.resolve(offset.into());
+            }
+        }
+    }
+
+    pub(super) fn push(&mut self, slot: usize, chunk: Chunk) {
+        self.partitions[slot].fetch = chunk.next;
+        self.buffered_bytes += chunk.size();
+        let (range, chunk) = (0..chunk.entries.len(), Arc::new(chunk));
+        self.ready.push_back((slot, Ok(Slice { chunk, range })));
+    }
+
+    /// Queues an error behind the partition's prefetched records.
+    pub(super) fn report(&mut self, slot: usize, error: Error) {
+        self.partitions[slot].has_error = true;
+        self.ready.push_back((slot, Err(error)));
+    }
+
+    /// Whether the consumer is waiting for the application.
+    pub(super) fn awaits_application(&self) -> bool {
+        !self.in_hand.is_empty() || !self.ready.is_empty() || self.has_events()
+    }
+
+    pub(super) fn has_events(&self) -> bool {
+        self.events
+            .as_ref()
+            .is_some_and(|events| !events.is_empty())
+    }
+
+    /// The number of prefetched records, by slot.
+    pub(super) fn buffered_records(&self) -> BTreeMap<usize, usize> {
+        let mut counts = BTreeMap::new();
+        for (slot, item) in &self.ready {
+            *counts.entry(*slot).or_default() += item.as_ref().map_or(0, |it| it.range.len());
+        }
+        counts
+    }
+
+    /// Marks the records in hand as processed.
+    #[inline]
+    pub(super) fn finish(&mut self) {
+        while let Some((slot, slice)) = self.in_hand.pop() {
+            let partition = &mut self.partitions[slot];
+            if partition.stamps.seek == slice.chunk.stamps.seek {
+                partition.finished = partition.position;
+            }
+        }
+    }
+
+    /// Moves up to `most` records into `in_hand`, which must be empty.
+    #[inline]
+    pub(super) fn take(&mut self, most: usize) -> Result<(), Error> {
+        let mut left = most;
+        while 0 < left
+            && let Some((slot, item)) = self.ready.front_mut()
+        {
+            let (slot, partition) = (*slot, &mut self.partitions[*slot]);
+            let slice = match item {
+                Ok(slice) => slice,
+                Err(_) if left < most => break,
+                Err(error) => {
+                    let error = error.clone();
+                    partition.has_error = false;
+                    self.ready.pop_front();
+                    return Err(error);
+                }
+            };
+            let range =
+                slice.range.start..slice.range.end.min(slice.range.start.saturating_add(left));
+            let taken = Slice {
+                chunk: slice.chunk.clone(),
+                range,
+            };
+            slice.range.start = taken.range.end;
+            if slice.range.is_empty() {
+                self.ready.pop_front();
+            }
+            left -= taken.range.len();
+            self.buffered_bytes -= taken.weight();
+            partition.position = Some(taken.chunk.position_at(taken.range.end));
+            plant!(self.switch, "client-commits-records-in-hand" => partition.finished = partition.position);
+            self.in_hand.push((slot, taken));
+            if left == most {
+                // The chunk has only markers and aborted records.
+                self.finish();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `unread`, which are the last records in hand, so that they are taken again.
+    pub(super) fn put_back(&mut self, unread: &[Slice]) {
+        let Some(first) = unread.iter().find(|it| self.holds(it)) else {
+            return;
+        };
+        while let Some((slot, mut slice)) = self.in_hand.pop() {
+            let is_first =
+                Arc::ptr_eq(&slice.chunk, &first.chunk) && slice.range.contains(&first.range.start);
+            if is_first && slice.range.start < first.range.start {
+                let range = slice.range.start..first.range.start;
+                slice.range.start = range.end;
+                self.in_hand.push((
+                    slot,
+                    Slice {
+                        chunk: slice.chunk.clone(),
+                        range,
+                    },
+                ));
+            }
+            self.unread(slot, slice);
+            if is_first {
+                return;
+            }
+        }
+    }
+
+    fn holds(&self, slice: &Slice) -> bool {
+        let mut held = self.in_hand.iter().map(|(_, held)| held);
+        held.any(|it| Arc::ptr_eq(&it.chunk, &slice.chunk) && it.range.contains(&slice.range.start))
+    }
+
+    fn unread(&mut self, slot: usize, slice: Slice) {
+        let partition = &mut self.partitions[slot];
+        if partition.stamps.seek != slice.chunk.stamps.seek {
+            return;
+        }
+        // A chunk without records has only moved the position past markers, which is harmless.
+        if !slice.range.is_empty() {
+            partition.position = Some(slice.chunk.position_at(slice.range.start));
+        }
+        if partition.stamps == slice.chunk.stamps {
+            self.buffered_bytes += slice.weight();
+            self.ready.push_front((slot, Ok(slice)));
+        } else {
+            let lease = partition.lease;
+            self.discard(|it| it.lease == lease);
+        }
+    }
+}

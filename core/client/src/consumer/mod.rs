@@ -1,0 +1,464 @@
+//! The consumer: the application's methods, and the order of the work in a turn.
+//!
+//! The `group` or the application decides the `assignment`. `positions` finds where each partition
+//! starts, the `fetcher` reads ahead, and the `committer` stores how far the application has got.
+
+mod assignment;
+mod assignor;
+mod committer;
+mod decode;
+mod fetcher;
+mod group;
+mod group_protocol;
+mod group_requests;
+mod positions;
+mod records;
+mod turn;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use ottla_machine::{Time, plant};
+
+pub use assignment::Rebalance;
+pub(crate) use decode::{Decode, Decoded};
+pub(crate) use group_protocol::decode_share;
+pub use records::{Batch, Chunk, ConsumerRecord, Entry, Iter, Slice, Span};
+
+use crate::config::Config;
+use crate::error::{Error, ErrorKind, Outcome, Recovery};
+use crate::limits::MAX_QUEUED_COMMITS;
+use crate::offsets::{GroupOffsets, Offset, Start, TopicPartition, check_topic};
+use crate::reply::Ticket;
+use assignment::{Assignment, Partition};
+use committer::{Commit, Committer, lost_partition};
+use fetcher::Fetcher;
+use group::Group;
+use positions::Positions;
+
+/// What a poll returns.
+#[derive(Clone, Debug)]
+pub enum Polled<T> {
+    /// Records.
+    Records(T),
+    /// A change of the assignment. Only a consumer that listens for them returns these.
+    Rebalance(Rebalance),
+}
+
+/// Reads records, from the partitions that its group or the application assigns.
+#[derive(Debug)]
+pub struct Consumer {
+    assignment: Assignment,
+    positions: Positions,
+    fetcher: Fetcher,
+    committer: Committer,
+    group: Option<Group>,
+    instance_id: Option<String>,
+    auto_commit: bool,
+    commit_at: Option<Time>,
+    /// Whether the application has polled since the last turn.
+    has_polled: bool,
+    /// Since when the consumer has been waiting for the application.
+    waiting_since: Option<Time>,
+    /// Whether the application is handling a [`Rebalance`].
+    holds_event: bool,
+    /// Whether a turn is waiting for the application's next poll.
+    awaits_poll: bool,
+    /// Fetching resumes when the buffer is below this size.
+    resume_bytes: usize,
+    /// The error of every call, once the consumer is closing or has been fenced.
+    closed: Option<Error>,
+    /// The last commit before `close` leaves the group.
+    closes_after: Option<u64>,
+    pub(crate) wants_turn: bool,
+}
+
+impl Consumer {
+    pub(crate) fn new(config: &Config) -> Consumer {
+        let consumer = &config.consumer;
+        Consumer {
+            assignment: Assignment::default(),
+            positions: Positions::default(),
+            fetcher: Fetcher::default(),
+            committer: Committer::default(),
+            group: consumer.group.clone().map(Group::new),
+            instance_id: consumer.instance_id.clone(),
+            auto_commit: consumer.auto_commit && consumer.group.is_some(),
+            commit_at: None,
+            has_polled: false,
+            waiting_since: None,
+            holds_event: false,
+            awaits_poll: false,
+            resume_bytes: config.buffer_memory / 2,
+            closed: None,
+            closes_after: None,
+            wants_turn: false,
+        }
+    }
+
+    /// Makes polls return every [`Rebalance`] from now on, in order with the records.
+    pub fn listen_for_rebalances(&mut self) {
+        self.assignment.events.get_or_insert_with(VecDeque::new);
+    }
+
+    /// Joins the group with these topics, or replaces the subscription.
+    pub fn subscribe<'a>(
+        &mut self,
+        topics: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(), Error> {
+        self.begin_change()?;
+        let topic = |name| check_topic(name).map(|()| Arc::from(name));
+        let topics: BTreeSet<Arc<str>> = topics.into_iter().map(topic).collect::<Result<_, _>>()?;
+        let group = self
+            .group
+            .as_mut()
+            .ok_or_else(|| Error::invalid("a subscription needs a group.id"))?;
+        if !group.is_subscribed() && (!self.assignment.slots.is_empty() || 0 < self.committer.len())
+        {
+            return Err(Error::invalid(
+                "a consumer with assigned partitions cannot subscribe to topics",
+            ));
+        }
+        group.subscribe(topics, &mut self.assignment);
+        Ok(())
+    }
+
+    /// Reads exactly these partitions, without joining a group. A partition that was assigned
+    /// before keeps its position if its start is [`Start::Committed`].
+    pub fn assign(
+        &mut self,
+        partitions: impl IntoIterator<Item = (TopicPartition, Start)>,
+    ) -> Result<(), Error> {
+        self.begin_change()?;
+        if self.is_subscribed() {
+            return Err(Error::invalid(
+                "a consumer that subscribes to topics cannot assign partitions",
+            ));
+        }
+        let mut partitions: BTreeMap<_, _> = partitions.into_iter().collect();
+        for (id, start) in &partitions {
+            check_topic(&id.topic)?;
+            check_start(id, *start)?;
+        }
+        self.commit_finished(|it| !partitions.contains_key(&it.id));
+        self.assignment
+            .remove(|it| !partitions.contains_key(&it.id));
+        for (id, start) in partitions
+            .extract_if(.., |id, _| self.assignment.get(id).is_none())
+            .collect::<Vec<_>>()
+        {
+            self.assignment.add(id, start);
+        }
+        partitions.retain(|_, start| *start != Start::Committed);
+        self.seek(partitions)
+    }
+
+    /// The partitions whose records the consumer returns.
+    pub fn assignment(&self) -> Vec<TopicPartition> {
+        let partitions = self
+            .assignment
+            .slots
+            .values()
+            .map(|slot| &self.assignment.partitions[*slot]);
+        partitions
+            .filter(|it| !it.is_revoked)
+            .map(|it| it.id.clone())
+            .collect()
+    }
+
+    /// Whether the assignment is settled and every partition's position is known.
+    pub fn is_ready(&mut self) -> Result<bool, Error> {
+        self.check_open()?;
+        self.assignment.error.take().map_or(Ok(()), Err)?;
+        let is_stable = self
+            .group
+            .as_ref()
+            .is_none_or(|it| !it.is_subscribed() || it.is_stable());
+        Ok(is_stable
+            && self
+                .assignment
+                .partitions
+                .iter()
+                .all(|(_, it)| it.start.is_none() && !it.is_revoked))
+    }
+
+    /// The offset of the next record to return, once it is known.
+    pub fn position(&self, id: &TopicPartition) -> Result<Option<i64>, Error> {
+        self.check_open()?;
+        Ok(self.owned(id)?.position.map(|it| it.offset))
+    }
+
+    /// Moves positions, and drops the records that were prefetched.
+    pub fn seek(
+        &mut self,
+        targets: impl IntoIterator<Item = (TopicPartition, Start)>,
+    ) -> Result<(), Error> {
+        self.begin_change()?;
+        let targets: BTreeMap<_, _> = targets.into_iter().collect();
+        for (id, start) in &targets {
+            self.owned(id)?;
+            check_start(id, *start)?;
+        }
+        self.assignment.seek(&targets);
+        for id in targets.keys() {
+            let partition = &mut self.assignment.partitions[self.assignment.slots[id]];
+            partition.finished = partition.position;
+        }
+        Ok(())
+    }
+
+    /// Stops or resumes returning the records of partitions.
+    pub fn set_paused(
+        &mut self,
+        partitions: &[TopicPartition],
+        is_paused: bool,
+    ) -> Result<(), Error> {
+        self.begin_change()?;
+        let leases = partitions
+            .iter()
+            .map(|id| self.owned(id).map(|it| it.lease));
+        let leases: BTreeSet<u64> = leases.collect::<Result<_, _>>()?;
+        let changes = |it: &Partition| leases.contains(&it.lease) && it.is_paused != is_paused;
+        self.assignment.discard(changes);
+        for (_, partition) in self
+            .assignment
+            .partitions
+            .iter_mut()
+            .filter(|(_, it)| changes(it))
+        {
+            (partition.is_paused, partition.is_new) = (is_paused, true);
+        }
+        Ok(())
+    }
+
+    /// Finishes the records of the last poll, and takes up to `most` more.
+    pub fn poll_batch(&mut self, most: usize) -> Result<Option<Polled<Batch>>, Error> {
+        self.poll_with(most, |assignment| {
+            let slices = assignment.in_hand.iter().map(|(_, slice)| slice);
+            Batch {
+                slices: slices.filter(|it| !it.range.is_empty()).cloned().collect(),
+            }
+        })
+    }
+
+    /// Finishes the records of the last poll, and takes one more.
+    #[inline]
+    pub fn poll_record(&mut self) -> Result<Option<Polled<ConsumerRecord>>, Error> {
+        self.poll_with(1, |assignment| {
+            let Slice { chunk, range } = &assignment.in_hand[0].1;
+            ConsumerRecord {
+                chunk: chunk.clone(),
+                index: range.start,
+            }
+        })
+    }
+
+    #[inline]
+    fn poll_with<T>(
+        &mut self,
+        most: usize,
+        records: impl FnOnce(&Assignment) -> T,
+    ) -> Result<Option<Polled<T>>, Error> {
+        self.check_open()?;
+        self.finish();
+        self.has_polled = true;
+        if let Some(event) = self
+            .assignment
+            .events
+            .as_mut()
+            .and_then(VecDeque::pop_front)
+        {
+            self.holds_event = true;
+            return Ok(Some(Polled::Rebalance(event)));
+        }
+        let taken = self
+            .assignment
+            .error
+            .take()
+            .map_or_else(|| self.assignment.take(most), Err);
+        let has_space =
+            self.fetcher.is_starved && self.assignment.buffered_bytes < self.resume_bytes;
+        self.wants_turn |= has_space || taken.is_err();
+        taken?;
+        let has_records = !self.assignment.in_hand.is_empty();
+        Ok(has_records.then(|| Polled::Records(records(&self.assignment))))
+    }
+
+    /// Finishes the records of the last poll, and returns whether another poll may return anything.
+    pub fn is_readable(&mut self) -> Result<bool, Error> {
+        self.check_open()?;
+        self.finish();
+        self.has_polled = true;
+        Ok(self.assignment.awaits_application() || self.assignment.error.is_some())
+    }
+
+    /// Marks the records of the last poll as processed, without taking more.
+    #[inline]
+    pub fn finish(&mut self) {
+        self.assignment.finish();
+        (self.holds_event, self.assignment.has_lost_records) = (false, false);
+        self.wants_turn |= std::mem::take(&mut self.awaits_poll);
+    }
+
+    /// Takes back the end of the last batch, which the application has not looked at. The next poll
+    /// returns these records again.
+    pub fn put_back(&mut self, unread: &Batch) {
+        self.assignment.put_back(&unread.slices);
+        self.wants_turn |= self.awaits_poll;
+    }
+
+    /// Commits the positions, which includes the records of the last poll.
+    pub fn commit(&mut self) -> Result<Ticket, Error> {
+        let positions = self.assignment.partitions.iter().map(|(_, it)| it);
+        let offsets = positions
+            .filter_map(|it| Some((it.id.clone(), it.position?)))
+            .collect();
+        let failure = self.assignment.has_lost_records.then(lost_partition);
+        self.start_commit(offsets, failure)
+    }
+
+    /// Commits the offsets of assigned partitions. Each is the offset of the next record to read.
+    pub fn commit_offsets(
+        &mut self,
+        offsets: Vec<(TopicPartition, Offset)>,
+    ) -> Result<Ticket, Error> {
+        self.start_commit(offsets, None)
+    }
+
+    fn start_commit(
+        &mut self,
+        offsets: Vec<(TopicPartition, Offset)>,
+        failure: Option<Error>,
+    ) -> Result<Ticket, Error> {
+        self.begin_change()?;
+        if self.group.is_none() {
+            return Err(Error::invalid("a commit needs a group.id"));
+        }
+        if MAX_QUEUED_COMMITS <= self.committer.len() {
+            let why =
+                format!("{MAX_QUEUED_COMMITS} commits are already waiting: wait for their results");
+            return Err(Error::new(ErrorKind::Full, why));
+        }
+        let mut commit = Commit::new(Vec::new(), true);
+        commit.failure = failure;
+        for (id, at) in BTreeMap::from_iter(offsets) {
+            check_start(&id, Start::Offset(at.offset))?;
+            match self.owned(&id) {
+                Ok(partition) => commit.offsets.push((id, partition.lease, at)),
+                Err(_) if self.is_subscribed() => commit.failure = Some(lost_partition()),
+                Err(error) => return Err(error),
+            }
+        }
+        for (id, _, at) in &commit.offsets {
+            // A later automatic commit must not go back to before this one.
+            let partition = &mut self.assignment.partitions[self.assignment.slots[id]];
+            partition.finished = partition.finished.map(|_| *at);
+        }
+        Ok(Ticket::Commit(self.committer.push(commit)))
+    }
+
+    /// The offsets after a batch, for a transaction to commit. From now on, the consumer makes no
+    /// automatic commits. Fails if a partition was lost or its position was moved in the meantime.
+    pub fn transaction_offsets(&mut self, batch: &Batch) -> Result<GroupOffsets, Error> {
+        self.check_open()?;
+        self.auto_commit = false;
+        let group = self.group.as_ref().ok_or_else(|| {
+            Error::invalid("a transaction can commit offsets only for a consumer with a group.id")
+        })?;
+        let mut offsets = BTreeMap::new();
+        for Slice { chunk, range } in &batch.slices {
+            let is_current = self.is_current(chunk);
+            plant!(self.assignment.switch, "client-transaction-commits-stale-batch" => let is_current = true);
+            if !is_current {
+                return Err(lost_partition().with_recovery(Recovery::Abort));
+            }
+            offsets.insert(chunk.partition.clone(), chunk.position_at(range.end));
+        }
+        Ok(group.offsets(self.instance_id.as_deref(), offsets.into_iter().collect()))
+    }
+
+    /// Reads a batch again after its transaction has failed. If the transaction may have committed,
+    /// the consumer waits for its outcome and continues from the group's offsets.
+    pub fn rewind(&mut self, batch: &Batch, outcome: Outcome) {
+        plant!(self.assignment.switch, "client-abort-does-not-rewind" => return);
+        plant!(self.assignment.switch, "client-rewinds-past-possible-commit" => let outcome = Outcome::NotWritten);
+        let slices = batch
+            .slices
+            .iter()
+            .rev()
+            .filter(|it| self.is_current(&it.chunk));
+        let firsts: BTreeMap<_, _> = slices
+            .map(|it| (it.chunk.partition.clone(), it.entries()[0].offset))
+            .collect();
+        let start = |offset: i64| match outcome {
+            Outcome::NotWritten => Start::Offset(offset),
+            Outcome::Unknown => Start::Committed,
+        };
+        self.assignment.seek(
+            &firsts
+                .iter()
+                .map(|(id, at)| (id.clone(), start(*at)))
+                .collect(),
+        );
+        for (id, offset) in firsts.into_iter().filter(|_| outcome == Outcome::Unknown) {
+            self.assignment.partitions[self.assignment.slots[&id]].fallback = Some(offset.into());
+        }
+        self.wants_turn = true;
+    }
+
+    fn is_current(&self, chunk: &Chunk) -> bool {
+        self.assignment
+            .get(&chunk.partition)
+            .is_some_and(|it| it.stamps.seek == chunk.stamps.seek)
+    }
+
+    fn is_subscribed(&self) -> bool {
+        self.group.as_ref().is_some_and(Group::is_subscribed)
+    }
+
+    fn owned(&self, id: &TopicPartition) -> Result<&Partition, Error> {
+        let partition = self.assignment.get(id);
+        partition.ok_or_else(|| {
+            Error::invalid(format!(
+                "{} is not assigned to this consumer",
+                id.to_string().escape_debug()
+            ))
+        })
+    }
+
+    #[inline]
+    fn check_open(&self) -> Result<(), Error> {
+        self.closed.as_ref().map_or(Ok(()), |it| Err(it.clone()))
+    }
+
+    fn begin_change(&mut self) -> Result<(), Error> {
+        self.wants_turn = true;
+        self.check_open()
+    }
+
+    /// Queues an automatic commit of finished records. Returns the number of the last commit.
+    fn commit_finished(&mut self, matches: impl Fn(&Partition) -> bool) -> u64 {
+        let partitions = self.assignment.partitions.iter().map(|(_, it)| it);
+        let partitions = partitions.filter(|it| self.auto_commit && matches(it));
+        let offsets: Vec<_> = partitions
+            .filter_map(|it| Some((it.id.clone(), it.lease, it.uncommitted()?)))
+            .collect();
+        match offsets.is_empty() {
+            true => self.committer.last(),
+            false => self.committer.push(Commit::new(offsets, false)),
+        }
+    }
+}
+
+fn check_start(id: &TopicPartition, start: Start) -> Result<(), Error> {
+    match start {
+        _ if id.partition < 0 => Err(Error::invalid(format!(
+            "partition {} is negative",
+            id.partition
+        ))),
+        Start::Offset(..0) | Start::Timestamp(..0) => Err(Error::invalid(format!(
+            "the offset or timestamp for {id} is negative"
+        ))),
+        _ => Ok(()),
+    }
+}

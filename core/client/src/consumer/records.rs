@@ -1,0 +1,288 @@
+//! Fetched records, as the application sees them: shared buffers with an index. Reading a record
+//! takes no lock and copies nothing.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_record::{RecordHeader, RecordsIter};
+
+use crate::offsets::{Offset, TopicPartition};
+
+/// The place of a key or value in [`Chunk::data`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Span {
+    /// The position of the first byte.
+    pub start: u32,
+    /// The length, or -1 for null.
+    pub len: i32,
+}
+
+/// The index entry of one record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// The offset.
+    pub offset: i64,
+    /// Milliseconds since the epoch.
+    pub timestamp: i64,
+    /// The key.
+    pub key: Span,
+    /// The value.
+    pub value: Span,
+    /// The number of headers.
+    pub header_count: u32,
+    /// The epoch of the leader that stored the record.
+    pub leader_epoch: i32,
+    /// The position of the encoded record, from which its headers are parsed on demand.
+    pub(super) start: u32,
+}
+
+/// Consecutive records of one partition, from one fetch.
+#[derive(Debug)]
+pub struct Chunk {
+    pub(super) partition: TopicPartition,
+    pub(super) data: Bytes,
+    pub(super) entries: Vec<Entry>,
+    /// Where to continue, which is past any trailing markers and aborted records.
+    pub(super) next: Offset,
+    pub(super) stamps: Stamps,
+}
+
+/// Versions of a partition's state. A chunk is stale if they have changed since it was fetched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Stamps {
+    /// Changes when the partition is assigned or its position is moved.
+    pub(super) seek: u64,
+    /// Also changes when prefetched records are discarded.
+    pub(super) fetch: u64,
+}
+
+impl Chunk {
+    /// The partition.
+    pub fn partition(&self) -> &TopicPartition {
+        &self.partition
+    }
+
+    /// The buffer that contains all keys and values, uncompressed.
+    pub fn data(&self) -> &Bytes {
+        &self.data
+    }
+
+    /// The index of the records.
+    pub fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    /// The bytes of a key or value.
+    #[inline]
+    pub fn bytes(&self, span: Span) -> Option<&[u8]> {
+        let (start, len) = (span.start as usize, usize::try_from(span.len).ok()?);
+        Some(&self.data[start..start + len])
+    }
+
+    /// The headers of a record, in their original order.
+    pub fn headers(&self, entry: &Entry) -> impl Iterator<Item = RecordHeader<'_>> + use<'_> {
+        let record = RecordsIter::over(&self.data[entry.start as usize..], 1).next();
+        record.into_iter().flatten().flat_map(|it| it.headers())
+    }
+
+    /// The memory that it holds.
+    pub(super) fn size(&self) -> usize {
+        self.data.len() + size_of_val(&self.entries[..]) + size_of::<Chunk>()
+    }
+
+    /// The position of a consumer that has taken the records before `index`.
+    #[inline]
+    pub(super) fn position_at(&self, index: usize) -> Offset {
+        match index.checked_sub(1).map(|last| &self.entries[last]) {
+            _ if index == self.entries.len() => self.next,
+            Some(last) => Offset {
+                offset: last.offset.saturating_add(1),
+                leader_epoch: last.leader_epoch,
+            },
+            None => self.entries[0].offset.into(),
+        }
+    }
+}
+
+/// Consecutive records of a chunk.
+#[derive(Clone, Debug)]
+pub struct Slice {
+    pub(super) chunk: Arc<Chunk>,
+    pub(super) range: Range<usize>,
+}
+
+impl Slice {
+    /// The chunk.
+    pub fn chunk(&self) -> &Arc<Chunk> {
+        &self.chunk
+    }
+
+    /// The index of its records.
+    pub fn entries(&self) -> &[Entry] {
+        &self.chunk.entries[self.range.clone()]
+    }
+
+    /// The memory that is released with it: a chunk counts until its last record is taken.
+    #[inline]
+    pub(super) fn weight(&self) -> usize {
+        match self.range.end == self.chunk.entries.len() {
+            true => self.chunk.size(),
+            false => 0,
+        }
+    }
+}
+
+/// A fetched record. It keeps the buffer of its fetch alive, so copy the fields of a record that
+/// is retained for long.
+#[derive(Clone, Debug)]
+pub struct ConsumerRecord {
+    pub(super) chunk: Arc<Chunk>,
+    pub(super) index: usize,
+}
+
+impl ConsumerRecord {
+    /// The topic and partition.
+    #[inline]
+    pub fn topic_partition(&self) -> &TopicPartition {
+        &self.chunk.partition
+    }
+
+    /// The topic's name.
+    #[inline]
+    pub fn topic(&self) -> &str {
+        &self.chunk.partition.topic
+    }
+
+    /// The partition's index.
+    #[inline]
+    pub fn partition(&self) -> i32 {
+        self.chunk.partition.partition
+    }
+
+    /// The offset.
+    #[inline]
+    pub fn offset(&self) -> i64 {
+        self.entry().offset
+    }
+
+    /// Milliseconds since the epoch.
+    #[inline]
+    pub fn timestamp(&self) -> i64 {
+        self.entry().timestamp
+    }
+
+    /// The key. `None` differs from an empty key.
+    #[inline]
+    pub fn key(&self) -> Option<&[u8]> {
+        self.chunk.bytes(self.entry().key)
+    }
+
+    /// The value. `None` is a tombstone.
+    #[inline]
+    pub fn value(&self) -> Option<&[u8]> {
+        self.chunk.bytes(self.entry().value)
+    }
+
+    /// The headers, in their original order.
+    pub fn headers(&self) -> impl Iterator<Item = RecordHeader<'_>> {
+        self.chunk.headers(self.entry())
+    }
+
+    /// The offset to commit once this record has been processed.
+    pub fn next_offset(&self) -> Offset {
+        self.chunk.position_at(self.index + 1)
+    }
+
+    #[inline]
+    fn entry(&self) -> &Entry {
+        &self.chunk.entries[self.index]
+    }
+}
+
+/// The records that one poll returns. They are in offset order within each partition.
+#[derive(Clone, Debug, Default)]
+pub struct Batch {
+    pub(super) slices: Vec<Slice>,
+}
+
+impl Batch {
+    /// The number of records.
+    pub fn len(&self) -> usize {
+        self.slices.iter().map(|slice| slice.range.len()).sum()
+    }
+
+    /// Whether it has no records.
+    pub fn is_empty(&self) -> bool {
+        self.slices.is_empty()
+    }
+
+    /// The record at an index.
+    pub fn get(&self, mut index: usize) -> Option<ConsumerRecord> {
+        for Slice { chunk, range } in &self.slices {
+            if index < range.len() {
+                let (chunk, index) = (chunk.clone(), range.start + index);
+                return Some(ConsumerRecord { chunk, index });
+            }
+            index -= range.len();
+        }
+        None
+    }
+
+    /// The records from an index on.
+    pub fn after(&self, mut index: usize) -> Batch {
+        let rest = self.slices.iter().filter_map(|Slice { chunk, range }| {
+            let skipped = index.min(range.len());
+            index -= skipped;
+            let (chunk, range) = (chunk.clone(), range.start + skipped..range.end);
+            (!range.is_empty()).then_some(Slice { chunk, range })
+        });
+        Batch {
+            slices: rest.collect(),
+        }
+    }
+
+    /// Iterates over the records.
+    pub fn iter(&self) -> Iter<'_> {
+        Iter {
+            slices: &self.slices,
+            taken: 0,
+        }
+    }
+
+    /// The records as runs of one partition each, for converting them in bulk.
+    pub fn slices(&self) -> &[Slice] {
+        &self.slices
+    }
+}
+
+/// An iterator over the records of a [`Batch`].
+#[derive(Clone, Debug)]
+pub struct Iter<'a> {
+    slices: &'a [Slice],
+    taken: usize,
+}
+
+impl Iterator for Iter<'_> {
+    type Item = ConsumerRecord;
+
+    #[inline]
+    fn next(&mut self) -> Option<ConsumerRecord> {
+        let (first, rest) = self.slices.split_first()?;
+        let (chunk, index) = (first.chunk.clone(), first.range.start + self.taken);
+        self.taken += 1;
+        if index + 1 == first.range.end {
+            (self.slices, self.taken) = (rest, 0);
+        }
+        Some(ConsumerRecord { chunk, index })
+    }
+}
+
+impl<'a> IntoIterator for &'a Batch {
+    type Item = ConsumerRecord;
+    type IntoIter = Iter<'a>;
+
+    fn into_iter(self) -> Iter<'a> {
+        self.iter()
+    }
+}

@@ -1,0 +1,249 @@
+//! What the consumer does in a turn of the client, and how it reports its state.
+
+use ottla_machine::plant;
+use ottla_protocol::ApiKey;
+
+use super::assignment::Partition;
+use super::{Consumer, Decode, Decoded};
+use crate::cluster::{Cluster, Response};
+use crate::context::{Context, Outputs};
+use crate::error::Error;
+use crate::status::{PartitionStatus, Status};
+
+impl Consumer {
+    pub(crate) fn on_response(&mut self, cx: &mut Context<'_>, response: &Response) {
+        let assignment = &mut self.assignment;
+        match (response.key, &mut self.group) {
+            (ApiKey::Fetch, _) => self.fetcher.on_response(cx, assignment, response),
+            (ApiKey::ListOffsets, _) => self.positions.on_list_offsets(cx, assignment, response),
+            (ApiKey::OffsetFetch, _) => self.positions.on_offset_fetch(cx, assignment, response),
+            (ApiKey::OffsetCommit, Some(group)) => {
+                self.committer.on_response(cx, assignment, group, response)
+            }
+            (_, Some(group)) => group.on_response(cx, assignment, response),
+            (key, None) => unreachable!("a consumer without a group sends no {key} requests"),
+        }
+    }
+
+    pub(crate) fn on_decoded(&mut self, cx: &mut Context<'_>, decoded: Decoded) {
+        self.fetcher.on_decoded(cx, &mut self.assignment, decoded);
+    }
+
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Vec<Decode> {
+        (self.wants_turn, self.awaits_poll) = (false, false);
+        self.assignment.switch = cx.fx.switch();
+        let has_stalled = self.has_stalled(cx);
+        self.commit_periodically(cx, has_stalled);
+        self.release_revoked(cx);
+        if let Some(group) = &mut self.group {
+            self.committer.poll(cx, &mut self.assignment, group);
+            if has_stalled {
+                cx.warn("leaving the group, because the application has taken no records for max.poll.interval.ms".into());
+                group.leave(cx, &mut self.assignment, "max.poll.interval.ms has passed");
+            }
+            if group.is_subscribed()
+                && !group.is_suspended
+                && self
+                    .closes_after
+                    .is_some_and(|it| self.committer.has_ended(it))
+            {
+                group.leave(cx, &mut self.assignment, "the consumer is closing");
+            }
+            group.poll(cx, &mut self.assignment);
+            self.awaits_poll |= group.is_suspended;
+            if self.closed.is_none() {
+                self.closed.clone_from(&group.fatal);
+            }
+        }
+        if self.closed.is_some() {
+            return Vec::new();
+        }
+        self.positions.poll(cx, &mut self.assignment);
+        self.fetcher.poll(cx, &mut self.assignment)
+    }
+
+    /// Whether the application has just exceeded `max.poll.interval.ms`.
+    fn has_stalled(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(group) = self
+            .group
+            .as_mut()
+            .filter(|it| it.is_subscribed() && self.closed.is_none())
+        else {
+            return false;
+        };
+        let has_polled = std::mem::take(&mut self.has_polled);
+        group.is_suspended &= !has_polled;
+        let is_waiting = self.assignment.awaits_application() || self.holds_event;
+        if has_polled || !is_waiting || group.is_suspended {
+            self.waiting_since = None;
+        }
+        let interval_ms = cx.config.consumer.max_poll_interval_ms;
+        is_waiting
+            && !group.is_suspended
+            && cx.is_due(
+                self.waiting_since
+                    .get_or_insert(cx.now)
+                    .after_ms(interval_ms),
+            )
+    }
+
+    fn commit_periodically(&mut self, cx: &mut Context<'_>, has_stalled: bool) {
+        if !self.auto_commit || self.closed.is_some() {
+            return;
+        }
+        // Committing before a rebalance limits the duplicates if the partitions are then lost.
+        let rejoins = self.group.as_ref().is_some_and(|it| it.needs_join);
+        let next = cx.now.after_ms(cx.config.consumer.auto_commit_interval_ms);
+        let is_due = cx.is_due(*self.commit_at.get_or_insert(next));
+        if is_due {
+            self.commit_at = Some(next);
+            cx.is_due(next);
+        }
+        if (is_due || has_stalled || rejoins && self.committer.last_failure.is_none())
+            && self.committer.len() == 0
+        {
+            self.commit_finished(|_| true);
+        }
+    }
+
+    /// Gives up revoked partitions once the application has finished their records and their
+    /// offsets are committed.
+    fn release_revoked(&mut self, cx: &mut Context<'_>) {
+        let assignment = &self.assignment;
+        let is_held = |it: &Partition| it.is_revoked && it.release_after.is_none();
+        if assignment.partitions.iter().any(|(_, it)| is_held(it)) {
+            let has_records = assignment
+                .in_hand
+                .iter()
+                .any(|(slot, _)| is_held(&assignment.partitions[*slot]));
+            plant!(cx.fx, "client-releases-partition-in-hand" => let has_records = false);
+            if self.closed.is_none() && (has_records || self.holds_event || assignment.has_events())
+            {
+                self.awaits_poll = true;
+            } else {
+                let number = self.commit_finished(is_held);
+                let held = self
+                    .assignment
+                    .partitions
+                    .iter_mut()
+                    .filter(|(_, it)| is_held(it));
+                held.for_each(|(_, it)| it.release_after = Some(number));
+            }
+        }
+        let is_released = |it: &Partition| {
+            it.release_after
+                .is_some_and(|number| self.committer.has_ended(number))
+        };
+        if let Some(group) = &mut self.group
+            && self
+                .assignment
+                .partitions
+                .iter()
+                .any(|(_, it)| is_released(it))
+        {
+            self.assignment.remove(is_released);
+            group.needs_join = true;
+        }
+    }
+
+    pub(crate) fn close(&mut self) {
+        self.wants_turn = true;
+        self.closed.get_or_insert_with(Error::closed);
+        if self.closes_after.is_none() {
+            self.assignment.discard(|_| true);
+            self.committer.last_failure = None;
+            self.closes_after = Some(self.commit_finished(|_| true));
+        }
+    }
+
+    /// The result of the last commit, once the consumer has left its group.
+    pub(crate) fn closed(&self) -> Option<Result<(), Error>> {
+        let has_left = self
+            .group
+            .as_ref()
+            .is_none_or(|it| (it.is_suspended || !it.is_subscribed()) && !it.is_leaving);
+        let is_closed = has_left && self.committer.has_ended(self.closes_after?);
+        is_closed.then(|| self.committer.last_failure.clone().map_or(Ok(()), Err))
+    }
+
+    pub(crate) fn stop(&mut self, error: &Error, out: &mut Outputs) {
+        self.closed = Some(error.clone());
+        self.assignment.remove(|_| true);
+        self.committer.stop(error, out);
+    }
+
+    pub(crate) fn uses(&self, topic: &str) -> bool {
+        let mut assigned = self.assignment.slots.keys().map(|id| &id.topic);
+        let mut subscribed = self.group.iter().flat_map(|group| group.topics());
+        assigned.any(|it| &**it == topic) || subscribed.any(|it| &**it == topic)
+    }
+
+    pub(crate) fn status(&self, cluster: &Cluster) -> Status {
+        let buffered = self.assignment.buffered_records();
+        let partitions = self.assignment.slots.values().map(|slot| {
+            let it = &self.assignment.partitions[*slot];
+            let position = it.position.map(|at| at.offset);
+            PartitionStatus {
+                topic: it.id.topic.to_string(),
+                partition: it.id.partition,
+                leader: cluster.topics.leader(&it.id).map(|leader| leader.node),
+                buffered_records: buffered.get(slot).copied().unwrap_or_default(),
+                position,
+                lag: it
+                    .end
+                    .zip(position)
+                    .map(|(end, at)| end.saturating_sub(at).max(0)),
+                waiting: self.waiting(cluster, it, buffered.contains_key(slot)),
+            }
+        });
+        let group = self.group.as_ref().filter(|it| it.is_subscribed());
+        let commit = || {
+            let reason = self
+                .group
+                .as_ref()
+                .and_then(|it| cluster.why_no_coordinator(&it.key));
+            reason
+                .or_else(|| self.committer.backoff.reason())
+                .or_else(|| Some("waiting for the coordinator".into()))
+        };
+        let commit = (0 < self.committer.len()).then(commit).flatten();
+        Status {
+            state: group.map(|it| it.state().to_owned()).unwrap_or_default(),
+            waiting: commit
+                .map(|why| format!("committing offsets: {why}"))
+                .or_else(|| group?.waiting(cluster)),
+            buffered_bytes: self.assignment.buffered_bytes,
+            partitions: partitions.collect(),
+        }
+    }
+
+    /// Explains why a partition returns no records.
+    fn waiting(&self, cluster: &Cluster, it: &Partition, has_records: bool) -> Option<String> {
+        let leader = cluster
+            .topics
+            .leader(&it.id)
+            .filter(|leader| cluster.network.knows(leader.node));
+        let source = it
+            .replica
+            .map(|(node, _)| node)
+            .or(leader.map(|leader| leader.node));
+        let failure = it
+            .backoff
+            .reason()
+            .or_else(|| self.fetcher.failure(source?));
+        Some(match failure {
+            _ if it.is_revoked => "revoked; waiting for the current batch and its commit".into(),
+            _ if it.is_paused => "paused".into(),
+            _ if leader.is_none() => cluster.why_no_leader(&it.id.topic, Some(it.id.partition)),
+            Some(failure) => failure,
+            _ if has_records => return None,
+            _ if it.start.is_some() => "looking up the start offset".into(),
+            _ if it.ahead_since.is_some() => "the position is newer than the known leader".into(),
+            _ if self.fetcher.is_starved => "buffer.memory is used up by other partitions".into(),
+            _ if it.end.is_some_and(|end| end <= it.fetch.offset) => {
+                "at the end of the log, or behind an open transaction".into()
+            }
+            _ => "fetching".into(),
+        })
+    }
+}

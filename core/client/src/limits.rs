@@ -1,0 +1,43 @@
+//! Client limits that are not settings.
+
+/// A broker remembers this many batches per producer and partition to detect duplicates.
+pub const MAX_IN_FLIGHT: i64 = 5;
+
+/// The most that one fetched batch may decompress to. A larger batch is reported as an error.
+pub const MAX_DECOMPRESSED_BATCH: usize = 128 << 20;
+
+/// The upper bound of every setting in bytes. It keeps positions in a buffer within 32 bits.
+pub const MAX_BYTES: i64 = 1 << 30;
+
+/// The longest topic name that Kafka allows.
+pub const MAX_TOPIC_NAME: usize = 249;
+
+/// If a broker has not responded for this long, the client checks whether the cluster still lists
+/// it. This detects a dead host much sooner than `request.timeout.ms`.
+pub const SILENCE_MS: i64 = 2_000;
+
+/// The first timeout of a request that any broker can serve. It doubles if failures persist.
+pub const LOOKUP_TIMEOUT_MS: i64 = 3_000;
+
+/// After this long without an acknowledgement, a broker may have forgotten the producer and would
+/// accept any sequence. The producer then sends one batch at a time until one is acknowledged.
+pub const PRODUCER_STATE_TRUST_MS: i64 = 10_000;
+
+/// Records without a key move on to the next partition after this many bytes (KIP-794).
+pub const STICKY_BYTES: usize = 16 << 10;
+
+/// The heartbeat interval while another member is about to start a follow-up rebalance.
+pub const FOLLOW_UP_HEARTBEAT_MS: i64 = 200;
+
+/// How long the consumer waits before it fetches a partition again after reporting an error.
+pub const ERROR_BACKOFF_MS: i64 = 1_000;
+
+/// After new metadata has shown that a topic or partition does not exist, `send` fails for this long
+/// without asking again. The time lets the waiting callers see the result.
+pub const CONFIRMED_MS: i64 = 100;
+
+/// The most commits that may wait for the coordinator. Further ones are rejected.
+pub const MAX_QUEUED_COMMITS: usize = 10_000;
+
+/// The most admin calls that may run at once. Further ones are rejected.
+pub const MAX_ADMIN_CALLS: usize = 1_000;

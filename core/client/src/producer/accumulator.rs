@@ -1,0 +1,383 @@
+//! The records that a producer has accepted and that have no result yet. The application appends
+//! each record directly to the open batch of its partition.
+//!
+//! Invariants:
+//! - Bounded memory: the batches' uncompressed sizes add up to at most `buffer.memory`.
+//! - Batch numbers: batches are numbered in the order of their first records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_machine::{Rng, Time};
+use ottla_record::{Builder, BuilderSettings, HEADER_LEN};
+
+use super::batch::{Batch, BatchId, Body, Outgoing};
+use super::partitioner::Partitioner;
+use super::queue::{Ended, Queue};
+use crate::config::Config;
+use crate::context::{Context, Outputs};
+use crate::error::{Error, Recovery};
+use crate::limits::{CONFIRMED_MS, STICKY_BYTES};
+use crate::offsets::{TopicPartition, check_topic};
+use crate::reply::{Delivered, Reply};
+
+/// Identifies an accepted record until its [`Delivered`] reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Queued {
+    /// The batch's number.
+    pub batch: u64,
+    /// The record's index in the batch.
+    pub index: u32,
+}
+
+#[derive(Debug, Default)]
+struct Topic {
+    /// The queue of each partition that has ever been known.
+    slots: Vec<usize>,
+    /// The current partition count, or 0 while it is unknown.
+    count: usize,
+    /// The partitions that have a leader.
+    available: Vec<u32>,
+    /// The place in `available` for records without a key, and the bytes that have gone there.
+    sticky: usize,
+    sticky_bytes: usize,
+    /// The reason the topic cannot be used.
+    failure: Option<Error>,
+    /// The version of the metadata that a waiting `send` needs, once it has been requested.
+    awaited: Option<u64>,
+    /// Until when a `send` fails immediately, because new metadata has just confirmed the reason.
+    confirmed_until: Option<Time>,
+    is_wanted: bool,
+    is_used: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Accumulator {
+    pub(super) queues: Vec<Queue>,
+    /// The queues with batches or with requests in flight.
+    pub(super) active: BTreeSet<usize>,
+    pub(super) settings: BuilderSettings,
+    pub(super) used_bytes: usize,
+    /// The batches with lower numbers have lingered long enough.
+    pub(super) due_below: u64,
+    pub(super) next_batch: u64,
+    /// Whether the last `append` calls have left work for a turn.
+    pub(super) wants_turn: bool,
+    /// Whether a `send` is waiting for buffer space.
+    pub(super) is_full: bool,
+    topics: BTreeMap<Arc<str>, Topic>,
+    wanted_topics: BTreeSet<Arc<str>>,
+    metadata_version: u64,
+    /// The batches that lack a result for any of their records.
+    pending: BTreeSet<u64>,
+    lingers_until: Option<Time>,
+    partitioner: Partitioner,
+    batch_size: usize,
+    max_record: usize,
+    budget: usize,
+    rng: Rng,
+}
+
+impl Accumulator {
+    pub(super) fn new(config: &Config, rng: Rng) -> Accumulator {
+        let producer = &config.producer;
+        let max_record = producer.max_request_size.min(config.buffer_memory);
+        Accumulator {
+            queues: Vec::new(),
+            active: BTreeSet::new(),
+            settings: BuilderSettings {
+                compression: producer.compression,
+                level: producer.compression_level,
+                transactional: producer.transactional_id.is_some(),
+                ..BuilderSettings::default()
+            },
+            used_bytes: 0,
+            due_below: 0,
+            next_batch: 0,
+            wants_turn: false,
+            is_full: false,
+            topics: BTreeMap::new(),
+            wanted_topics: BTreeSet::new(),
+            metadata_version: 0,
+            pending: BTreeSet::new(),
+            lingers_until: None,
+            partitioner: Partitioner(producer.key_hash),
+            batch_size: producer.batch_size.min(max_record),
+            max_record,
+            budget: config.buffer_memory,
+            rng,
+        }
+    }
+
+    /// Appends a record, or returns `None` if it has to wait for metadata or buffer space.
+    #[inline]
+    pub(super) fn append(
+        &mut self,
+        name: &str,
+        record: &Outgoing<'_>,
+    ) -> Result<Option<Queued>, Error> {
+        let size = record.max_size();
+        if self.max_record < size + HEADER_LEN || record.timestamp < 0 {
+            return Err(self.rejected(name, record));
+        }
+        if self.budget < self.used_bytes + size + HEADER_LEN {
+            self.wants_turn |= !self.is_full;
+            self.is_full = true;
+            return Ok(None);
+        }
+        let topic = self.topics.get_mut(name);
+        match topic.and_then(|topic| topic.choose(self.partitioner, record, size)) {
+            Some(slot) => Ok(Some(self.append_to(slot, record, size))),
+            None => self.want(name, record.partition).map(|()| None),
+        }
+    }
+
+    #[cold]
+    fn rejected(&self, topic: &str, record: &Outgoing<'_>) -> Error {
+        let (size, most) = (record.max_size() + HEADER_LEN, self.max_record);
+        let topic = ottla_machine::quoted(topic);
+        Error::invalid(match record.timestamp {
+            ..0 => format!("the timestamp of a record for topic {topic} is negative"),
+            _ => format!(
+                "a record for topic {topic} takes up to {size} bytes, but the limit is {most}: \
+                 raise max.request.size and buffer.memory, and the topic's max.message.bytes"
+            ),
+        })
+    }
+
+    /// Asks for a topic's metadata, or fails if new metadata has just shown that it is no use.
+    #[cold]
+    fn want(&mut self, name: &str, partition: Option<i32>) -> Result<(), Error> {
+        check_topic(name)?;
+        if let Some(index @ ..0) = partition {
+            return Err(Error::invalid(format!("partition {index} is negative")));
+        }
+        let topic = self.topics.entry(name.into()).or_default();
+        topic.is_used = true;
+        if topic.confirmed_until.is_some() {
+            let (index, count) = (partition.unwrap_or_default(), topic.count);
+            return Err(topic.failure.clone().unwrap_or_else(|| {
+                Error::invalid(format!(
+                    "topic {name} has no partition {index}: its partition count is {count}"
+                ))
+            }));
+        }
+        if !std::mem::replace(&mut topic.is_wanted, true) {
+            self.wanted_topics.insert(name.into());
+            self.wants_turn = true;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn append_to(&mut self, slot: usize, record: &Outgoing<'_>, size: usize) -> Queued {
+        let queue = &mut self.queues[slot];
+        let limit = queue.batch_size;
+        let fits =
+            |it: &Batch| matches!(it.body, Body::Open(_)) && !it.is_full && it.size + size <= limit;
+        if !queue.batches.back().is_some_and(fits) {
+            self.open_batch(slot, size);
+        }
+        let batch = self.queues[slot]
+            .batches
+            .back_mut()
+            .expect("a batch is open");
+        let Body::Open(builder) = &mut batch.body else {
+            unreachable!("a batch is open");
+        };
+        builder.append(record.timestamp, record.key, record.value, record.headers);
+        self.used_bytes += builder.size() - batch.size;
+        (batch.size, batch.count) = (builder.size(), batch.count + 1);
+        Queued {
+            batch: batch.id.number,
+            index: batch.count - 1,
+        }
+    }
+
+    #[cold]
+    fn open_batch(&mut self, slot: usize, size: usize) {
+        let queue = &mut self.queues[slot];
+        if let Some(last) = queue.batches.back_mut()
+            && matches!(last.body, Body::Open(_))
+        {
+            (last.is_full, queue.expected_size) = (true, queue.batch_size);
+            self.wants_turn = true;
+        }
+        let mut builder = Builder::new(self.settings);
+        builder.reserve(queue.expected_size.max(size));
+        let id = BatchId {
+            number: self.next_batch,
+            first_record: 0,
+        };
+        self.used_bytes += builder.size();
+        queue.batches.push_back(Batch::new(id, builder));
+        self.pending.insert(id.number);
+        self.next_batch += 1;
+        self.active.insert(slot);
+        self.wants_turn |= self.lingers_until.is_none();
+    }
+
+    /// Ends the linger of all batches.
+    pub(super) fn hurry(&mut self) {
+        self.wants_turn |= self.due_below < self.next_batch;
+        self.due_below = self.next_batch;
+    }
+
+    /// Whether all batches with lower numbers have their results.
+    pub(super) fn is_flushed(&self, below: u64) -> bool {
+        self.pending.range(..below).next().is_none()
+    }
+
+    /// Runs the linger timer, which all open batches share.
+    pub(super) fn linger(&mut self, cx: &mut Context<'_>) {
+        if self.due_below < self.next_batch {
+            let until = cx.now.after_ms(cx.config.producer.linger_ms);
+            if cx.is_due(*self.lingers_until.get_or_insert(until)) || self.is_full {
+                self.due_below = self.next_batch;
+            }
+        }
+        if self.due_below == self.next_batch {
+            self.lingers_until = None;
+        }
+    }
+
+    /// Reports the result of a batch that has left the queue `slot`.
+    pub(super) fn deliver(&mut self, slot: usize, (batch, result): Ended, out: &mut Outputs) {
+        let (queue, number) = (&self.queues[slot], batch.id.number);
+        let mut earlier = queue.batches.iter().take_while(|it| it.id.number <= number);
+        let is_last = !earlier.any(|it| it.id.number == number);
+        if is_last {
+            self.pending.remove(&number);
+        }
+        self.used_bytes -= batch.size;
+        (self.is_full, out.has_progress) = (false, true);
+        out.replies.push(Reply::Delivered(Delivered {
+            batch: number,
+            records: batch.records(),
+            is_last,
+            partition: queue.id.clone(),
+            result,
+        }));
+    }
+
+    /// Fails all batches.
+    pub(super) fn fail_all(&mut self, error: &Error, out: &mut Outputs) {
+        for slot in self.active.clone() {
+            while let Some(ended) = self.queues[slot].fail_first(error.clone()) {
+                self.deliver(slot, ended, out);
+            }
+        }
+    }
+
+    /// Applies new metadata, and requests it for the topics that a `send` is waiting for.
+    pub(super) fn follow_metadata(&mut self, cx: &mut Context<'_>) {
+        if self.metadata_version != cx.cluster.version {
+            self.metadata_version = cx.cluster.version;
+            for (name, topic) in &mut self.topics {
+                topic.update(cx, name, &mut self.rng);
+                for index in topic.slots.len()..topic.count {
+                    topic.slots.push(self.queues.len());
+                    let id = TopicPartition::new(name.clone(), index as i32);
+                    self.queues.push(Queue::new(id, self.batch_size));
+                }
+            }
+        }
+        self.wanted_topics.retain(|name| {
+            let topic = self
+                .topics
+                .get_mut(name)
+                .expect("a wanted topic has an entry");
+            topic.await_metadata(cx, name)
+        });
+    }
+
+    /// The first topic whose metadata a `send` is waiting for.
+    pub(super) fn wanted_topic(&self) -> Option<&str> {
+        let mut names = self.wanted_topics.iter();
+        names
+            .find(|name| self.topics[*name].is_wanted)
+            .map(|name| &**name)
+    }
+
+    /// Whether a topic has been used since the last call. If not, its metadata is forgotten.
+    pub(super) fn retains(&mut self, name: &str) -> bool {
+        let Some(topic) = self.topics.get_mut(name) else {
+            return false;
+        };
+        let is_active = topic.slots.iter().any(|slot| self.active.contains(slot));
+        let is_used = std::mem::take(&mut topic.is_used) || is_active || topic.is_wanted;
+        if !is_used {
+            topic.count = 0;
+        }
+        is_used
+    }
+}
+
+impl Topic {
+    /// The queue for a record, or `None` if its partition is unknown.
+    #[inline]
+    fn choose(
+        &mut self,
+        partitioner: Partitioner,
+        record: &Outgoing<'_>,
+        size: usize,
+    ) -> Option<usize> {
+        let count = u32::try_from(self.count).ok().filter(|count| 0 < *count)?;
+        self.is_used = true;
+        let index = match record.partition {
+            Some(index) => u32::try_from(index).ok().filter(|index| *index < count)?,
+            None => match record.key.and_then(|key| partitioner.partition(key, count)) {
+                Some(index) => index,
+                None => self.stick(size),
+            },
+        };
+        Some(self.slots[index as usize])
+    }
+
+    #[inline]
+    fn stick(&mut self, size: usize) -> u32 {
+        if STICKY_BYTES <= self.sticky_bytes {
+            (self.sticky, self.sticky_bytes) = ((self.sticky + 1) % self.available.len(), 0);
+        }
+        self.sticky_bytes += size;
+        self.available[self.sticky]
+    }
+
+    fn update(&mut self, cx: &Context<'_>, name: &str, rng: &mut Rng) {
+        let known = cx.cluster.topics.get(name);
+        let failure = known.and_then(|it| it.failure().cloned());
+        self.failure = failure.map(|it| it.with_recovery(Recovery::Fatal));
+        self.count = cx.cluster.topics.count(name);
+        let leaders = known.iter().flat_map(|it| &it.leaders).zip(0..);
+        let mut available: Vec<u32> = leaders.filter(|it| 0 <= it.0.node).map(|it| it.1).collect();
+        if available.is_empty() {
+            available.extend(0..self.count as u32);
+        }
+        if available != self.available {
+            self.sticky = rng.below(available.len().max(1) as u64) as usize;
+            self.available = available;
+        }
+    }
+
+    /// Returns whether this has to be called again.
+    fn await_metadata(&mut self, cx: &mut Context<'_>, name: &Arc<str>) -> bool {
+        if let Some(until) = self.confirmed_until {
+            self.confirmed_until.take_if(|_| cx.is_due(until));
+            return self.confirmed_until.is_some();
+        }
+        cx.cluster.watch(name);
+        if cx.cluster.version < *self.awaited.get_or_insert_with(|| cx.cluster.refresh()) {
+            return true;
+        }
+        if self.count == 0 && self.failure.is_none() {
+            self.awaited = Some(cx.cluster.refresh());
+            return true;
+        }
+        (self.awaited, self.is_wanted) = (None, false);
+        let until = cx.now.after_ms(CONFIRMED_MS);
+        self.confirmed_until = Some(until);
+        cx.is_due(until);
+        cx.notify();
+        true
+    }
+}

@@ -1,0 +1,177 @@
+//! One batch of a producer, from its first record to its result.
+//!
+//! | body | event | next |
+//! |---|---|---|
+//! | Open | it is full, or it is due and can be sent | Encoded, or Compressing |
+//! | Compressing | the job has finished | Encoded |
+//! | Encoded | the broker rejects it as too large | two Open batches, which take no more records |
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_machine::Time;
+use ottla_record::{Builder, BuilderSettings, RecordHeader};
+
+use crate::error::Error;
+
+/// A record to send. The producer copies it into a batch.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Outgoing<'a> {
+    /// The key, which selects the partition.
+    pub key: Option<&'a [u8]>,
+    /// The value. `None` is a tombstone.
+    pub value: Option<&'a [u8]>,
+    /// The headers.
+    pub headers: &'a [RecordHeader<'a>],
+    /// Milliseconds since the epoch.
+    pub timestamp: i64,
+    /// Overrides the partitioner.
+    pub partition: Option<i32>,
+}
+
+impl Outgoing<'_> {
+    /// An upper bound of the encoded size.
+    #[inline]
+    pub fn max_size(&self) -> usize {
+        const RECORD_OVERHEAD: usize = 36;
+        const HEADER_OVERHEAD: usize = 10;
+        let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        let headers = self.headers.iter();
+        let headers = headers.map(|it| HEADER_OVERHEAD + it.key.len() + len(it.value));
+        RECORD_OVERHEAD + len(self.key) + len(self.value) + headers.sum::<usize>()
+    }
+}
+
+/// Identifies a batch, or one part of a batch that was split.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct BatchId {
+    pub(super) number: u64,
+    pub(super) first_record: u32,
+}
+
+#[derive(Debug)]
+pub(super) enum Body {
+    Open(Box<Builder>),
+    Compressing,
+    Encoded(Bytes),
+}
+
+#[derive(Debug)]
+pub(super) struct Batch {
+    pub(super) id: BatchId,
+    pub(super) body: Body,
+    pub(super) count: u32,
+    /// The uncompressed size, which counts against `buffer.memory`.
+    pub(super) size: usize,
+    pub(super) is_full: bool,
+    /// Set in the first turn after the batch was created.
+    pub(super) expires_at: Option<Time>,
+    /// Assigned at the first transmission.
+    pub(super) sequence: Option<i32>,
+    pub(super) is_in_flight: bool,
+    pub(super) attempts: u32,
+    /// Whether any attempt may have been stored, or may still be.
+    pub(super) may_be_written: bool,
+    /// The error of the last attempt, until the partition has acted on it.
+    pub(super) rejection: Option<Error>,
+}
+
+impl Batch {
+    pub(super) fn new(id: BatchId, builder: Builder) -> Batch {
+        Batch {
+            id,
+            count: builder.count() as u32,
+            size: builder.size(),
+            body: Body::Open(Box::new(builder)),
+            is_full: false,
+            expires_at: None,
+            sequence: None,
+            is_in_flight: false,
+            attempts: 0,
+            may_be_written: false,
+            rejection: None,
+        }
+    }
+
+    pub(super) fn records(&self) -> Range<u32> {
+        self.id.first_record..self.id.first_record + self.count
+    }
+
+    /// Stops accepting records. Returns a job if the batch has to be compressed.
+    pub(super) fn seal(&mut self, slot: usize, is_compressed: bool) -> Option<Compress> {
+        match std::mem::replace(&mut self.body, Body::Compressing) {
+            Body::Open(builder) if is_compressed => {
+                let id = self.id;
+                return Some(Compress { slot, id, builder });
+            }
+            Body::Open(builder) => self.body = Body::Encoded(builder.finish()),
+            sealed => self.body = sealed,
+        }
+        None
+    }
+
+    /// Splits an encoded batch in half. The records keep their sequence numbers.
+    pub(super) fn split(&self, settings: BuilderSettings) -> [Batch; 2] {
+        const OWN: &str = "the producer encoded this batch";
+        let Body::Encoded(bytes) = &self.body else {
+            unreachable!("only a batch that was sent is split");
+        };
+        let batch = ottla_record::Batch::parse(bytes).expect(OWN);
+        let records = batch.records(usize::MAX).expect(OWN);
+        let mut records = records.iter().map(|record| record.expect(OWN));
+        let half = self.count / 2;
+        let mut halves = [0..half, half..self.count].map(|range| {
+            let mut builder = Builder::new(settings);
+            for record in records.by_ref().take(range.len()) {
+                let headers: Vec<_> = record.headers().collect();
+                let timestamp = batch.header().timestamp_of(&record);
+                builder.append(timestamp, record.key, record.value, &headers);
+            }
+            let first_record = self.id.first_record + range.start;
+            let after = |first| ottla_record::sequence_after(first, range.start as i32);
+            Batch {
+                is_full: true,
+                expires_at: self.expires_at,
+                sequence: self.sequence.map(after),
+                ..Batch::new(
+                    BatchId {
+                        first_record,
+                        ..self.id
+                    },
+                    builder,
+                )
+            }
+        });
+        // Together the halves return exactly the memory that the batch has reserved.
+        halves[0].size = halves[0].size.min(self.size);
+        halves[1].size = self.size - halves[0].size;
+        halves
+    }
+}
+
+/// The job that compresses a batch.
+#[derive(Debug)]
+pub(crate) struct Compress {
+    slot: usize,
+    id: BatchId,
+    builder: Box<Builder>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Compressed {
+    pub(super) slot: usize,
+    pub(super) id: BatchId,
+    pub(super) bytes: Bytes,
+}
+
+impl Compress {
+    pub(crate) fn run(self) -> Compressed {
+        let mut bytes = Vec::from(self.builder.finish());
+        bytes.shrink_to_fit();
+        Compressed {
+            slot: self.slot,
+            id: self.id,
+            bytes: bytes.into(),
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! The batches of one partition, and their sequence numbers.
+//!
+//! | state | event | next |
+//! |---|---|---|
+//! | pipelining | a batch fails | draining |
+//! | draining | no request is in flight | the first batch is retried, split or ended; careful |
+//! | careful: one batch in flight | an acknowledgement, and no retries are left | pipelining |
+//!
+//! A broker keeps a producer's state per partition. Without transactions, each partition therefore
+//! has its own epoch, and a failure in one cannot affect the batches of another.
+//!
+//! Invariants:
+//! - Fixed sequences: a batch that may have been written keeps its epoch and sequence.
+//! - Careful start: a broker that does not know the producer accepts any sequence, so only one
+//!   batch is in flight until the broker has acknowledged one.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use ottla_machine::{Time, age, plant};
+use ottla_protocol::ErrorCode;
+use ottla_record::{BuilderSettings, sequence_after, set_producer};
+
+use super::batch::{Batch, BatchId, Body};
+use crate::backoff::Backoff;
+use crate::context::Context;
+use crate::error::{Error, Outcome};
+use crate::limits::PRODUCER_STATE_TRUST_MS;
+use crate::offsets::TopicPartition;
+use crate::reply::Stored;
+
+/// A producer id and epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Identity {
+    pub(super) id: i64,
+    pub(super) epoch: i16,
+}
+
+impl Identity {
+    pub(super) const NONE: Identity = Identity { id: -1, epoch: -1 };
+}
+
+/// Errors that mean that the broker expected another sequence or epoch.
+const SEQUENCE_ERRORS: [ErrorCode; 3] = [
+    ErrorCode::OutOfOrderSequenceNumber,
+    ErrorCode::UnknownProducerId,
+    ErrorCode::InvalidProducerEpoch,
+];
+
+const SIZE_ERRORS: [ErrorCode; 2] = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
+
+/// A batch that has left its queue.
+pub(super) type Ended = (Batch, Result<Stored, Error>);
+
+#[derive(Debug)]
+pub(super) struct Queue {
+    pub(super) id: TopicPartition,
+    pub(super) batches: VecDeque<Batch>,
+    /// The size at which a batch is full. It shrinks if the topic rejects batches as too large.
+    pub(super) batch_size: usize,
+    /// The bytes to allocate for the next batch.
+    pub(super) expected_size: usize,
+    pub(super) backoff: Backoff,
+    /// The number of requests in flight with one of its batches, and their broker.
+    pub(super) in_flight: usize,
+    pub(super) node: i32,
+    pub(super) identity: Identity,
+    next_sequence: i32,
+    /// Whether a sequence number may have been skipped, which takes a new epoch.
+    has_gap: bool,
+    is_draining: bool,
+    pipelines_until: Time,
+}
+
+impl Queue {
+    pub(super) fn new(id: TopicPartition, batch_size: usize) -> Queue {
+        Queue {
+            id,
+            batches: VecDeque::new(),
+            batch_size,
+            expected_size: 0,
+            backoff: Backoff::default(),
+            in_flight: 0,
+            node: -1,
+            identity: Identity::NONE,
+            next_sequence: 0,
+            has_gap: false,
+            is_draining: false,
+            pipelines_until: Time::ZERO,
+        }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.batches.is_empty() && self.in_flight == 0
+    }
+
+    pub(super) fn find(&mut self, id: BatchId) -> Option<&mut Batch> {
+        self.batches.iter_mut().find(|batch| batch.id == id)
+    }
+
+    /// The index of the batch that may be sent to `node` now.
+    pub(super) fn next(&self, cx: &mut Context<'_>, node: i32) -> Option<usize> {
+        let index = self.batches.iter().position(|batch| !batch.is_in_flight)?;
+        if self.is_draining || !cx.is_due(self.backoff.until) {
+            return None;
+        }
+        // New batches wait for the retries, or the broker could forget a retried batch that it has.
+        let has_retries = self.batches[0].attempts > 1 || self.batches[index].sequence.is_some();
+        let pipelines = cx.now < self.pipelines_until && !has_retries && !self.has_gap;
+        plant!(cx.fx, "client-pipelines-first-batches" => let pipelines = cx.config.producer.idempotent);
+        (self.in_flight == 0 || pipelines && self.node == node).then_some(index)
+    }
+
+    /// Starts from sequence 0 under a new identity. No queued batch has a sequence at this point.
+    pub(super) fn adopt(&mut self, identity: Identity) {
+        (self.identity, self.next_sequence, self.has_gap) = (identity, 0, false);
+        self.pipelines_until = Time::ZERO;
+    }
+
+    /// Prepares the identity of an idempotent producer for the batch at `index`. Returns `false` if
+    /// the epochs of `producer_id` are used up.
+    pub(super) fn renew_identity(
+        &mut self,
+        cx: &mut Context<'_>,
+        index: usize,
+        producer_id: i64,
+    ) -> bool {
+        let keeps_epoch = self.batches[index].sequence.is_some() || !self.has_gap;
+        if self.identity != Identity::NONE && keeps_epoch {
+            return true;
+        }
+        if self.identity.id != producer_id {
+            let epoch = 0;
+            age!(cx.fx => let epoch = i16::MAX - 2);
+            self.adopt(Identity {
+                id: producer_id,
+                epoch,
+            });
+        } else if self.identity.epoch < i16::MAX - 1 {
+            let epoch = self.identity.epoch + 1;
+            self.adopt(Identity {
+                id: producer_id,
+                epoch,
+            });
+        }
+        !self.has_gap
+    }
+
+    /// Marks the encoded batch at `index` as in flight, and returns its bytes.
+    pub(super) fn transmit(&mut self, index: usize, node: i32) -> (BatchId, Bytes) {
+        let batch = &mut self.batches[index];
+        let Body::Encoded(bytes) = &mut batch.body else {
+            unreachable!("only an encoded batch is sent");
+        };
+        if self.identity != Identity::NONE {
+            let sequence = *batch.sequence.get_or_insert_with(|| {
+                let next = sequence_after(self.next_sequence, batch.count as i32);
+                std::mem::replace(&mut self.next_sequence, next)
+            });
+            let Identity { id, epoch } = self.identity;
+            *bytes = set_producer(std::mem::take(bytes), id, epoch, sequence);
+        }
+        (batch.is_in_flight, batch.attempts) = (true, batch.attempts.saturating_add(1));
+        (self.in_flight, self.node) = (self.in_flight + 1, node);
+        (batch.id, bytes.clone())
+    }
+
+    /// Handles the result of one attempt. Returns the batch if it was acknowledged.
+    pub(super) fn on_result(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: BatchId,
+        result: Result<Stored, Error>,
+    ) -> Option<Ended> {
+        self.in_flight -= 1;
+        // The batch has left the queue if it expired or its transaction failed.
+        let index = self.batches.iter().position(|batch| batch.id == id);
+        match result {
+            Ok(stored) => {
+                if self.identity != Identity::NONE && index.is_some() && !self.is_draining {
+                    self.pipelines_until = cx.now.after_ms(PRODUCER_STATE_TRUST_MS);
+                }
+                self.backoff.reset();
+                Some((self.batches.remove(index?)?, Ok(stored)))
+            }
+            Err(error) => {
+                (self.is_draining, self.pipelines_until) = (true, Time::ZERO);
+                let batch = &mut self.batches[index?];
+                plant!(cx.fx, "client-forgets-ambiguous-attempt" => batch.may_be_written = false);
+                batch.may_be_written |= error.outcome() == Outcome::Unknown;
+                (batch.is_in_flight, batch.rejection) = (false, Some(error));
+                None
+            }
+        }
+    }
+
+    /// Acts on the first batch's failure once no request is in flight. The later batches have
+    /// usually failed only because of it, and are retried. Returns the batch if it has failed for
+    /// good.
+    pub(super) fn recover(
+        &mut self,
+        cx: &mut Context<'_>,
+        settings: BuilderSettings,
+    ) -> Option<Ended> {
+        if !self.is_draining || 0 < self.in_flight {
+            return None;
+        }
+        self.is_draining = false;
+        let error = self.batches.front_mut()?.rejection.take();
+        self.batches.iter_mut().for_each(|it| it.rejection = None);
+        let (error, first) = (error?, &self.batches[0]);
+        let is_absent = !first.may_be_written;
+        if error.is_any(&SIZE_ERRORS) && is_absent && 1 < first.count {
+            let halves = first.split(settings);
+            self.batch_size = self.batch_size.min(first.size / 2);
+            self.batches.pop_front();
+            halves
+                .into_iter()
+                .rev()
+                .for_each(|half| self.batches.push_front(half));
+            return None;
+        }
+        let topic = cx.cluster.topics.get(&self.id.topic);
+        let is_deleted =
+            error.is(ErrorCode::UnknownTopicOrPartition) && topic.is_some_and(|it| it.is_missing);
+        let is_sequence_error = error.is_any(&SEQUENCE_ERRORS) && !settings.transactional;
+        let has_attempts = first.attempts <= cx.config.producer.retries;
+        plant!(cx.fx, "client-resequences-ambiguous-batch" => let is_absent = true);
+        if error.is_retriable() && has_attempts && !is_deleted {
+            plant!(cx.fx, "client-retries-with-new-sequence" => self.unsequence());
+            cx.back_off(&mut self.backoff, error);
+            return None;
+        }
+        if is_absent {
+            // The broker cannot have stored a later batch without this one.
+            self.unsequence();
+            if is_sequence_error {
+                cx.back_off(&mut self.backoff, error);
+                return None;
+            }
+        }
+        self.fail_first(error)
+    }
+
+    fn unsequence(&mut self) {
+        self.has_gap = self.identity != Identity::NONE;
+        self.batches.iter_mut().for_each(|it| it.sequence = None);
+    }
+
+    /// Ends the first batch with an error, even if it is in flight.
+    pub(super) fn fail_first(&mut self, error: Error) -> Option<Ended> {
+        let batch = self.batches.pop_front()?;
+        self.has_gap |= batch.sequence.is_some();
+        let error = error.with_outcome(Outcome::NotWritten);
+        let error = error.unknown_if(batch.may_be_written || batch.is_in_flight);
+        Some((batch, Err(error)))
+    }
+}
