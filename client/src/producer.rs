@@ -26,7 +26,7 @@ impl Builder<Producer> {
     pub fn build(self) -> Result<Producer, Error> {
         let owner = Owner::start(self, Role::Producer)?;
         owner.with(|state| {
-            state.is_transactional = state.client.producer().is_transactional();
+            state.skips_failures = state.client.producer().is_transactional();
             Ok(())
         })?;
         Ok(Producer(owner))
@@ -137,9 +137,8 @@ impl Producer {
         if let Some(delivery) = self.0.with(&mut append)? {
             return Ok(delivery);
         }
-        let timeout = Duration::from_millis(self.0.config.max_block_ms as u64);
         self.0
-            .within(timeout, &format!("send to topic {topic}"), append)
+            .within(self.max_block(), &format!("send to topic {topic}"), append)
             .await
     }
 
@@ -160,6 +159,39 @@ impl Producer {
                 .check_transaction()
                 .and_then(|()| state.failures.take())
         })
+    }
+
+    /// Stops `flush` and `close` from reporting delivery failures. This is for a binding that reads
+    /// the result of every [`Delivery`] and reports the failures itself.
+    pub fn leave_failures_to_caller(&self) -> Result<(), Error> {
+        self.0.with(|state| {
+            state.skips_failures = true;
+            Ok(())
+        })
+    }
+
+    /// Ends the linger of all batches, without waiting for them.
+    pub fn end_linger(&self) -> Result<(), Error> {
+        self.0.with(|state| Ok(state.client.producer().hurry()))?;
+        Ok(())
+    }
+
+    /// Waits until `is_met` returns true, without ending any linger. The future is woken whenever a
+    /// record gets its result or [`Producer::offer`] may accept more. `is_met` must not call the
+    /// producer. `what` describes the wait in the error of a timeout.
+    pub async fn wait_until(
+        &self,
+        timeout: Duration,
+        what: &str,
+        mut is_met: impl FnMut() -> bool,
+    ) -> Result<(), Error> {
+        let check = |_: &mut State| Ok(is_met().then_some(()));
+        self.0.within(timeout, what, check).await
+    }
+
+    /// `max.block.ms`.
+    pub fn max_block(&self) -> Duration {
+        Duration::from_millis(self.0.config.max_block_ms as u64)
     }
 
     /// Begins a transaction, which takes all records sent until it ends. The producer needs a

@@ -89,8 +89,9 @@ pub(crate) struct State {
     /// The batches that lack a result, by number.
     completions: BTreeMap<u64, Arc<Completion>>,
     pub(crate) failures: Failures,
-    /// Whether the commit reports delivery failures, so that `flush` and `close` need not.
-    pub(crate) is_transactional: bool,
+    /// Whether a commit or the caller reports delivery failures, so that `flush` and `close` need
+    /// not.
+    pub(crate) skips_failures: bool,
     /// The calls that a future is waiting for.
     pub(crate) calls: BTreeMap<Ticket, Option<Output>>,
     /// The futures to wake when anything changes, by their ids.
@@ -110,7 +111,7 @@ impl State {
             client,
             completions: BTreeMap::new(),
             failures: Failures::default(),
-            is_transactional: false,
+            skips_failures: false,
             calls: BTreeMap::new(),
             waiters: BTreeMap::new(),
             last_waiter: 0,
@@ -146,7 +147,7 @@ impl State {
                 locked(&self.completion(batch).results).push(delivered);
                 if is_last
                     && let Some(completion) = self.completions.remove(&batch)
-                    && !self.is_transactional
+                    && !self.skips_failures
                     && completion.unseen().is_some()
                 {
                     self.failures.push(completion);
