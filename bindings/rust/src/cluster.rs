@@ -3,19 +3,17 @@
 //! It only deletes topics and groups that were created after [`Cluster::connect`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::ToSocketAddrs;
 use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client::admin::Route;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Reader};
 
 use crate::connection_pool::ConnectionPool;
-use crate::error::malformed;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, malformed};
 use crate::groups::{self, Group};
 use crate::message::Record;
 use crate::records::{self, Records};
@@ -25,7 +23,7 @@ use crate::transport::{
 };
 use crate::wait::Wait;
 use crate::{Message, Position};
-use crate::{admin, locked, produce};
+use crate::{admin, produce};
 
 /// Supported since Kafka 3.0.
 const METADATA_VERSION: i16 = 9;
@@ -47,15 +45,15 @@ const BACKOFF: Duration = Duration::from_millis(20);
 /// ```
 pub struct Cluster {
     bootstrap: String,
-    clients: Mutex<BTreeMap<String, Arc<ConnectionPool>>>,
+    clients: ConnectionPool,
     /// The topics and groups that existed at `connect`. They are never deleted.
     before: (BTreeSet<String>, BTreeSet<String>),
     round_robin: AtomicU32,
 }
 
-/// The brokers' addresses, and each topic's partition leaders or error code.
+/// The brokers' ids, and each topic's partition leaders or error code.
 struct ClusterMetadata {
-    addresses: BTreeMap<i32, String>,
+    brokers: BTreeSet<i32>,
     topics: BTreeMap<String, Result<Vec<i32>, i16>>,
 }
 
@@ -64,7 +62,7 @@ impl Cluster {
     pub fn connect(bootstrap: &str) -> Result<Cluster, Error> {
         let mut cluster = Cluster {
             bootstrap: bootstrap.to_owned(),
-            clients: Mutex::default(),
+            clients: ConnectionPool::new(bootstrap.to_owned()),
             before: Default::default(),
             round_robin: AtomicU32::new(0),
         };
@@ -188,8 +186,7 @@ impl Cluster {
         })
     }
 
-    /// Requests metadata for these topics, or for all, from the first bootstrap server that
-    /// responds.
+    /// Requests metadata for these topics, or for all.
     fn metadata(&self, topics: Option<&[&str]>, create: bool) -> Result<ClusterMetadata, Error> {
         let named = |name: &&str| MetadataRequestTopic {
             name: Some((*name).to_owned().into()),
@@ -201,51 +198,17 @@ impl Cluster {
             ..MetadataRequest::default()
         };
         let (key, version) = (MetadataRequest::KEY, METADATA_VERSION);
-        let mut last_error = Error::invalid(format!(
-            "bootstrap {:?} contains no address",
-            self.bootstrap
-        ));
-        for seed in self.bootstrap.split(',').map(str::trim) {
-            let response = self
-                .client(seed)
-                .and_then(|client| client.send(key, version, &|w| request.encode(w, version)));
-            match response {
-                Ok(body) => {
-                    let response = MetadataResponse::decode(&mut Reader::new(&body), version);
-                    return Ok(nodes(&response.map_err(malformed)?));
-                }
-                Err(error) => last_error = error,
-            }
-        }
-        Err(last_error)
-    }
-
-    fn client(&self, address: &str) -> Result<Arc<ConnectionPool>, Error> {
-        if let Some(client) = locked(&self.clients).get(address) {
-            return Ok(client.clone());
-        }
-        let found = address.to_socket_addrs().map(|mut found| found.next());
-        let at = found.ok().flatten().ok_or_else(|| {
-            let why = format!("cannot resolve {address:?}: expected HOST:PORT");
-            Error::invalid(why)
-        })?;
-        let client = Arc::new(ConnectionPool::new(at));
-        locked(&self.clients).insert(address.to_owned(), client.clone());
-        Ok(client)
+        let body = self.send(Target::Any, key, version, &|w| request.encode(w, version))?;
+        let response = MetadataResponse::decode(&mut Reader::new(&body), version);
+        Ok(nodes(&response.map_err(malformed)?))
     }
 }
 
 fn nodes(response: &MetadataResponse<'_>) -> ClusterMetadata {
-    let address = |host: &str, port: i32| match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    };
     let brokers = response.brokers.iter();
     let topics = response.topics.iter().filter(|topic| !topic.is_internal);
     ClusterMetadata {
-        addresses: brokers
-            .map(|node| (node.node_id, address(&node.host, node.port)))
-            .collect(),
+        brokers: brokers.map(|node| node.node_id).collect(),
         topics: topics
             .map(|topic| {
                 let mut leaders = vec![-1; topic.partitions.len()];
@@ -271,10 +234,7 @@ impl Transport for Cluster {
         body: Body<'_>,
     ) -> Result<Bytes, Error> {
         let node = match to {
-            Target::Coordinator(group) => {
-                let (_, at) = self.retry_until(|| coordinator(self, group))?;
-                return self.client(&at)?.send(key, version, body);
-            }
+            Target::Coordinator(group) => Some(self.retry_until(|| coordinator(self, group))?),
             Target::Any => None,
             Target::Node(node) => Some(node),
             Target::Leader(topic, partition) => {
@@ -282,13 +242,8 @@ impl Transport for Cluster {
                 leaders.get(partition as usize).copied()
             }
         };
-        let addresses = self.metadata(Some(&[]), false)?.addresses;
-        let at = node.and_then(|node| addresses.get(&node));
-        let at = at.or(addresses.values().next()).ok_or_else(|| {
-            let why = format!("{} reports no brokers", self.bootstrap);
-            Error::new(ErrorKind::Stopped, why)
-        })?;
-        self.client(at)?.send(key, version, body)
+        self.clients
+            .send(node.map_or(Route::Any, Route::Broker), key, version, body)
     }
 
     fn counts(&self) -> Result<PartitionCounts, Error> {
@@ -329,8 +284,8 @@ impl Transport for Cluster {
     fn nodes(&self) -> Result<Vec<i32>, Error> {
         Ok(self
             .metadata(Some(&[]), false)?
-            .addresses
-            .into_keys()
+            .brokers
+            .into_iter()
             .collect())
     }
 

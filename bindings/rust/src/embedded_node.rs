@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_broker::BrokerCommand;
+use ottla_client::admin::Route;
 use ottla_io::{DiskFaults, Memory, NetworkFaults, Port};
 use ottla_media::{Fate, Media};
 use ottla_protocol::ApiKey;
@@ -82,7 +83,7 @@ impl EmbeddedNode {
             Data::Memory => Disk::Memory(Memory::new(Media::new(MEMORY_DISK_BYTES))),
         };
         Ok(EmbeddedNode {
-            clients: ConnectionPool::new(own),
+            clients: ConnectionPool::new(own.to_string()),
             configuration,
             resources: Mutex::new(Some(Resources { disk, ports })),
             owner: std::process::id(),
@@ -244,7 +245,7 @@ impl EmbeddedNode {
     /// Sends a request as a client, and returns the body of the response.
     pub fn send(&self, key: ApiKey, version: i16, body: Body<'_>) -> Result<Bytes, Error> {
         self.running()?;
-        self.clients.send(key, version, body)
+        self.clients.send(Route::Bootstrap, key, version, body)
     }
 }
 

@@ -160,10 +160,7 @@ impl Broker {
             Target::Any => None,
             Target::Node(node) => Some(node),
             Target::Leader(topic, partition) => self.partition_leader(topic, partition)?,
-            Target::Coordinator(group) => {
-                let found = self.wait_for(|| coordinator(self, group))?;
-                Some(found.0)
-            }
+            Target::Coordinator(group) => Some(self.wait_for(|| coordinator(self, group))?),
         };
         match node {
             Some(node) => self.member(node),

@@ -128,11 +128,8 @@ pub(crate) fn retry_on_leader_change<T>(
     })
 }
 
-/// The id and address of a group's coordinator, or `None` if there is none yet.
-pub(crate) fn coordinator(
-    transport: &dyn Transport,
-    group: &str,
-) -> Result<Option<(i32, String)>, Error> {
+/// The node id of a group's coordinator, or `None` if there is none yet.
+pub(crate) fn coordinator(transport: &dyn Transport, group: &str) -> Result<Option<i32>, Error> {
     let (key, version) = (FindCoordinatorRequest::KEY, COORDINATOR_VERSION);
     let request = FindCoordinatorRequest {
         key: group.into(),
@@ -142,10 +139,7 @@ pub(crate) fn coordinator(
     let response = FindCoordinatorResponse::decode(&mut Reader::new(&body), version);
     let response = response.map_err(malformed)?;
     match ErrorCode::from_code(response.error_code) {
-        Some(ErrorCode::None) => {
-            let at = format!("{}:{}", response.host, response.port);
-            Ok(Some((response.node_id, at)))
-        }
+        Some(ErrorCode::None) => Ok(Some(response.node_id)),
         Some(ErrorCode::CoordinatorNotAvailable) => Ok(None),
         _ => {
             let what = format!("group {group} has no coordinator");

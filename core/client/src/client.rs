@@ -73,10 +73,15 @@ struct Parts {
 }
 
 impl Client {
-    /// Creates a client. It connects in its first turn.
+    /// Creates a client. A producer or consumer connects in its first turn, and an admin client for
+    /// its first call.
     pub fn new(role: Role, config: Config, rng: Rng) -> Client {
+        let mut cluster = Cluster::new(&config, rng.child(0));
+        if role != Role::Admin {
+            cluster.refresh();
+        }
         Client {
-            cluster: Cluster::new(&config, rng.child(0)),
+            cluster,
             parts: Parts {
                 producer: (role == Role::Producer).then(|| Producer::new(&config, rng.child(1))),
                 consumer: (role == Role::Consumer).then(|| Consumer::new(&config)),
@@ -255,7 +260,7 @@ impl Client {
 
 impl Parts {
     fn on_response(&mut self, cx: &mut Context<'_>, response: &Response) {
-        if response.body.is_err() && response.lane != Lane::Lookup {
+        if response.body.is_err() && response.lane != Lane::Lookup && 0 <= response.node {
             cx.cluster.refresh();
         }
         match (response.key, &mut self.producer, &mut self.consumer) {

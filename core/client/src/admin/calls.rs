@@ -18,7 +18,7 @@ use ottla_protocol::ErrorCode;
 use super::operation::{Expected, Operation, Route};
 use super::topics::Confirm;
 use crate::backoff::Backoff;
-use crate::cluster::{Body, Call, Key, Lane, Request, Response};
+use crate::cluster::{Body, Call, FIRST_BOOTSTRAP, Key, Lane, Request, Response};
 use crate::context::{Context, Outputs};
 use crate::error::{Error, ErrorKind, Outcome, Recovery};
 use crate::limits::MAX_ADMIN_CALLS;
@@ -173,6 +173,9 @@ impl Pending {
             let what = format!("timed out after {timeout_ms} ms (default.api.timeout.ms)");
             return Err(Error::timed_out(&what, cause.as_deref()));
         }
+        if let Some(error) = cx.cluster.outage().filter(|_| self.attempts_once) {
+            return Err(error.clone());
+        }
         if !self.in_flight.is_empty() || !cx.is_due(self.backoff.until) {
             return Ok(None);
         }
@@ -206,6 +209,7 @@ impl Pending {
             return cx.cluster.coordinator(&key).map(single);
         }
         let topics: BTreeSet<Arc<str>> = match &self.route {
+            Route::Bootstrap => return Ok(single(Some(FIRST_BOOTSTRAP))),
             Route::Any => return Ok(single(cx.cluster.any_broker())),
             Route::Broker(node @ 0..) if cx.cluster.network.knows(*node) => {
                 return Ok(single(Some(*node)));
@@ -308,7 +312,7 @@ impl Pending {
         if is_final {
             return Err(error.with_recovery(Recovery::Fatal));
         }
-        if !error.is_retriable() || is_unknown && self.attempts_once {
+        if !error.is_retriable() || self.attempts_once {
             return Err(error);
         }
         match self.key() {

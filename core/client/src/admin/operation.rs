@@ -14,6 +14,8 @@ use crate::offsets::TopicPartition;
 pub enum Route {
     /// Any broker. It forwards the request to the controller if necessary.
     Any,
+    /// The first bootstrap address. The client then needs no metadata.
+    Bootstrap,
     /// This broker.
     Broker(i32),
     /// Every broker.
@@ -46,7 +48,7 @@ pub trait Operation: Send + 'static {
     /// Whether the call changes anything, so that the outcome of a failure can be unknown.
     const WRITES: bool = false;
 
-    /// Whether the call fails instead of being repeated if its request may have arrived.
+    /// Whether the call fails instead of retrying, even if the cluster is only unreachable.
     const ATTEMPTS_ONCE: bool = false;
 
     /// Completes "cannot ..." in an error message.
@@ -95,7 +97,7 @@ pub(super) fn only<'a, T>(body: &Body, entries: &'a [T]) -> Result<&'a T, Error>
 }
 
 /// Any request, encoded by the caller in one version. The output is the response body. The client
-/// does not look into it, and retries only if the request cannot have arrived.
+/// does not look into it, and never retries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Raw {
     /// The destination, which must be a single broker.

@@ -24,6 +24,7 @@ use ottla_protocol::messages::{
 
 pub use call::{Body, Request};
 pub(crate) use call::{Call, Lane, Response, owned};
+pub(crate) use network::FIRST_BOOTSTRAP;
 pub(crate) use topics::{Leader, Topics};
 
 use crate::backoff::Backoff;
@@ -82,7 +83,7 @@ impl Cluster {
             id: None,
             requested: 0,
             is_requesting: false,
-            is_wanted: true,
+            is_wanted: false,
             is_urgent: false,
             refreshed_at: Time::ZERO,
             streak: 0,
@@ -154,8 +155,17 @@ impl Cluster {
         self.backoff.reason().or_else(connecting)
     }
 
+    /// The last failure, if every known address has failed since the last response.
+    pub(crate) fn outage(&self) -> Option<&Error> {
+        let has_tried_all = self.network.len() <= self.backoff.failures as usize;
+        self.backoff.cause.as_ref().filter(|_| has_tried_all)
+    }
+
     /// A broker that has responded recently, once the cluster has been reached.
-    pub(crate) fn any_broker(&self) -> Option<i32> {
+    pub(crate) fn any_broker(&mut self) -> Option<i32> {
+        if self.version == 0 {
+            self.keep_refreshing();
+        }
         (0 < self.version).then_some(self.any)
     }
 
@@ -168,6 +178,7 @@ impl Cluster {
 
     /// The coordinator, once it is known. A permanent lookup error is returned once per lookup.
     pub(crate) fn coordinator(&mut self, key: &Key) -> Result<Option<i32>, Error> {
+        self.any_broker();
         let coordinator = self.coordinators.entry(key.clone()).or_default();
         coordinator.node.take_if(|node| !self.network.knows(*node));
         if let Some(error) = coordinator.backoff.cause.take_if(|it| !it.is_retriable()) {
@@ -209,7 +220,7 @@ impl Cluster {
     }
 
     fn poll_metadata(&mut self, now: Time, config: &Config) -> Option<Time> {
-        if self.is_requesting {
+        if self.is_requesting || self.version == 0 && !self.is_wanted {
             return None;
         }
         let mut due = self.refreshed_at.after_ms(config.metadata_max_age_ms);
@@ -259,7 +270,7 @@ impl Cluster {
     }
 
     fn poll_coordinators(&mut self, now: Time, config: &Config) -> Option<Time> {
-        let node = self.any_broker()?;
+        let node = (0 < self.version).then_some(self.any)?;
         let mut next = None;
         for (key, it) in &mut self.coordinators {
             if !it.is_wanted || it.call.is_some() {

@@ -11,6 +11,9 @@ use super::call::{Body, Call, Lane, Response};
 use crate::config::Config;
 use crate::error::{Error, ErrorKind};
 
+/// The node id of the first bootstrap address. The others count down from it.
+pub(crate) const FIRST_BOOTSTRAP: i32 = -1;
+
 struct Connection {
     channel: Channel<Call>,
     /// The last response, or the first call after an idle period.
@@ -37,7 +40,10 @@ impl Network {
         let bootstrap = config.bootstrap.iter().cloned();
         Network {
             client_id: config.client_id.clone(),
-            nodes: (1..).map(|index: i32| -index).zip(bootstrap).collect(),
+            nodes: (0..)
+                .map(|index| FIRST_BOOTSTRAP - index)
+                .zip(bootstrap)
+                .collect(),
             connections: BTreeMap::new(),
             queued: Vec::new(),
             responses: VecDeque::new(),
@@ -50,6 +56,11 @@ impl Network {
     /// The ids of the known brokers.
     pub(crate) fn brokers(&self) -> impl Iterator<Item = i32> {
         self.nodes.range(0..).map(|(id, _)| *id)
+    }
+
+    /// The number of brokers and bootstrap addresses.
+    pub(crate) fn len(&self) -> usize {
+        self.nodes.len()
     }
 
     pub(crate) fn knows(&self, node: i32) -> bool {

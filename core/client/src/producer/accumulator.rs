@@ -47,7 +47,8 @@ struct Topic {
     awaited: Option<u64>,
     /// Until when a `send` fails immediately, because new metadata has just confirmed the reason.
     confirmed_until: Option<Time>,
-    is_wanted: bool,
+    /// The highest partition that a `send` is waiting for.
+    wanted: Option<usize>,
     is_used: bool,
 }
 
@@ -162,7 +163,9 @@ impl Accumulator {
                 ))
             }));
         }
-        if !std::mem::replace(&mut topic.is_wanted, true) {
+        let earlier = topic.wanted;
+        topic.wanted = earlier.max(Some(partition.unwrap_or_default() as usize));
+        if earlier.is_none() {
             self.wanted_topics.insert(name.into());
             self.wants_turn = true;
         }
@@ -295,7 +298,7 @@ impl Accumulator {
     pub(super) fn wanted_topic(&self) -> Option<&str> {
         let mut names = self.wanted_topics.iter();
         names
-            .find(|name| self.topics[*name].is_wanted)
+            .find(|name| self.topics[*name].wanted.is_some())
             .map(|name| &**name)
     }
 
@@ -305,7 +308,7 @@ impl Accumulator {
             return false;
         };
         let is_active = topic.slots.iter().any(|slot| self.active.contains(slot));
-        let is_used = std::mem::take(&mut topic.is_used) || is_active || topic.is_wanted;
+        let is_used = std::mem::take(&mut topic.is_used) || is_active || topic.wanted.is_some();
         if !is_used {
             topic.count = 0;
         }
@@ -373,11 +376,11 @@ impl Topic {
             self.awaited = Some(cx.cluster.refresh());
             return true;
         }
-        (self.awaited, self.is_wanted) = (None, false);
-        let until = cx.now.after_ms(CONFIRMED_MS);
-        self.confirmed_until = Some(until);
-        cx.is_due(until);
+        self.awaited = None;
         cx.notify();
-        true
+        let is_missing = self.wanted.take().is_some_and(|index| self.count <= index);
+        let until = cx.now.after_ms(CONFIRMED_MS);
+        self.confirmed_until = is_missing.then_some(until);
+        is_missing && !cx.is_due(until)
     }
 }
