@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod batches;
+mod client;
 mod directory;
 mod files;
 mod messages;
@@ -85,6 +86,11 @@ pub const TARGETS: &[Target] = &[
         name: "session",
         run: session::session,
         memory: |_| 32 << 20,
+    },
+    Target {
+        name: "client",
+        run: client::client,
+        memory: |_| client::MEMORY,
     },
 ];
 

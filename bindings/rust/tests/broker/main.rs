@@ -6,5 +6,6 @@ mod faults;
 mod fixtures;
 mod groups;
 mod lifecycle;
+mod ottla_client;
 mod scenarios;
 mod topics;

@@ -1,0 +1,184 @@
+//! The producer under faults.
+
+use std::time::Duration;
+
+use ottla::client::admin::{CreateTopic, DeleteTopic};
+use ottla::client::{self, Admin, Blocking, ErrorKind, Message, Producer, Recovery};
+use ottla::{Broker, NewTopic, Requests};
+
+use super::{Outcome, TIMEOUT, numbers, producer, stored, until};
+
+fn send_all(
+    producer: &Producer,
+    topic: &str,
+    values: &[String],
+) -> Result<Vec<i64>, client::Error> {
+    let sends = values
+        .iter()
+        .map(|it| producer.send(topic, it.clone()).wait());
+    let deliveries: Vec<_> = sends.collect::<Result<_, _>>()?;
+    deliveries
+        .into_iter()
+        .map(|it| Ok(it.wait()?.offset))
+        .collect()
+}
+
+#[test]
+fn retries_store_each_record_once_and_in_order() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    let producer = producer(&broker).set("batch.size", 200).build()?;
+    let values = numbers(600);
+    let mut offsets = send_all(&producer, "t", &values[..200])?;
+    broker.lose_answer("Produce", Requests::next(3))?;
+    offsets.extend(send_all(&producer, "t", &values[200..400])?);
+    broker.refuse("Produce", "NOT_ENOUGH_REPLICAS", Requests::next(1))?;
+    offsets.extend(send_all(&producer, "t", &values[400..])?);
+    assert_eq!(offsets, Vec::from_iter(0..600));
+    assert_eq!(stored(&broker, "t"), values);
+    Ok(())
+}
+
+#[test]
+fn leader_crash_loses_nothing_acknowledged() -> Outcome {
+    let cluster = Broker::builder().nodes(3).topic("t", 1).start()?;
+    let producer = producer(&cluster).set("batch.size", 200).build()?;
+    let values = numbers(2_000);
+    for (index, value) in values.iter().enumerate() {
+        producer.send("t", value.clone()).wait()?;
+        if index == 1_000 {
+            cluster.crash_node(cluster.leader("t", 0)?)?;
+        }
+    }
+    producer.close(TIMEOUT).wait()?;
+    assert_eq!(stored(&cluster, "t"), values);
+    Ok(())
+}
+
+#[test]
+fn batch_that_is_too_large_for_the_topic_is_split() -> Outcome {
+    for codec in ["none", "zstd"] {
+        let topic = NewTopic::new("t", 1).set("max.message.bytes", "500");
+        let broker = Broker::builder().new_topic(topic).start()?;
+        let producer = producer(&broker).set("compression.type", codec);
+        let producer = producer.set("linger.ms", 60_000).build()?;
+        assert_eq!(
+            send_all(&producer, "t", &numbers(1_000))?,
+            Vec::from_iter(0..1_000)
+        );
+        assert_eq!(stored(&broker, "t"), numbers(1_000));
+        assert_eq!(producer.status()?.buffered_bytes, 0);
+    }
+    Ok(())
+}
+
+#[test]
+fn expired_record_has_an_unknown_outcome_and_leaves_no_fatal_gap() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    let producer = producer(&broker)
+        .set("delivery.timeout.ms", 1_000)
+        .build()?;
+    producer.send("t", "first").wait()?.wait()?;
+    broker.refuse("Produce", "NOT_LEADER_OR_FOLLOWER", Requests::all())?;
+    let error = producer.send("t", "expired").wait()?.wait().unwrap_err();
+    assert_eq!(
+        (error.kind(), error.outcome()),
+        (ErrorKind::TimedOut, client::Outcome::Unknown)
+    );
+    assert!(
+        error.message().contains("NOT_LEADER_OR_FOLLOWER"),
+        "{error}"
+    );
+    broker.heal()?;
+    producer.send("t", "last").wait()?;
+    producer.close(TIMEOUT).wait()?;
+    assert_eq!(stored(&broker, "t"), ["first", "last"]);
+    Ok(())
+}
+
+#[test]
+fn memory_is_bounded_and_close_meets_its_deadline_while_the_broker_hangs() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    let producer = producer(&broker).set("buffer.memory", 10_000).build()?;
+    producer.send("t", "first").wait()?.wait()?;
+    broker.pause()?;
+    let sends = std::iter::repeat_with(|| producer.try_send("t", vec![0; 100]));
+    let accepted = sends.take(200).take_while(Result::is_ok).count();
+    let error = producer.try_send("t", vec![0; 100]).err().unwrap();
+    assert_eq!(
+        (error.kind(), error.recovery()),
+        (ErrorKind::Full, Recovery::Retry)
+    );
+    until("a request", || {
+        let waiting = producer.status().unwrap().partitions[0].waiting.clone();
+        waiting.unwrap().contains("to acknowledge")
+    });
+    assert!(producer.status()?.buffered_bytes <= 10_000);
+    let error = producer
+        .close(Duration::from_millis(50))
+        .wait()
+        .unwrap_err();
+    assert!(
+        error
+            .message()
+            .starts_with(&format!("{accepted} records were not")),
+        "{error}"
+    );
+    assert_eq!(error.outcome(), client::Outcome::Unknown);
+    Ok(())
+}
+
+#[test]
+fn unreachable_cluster_is_named_in_the_timeout() -> Outcome {
+    let broker = Broker::new()?;
+    broker.stop()?;
+    let producer = producer(&broker).set("max.block.ms", 0).build()?;
+    until("the cause", || {
+        let error = producer.send("t", "v").wait().err().unwrap();
+        assert_eq!(error.outcome(), client::Outcome::NotWritten);
+        error
+            .message()
+            .contains(&format!("{} refused", broker.bootstrap()))
+    });
+    Ok(())
+}
+
+#[test]
+fn producer_follows_a_recreated_topic() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    let (producer, admin) = (
+        producer(&broker).build()?,
+        Admin::builder(broker.bootstrap()).build()?,
+    );
+    producer.send("t", "old").wait()?.wait()?;
+    admin.run(DeleteTopic { topic: "t".into() }).wait()?;
+    admin.run(CreateTopic::new("t", 2)).wait()?;
+    for partition in [0, 1] {
+        let at = producer
+            .send("t", Message::new("new").partition(partition))
+            .wait()?
+            .wait()?;
+        assert_eq!((at.partition, at.offset), (partition, 0));
+    }
+    Ok(())
+}
+
+#[test]
+fn threads_share_a_producer_and_keep_their_own_order() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    let producer = producer(&broker).set("buffer.memory", 4_096).build()?;
+    std::thread::scope(|scope| {
+        for thread in ["a", "b", "c"] {
+            let values: Vec<_> = numbers(1_000)
+                .iter()
+                .map(|it| format!("{thread}{it}"))
+                .collect();
+            let producer = &producer;
+            scope.spawn(move || assert!(send_all(producer, "t", &values).unwrap().is_sorted()));
+        }
+    });
+    let mut values = stored(&broker, "t");
+    values.sort();
+    values.dedup();
+    assert_eq!(values.len(), 3_000);
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! Transactions and the exactly-once loop.
+
+use std::time::Duration;
+
+use ottla::client::{self, Blocking, Consumer, Ended, Producer, Recovery};
+use ottla::{Broker, Message, RecordState, Requests};
+
+use super::{Outcome, batch, member, numbers, producer, until, values};
+
+fn committed(broker: &Broker) -> Vec<String> {
+    let records = broker.read("out").unwrap().map(Result::unwrap);
+    let records = records.filter(|it| it.state == RecordState::Committed);
+    records.map(|it| it.value_text()).collect()
+}
+
+fn copy(consumer: &Consumer, producer: &Producer, most: usize) -> Result<Ended, client::Error> {
+    let batch = batch(consumer, most)?;
+    let transaction = producer.begin_with(consumer, &batch).wait()?;
+    for value in values(&batch) {
+        producer.send("out", value).wait()?;
+    }
+    transaction.commit().wait()
+}
+
+fn broker_with_input(count: usize) -> Result<Broker, ottla::Error> {
+    let broker = Broker::builder().topic("in", 1).topic("out", 1).start()?;
+    broker.produce_all("in", numbers(count).into_iter().map(Message::new))?;
+    Ok(broker)
+}
+
+#[test]
+fn each_input_is_copied_once_despite_lost_responses_and_rebalances() -> Outcome {
+    let broker = broker_with_input(12)?;
+    let consumer = member(&broker, "in").build()?;
+    let producer = producer(&broker)
+        .set("transactional.id", "copier")
+        .build()?;
+    for api in ["EndTxn", "Produce", "TxnOffsetCommit"] {
+        broker.lose_answer(api, Requests::next(1))?;
+        assert_eq!(copy(&consumer, &producer, 2)?, Ended::Committed);
+    }
+    broker.refuse("TxnOffsetCommit", "ILLEGAL_GENERATION", Requests::next(1))?;
+    assert_eq!(copy(&consumer, &producer, 2)?, Ended::Rebalanced);
+    broker.refuse("Produce", "INVALID_TXN_STATE", Requests::next(1))?;
+    assert_eq!(
+        copy(&consumer, &producer, 2).unwrap_err().recovery(),
+        Recovery::Abort
+    );
+    assert_eq!(copy(&consumer, &producer, 6)?, Ended::Committed);
+    until("the markers", || committed(&broker) == numbers(12));
+    Ok(())
+}
+
+#[test]
+fn commit_with_an_unknown_outcome_neither_loses_nor_repeats_records() -> Outcome {
+    let broker = broker_with_input(4)?;
+    let consumer = member(&broker, "in").build()?;
+    let producer = producer(&broker).set("transactional.id", "copier");
+    let producer = producer.set("default.api.timeout.ms", 2_000).build()?;
+    copy(&consumer, &producer, 1)?;
+    broker.refuse("EndTxn", "COORDINATOR_NOT_AVAILABLE", Requests::all())?;
+    let error = copy(&consumer, &producer, 1).unwrap_err();
+    assert_eq!(error.outcome(), client::Outcome::Unknown, "{error}");
+    broker.heal()?;
+    copy(&consumer, &producer, 2)?;
+    until("the markers", || committed(&broker) == numbers(4));
+    Ok(())
+}
+
+#[test]
+fn dropped_transaction_is_aborted_and_its_batch_is_read_again() -> Outcome {
+    let broker = broker_with_input(1)?;
+    let consumer = member(&broker, "in").build()?;
+    let producer = producer(&broker)
+        .set("transactional.id", "copier")
+        .build()?;
+    let transaction = producer
+        .begin_with(&consumer, &batch(&consumer, 1)?)
+        .wait()?;
+    producer.send("out", "dropped").wait()?.wait()?;
+    drop(transaction);
+    copy(&consumer, &producer, 1)?;
+    until("the markers", || committed(&broker) == ["0"]);
+    Ok(())
+}
+
+#[test]
+fn transaction_that_timed_out_does_not_commit() -> Outcome {
+    let broker = broker_with_input(0)?;
+    let producer = producer(&broker).set("transactional.id", "slow").build()?;
+    let transaction = producer.begin().wait()?;
+    producer.send("out", "late").wait()?.wait()?;
+    broker.advance(Duration::from_secs(120))?;
+    let error = transaction.commit().wait().unwrap_err();
+    assert_eq!(error.outcome(), client::Outcome::NotWritten, "{error}");
+    assert!(committed(&broker).is_empty());
+    Ok(())
+}
