@@ -141,7 +141,7 @@ impl Broker {
 
     fn on_command(&mut self, now: Now, command: BrokerCommand, fx: &mut Effects<Broker>) {
         match command {
-            BrokerCommand::Start(start) => self.on_start(start, fx),
+            BrokerCommand::Start(start) => self.on_start(now, start, fx),
             BrokerCommand::Stop { by } => self.on_stop(now, by, fx),
             BrokerCommand::Upkeep => self.command_shard(now, ShardCommand::Upkeep),
             BrokerCommand::RefreshEndOffsets => self.refresh_end_offsets(now),

@@ -22,7 +22,7 @@ use crate::quorum_contact::QuorumContact;
 const UNOPENED: Dir = Dir(u64::MAX);
 
 impl Broker {
-    pub(super) fn on_start(&mut self, start: Box<StartBroker>, fx: &mut Effects<Broker>) {
+    pub(super) fn on_start(&mut self, now: Now, start: Box<StartBroker>, fx: &mut Effects<Broker>) {
         assert!(matches!(self.state, NodeState::New), "a broker starts once");
         self.shard_fx = fx.inner();
         self.spare_fx = fx.inner();
@@ -72,6 +72,11 @@ impl Broker {
             fx,
         )));
         self.start = Some(start);
+        // These cannot wait until the node is ready: it may need the voter that has connected.
+        sometimes!(fx, "a connection arrived before the broker had started", if !self.early.is_empty());
+        for event in std::mem::take(&mut self.early) {
+            self.on_connection(now, event, fx);
+        }
     }
 
     pub(super) fn on_boot_done(
@@ -181,11 +186,7 @@ impl Broker {
         }
         self.state = NodeState::Serving;
         self.on_image(now, Arc::clone(&self.image));
-        sometimes!(fx, "a connection arrived before the broker had started", if !self.early.is_empty());
         self.front_mut().serve(now, fx);
-        for event in std::mem::take(&mut self.early) {
-            self.on_connection(now, event, fx);
-        }
         fx.reply(BrokerReply::Ready);
     }
 }

@@ -3,6 +3,7 @@
 
 mod controlled_shutdown;
 mod directories;
+mod early_connections;
 mod shutdown;
 mod snapshots;
 mod status_log;
@@ -79,7 +80,13 @@ impl World {
     }
 
     fn with(media: Media, seed: u64, start: StartBroker) -> World {
-        let mut world = World {
+        let mut world = World::unstarted(media, seed);
+        world.start(start);
+        world
+    }
+
+    fn unstarted(media: Media, seed: u64) -> World {
+        World {
             broker: Broker::new(),
             disk: Disk::over(media),
             underway: Underway::default(),
@@ -97,14 +104,16 @@ impl World {
             events: VecDeque::new(),
             held: None,
             moments: None,
-        };
+        }
+    }
+
+    fn start(&mut self, start: StartBroker) {
         if start.dirs.len() > 1 {
             for (dir, name) in start.dirs.iter().zip(&start.dir_names) {
-                world.disk.mount(*dir, name);
+                self.disk.mount(*dir, name);
             }
         }
-        world.step(Event::Command(BrokerCommand::Start(Box::new(start))));
-        world
+        self.step(Event::Command(BrokerCommand::Start(Box::new(start))));
     }
 
     fn step(&mut self, event: Event<Broker>) {
