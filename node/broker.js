@@ -1,25 +1,12 @@
 // The class Broker. index.d.ts documents it.
 
 const check = require('./arguments.js')
+const { KafkaError, fromNative } = require('./errors.js')
 const native = require('./native.js')
 const { unpack } = require('./records.js')
 
 const { integer, milliseconds, object, optional, parameters, requests, string, timeout } = check
 const node = optional(integer)
-
-class KafkaError extends Error {
-  constructor({ kind, code, message }) {
-    super(message)
-    this.name = 'KafkaError'
-    this.kind = kind
-    this.code = code
-  }
-}
-
-/** The native module reports a broker's error as JSON in the message. */
-function fromNative(error) {
-  return error.message?.startsWith('{"') ? new KafkaError(JSON.parse(error.message)) : error
-}
 
 /** Awaits a promise of the native module. */
 async function settled(promise) {

@@ -1,5 +1,10 @@
 /// <reference types="node" />
 
+export * from './client/admin.js'
+export * from './client/consumer.js'
+export * from './client/options.js'
+export * from './client/producer.js'
+
 /** A key, a value or a header value. A string is stored as UTF-8. */
 export type Data = string | Uint8Array
 
@@ -122,11 +127,15 @@ export interface AssignmentOptions extends WaitOptions {
   members?: number
 }
 
-/** A failed broker operation. A wrong argument is a `TypeError` or a `RangeError` instead. */
+/** A failed operation of a client or a broker. A wrong argument is a `TypeError` or a `RangeError` instead. */
 export class KafkaError extends Error {
-  readonly kind: 'invalid' | 'stopped' | 'kafka' | 'timed-out' | 'broken'
+  readonly kind: 'invalid' | 'stopped' | 'kafka' | 'timed-out' | 'broken' | 'network' | 'full'
   /** The Kafka error name, such as `TOPIC_ALREADY_EXISTS`, if the broker responded with one. */
   readonly code: string | null
+  /** Whether to repeat the call, abort the transaction and start another, or give up. */
+  readonly recovery: 'retry' | 'abort' | 'fatal'
+  /** Whether a client's failed write may have taken effect. */
+  readonly outcome: 'not-written' | 'unknown'
 }
 
 /**

@@ -1,3 +1,7 @@
-const { Broker, KafkaError } = require('./broker.js')
+const { Broker } = require('./broker.js')
+const { Admin } = require('./client/admin.js')
+const { Consumer } = require('./client/consumer.js')
+const { Producer } = require('./client/producer.js')
+const { KafkaError } = require('./errors.js')
 
-module.exports = { Broker, KafkaError }
+module.exports = { Admin, Broker, Consumer, KafkaError, Producer }

@@ -1,4 +1,4 @@
 import ottla from './index.js'
 
-export const { Broker, KafkaError } = ottla
+export const { Admin, Broker, Consumer, KafkaError, Producer } = ottla
 export default ottla

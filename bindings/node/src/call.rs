@@ -37,9 +37,19 @@ where
     })
 }
 
-/// Encodes an error for `node/index.js`, which turns it into a `KafkaError`.
+/// Encodes an error for `node/errors.js`, which turns it into a `KafkaError`.
 pub fn to_js_error(error: &ottla::Error) -> Error {
-    let (kind, code) = (error.kind().name(), error.code());
-    let fields = json!({ "kind": kind, "code": code, "message": error.to_string() });
-    Error::from_reason(fields.to_string())
+    Error::from_reason(error_json(error))
+}
+
+/// The fields of a `KafkaError`, as JSON.
+pub fn error_json(error: &ottla::Error) -> String {
+    let fields = json!({
+        "kind": error.kind().name(),
+        "code": error.code(),
+        "message": error.to_string(),
+        "recovery": error.recovery().name(),
+        "outcome": error.outcome().name(),
+    });
+    fields.to_string()
 }

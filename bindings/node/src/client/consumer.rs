@@ -1,0 +1,295 @@
+//! The native class behind `Consumer`. Waiting and taking are separate calls, so that a cancelled
+//! wait loses no records.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use napi::Env;
+use napi::bindgen_prelude::{Buffer, BufferSlice};
+use napi_derive::napi;
+use ottla::client::{self, Batch, Blocking, Builder, Error, Polled, Rebalance, Start};
+
+use super::fetched::pack;
+use super::handle::{Detached, Handle, status_json};
+use super::task::{Task, js, timeout};
+use super::wakeup::Wakeup;
+use crate::values::{Pair, TopicPartition};
+
+/// Consecutive records of one partition in a batch.
+#[napi(object)]
+pub struct Slice {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The number of records.
+    pub count: u32,
+}
+
+/// The result of a poll.
+#[napi(object, object_from_js = false)]
+#[derive(Default)]
+pub struct Taken {
+    /// `records`, `empty`, `stopped`, or the name of a rebalance callback.
+    pub kind: String,
+    /// The partitions of a rebalance.
+    pub partitions: Option<Vec<TopicPartition>>,
+    /// The partitions of the records.
+    pub slices: Option<Vec<Slice>>,
+    /// The records, in the format of `fetched.rs`.
+    pub packed: Option<Buffer>,
+}
+
+/// A partition with a position.
+#[napi(object)]
+pub struct Target {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// A [`Start`], as JSON.
+    pub start: String,
+}
+
+/// An offset to commit.
+#[napi(object)]
+pub struct PartitionOffset {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The offset of the next record.
+    pub offset: i64,
+}
+
+/// A consumer.
+#[napi]
+pub struct Consumer {
+    handle: Handle<client::Consumer>,
+    /// The last batch. Keeping it here frees its buffers without waiting for garbage collection.
+    batch: Batch,
+}
+
+impl Consumer {
+    /// The consumer and its last batch, for a transaction.
+    pub(super) fn input(&self) -> napi::Result<(Rc<Detached<client::Consumer>>, Batch)> {
+        Ok((self.handle.client()?, self.batch.clone()))
+    }
+
+    fn records(&self, env: &Env) -> napi::Result<Taken> {
+        let packed = BufferSlice::copy_from(env, pack(&self.batch).map_err(js)?)?;
+        let slices = self.batch.slices().iter().map(|slice| Slice {
+            topic: slice.chunk().partition().topic.to_string(),
+            partition: slice.chunk().partition().partition,
+            count: slice.entries().len() as u32,
+        });
+        Ok(Taken {
+            slices: Some(slices.collect()),
+            packed: Some(packed.into_buffer(env)?),
+            ..taken("records")
+        })
+    }
+}
+
+#[napi]
+impl Consumer {
+    /// Starts the consumer. It returns rebalances if it `listens`.
+    #[napi(constructor)]
+    pub fn new(
+        env: &Env,
+        wakeup: &Wakeup,
+        servers: String,
+        settings: Vec<Pair>,
+        listens: bool,
+    ) -> napi::Result<Consumer> {
+        let mut builder = client::Consumer::builder(&servers);
+        if listens {
+            builder = builder.listen_for_rebalances();
+        }
+        let build = Builder::<client::Consumer>::build;
+        Ok(Consumer {
+            handle: Handle::start(env, wakeup, (builder, settings), build)?,
+            batch: Batch::default(),
+        })
+    }
+
+    /// `max.poll.records`.
+    #[napi]
+    pub fn max_poll_records(&self) -> napi::Result<u32> {
+        let most = self.handle.client()?.max_poll_records();
+        Ok(u32::try_from(most).unwrap_or(u32::MAX))
+    }
+
+    /// Finishes the last records, and takes up to `most` more without waiting.
+    #[napi]
+    pub fn take(&mut self, env: &Env, most: u32) -> napi::Result<Taken> {
+        let consumer = self.handle.client()?;
+        let (kind, partitions) = match consumer.try_poll(most as usize).map_err(js)? {
+            Some(Polled::Records(batch)) => {
+                self.batch = batch;
+                let records = self.records(env);
+                if records.is_err() {
+                    self.put_back(0)?;
+                }
+                return records;
+            }
+            Some(Polled::Rebalance(Rebalance::Assigned(all))) => ("onAssigned", all),
+            Some(Polled::Rebalance(Rebalance::Revoked(all))) => ("onRevoked", all),
+            Some(Polled::Rebalance(Rebalance::Lost(all))) => ("onLost", all),
+            None if consumer.is_stopped().map_err(js)? => return Ok(taken("stopped")),
+            None => return Ok(taken("empty")),
+        };
+        Ok(Taken {
+            partitions: Some(to_js(&partitions)),
+            ..taken(kind)
+        })
+    }
+
+    /// Resolves to whether `take` may return something, or to false after the timeout.
+    #[napi]
+    pub fn readable(&self, ms: f64) -> napi::Result<Task> {
+        let consumer = self.handle.client()?;
+        let readable = async move { Ok(consumer.readable(timeout(ms)).await?.to_string()) };
+        Ok(Task::new(self.handle.waker(), readable))
+    }
+
+    /// Marks the records that were taken and not put back as finished.
+    #[napi]
+    pub fn finish(&self) -> napi::Result<()> {
+        // With a timeout of zero, the first poll completes the future.
+        let finished = self.handle.client()?.readable(Duration::ZERO).wait();
+        finished.map(drop).map_err(js)
+    }
+
+    /// Takes back the records of the last batch from `index` on.
+    #[napi]
+    pub fn put_back(&self, index: u32) -> napi::Result<()> {
+        let unread = self.batch.after(index as usize);
+        self.handle.client()?.put_back(&unread).map_err(js)
+    }
+
+    /// Ends the current and all later polls.
+    #[napi]
+    pub fn stop(&self) -> napi::Result<()> {
+        self.handle.client()?.stop().map_err(js)
+    }
+
+    /// Replaces the subscription.
+    #[napi]
+    pub fn subscribe(&self, topics: Vec<String>) -> napi::Result<()> {
+        let topics = topics.iter().map(String::as_str);
+        self.handle.client()?.subscribe(topics).map_err(js)
+    }
+
+    /// Replaces the assignment.
+    #[napi]
+    pub fn assign(&self, targets: Vec<Target>) -> napi::Result<()> {
+        let targets: napi::Result<Vec<_>> = targets.iter().map(parse_target).collect();
+        self.handle.client()?.assign(targets?).map_err(js)
+    }
+
+    /// The assigned partitions.
+    #[napi]
+    pub fn assignment(&self) -> napi::Result<Vec<TopicPartition>> {
+        Ok(to_js(&self.handle.client()?.assignment().map_err(js)?))
+    }
+
+    /// Waits until the group is stable and all positions are known.
+    #[napi]
+    pub fn ready(&self, ms: f64) -> napi::Result<Task> {
+        let consumer = self.handle.client()?;
+        let ready = async move { consumer.ready(timeout(ms)).await };
+        Ok(Task::unit(self.handle.waker(), ready))
+    }
+
+    /// Resolves to the offset of the partition's next record.
+    #[napi]
+    pub fn position(&self, partition: TopicPartition) -> napi::Result<Task> {
+        let (consumer, id) = (self.handle.client()?, from_js(&partition));
+        let position = async move { Ok(consumer.position(&id).await?.to_string()) };
+        Ok(Task::new(self.handle.waker(), position))
+    }
+
+    /// Moves the position of a partition.
+    #[napi]
+    pub fn seek(&self, target: Target) -> napi::Result<()> {
+        let (id, start) = parse_target(&target)?;
+        self.handle.client()?.seek(&id, start).map_err(js)
+    }
+
+    /// Pauses partitions.
+    #[napi]
+    pub fn pause(&self, partitions: Vec<TopicPartition>) -> napi::Result<()> {
+        let ids: Vec<_> = partitions.iter().map(from_js).collect();
+        self.handle.client()?.pause(&ids).map_err(js)
+    }
+
+    /// Resumes partitions.
+    #[napi]
+    pub fn resume(&self, partitions: Vec<TopicPartition>) -> napi::Result<()> {
+        let ids: Vec<_> = partitions.iter().map(from_js).collect();
+        self.handle.client()?.resume(&ids).map_err(js)
+    }
+
+    /// Commits these offsets, or else the positions.
+    #[napi]
+    pub fn commit(&self, offsets: Option<Vec<PartitionOffset>>) -> napi::Result<Task> {
+        let (consumer, waker) = (self.handle.client()?, self.handle.waker());
+        let Some(offsets) = offsets else {
+            return Ok(Task::unit(waker, consumer.commit()));
+        };
+        let offsets = offsets.iter().map(|it| {
+            let id = client::TopicPartition::new(it.topic.as_str(), it.partition);
+            (id, it.offset.into())
+        });
+        let commit = consumer.commit_offsets(offsets.collect());
+        Ok(Task::unit(waker, commit))
+    }
+
+    /// The status, as JSON.
+    #[napi]
+    pub fn status(&self) -> napi::Result<String> {
+        status_json(self.handle.client()?.status())
+    }
+
+    /// Commits the finished records and leaves the group.
+    #[napi]
+    pub fn close(&self, ms: f64) -> napi::Result<Task> {
+        let consumer = self.handle.client()?;
+        let close = async move { consumer.close(timeout(ms)).await };
+        Ok(Task::unit(self.handle.waker(), close))
+    }
+
+    /// Frees the closed consumer.
+    #[napi]
+    pub fn release(&mut self) {
+        self.batch = Batch::default();
+        self.handle.release();
+    }
+}
+
+fn taken(kind: &str) -> Taken {
+    Taken {
+        kind: kind.into(),
+        ..Taken::default()
+    }
+}
+
+fn from_js(id: &TopicPartition) -> client::TopicPartition {
+    client::TopicPartition::new(id.topic.as_str(), id.partition)
+}
+
+fn to_js(ids: &[client::TopicPartition]) -> Vec<TopicPartition> {
+    let ids = ids.iter().map(|id| TopicPartition {
+        topic: id.topic.to_string(),
+        partition: id.partition,
+    });
+    ids.collect()
+}
+
+fn parse_target(target: &Target) -> napi::Result<(client::TopicPartition, Start)> {
+    let start = serde_json::from_str(&target.start)
+        .map_err(|why| js(Error::invalid(format!("invalid start position: {why}"))))?;
+    let id = client::TopicPartition::new(target.topic.as_str(), target.partition);
+    Ok((id, start))
+}

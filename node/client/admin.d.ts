@@ -1,0 +1,146 @@
+import type { Settings } from '../index.js'
+import type { ClientOptions, PartitionOffset, Servers, SignalOptions, Status, TopicPartition } from './options.js'
+
+export interface ClusterDescription {
+  clusterId: string
+  brokers: { id: number; host: string; port: number; rack: string | null }[]
+}
+
+export interface TopicDescription {
+  name: string
+  id: string
+  internal: boolean
+  /** The first replica is the preferred leader. */
+  partitions: { partition: number; leader: number | null; replicas: number[]; isr: number[] }[]
+}
+
+export interface CreateTopicRequest {
+  topic: string
+  /** By default, the broker chooses this and the replication factor. */
+  partitions?: number
+  replicationFactor?: number
+  /** The replicas of each partition, instead of the two fields above. */
+  assignment?: readonly (readonly number[])[]
+  configs?: Settings
+  validateOnly?: boolean
+}
+
+/** `cluster` stands for the dynamic defaults of all brokers. */
+export type ConfigResource = { topic: string } | { broker: number } | 'cluster'
+
+export interface ConfigEntry {
+  name: string
+  /** `null` if it is not set or is sensitive. */
+  value: string | null
+  source: 'topic' | 'broker' | 'cluster' | 'file' | 'default' | 'unknown'
+  readOnly: boolean
+  sensitive: boolean
+}
+
+export interface GroupListing {
+  group: string
+  /** A Kafka group state, such as `Stable` or `Empty`. */
+  state: string
+  protocolType: string
+}
+
+export interface GroupDescription extends GroupListing {
+  /** The assignor in use. */
+  protocol: string
+  coordinator: number
+  members: { memberId: string; instanceId: string | null; clientId: string; host: string; partitions: TopicPartition[] }[]
+}
+
+export interface Reassignment extends TopicPartition {
+  /** The current replicas, including `adding` and `removing`. */
+  replicas: number[]
+  adding: number[]
+  removing: number[]
+}
+
+export interface TransactionListing {
+  transactionalId: string
+  producerId: number
+  /** A Kafka transaction state, such as `Ongoing` or `CompleteCommit`. */
+  state: string
+}
+
+export interface TransactionDescription extends TransactionListing {
+  producerEpoch: number
+  timeoutMs: number
+  startTimeMs: number | null
+  partitions: TopicPartition[]
+}
+
+export interface ProducerDescription {
+  producerId: number
+  producerEpoch: number
+  lastSequence: number
+  lastTimestamp: number
+  coordinatorEpoch: number
+  /** The first offset of its open transaction. */
+  transactionStartOffset: number | null
+}
+
+/**
+ * Manages topics, configs, groups, reassignments and transactions. Each call is retried for up to
+ * `defaultApiTimeoutMs`. A signal ends only the wait: the operation may still take effect.
+ */
+export class Admin {
+  /** Returns immediately and connects in the background. */
+  constructor(servers: Servers, options?: ClientOptions)
+
+  describeCluster(request?: Record<string, never>, options?: SignalOptions): Promise<ClusterDescription>
+  /** Elects the preferred leaders of the partitions, or of all. `unclean` can lose records. */
+  electLeaders(request?: { partitions?: readonly TopicPartition[]; unclean?: boolean }, options?: SignalOptions): Promise<TopicPartition[]>
+  /** Starts to move a partition. `replicas: null` cancels that. */
+  reassignPartition(request: TopicPartition & { replicas: readonly number[] | null }, options?: SignalOptions): Promise<void>
+  listReassignments(request?: Record<string, never>, options?: SignalOptions): Promise<Reassignment[]>
+
+  listTopics(request?: { internal?: boolean }, options?: SignalOptions): Promise<TopicDescription[]>
+  describeTopic(request: { topic: string }, options?: SignalOptions): Promise<TopicDescription>
+  createTopic(request: CreateTopicRequest, options?: SignalOptions): Promise<void>
+  deleteTopic(request: { topic: string }, options?: SignalOptions): Promise<void>
+  /** `partitions` is the new total. */
+  createPartitions(request: { topic: string; partitions: number }, options?: SignalOptions): Promise<void>
+  /** The offset is -1 if no record is as new as the timestamp. With `readCommitted`, `latest` stops before open transactions. */
+  listOffsets(
+    request: { topic: string; at: 'earliest' | 'latest' | { timestamp: number | Date }; readCommitted?: boolean },
+    options?: SignalOptions,
+  ): Promise<PartitionOffset[]>
+  /** Deletes the records before these offsets, or all for -1. Resolves to the log start offsets. */
+  deleteRecords(request: { before: readonly PartitionOffset[] }, options?: SignalOptions): Promise<PartitionOffset[]>
+
+  describeConfigs(request: { resource: ConfigResource }, options?: SignalOptions): Promise<ConfigEntry[]>
+  /** Changes only the given configs. `null` restores a default. */
+  alterConfigs(
+    request: { resource: ConfigResource; configs: Record<string, string | number | boolean | null>; validateOnly?: boolean },
+    options?: SignalOptions,
+  ): Promise<void>
+
+  listGroups(request?: Record<string, never>, options?: SignalOptions): Promise<GroupListing[]>
+  describeGroup(request: { group: string }, options?: SignalOptions): Promise<GroupDescription>
+  deleteGroup(request: { group: string }, options?: SignalOptions): Promise<void>
+  /** Removes a static member. */
+  removeMember(request: { group: string; instanceId: string }, options?: SignalOptions): Promise<void>
+  /** `requireStable` waits for the outcome of transactions that have offsets for the group. */
+  listGroupOffsets(request: { group: string; requireStable?: boolean }, options?: SignalOptions): Promise<PartitionOffset[]>
+  alterGroupOffsets(request: { group: string; offsets: readonly PartitionOffset[] }, options?: SignalOptions): Promise<void>
+  deleteGroupOffsets(request: { group: string; partitions: readonly TopicPartition[] }, options?: SignalOptions): Promise<void>
+
+  listTransactions(request?: Record<string, never>, options?: SignalOptions): Promise<TransactionListing[]>
+  describeTransaction(request: { transactionalId: string }, options?: SignalOptions): Promise<TransactionDescription>
+  /** Fences the current producer of a transactional id, which aborts its transaction. */
+  fenceProducer(request: { transactionalId: string }, options?: SignalOptions): Promise<void>
+  describeProducers(request: TopicPartition, options?: SignalOptions): Promise<ProducerDescription[]>
+  /** Aborts a hanging transaction in one partition. `describeProducers` gives the arguments. */
+  abortTransaction(
+    request: TopicPartition & { producerId: number; producerEpoch: number; coordinatorEpoch: number },
+    options?: SignalOptions,
+  ): Promise<void>
+
+  status(): Status
+  /** Fails the calls that are still running, and closes the connections. */
+  close(): Promise<void>
+  [Symbol.asyncDispose](): Promise<void>
+}

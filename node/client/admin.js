@@ -1,0 +1,99 @@
+// The class Admin. admin.d.ts documents it.
+
+const check = require('../arguments.js')
+const { KafkaError } = require('../errors.js')
+const native = require('../native.js')
+const { Link, camelCase, disposeWith } = require('./link.js')
+const { clientOptions, list, signalOptions, start, topicPartition } = require('./options.js')
+
+const OPERATIONS = [
+  'abort_transaction',
+  'alter_configs',
+  'alter_group_offsets',
+  'create_partitions',
+  'create_topic',
+  'delete_group',
+  'delete_group_offsets',
+  'delete_records',
+  'delete_topic',
+  'describe_cluster',
+  'describe_configs',
+  'describe_group',
+  'describe_producers',
+  'describe_topic',
+  'describe_transaction',
+  'elect_leaders',
+  'fence_producer',
+  'list_group_offsets',
+  'list_groups',
+  'list_offsets',
+  'list_reassignments',
+  'list_topics',
+  'list_transactions',
+  'reassign_partition',
+  'remove_member',
+]
+
+const snakeCase = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)
+
+/** Config values become strings, and `null` restores a default. */
+function configs(name, value) {
+  if (!check.isObject(value)) check.reject(name, 'an object', value)
+  const text = (key, it) => (it === null ? null : check.settings(name, { [key]: it })[0].value)
+  return Object.fromEntries(Object.entries(value).map(([key, it]) => [key, text(key, it)]))
+}
+
+/** The native module validates the fields. These need a conversion first. */
+const CONVERSIONS = new Map([
+  ['configs', configs],
+  ['at', start],
+  ['partitions', (name, value) => (Array.isArray(value) ? list(topicPartition)(name, value) : value)],
+])
+
+function request(name, value = {}) {
+  if (!check.isObject(value)) check.reject(name, 'an object', value)
+  const fields = Object.entries(value).filter(([, it]) => it !== undefined)
+  const converted = fields.map(([key, it]) => [snakeCase(key), CONVERSIONS.has(key) ? CONVERSIONS.get(key)(`${name}.${key}`, it) : it])
+  // JSON would turn NaN into null, which means "use the default".
+  const finite = (key, it) => (typeof it === 'number' && !Number.isFinite(it) ? check.reject(`${name}.${camelCase(key)}`, 'an integer', it) : it)
+  return JSON.stringify(Object.fromEntries(converted), finite)
+}
+
+/** Rewrites an error about the JSON arguments to use the caller's names. */
+function inJavaScriptTerms(error) {
+  if (error.kind !== 'invalid' || !error.message.startsWith('invalid arguments for ')) return error
+  const message = error.message.replace(/ at line \d+ column \d+$/, '').replace(/^[^:]+|`\w+`/g, camelCase)
+  return new KafkaError({ ...error, message })
+}
+
+class Admin {
+  #link
+
+  constructor(...given) {
+    const { logger, servers, settings } = clientOptions('Admin', given)
+    this.#link = new Link(logger, (wakeup) => new native.Admin(wakeup, servers, settings))
+  }
+
+  static {
+    for (const operation of OPERATIONS) {
+      const name = camelCase(operation)
+      const value = async function (...given) {
+        const [json, { signal }] = check.parameters(name, given, { request, options: signalOptions })
+        return this.#link.run((admin) => admin.run(operation, json), signal).catch((error) => Promise.reject(inJavaScriptTerms(error)))
+      }
+      Object.defineProperty(Admin.prototype, name, { value, writable: true, configurable: true })
+    }
+  }
+
+  status() {
+    return this.#link.status()
+  }
+
+  async close() {
+    return this.#link.close(() => this.#link.run((admin) => admin.close()))
+  }
+}
+
+disposeWith(Admin, Admin.prototype.close)
+
+module.exports = { Admin }

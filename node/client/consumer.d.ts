@@ -1,0 +1,101 @@
+import type { ConsumerSettings, PartitionOffset, Servers, SignalOptions, Start, Status, TimeoutOptions, TopicPartition } from './options.js'
+
+export interface Assignment extends TopicPartition {
+  /** The default is `committed`. */
+  start?: Start
+}
+
+/** The loop calls and awaits a rebalance callback between records. An error ends the loop. */
+export type RebalanceCallback = (partitions: TopicPartition[]) => unknown
+
+export interface ConsumerOptions extends ConsumerSettings {
+  /** The same as `groupId`. */
+  group?: string
+  /** The topics to subscribe to, which needs a group. */
+  topics?: readonly string[]
+  /** The partitions to read without joining a group. */
+  assign?: readonly Assignment[]
+  /** Runs before the first record of these partitions. */
+  onAssigned?: RebalanceCallback
+  /** Runs before these partitions are given up. Their offsets can still be committed. */
+  onRevoked?: RebalanceCallback
+  /** Another member may already own these partitions, so it is too late to commit. */
+  onLost?: RebalanceCallback
+}
+
+/**
+ * A fetched record. Its buffers are views of one buffer for the whole batch, so copy those that you
+ * retain for long. `key`, `value` and the headers are getters, which `{ ...record }` does not copy.
+ */
+export interface ConsumerRecord extends Readonly<PartitionOffset> {
+  /** Milliseconds since the epoch. */
+  readonly timestamp: number
+  readonly key: Buffer | null
+  /** `null` is a tombstone. */
+  readonly value: Buffer | null
+  /** The last value of each header. */
+  readonly headers: Record<string, Buffer | null>
+  /** All headers, in their original order. */
+  readonly headerList: [string, Buffer | null][]
+}
+
+declare const fromConsumer: unique symbol
+
+/** The records of one poll, in offset order within each partition. It is never empty. */
+export interface Batch extends ReadonlyArray<ConsumerRecord> {
+  readonly [fromConsumer]: true
+}
+
+export interface BatchOptions extends SignalOptions {
+  /** The default is `maxPollRecords`. */
+  maxRecords?: number
+}
+
+export interface PollOptions extends BatchOptions {
+  /** Milliseconds until the poll resolves to `null`. By default, it waits without a limit. */
+  timeout?: number
+}
+
+/**
+ * Reads records, as a member of a group or from assigned partitions. A record is finished when the
+ * application asks for more, and only finished records are committed automatically. Only one loop may
+ * read at a time. The consumer keeps the process alive only while a call is waiting.
+ */
+export class Consumer implements AsyncIterable<ConsumerRecord> {
+  /** Returns immediately and connects in the background. */
+  constructor(servers: Servers, options?: ConsumerOptions)
+  /** The same as `records()`. */
+  [Symbol.asyncIterator](): AsyncIterableIterator<ConsumerRecord>
+  /** Iterates over single records until `stop` or `close`. */
+  records(options?: SignalOptions): AsyncIterableIterator<ConsumerRecord>
+  /** Iterates over batches until `stop` or `close`. */
+  batches(options?: BatchOptions): AsyncIterableIterator<Batch>
+  /** Resolves to the next batch, or to `null` after the timeout, `stop` or `close`. */
+  poll(options?: PollOptions): Promise<Batch | null>
+  /** Ends the loop when it next asks for records, so that `close` commits all that it has processed. */
+  stop(): void
+  /** Joins the group with these topics, or replaces the subscription. */
+  subscribe(topics: readonly string[]): void
+  /** Reads exactly these partitions, without joining a group. */
+  assign(partitions: readonly Assignment[]): void
+  assignment(): TopicPartition[]
+  /** Waits until the group is stable and all positions are known. */
+  ready(options?: number | (TimeoutOptions & SignalOptions)): Promise<void>
+  /** The offset of the next record that the consumer returns from the partition. */
+  position(partition: TopicPartition, options?: SignalOptions): Promise<number>
+  seek(partition: TopicPartition, to: Start): void
+  pause(partitions: readonly TopicPartition[]): void
+  resume(partitions: readonly TopicPartition[]): void
+  /**
+   * Commits all records returned so far, including the current record or batch. With `offsets`, it
+   * commits those instead: each is the offset of the next record to read.
+   */
+  commit(offsets?: readonly PartitionOffset[], options?: SignalOptions): Promise<void>
+  status(): Status
+  /** Commits the finished records, leaves the group and closes the connections. It ends by the timeout. */
+  close(options?: number | TimeoutOptions): Promise<void>
+  [Symbol.asyncDispose](): Promise<void>
+}
+
+// Without this, a declaration file also exports `fromConsumer`.
+export {}

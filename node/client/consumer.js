@@ -1,0 +1,243 @@
+// The class Consumer and its iterators. consumer.d.ts documents them.
+
+const { object, optional, parameters, positive, reject, string, timeout } = require('../arguments.js')
+const { closed, invalid } = require('../errors.js')
+const native = require('../native.js')
+const { Link, disposeWith } = require('./link.js')
+const options = require('./options.js')
+const { Reader } = require('./reader.js')
+
+const { callback, list, signal, signalOptions, topicPartition } = options
+
+const FOREVER = Number.POSITIVE_INFINITY
+
+const topics = list(string)
+const partitions = list(topicPartition)
+const batchOptions = object({ maxRecords: optional(positive), signal })
+const pollOptions = object({ maxRecords: optional(positive), signal, timeout: optional(timeout) })
+
+const assignment = object({ topic: string, partition: (_, value) => value, start: optional(options.start) })
+const target = (id, start = 'committed') => ({ ...id, start: JSON.stringify(start) })
+const targets = list((name, value) => target(topicPartition(name, value), assignment(name, value).start))
+const offsets = list((name, value) => ({ ...topicPartition(name, value), offset: options.offset(`${name}.offset`, value.offset) }))
+
+const CONSUMER_OPTIONS = {
+  group: optional(string),
+  topics: optional(topics),
+  assign: optional(targets),
+  onAssigned: optional(callback),
+  onRevoked: optional(callback),
+  onLost: optional(callback),
+}
+
+/** The link and the reader that each batch came from. */
+const sources = new WeakMap()
+
+/** Validates a batch for a transaction, and returns its native consumer. */
+function consumerOf(name, batch) {
+  const source = sources.get(batch) ?? reject(name, 'an array from consumer.batches() or consumer.poll(), not a copy', batch)
+  if (source.reader.batch !== batch) throw invalid("a transaction needs the consumer's latest batch, but it has returned more records since")
+  return source.link.client
+}
+
+/** One loop over a consumer. Unlike a generator, it can be ended while it waits. */
+class Iteration {
+  #controller = new AbortController()
+  #signal
+  #tryNext
+  #next
+  #onEnd
+  #isDone = false
+  #abort = () => this.#controller.abort(this.#signal.reason)
+
+  constructor(signal, { tryNext, next, onEnd }) {
+    this.#signal = signal
+    this.#tryNext = tryNext
+    this.#next = next
+    this.#onEnd = onEnd
+    if (signal?.aborted) this.#abort()
+    else signal?.addEventListener('abort', this.#abort)
+  }
+
+  [Symbol.asyncIterator]() {
+    return this
+  }
+
+  next() {
+    if (this.#isDone) return this.return()
+    const value = this.#signal?.aborted ? undefined : this.#tryNext?.()
+    return value === undefined ? this.#wait() : Promise.resolve({ value, done: false })
+  }
+
+  async #wait() {
+    try {
+      const value = await this.#next(this.#controller.signal)
+      if (value !== null) return { value, done: false }
+    } catch (error) {
+      if (error !== RETURNED) {
+        await this.return()
+        throw error
+      }
+    }
+    return this.return()
+  }
+
+  async return() {
+    if (!this.#isDone) {
+      this.#isDone = true
+      this.#signal?.removeEventListener('abort', this.#abort)
+      this.#controller.abort(RETURNED)
+      this.#onEnd()
+    }
+    return { value: undefined, done: true }
+  }
+}
+
+/** The reason for ending a wait whose loop has ended. */
+const RETURNED = Symbol('returned')
+
+class Consumer {
+  #link
+  #reader
+  #isIterating = false
+
+  constructor(...given) {
+    const { logger, servers, settings, group, topics, assign, ...callbacks } = options.clientOptions('Consumer', given, CONSUMER_OPTIONS)
+    if (topics && assign) throw new TypeError('options has both topics and assign: a consumer either joins a group or is assigned partitions')
+    if (group !== undefined) settings.push({ name: 'group.id', value: group })
+    const listens = Object.values(callbacks).some(Boolean)
+    this.#link = new Link(logger, (wakeup) => {
+      const consumer = new native.Consumer(wakeup, servers, settings, listens)
+      try {
+        if (topics) consumer.subscribe(topics)
+        if (assign) consumer.assign(assign)
+      } catch (error) {
+        consumer.release()
+        throw error
+      }
+      return consumer
+    })
+    this.#reader = new Reader(this.#link, callbacks)
+  }
+
+  #checkIdle() {
+    if (this.#link.isClosed) throw closed()
+    if (this.#isIterating) throw invalid('another loop is iterating over the consumer: only one may do so at a time')
+  }
+
+  #iterate(signal, tryNext, next) {
+    this.#checkIdle()
+    this.#isIterating = true
+    const onEnd = () => {
+      this.#isIterating = false
+      this.#reader.putBack()
+    }
+    return new Iteration(signal, { tryNext, next, onEnd })
+  }
+
+  async #batch(most, timeout, signal) {
+    const batch = await this.#reader.nextBatch(most, timeout, signal)
+    if (batch !== null) sources.set(batch, { link: this.#link, reader: this.#reader })
+    return batch
+  }
+
+  [Symbol.asyncIterator]() {
+    return this.records()
+  }
+
+  records(...given) {
+    const [{ signal }] = parameters('records', given, { options: signalOptions })
+    const reader = this.#reader
+    return this.#iterate(
+      signal,
+      () => reader.tryRecord(),
+      (signal) => reader.nextRecord(signal),
+    )
+  }
+
+  batches(...given) {
+    const [{ maxRecords, signal }] = parameters('batches', given, { options: batchOptions })
+    return this.#iterate(signal, undefined, (signal) => this.#batch(maxRecords, FOREVER, signal))
+  }
+
+  async poll(...given) {
+    const [{ maxRecords, timeout = FOREVER, signal }] = parameters('poll', given, { options: pollOptions })
+    this.#checkIdle()
+    return this.#batch(maxRecords, timeout, signal)
+  }
+
+  /** Calls a native method that depends on the positions, or changes them. */
+  #call(method, given, checks) {
+    const checked = parameters(method, given, checks)
+    this.#reader.putBack()
+    this.#link.call((consumer) => consumer[method](...checked))
+  }
+
+  subscribe(...given) {
+    this.#call('subscribe', given, { topics })
+  }
+
+  assign(...given) {
+    this.#call('assign', given, { partitions: targets })
+  }
+
+  pause(...given) {
+    this.#call('pause', given, { partitions })
+  }
+
+  resume(...given) {
+    this.#call('resume', given, { partitions })
+  }
+
+  seek(...given) {
+    const [partition, to] = parameters('seek', given, { partition: topicPartition, to: options.start })
+    this.#reader.putBack()
+    this.#link.call((consumer) => consumer.seek(target(partition, to)))
+  }
+
+  stop() {
+    if (!this.#link.isClosed) this.#call('stop', [], {})
+  }
+
+  assignment() {
+    return this.#link.call((consumer) => consumer.assignment())
+  }
+
+  async ready(...given) {
+    const [{ timeout, signal }] = parameters('ready', given, { options: options.waitOptions })
+    await this.#link.run((consumer) => consumer.ready(timeout), signal)
+  }
+
+  async position(...given) {
+    const [partition, { signal }] = parameters('position', given, { partition: topicPartition, options: signalOptions })
+    this.#reader.putBack()
+    return this.#link.run((consumer) => consumer.position(partition), signal)
+  }
+
+  async commit(...given) {
+    const [chosen, { signal }] = parameters('commit', given, { offsets: optional(offsets), options: signalOptions })
+    signal?.throwIfAborted()
+    this.#reader.beforeCommit()
+    await this.#link.run((consumer) => consumer.commit(chosen), signal)
+  }
+
+  status() {
+    this.#reader.putBack()
+    return this.#link.status()
+  }
+
+  async close(...given) {
+    const [{ timeout }] = parameters('close', given, { options: options.closeOptions })
+    return this.#link.close(async () => {
+      try {
+        this.#reader.beforeClose()
+      } finally {
+        await this.#link.run((consumer) => consumer.close(timeout))
+      }
+    })
+  }
+}
+
+disposeWith(Consumer, Consumer.prototype.close)
+
+module.exports = { Consumer, consumerOf }

@@ -1,0 +1,140 @@
+// Connects one native client to the event loop. The client's thread calls back when anything may
+// have changed, and the link then polls the native tasks that callers are waiting for.
+
+const { attempt, closed } = require('../errors.js')
+const native = require('../native.js')
+const { LEVELS } = require('./options.js')
+
+const camelCase = (name) => name.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase())
+
+function camelCaseKeys(value) {
+  if (Array.isArray(value)) return value.map(camelCaseKeys)
+  if (typeof value !== 'object' || value === null) return value
+  return Object.fromEntries(Object.entries(value).map(([key, it]) => [camelCase(key), camelCaseKeys(it)]))
+}
+
+class Link {
+  /** The native client. */
+  client
+  /** Runs before the tasks are polled. */
+  onWake = () => {}
+  #wakeup
+  #logger
+  /** Functions that poll one task each. */
+  #waiting = new Set()
+  #isBusy = false
+  #keepsAlive = false
+  #closing
+  #lastStatus
+
+  /** `start` creates the native client. */
+  constructor(logger, start) {
+    this.#logger = logger
+    const levels = LEVELS.filter((level) => logger[level])
+    this.#wakeup = new native.Wakeup(() => this.#wake(), levels)
+    try {
+      this.client = attempt(() => start(this.#wakeup))
+    } catch (error) {
+      this.#wakeup.close()
+      throw error
+    }
+  }
+
+  #wake() {
+    const lines = this.#wakeup.acknowledge()
+    if (this.#lastStatus === undefined) this.onWake()
+    for (const poll of this.#waiting) poll()
+    // This comes last, so that a logger that throws cannot stall the client.
+    for (const { level, text } of lines) this.log(level, text)
+  }
+
+  log(level, text) {
+    this.#logger[level]?.(text)
+  }
+
+  /** Keeps the process alive even though no task is waiting. */
+  setBusy(isBusy) {
+    this.#isBusy = isBusy
+    this.#updateKeepAlive()
+  }
+
+  #updateKeepAlive() {
+    const isNeeded = this.#isBusy || this.#waiting.size > 0
+    if (isNeeded !== this.#keepsAlive) this.#wakeup.keepAlive(isNeeded)
+    this.#keepsAlive = isNeeded
+  }
+
+  /** Starts a native task and resolves to its result. An abort ends only the wait. */
+  run(start, signal) {
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted()
+      const task = attempt(() => start(this.client))
+      const end = (settle, value) => {
+        signal?.removeEventListener('abort', abort)
+        this.#waiting.delete(poll)
+        this.#updateKeepAlive()
+        settle(value)
+      }
+      const abort = () => {
+        task.cancel()
+        end(reject, signal.reason)
+      }
+      const poll = () => {
+        try {
+          const json = attempt(() => task.poll())
+          if (json !== null) return end(resolve, camelCaseKeys(JSON.parse(json)) ?? undefined)
+          // After the release, no wakeup would follow.
+          if (this.#lastStatus === undefined) return
+          task.cancel()
+          end(reject, closed())
+        } catch (error) {
+          end(reject, error)
+        }
+      }
+      this.#waiting.add(poll)
+      signal?.addEventListener('abort', abort)
+      poll()
+      this.#updateKeepAlive()
+    })
+  }
+
+  /** Calls the native client synchronously. */
+  call(method) {
+    return attempt(() => method(this.client))
+  }
+
+  status() {
+    return this.#lastStatus ?? camelCaseKeys(JSON.parse(this.call((client) => client.status())))
+  }
+
+  get isClosed() {
+    return this.#closing !== undefined
+  }
+
+  /** Runs `close` and frees the native client. A later call waits for that, and never rejects. */
+  close(close) {
+    if (this.#closing) return this.#closing
+    let done
+    this.#closing = new Promise((resolve) => {
+      done = resolve
+    })
+    return close().finally(() => {
+      done()
+      this.#release()
+    })
+  }
+
+  #release() {
+    this.#lastStatus = { state: 'closed', waiting: null, bufferedBytes: 0, partitions: [] }
+    this.client.release()
+    this.#wakeup.close()
+    this.#wake()
+  }
+}
+
+/** Adds `await using`. Early releases of Node 20 lack the symbol. */
+function disposeWith(type, dispose) {
+  if (Symbol.asyncDispose) type.prototype[Symbol.asyncDispose] = dispose
+}
+
+module.exports = { Link, camelCase, disposeWith }

@@ -1,0 +1,112 @@
+/** The brokers to contact first, as `HOST:PORT`. A string may be a comma-separated list. */
+export type Servers = string | readonly string[]
+
+/** Receives a client's log messages. `console` fits. A level without a method is not logged. */
+export interface Logger {
+  debug?(message: string): void
+  info?(message: string): void
+  warn?(message: string): void
+  error?(message: string): void
+}
+
+/**
+ * The settings of every client. `docs/client/settings.md` describes them under Kafka's names, which
+ * work too: `clientId` is `'client.id'`. An unknown setting throws.
+ */
+export interface ClientOptions {
+  [kafkaName: `${string}.${string}`]: string | number | boolean | undefined
+  /** By default, warnings and errors go to standard error. */
+  logger?: Logger
+  clientId?: string
+  requestTimeoutMs?: number
+  defaultApiTimeoutMs?: number
+  retryBackoffMs?: number
+  retryBackoffMaxMs?: number
+  metadataMaxAgeMs?: number
+  topicMetadataPropagationMaxMs?: number
+  allowAutoCreateTopics?: boolean
+  bufferMemory?: number
+  securityProtocol?: 'PLAINTEXT'
+}
+
+export interface ProducerSettings extends ClientOptions {
+  acks?: 'all' | -1 | 0 | 1
+  enableIdempotence?: boolean
+  lingerMs?: number
+  batchSize?: number
+  maxRequestSize?: number
+  maxBlockMs?: number
+  deliveryTimeoutMs?: number
+  retries?: number
+  maxInFlightRequestsPerConnection?: number
+  compressionType?: 'none' | 'gzip' | 'snappy' | 'lz4' | 'zstd'
+  compressionLevel?: number
+  partitioner?: 'murmur2_random' | 'consistent_random'
+  transactionalId?: string
+  transactionTimeoutMs?: number
+}
+
+export interface ConsumerSettings extends ClientOptions {
+  groupId?: string
+  groupInstanceId?: string
+  groupProtocol?: 'classic'
+  partitionAssignmentStrategy?: string
+  sessionTimeoutMs?: number
+  heartbeatIntervalMs?: number
+  maxPollIntervalMs?: number
+  maxPollRecords?: number
+  enableAutoCommit?: boolean
+  autoCommitIntervalMs?: number
+  autoOffsetReset?: 'earliest' | 'latest' | 'none'
+  isolationLevel?: 'read_committed' | 'read_uncommitted'
+  fetchMinBytes?: number
+  fetchMaxWaitMs?: number
+  fetchMaxBytes?: number
+  maxPartitionFetchBytes?: number
+  checkCrcs?: boolean
+  clientRack?: string
+}
+
+export interface SignalOptions {
+  /** Ends the wait, which then rejects with the signal's reason. No record is lost or recalled. */
+  signal?: AbortSignal
+}
+
+export interface TimeoutOptions {
+  /** Milliseconds until the call rejects with the kind `timed-out`. The default is 30,000. */
+  timeout?: number
+}
+
+export interface TopicPartition {
+  topic: string
+  partition: number
+}
+
+export interface PartitionOffset extends TopicPartition {
+  offset: number
+}
+
+/** A position in a partition. A number is an offset. */
+export type Start = 'committed' | 'earliest' | 'latest' | number | { offset: number } | { timestamp: number | Date }
+
+/** What a client is doing. The strings are for people and may change. */
+export interface Status {
+  /** The state of the group membership or the transaction, or else `running` or `closed`. */
+  state: string
+  /** The reason the client as a whole is waiting. */
+  waiting: string | null
+  /** The bytes of unacknowledged or prefetched records. */
+  bufferedBytes: number
+  /** A consumer's assigned partitions, or a producer's partitions with unacknowledged records. */
+  partitions: PartitionStatus[]
+}
+
+export interface PartitionStatus extends TopicPartition {
+  leader: number | null
+  bufferedRecords: number
+  /** The offset of the next record that the consumer returns. */
+  position: number | null
+  lag: number | null
+  /** The reason the partition is waiting. */
+  waiting: string | null
+}

@@ -1,0 +1,87 @@
+// Validates the arguments that the clients share. options.d.ts documents them.
+
+const { inspect, types } = require('node:util')
+
+const check = require('../arguments.js')
+
+const { count, integerIn, isObject, object, optional, reject, string, timeout } = check
+
+const LEVELS = ['debug', 'info', 'warn', 'error']
+
+const print = (text) => process.stderr.write(`ottla: ${text}\n`)
+const DEFAULT_LOGGER = { warn: print, error: print }
+
+const list = (each) => (name, value) =>
+  Array.isArray(value) ? Array.from(value, (it, index) => each(`${name}[${index}]`, it)) : reject(name, 'an array', value)
+
+const callback = (name, value) => (typeof value === 'function' ? value : reject(name, 'a function', value))
+
+const signal = optional((name, value) => {
+  const isSignal = typeof value.aborted === 'boolean' && typeof value.addEventListener === 'function'
+  return isSignal ? value : reject(name, 'an AbortSignal', value)
+})
+
+const offset = integerIn(0, Number.MAX_SAFE_INTEGER)
+const timestamp = (name, value) => offset(name, types.isDate(value) ? value.getTime() : value)
+
+/** Other properties are allowed, so that a record or a partition's status can name its partition. */
+function topicPartition(name, value) {
+  if (!isObject(value)) reject(name, 'an object with the properties topic, partition', value)
+  return { topic: string(`${name}.topic`, value.topic), partition: count(`${name}.partition`, value.partition) }
+}
+
+function start(name, value) {
+  if (['committed', 'earliest', 'latest'].includes(value)) return value
+  if (typeof value === 'number') return { offset: offset(name, value) }
+  const keys = isObject(value) ? Object.keys(value).join() : ''
+  if (keys === 'offset') return { offset: offset(`${name}.offset`, value.offset) }
+  if (keys === 'timestamp') return { timestamp: timestamp(`${name}.timestamp`, value.timestamp) }
+  return reject(name, "'committed', 'earliest', 'latest', an offset, { offset } or { timestamp }", value)
+}
+
+function logger(name, value = DEFAULT_LOGGER) {
+  const isLogger = typeof value === 'object' && value !== null && LEVELS.every((level) => ['function', 'undefined'].includes(typeof value[level]))
+  return isLogger ? value : reject(name, `an object with any of the methods ${LEVELS.join(', ')}`, value)
+}
+
+function servers(name, value) {
+  if (Array.isArray(value)) return list(string)(name, value).join()
+  return typeof value === 'string' ? value : reject(name, "a string such as 'localhost:9092', or an array of them", value)
+}
+
+/** `lingerMs` becomes `linger.ms`. The native module rejects unknown names. */
+const kafkaName = (name) => (/^[a-z][a-zA-Z]*$/.test(name) ? name.replace(/[A-Z]/g, (letter) => `.${letter.toLowerCase()}`) : name)
+
+/** Splits the arguments of a constructor into the options in `checks` and Kafka's settings. */
+function clientOptions(role, given, checks = {}) {
+  const anyObject = (name, value = {}) => (isObject(value) ? value : reject(name, 'an object', value))
+  const [address, options] = check.parameters(`new ${role}`, given, { servers, options: anyObject })
+  const own = { logger, ...checks }
+  const rest = Object.entries(options).filter(([name, value]) => !Object.hasOwn(own, name) && value !== undefined)
+  const settings = check.settings('options', Object.fromEntries(rest)).map(({ name, value }) => ({ name: kafkaName(name), value }))
+  const repeated = settings.find(({ name }, index) => settings.findIndex((it) => it.name === name) < index)
+  if (repeated) throw new TypeError(`options sets ${inspect(repeated.name)} twice: remove one of its names`)
+  const values = Object.entries(own).map(([name, it]) => [name, it(`options.${name}`, options[name])])
+  return { ...Object.fromEntries(values), servers: address, settings }
+}
+
+const signalOptions = object({ signal })
+const waitOptions = object({ signal, timeout })
+
+/** `close(5000)` means `close({ timeout: 5000 })`. */
+const orTimeout = (options) => (name, value) => options(name, typeof value === 'number' ? { timeout: value } : value)
+
+module.exports = {
+  LEVELS,
+  callback,
+  clientOptions,
+  closeOptions: orTimeout(object({ timeout })),
+  list,
+  offset,
+  signal,
+  signalOptions,
+  start,
+  timestamp,
+  topicPartition,
+  waitOptions: orTimeout(waitOptions),
+}

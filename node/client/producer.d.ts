@@ -1,0 +1,78 @@
+import type { Data, Message, Position } from '../index.js'
+import type { Batch } from './consumer.js'
+import type { ProducerSettings, Servers, SignalOptions, Status, TimeoutOptions } from './options.js'
+
+export interface ProducerOptions extends ProducerSettings {
+  /**
+   * The limit for records that wait for metadata or for space in `bufferMemory`. Beyond it, `send`
+   * fails with the kind `full`. The default is 32 MiB.
+   */
+  maxQueuedBytes?: number
+}
+
+export interface ProducerMessage extends Omit<Message, 'headers'> {
+  /** Use pairs to repeat a name. */
+  headers?: Record<string, Data | null | undefined> | readonly (readonly [string, Data | null])[]
+}
+
+/** A message, or only its value. */
+export type Sendable = ProducerMessage | Data | null
+
+/**
+ * The result of a send. Awaiting it ends the linger. If it fails and no caller has looked at it,
+ * `flush` or `close` reports the failure: it is not an unhandled rejection.
+ */
+export interface Delivery<T> extends Promise<T> {}
+
+export interface Sender {
+  /** Copies a record and resolves when it is acknowledged. Records keep the order of the calls. */
+  send(topic: string, message: Sendable, options?: SignalOptions): Delivery<Position>
+  /** Sends several records. If only some of them fail, the error's outcome is `unknown`. */
+  sendAll(topic: string, messages: Iterable<Sendable>, options?: SignalOptions): Delivery<Position[]>
+}
+
+/** `rebalanced` means that the transaction was aborted, and that its batch will be read again. */
+export type TransactionResult = 'committed' | 'rebalanced'
+
+export interface Transaction extends Sender {
+  /** Delivers the records and commits. If any record has failed, it aborts and rejects. */
+  commit(): Promise<TransactionResult>
+  /** Aborts and rewinds the consumer, unless the transaction has already ended. */
+  abort(): Promise<void>
+  /** The same as `abort`. */
+  [Symbol.asyncDispose](): Promise<void>
+}
+
+/**
+ * Sends records. By default it is idempotent and waits for all in-sync replicas. It keeps the process
+ * alive only while records are unacknowledged.
+ */
+export class Producer implements Sender {
+  /** Returns immediately and connects in the background. */
+  constructor(servers: Servers, options?: ProducerOptions)
+  send: Sender['send']
+  sendAll: Sender['sendAll']
+  /** Whether records are waiting for metadata or buffer space. If so, await `drain`. */
+  readonly needsDrain: boolean
+  /** Waits until none of the records sent so far is waiting for metadata or buffer space. */
+  drain(options?: SignalOptions): Promise<void>
+  /** Waits for all records sent so far. Rejects if any has failed without a caller seeing that. */
+  flush(options?: number | (TimeoutOptions & SignalOptions)): Promise<void>
+  /**
+   * Runs `work` in a transaction that also commits the offsets of `batch`, the consumer's latest.
+   * If `work` throws or the commit fails, the consumer returns the batch's records again. The signal
+   * applies until the transaction has begun.
+   */
+  transaction(batch: Batch, work: (transaction: Sender) => unknown, options?: SignalOptions): Promise<TransactionResult>
+  /** Runs `work` in a transaction, which is aborted if `work` throws. */
+  transaction(work: (transaction: Sender) => unknown, options?: SignalOptions): Promise<TransactionResult>
+  /** Begins a transaction that the caller has to end. */
+  begin(batch?: Batch, options?: SignalOptions): Promise<Transaction>
+  status(): Status
+  /**
+   * Delivers the remaining records, aborts an open transaction and closes the connections. It ends
+   * by the timeout, and reports failures as `flush` does.
+   */
+  close(options?: number | TimeoutOptions): Promise<void>
+  [Symbol.asyncDispose](): Promise<void>
+}

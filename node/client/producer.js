@@ -1,0 +1,162 @@
+// The classes Producer and Transaction. producer.d.ts documents them.
+
+const { optional, parameters, positive } = require('../arguments.js')
+const { KafkaError, closed, invalid } = require('../errors.js')
+const native = require('../native.js')
+const { consumerOf } = require('./consumer.js')
+const { Link, disposeWith } = require('./link.js')
+const { callback, clientOptions, closeOptions, signalOptions, waitOptions } = require('./options.js')
+const { Outbox } = require('./outbox.js')
+
+const DEFAULT_MAX_QUEUED_BYTES = 32 * 1024 * 1024
+
+const ended = () => invalid('the transaction has already ended')
+
+class Transaction {
+  #link
+  #outbox
+  #native
+  #state
+
+  constructor(link, outbox, transaction) {
+    this.#link = link
+    this.#outbox = outbox
+    this.#native = transaction
+    this.#state = outbox.beginTransaction()
+  }
+
+  send(topic, message, options) {
+    return this.#state.isOpen ? this.#outbox.send(topic, message, options) : Promise.reject(ended())
+  }
+
+  sendAll(topic, messages, options) {
+    return this.#state.isOpen ? this.#outbox.sendAll(topic, messages, options) : Promise.reject(ended())
+  }
+
+  async commit() {
+    if (!this.#state.isOpen) throw ended()
+    this.#state.isOpen = false
+    try {
+      this.#outbox.cross()
+      await this.#link.run((producer) => producer.drain())
+      const { error } = this.#state
+      if (error) {
+        const recovery = error.recovery === 'retry' ? 'abort' : error.recovery
+        throw new KafkaError({ ...error, recovery, message: `cannot commit the transaction, because a record failed: ${error.message}` })
+      }
+    } catch (error) {
+      await this.#abortAfter()
+      throw error
+    }
+    this.#outbox.endTransaction(this.#state)
+    return (await this.#link.run(() => this.#native.commit())) ? 'committed' : 'rebalanced'
+  }
+
+  async abort() {
+    if (!this.#state.isOpen) return
+    this.#state.isOpen = false
+    await this.#abort()
+  }
+
+  #abort() {
+    this.#outbox.cross()
+    this.#link.client.discardQueued()
+    this.#outbox.collect()
+    this.#outbox.endTransaction(this.#state)
+    return this.#link.run(() => this.#native.abort())
+  }
+
+  /** Aborts because of another error, which is the one that the caller needs to see. */
+  async #abortAfter() {
+    await this.#abort().catch((error) => this.#link.log('error', `cannot abort the transaction: ${error.message}`))
+  }
+
+  static async run(transaction, work) {
+    try {
+      await work(transaction)
+    } catch (error) {
+      if (transaction.#state.isOpen) {
+        transaction.#state.isOpen = false
+        await transaction.#abortAfter()
+      }
+      throw error
+    }
+    return transaction.commit()
+  }
+}
+
+class Producer {
+  #link
+  #outbox
+
+  constructor(...given) {
+    const { logger, servers, settings, maxQueuedBytes } = clientOptions('Producer', given, { maxQueuedBytes: optional(positive) })
+    this.#link = new Link(logger, (wakeup) => new native.Producer(wakeup, servers, settings))
+    this.#outbox = new Outbox(this.#link, maxQueuedBytes ?? DEFAULT_MAX_QUEUED_BYTES)
+  }
+
+  send(topic, message, options) {
+    return this.#outbox.send(topic, message, options)
+  }
+
+  sendAll(topic, messages, options) {
+    return this.#outbox.sendAll(topic, messages, options)
+  }
+
+  get needsDrain() {
+    return this.#outbox.queuedBytes > 0
+  }
+
+  async drain(...given) {
+    const [{ signal }] = parameters('drain', given, { options: signalOptions })
+    this.#outbox.cross()
+    await this.#link.run((producer) => producer.drain(), signal)
+  }
+
+  async flush(...given) {
+    const [{ timeout, signal }] = parameters('flush', given, { options: waitOptions })
+    this.#outbox.cross()
+    await this.#link.run((producer) => producer.flush(timeout), signal)
+    const undelivered = this.#outbox.takeFailures()
+    if (undelivered) throw undelivered
+  }
+
+  async begin(...given) {
+    const [consumer, { signal }] = parameters('begin', given, { batch: optional(consumerOf), options: signalOptions })
+    if (this.#link.isClosed) throw closed()
+    // Records from before the transaction must not become part of it.
+    this.#outbox.cross()
+    const transaction = new native.Transaction(this.#link.client)
+    await this.#link.run((producer) => transaction.begin(producer, consumer), signal)
+    return new Transaction(this.#link, this.#outbox, transaction)
+  }
+
+  async transaction(...given) {
+    const [batch, work, options] = parameters('transaction', typeof given[0] === 'function' ? [undefined, ...given] : given, {
+      batch: (_, value) => value,
+      work: callback,
+      options: signalOptions,
+    })
+    return Transaction.run(await this.begin(batch, options), work)
+  }
+
+  status() {
+    const status = this.#link.status()
+    return { ...status, bufferedBytes: status.bufferedBytes + this.#outbox.queuedBytes }
+  }
+
+  async close(...given) {
+    const [{ timeout }] = parameters('close', given, { options: closeOptions })
+    return this.#link.close(async () => {
+      this.#outbox.cross()
+      const failure = await this.#link.run((producer) => producer.close(timeout)).catch((error) => error)
+      const error = this.#outbox.takeFailures() ?? failure
+      if (error) throw error
+    })
+  }
+}
+
+disposeWith(Producer, Producer.prototype.close)
+disposeWith(Transaction, Transaction.prototype.abort)
+
+module.exports = { Producer }

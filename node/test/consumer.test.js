@@ -1,0 +1,202 @@
+// The behavior of the consumer that is specific to Node.
+
+const assert = require('node:assert/strict')
+const { test } = require('node:test')
+const { inspect } = require('node:util')
+
+const { numbers, setup, values } = require('./setup.js')
+
+const T0 = { topic: 't', partition: 0 }
+
+/** Reads `count` records one by one, then leaves the loop. */
+async function read(records, count, each = () => {}) {
+  const all = []
+  for await (const record of records) {
+    all.push(record)
+    await each(record)
+    if (all.length === count) break
+  }
+  return values(all)
+}
+
+test('a loop that throws commits only the records before the failed one', async (t) => {
+  const { consumer, fill, committed } = await setup(t)
+  await fill(100)
+  const c = consumer()
+  await assert.rejects(read(c, 100, ({ offset }) => assert.notEqual(offset, 7)))
+  await c.close()
+  assert.deepEqual(await committed(), [7])
+})
+
+test('a second loop continues after the last record of the first', async (t) => {
+  const { consumer, fill } = await setup(t)
+  await fill(3000)
+  const c = consumer()
+  assert.deepEqual([...(await read(c, 3)), ...(await read(c, 2997))], numbers(3000))
+})
+
+test('commit includes the current record and none after it', async (t) => {
+  const { consumer, fill, committed } = await setup(t)
+  await fill(100)
+  const c = consumer()
+  await read(c, 4, ({ offset }) => offset === 3 && c.commit())
+  assert.deepEqual(await committed(), [4])
+  await c.close()
+  assert.deepEqual(await committed(), [4])
+  const manual = consumer({ enableAutoCommit: false })
+  await read(manual, 9, (record) => record.offset === 5 && manual.commit([{ ...record, offset: record.offset + 1 }]))
+  await manual.close()
+  assert.deepEqual(await committed(), [6])
+})
+
+test('stop ends the loop, and close then commits the last record', async (t) => {
+  const { consumer, fill, committed } = await setup(t)
+  await fill(100)
+  const c = consumer()
+  assert.deepEqual(await read(c, 100, ({ offset }) => offset === 4 && c.stop()), numbers(5))
+  await c.close()
+  assert.deepEqual(await committed(), [5])
+})
+
+test('seek, pause and position take effect at the current record', async (t) => {
+  const { consumer, fill } = await setup(t)
+  await fill(100)
+  const c = consumer()
+  assert.deepEqual(await read(c, 4, (record) => record.offset === 1 && c.seek(record, 50)), ['0', '1', '50', '51'])
+  const records = c.records()
+  await records.next()
+  assert.equal(await c.position(T0), 53)
+  await records.next()
+  c.pause([T0])
+  const next = records.next()
+  assert.equal(c.status().partitions[0].waiting, 'paused')
+  c.resume([T0])
+  assert.equal((await next).value.offset, 54)
+})
+
+test('an abort loses no records', async (t) => {
+  const { consumer, fill } = await setup(t)
+  const c = consumer()
+  await c.ready()
+  await assert.rejects(read(c.batches({ signal: AbortSignal.timeout(10) }), 1), { name: 'TimeoutError' })
+  await fill(100)
+  const seen = []
+  while (seen.length < 100) {
+    const controller = new AbortController()
+    const each = (record) => {
+      if (seen.push(record) % 10 === 0) controller.abort()
+    }
+    await assert.rejects(read(c.records({ signal: controller.signal }), 100, each), { name: 'AbortError' })
+  }
+  assert.deepEqual(values(seen), numbers(100))
+})
+
+test('close, stop and return end a loop that is waiting', async (t) => {
+  const { consumer } = await setup(t)
+  for (const end of [(c) => c.close(), (c) => c.stop(), (_, records) => records.return()]) {
+    const c = consumer({ topics: undefined, assign: [T0] })
+    const records = c.records()
+    const next = records.next()
+    await c.ready()
+    assert.throws(() => c.batches(), { message: /another loop/ })
+    await end(c, records)
+    assert.equal((await next).done, true)
+    await c.close()
+    assert.throws(() => c.records(), { kind: 'stopped' })
+  }
+})
+
+test('a loop that never waits lets the event loop run', async (t) => {
+  const { consumer, fill } = await setup(t)
+  await fill(1000)
+  const c = consumer()
+  let hasRun = false
+  let count = 0
+  for await (const _ of c) {
+    if (count++ === 0) {
+      setImmediate(() => {
+        hasRun = true
+      })
+    }
+    if (hasRun || count === 1000) break
+    // Stands for 1 ms of computation.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1)
+  }
+  assert.ok(hasRun)
+})
+
+test('a rebalance runs the callbacks in the loop and repeats no record', async (t) => {
+  const { consumer, fill, kafka } = await setup(t, { t: 2 })
+  await Promise.all([fill(50, 0), fill(50, 1)])
+  const [events, seen] = [[], []]
+  const note = (name) => async (partitions) => events.push([name, partitions.length])
+  const first = consumer({ onAssigned: note('assigned'), onRevoked: note('revoked') })
+  const members = [first]
+  const loops = []
+  const each = ({ partition, offset }) => {
+    seen.push(`${partition}-${offset}`)
+    if (seen.length === 200) for (const member of members) member.stop()
+    if (seen.length !== 3) return
+    members.push(consumer())
+    loops.push(read(members[1], 200, each), kafka.waitForAssignment('g', { members: 2 }).then(() => Promise.all([fill(50, 0), fill(50, 1)])))
+  }
+  await read(first, 200, each)
+  await Promise.all(loops)
+  assert.equal(new Set(seen).size, 200)
+  assert.deepEqual(events, [['assigned', 2], ['revoked', 1]])
+})
+
+test('a transaction rewinds after an abort and continues after a rebalance', async (t) => {
+  const { consumer, producer, fill, kafka, admin, committed } = await setup(t, ['t', 'out'])
+  await fill(3)
+  let lose
+  const lost = new Promise((resolve) => {
+    lose = resolve
+  })
+  const [c, p, results] = [consumer({ groupInstanceId: 'one', onLost: lose }), producer({ transactionalId: 'x' }), []]
+  const troubles = [() => assert.fail('once'), () => admin.removeMember({ group: 'g', instanceId: 'one' })]
+  for await (const batch of c.batches()) {
+    const work = async (tx) => {
+      await tx.sendAll('out', batch.map(({ value }) => value))
+      await troubles.shift()?.()
+    }
+    results.push(await p.transaction(batch, work).catch(({ message }) => message))
+    if (troubles.length === 0 && results.length === 3) break
+  }
+  assert.deepEqual(results, ['once', 'rebalanced', 'committed'])
+  assert.deepEqual(await lost, [T0])
+  assert.deepEqual(values(await kafka.records('out', { count: 3, state: 'committed' })), numbers(3))
+  assert.deepEqual(await committed(), [3])
+})
+
+test('a transaction rejects a batch that is not the latest', async (t) => {
+  const { consumer, producer, fill } = await setup(t)
+  await fill(2)
+  const c = consumer()
+  const old = await c.poll({ maxRecords: 1 })
+  await c.poll()
+  await assert.rejects(producer({ transactionalId: 'x' }).begin(old), { kind: 'invalid', message: /latest batch/ })
+})
+
+test('a record shows its fields and outlives its consumer', async (t) => {
+  const { consumer, producer } = await setup(t)
+  await producer().send('t', { value: 'v', timestamp: 1_700_000_000_000, headers: [['h', '1'], ['h', '2']] })
+  const c = consumer()
+  const [record] = await c.poll()
+  await c.close()
+  assert.deepEqual(record.toJSON(), { ...T0, offset: 0, timestamp: 1_700_000_000_000, key: null, value: Buffer.from('v'), headers: { h: Buffer.from('2') } })
+  assert.match(inspect(record), /value: <Buffer 76>/)
+})
+
+test('wrong arguments get clear errors', async (t) => {
+  const { consumer } = await setup(t)
+  assert.throws(() => consumer({ topics: 't' }), { message: /^options\.topics must be an array/ })
+  assert.throws(() => consumer({ assign: [T0] }), { message: /both topics and assign/ })
+  assert.throws(() => consumer({ fromBeginning: true }), { kind: 'invalid', message: /unknown setting/ })
+  const c = consumer()
+  assert.throws(() => c.seek(T0, '7'), { message: /^to must be/ })
+  assert.throws(() => c.pause([{ topic: 't' }]), { message: /^partitions\[0\]\.partition must be/ })
+  assert.throws(() => c.assign([{ ...T0, offset: 7 }]), { message: /unknown property 'offset'/ })
+  await assert.rejects(c.poll({ maxRecords: 0 }), RangeError)
+  await assert.rejects(c.commit([{ ...T0, offset: '7' }]), TypeError)
+})
