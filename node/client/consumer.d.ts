@@ -97,5 +97,5 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   [Symbol.asyncDispose](): Promise<void>
 }
 
-// Without this, a declaration file also exports `fromConsumer`.
+// biome-ignore lint/complexity/noUselessEmptyExport: without it, a declaration file also exports `fromConsumer`
 export {}

@@ -1,5 +1,5 @@
 // Packs the package, installs it in a separate project, and uses it there with Jest, Vitest, node:test
-// and TypeScript. This includes the examples of docs/testing.md. The project is kept for the next run.
+// and TypeScript. This includes the examples in the documentation. The project is kept for the next run.
 
 import { execFileSync } from 'node:child_process'
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -17,15 +17,15 @@ run('npm', ['pack', '--ignore-scripts', '--silent', '--pack-destination', projec
 const [packed] = readdirSync(project).filter((name) => name.endsWith('.tgz'))
 run('npm', ['install', '--no-save', '--no-audit', '--no-fund', '--loglevel=error', `./${packed}`])
 
-const page = readFileSync(join(root, 'docs/testing.md'), 'utf8')
-for (const [, name, text] of page.matchAll(/```js (\S+)\n(.*?)```/gs)) writeFileSync(join(project, name), text)
+const pages = ['docs/testing.md', 'docs/client/node.md', 'node/README.md'].map((path) => readFileSync(join(root, path), 'utf8')).join('')
+for (const [, name, text] of pages.matchAll(/```js (\S+)\n(.*?)```/gs)) writeFileSync(join(project, name), text)
 
 run('npx', ['--no-install', 'ottla', '--version'])
 run('npx', ['--no-install', 'jest', '--ci'])
 run('npx', ['--no-install', 'jest', '--ci', '--globalSetup=./kafka-setup.js', '--testMatch=**/shared.test.js'])
 run('npx', ['--no-install', 'vitest', 'run'])
-run('node', ['--test', 'node.test.js', 'service.node.test.mjs'])
+run('node', ['--test', 'node.test.js', 'service.node.test.mjs', 'guide.test.mjs'])
 
 const strict = ['--strict', '--module', 'nodenext', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--types', 'node']
-run('npx', ['--no-install', 'tsc', '--noEmit', ...strict, 'types.mts', 'types.cts'])
+run('npx', ['--no-install', 'tsc', '--noEmit', ...strict, 'types.mts', 'types.cts', 'client-types.mts'])
 run('npx', ['--no-install', 'tsc', '--noEmit', '--strict', '--module', 'commonjs', '--target', 'es2021', '--types', 'node', 'types-node10.ts'])

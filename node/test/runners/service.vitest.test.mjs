@@ -1,6 +1,8 @@
 import { useKafka } from 'ottla/vitest'
-import { afterAll, beforeAll, test } from 'vitest'
+import { afterAll, beforeAll, test, vi } from 'vitest'
 
+import clientTests from './client.cjs'
 import serviceTests from './service.cjs'
 
 serviceTests({ useKafka, beforeAll, afterAll, test })
+clientTests({ test, timers: vi })
