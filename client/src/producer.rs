@@ -67,6 +67,20 @@ impl Producer {
             .await
     }
 
+    /// Like `send_outgoing`, for a record that has already `waited` in a queue of the caller. That
+    /// time counts toward `max.block.ms`.
+    pub async fn send_queued(
+        &self,
+        topic: &str,
+        record: &Outgoing<'_>,
+        waited: Duration,
+    ) -> Result<Delivery, Error> {
+        let timeout = Duration::from_millis(self.0.config.max_block_ms as u64);
+        let append = |state: &mut State| self.append(state, topic, record);
+        let accepted = self.0.until(timeout.saturating_sub(waited), append).await?;
+        accepted.ok_or_else(|| self.0.timed_out(&format!("send to topic {topic}"), timeout))
+    }
+
     /// Like `send`, but fails with [`ErrorKind::Full`] instead of waiting.
     pub fn try_send(&self, topic: &str, message: impl Into<Message>) -> Result<Delivery, Error> {
         let offered = message
@@ -79,6 +93,14 @@ impl Producer {
     #[inline]
     pub fn offer(&self, topic: &str, record: &Outgoing<'_>) -> Result<Option<Delivery>, Error> {
         self.0.with(|state| self.append(state, topic, record))
+    }
+
+    /// Like `offer`, without the cost of a [`Delivery`]. Returns whether it accepted the record. If
+    /// the record fails, the next `flush` or `close` reports that.
+    #[inline]
+    pub fn enqueue(&self, topic: &str, record: &Outgoing<'_>) -> Result<bool, Error> {
+        self.0
+            .with(|state| Ok(state.client.producer().send(topic, record)?.is_some()))
     }
 
     /// Offers many records under one lock, and appends their deliveries to `deliveries`. It stops at

@@ -256,6 +256,15 @@ impl Batch {
     }
 }
 
+/// Concatenates batches without copying their records.
+impl FromIterator<Batch> for Batch {
+    fn from_iter<I: IntoIterator<Item = Batch>>(batches: I) -> Batch {
+        Batch {
+            slices: batches.into_iter().flat_map(|it| it.slices).collect(),
+        }
+    }
+}
+
 /// An iterator over the records of a [`Batch`].
 #[derive(Clone, Debug)]
 pub struct Iter<'a> {
