@@ -1,17 +1,74 @@
-"""A Kafka broker in your process.
+"""A Kafka client, and a Kafka broker in your process.
 
 >>> import ottla
->>> with ottla.Broker(topics={"orders": 3}) as kafka:
-...     at = kafka.produce("orders", "a letter", partition=0)
-...     kafka.records("orders")[0].value
-b'a letter'
+>>> with ottla.Broker(topics={"orders": 1}) as kafka:
+...     with ottla.Producer(kafka) as producer:
+...         at = producer.send("orders", b"paid", key="7").result()
+...     with ottla.Consumer(kafka, group="billing", topics=["orders"]) as consumer:
+...         next(consumer).value
+b'paid'
 
-Connect any Kafka client by setting its ``bootstrap.servers`` to ``kafka.bootstrap``.
+The client works with Kafka 3.0 and later, and `ottla.aio` has it for asyncio. Any other Kafka client
+connects to the broker by setting its ``bootstrap.servers`` to ``kafka.bootstrap``.
 """
 
-from ottla._ottla import KafkaError
-from ottla.broker import Broker
-from ottla.kafka import Cluster
-from ottla.values import Committed, Group, Member, Partition, Position, Record, RecordState, TopicOptions
+import importlib
+from typing import TYPE_CHECKING
 
-__all__ = ["Broker", "Cluster", "Committed", "Group", "KafkaError", "Member", "Partition", "Position", "Record", "RecordState", "TopicOptions"]
+from ottla._ottla import Batch, ConsumerRecord, Delivery, KafkaError
+from ottla.admin import Admin
+from ottla.broker import Broker
+from ottla.consumer import Consumer
+from ottla.kafka import Cluster
+from ottla.producer import Producer, Transaction
+from ottla.snapshot import read_topic
+from ottla.values import (
+    Committed,
+    Group,
+    Member,
+    Partition,
+    PartitionStatus,
+    Position,
+    Record,
+    RecordState,
+    Status,
+    Timestamp,
+    TopicOptions,
+    TopicPartition,
+)
+
+__all__ = [
+    "Admin",
+    "Batch",
+    "Broker",
+    "Cluster",
+    "Committed",
+    "Consumer",
+    "ConsumerRecord",
+    "Delivery",
+    "Group",
+    "KafkaError",
+    "Member",
+    "Partition",
+    "PartitionStatus",
+    "Position",
+    "Producer",
+    "Record",
+    "RecordState",
+    "Status",
+    "Timestamp",
+    "TopicOptions",
+    "TopicPartition",
+    "Transaction",
+    "read_topic",
+]
+
+if TYPE_CHECKING:
+    from ottla import aio as aio
+else:
+
+    def __getattr__(name: str) -> object:
+        # asyncio would dominate the time that `import ottla` takes.
+        if name == "aio":
+            return importlib.import_module("ottla.aio")
+        raise AttributeError(f"module 'ottla' has no attribute {name!r}")

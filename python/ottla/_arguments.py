@@ -4,13 +4,16 @@ A wrong type raises `TypeError` and a number out of range raises `ValueError`. E
 argument and what it must be.
 """
 
+import math
 import operator
 import os
 import reprlib
 from collections.abc import Iterable, Mapping
-from datetime import timedelta
+from datetime import datetime, timedelta
 from numbers import Real
 from typing import NoReturn, SupportsIndex
+
+from ottla.values import Timestamp
 
 INT32_MAX = 2**31 - 1
 INT64_MAX = 2**63 - 1
@@ -126,3 +129,82 @@ def _topic(name: str, value: object) -> NewTopic:
             raise TypeError(f"{label} has the unknown key {key!r}: expected 'partitions' or 'settings'")
     partitions = integer(f"{label}['partitions']", value.get("partitions", 1))
     return name, partitions, settings(value.get("settings"), f"{label}['settings']")
+
+
+def optional_timeout(value: object) -> float:
+    return math.inf if value is None else timeout(value)
+
+
+def boolean(name: str, value: object) -> bool:
+    return value if isinstance(value, bool) else reject(name, "a bool", value)
+
+
+def optional_function(name: str, value: object) -> None:
+    if value is not None and not callable(value):
+        reject(name, "a function", value)
+
+
+def items(name: str, value: object, expected: str) -> list[object]:
+    if isinstance(value, str):
+        raise TypeError(f"{name} must be {expected}, not one string: write [{value!r}]")
+    return list(value) if isinstance(value, Iterable) and not isinstance(value, bytes) else reject(name, expected, value)
+
+
+def strings(name: str, value: object) -> list[str]:
+    return [string(f"each item in {name}", it) for it in items(name, value, "a list of strings")]
+
+
+def integers(name: str, value: object) -> list[int]:
+    return [integer(f"each item in {name}", it) for it in items(name, value, "a list of integers")]
+
+
+def client_settings(servers: object, named: object, keywords: Mapping[str, object]) -> Pairs:
+    """The settings in the order of their precedence. The last value of each applies."""
+    if named is not None and not isinstance(named, Mapping):
+        reject("settings", "a mapping of Kafka's setting names to values", named)
+    servers = getattr(servers, "bootstrap", servers)
+    if not isinstance(servers, str | list | tuple | Mapping | None):
+        reject("servers", "a str, a list of addresses, a Broker or a Cluster", servers)
+    sources = [servers if isinstance(servers, Mapping) else {"bootstrap.servers": servers}, named or {}, keywords]
+    return [
+        (string("the name of a setting", key), ",".join(strings(key, it)) if isinstance(it, list | tuple) else _setting(key, it))
+        for source in sources
+        for key, it in source.items()
+        if it is not None
+    ]
+
+
+def partition(name: str, value: object) -> tuple[str, int]:
+    if not isinstance(value, tuple | list) or len(value) != 2:
+        reject(name, "a (topic, partition) pair", value)
+    return string(f"the topic of {name}", value[0]), integer(f"the index of {name}", value[1], 0)
+
+
+def partitions(name: str, value: object) -> list[tuple[str, int]]:
+    return [partition(f"each item in {name}", it) for it in items(name, value, "a list of (topic, partition) pairs")]
+
+
+def offsets(name: str, value: object, least: int = 0) -> list[tuple[tuple[str, int], int]]:
+    if not isinstance(value, Mapping):
+        reject(name, "a mapping of (topic, partition) pairs to offsets", value)
+    return [(partition(f"each key in {name}", key), integer(f"{name}[{key!r}]", it, least, INT64_MAX)) for key, it in value.items()]
+
+
+def start(name: str, value: object) -> tuple[str, int]:
+    if isinstance(value, str):
+        if value not in ("committed", "earliest", "latest"):
+            raise ValueError(f"{name} must be 'committed', 'earliest', 'latest', an offset or a time, not {value!r}")
+        return value, 0
+    if isinstance(value, datetime):
+        value = Timestamp(round(value.timestamp() * 1000))
+    if isinstance(value, Timestamp):
+        return "timestamp", integer(name, value.ms, 0, INT64_MAX)
+    if not isinstance(value, SupportsIndex):
+        reject(name, "a str, an offset, a Timestamp or a datetime", value)
+    return "offset", integer(name, value, 0, INT64_MAX)
+
+
+def assignment(name: str, value: object) -> list[tuple[tuple[str, int], tuple[str, int]]]:
+    if isinstance(value, Mapping):
+        return [(partition(f"each key in {name}", key), start(f"{name}[{key!r}]", it)) for key, it in value.items()]
+    return [(it, ("committed", 0)) for it in partitions(name, value)]

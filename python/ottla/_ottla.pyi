@@ -1,21 +1,35 @@
-"""The native module. Use `ottla.Broker`."""
+"""The native module. Use the classes in `ottla` and `ottla.aio`."""
 
-from typing import final
+from collections.abc import Callable, Coroutine, Generator, Iterator
+from typing import Any, Generic, Literal, Self, final
 
-from ottla.values import RecordState
+from typing_extensions import TypeVar, disjoint_base
 
+from ottla.values import Duration, Headers, Position, RecordState
+
+_T = TypeVar("_T")
+_K = TypeVar("_K", default=bytes)
+_V = TypeVar("_V", default=bytes)
+_Pairs = list[tuple[str, str]]
+_Partition = tuple[str, int]
+_Start = tuple[str, int]
+_Status = tuple[str, str | None, int, list[tuple[str, int, int | None, int, int | None, int | None, str | None]]]
 _Member = tuple[str, str, str | None, list[tuple[str, int]]]
 _Committed = tuple[str, int, int, int, str]
 _NewTopic = tuple[str, int, list[tuple[str, str]]]
 _Record = tuple[int, int, int, bytes | None, bytes | None, list[tuple[str, bytes | None]], RecordState]
 
 class KafkaError(Exception):
-    """A failed broker operation. A wrong argument raises `TypeError` or `ValueError` instead."""
+    """A failed operation. A wrong argument raises `TypeError` or `ValueError` instead."""
 
     kind: str
-    """``"invalid"``, ``"stopped"``, ``"kafka"``, ``"timed-out"`` or ``"broken"``."""
+    """``"invalid"``, ``"stopped"``, ``"kafka"``, ``"timed-out"``, ``"network"``, ``"full"`` or ``"broken"``."""
     code: str | None
     """The Kafka error name, such as ``"TOPIC_ALREADY_EXISTS"``, if the broker responded with one."""
+    recovery: Literal["retry", "abort", "fatal"]
+    """Whether to repeat the call, to run the transaction again, or to give up."""
+    outcome: Literal["not-written", "unknown"]
+    """Whether a failed write of a client may have taken effect."""
 
 @final
 class Wait:
@@ -99,3 +113,177 @@ class Cluster:
     def reset(self) -> None: ...
 
 def command_line(arguments: list[str]) -> int: ...
+
+@final
+class Runtime:
+    def __new__(cls, position: type[Position]) -> Runtime: ...
+    def mark_forked(self) -> None: ...
+    def log_lines(self, seconds: float) -> list[tuple[int, str]]: ...
+
+@final
+class Signal:
+    def fileno(self) -> int: ...
+    def take(self) -> list[int]: ...
+
+@final
+class Call(Generic[_T]):
+    def wait(self) -> _T: ...
+    def poll(self, signal: Signal, token: int) -> tuple[_T] | None: ...
+    def cancel(self) -> None: ...
+
+@final
+class Delivery:
+    """The pending result of a record that a producer has accepted. Await it, or call `result`."""
+
+    def done(self) -> bool:
+        """Whether the record has been acknowledged or has failed."""
+    def result(self, timeout: Duration | None = None) -> Position:
+        """Waits for the acknowledgement. After a timeout, the producer still tries to deliver the record."""
+    def __await__(self) -> Generator[Any, None, Position]: ...
+
+@final
+class Transaction:
+    @property
+    def is_open(self) -> bool: ...
+    def commit(self) -> Call[bool]: ...
+    def abort(self) -> Call[object]: ...
+
+@final
+class ArrowRows:
+    def __new__(cls, capsule: object, names: list[str | None]) -> ArrowRows: ...
+
+@disjoint_base
+class Producer:
+    def try_send(
+        self,
+        topic: str,
+        value: Any,
+        *,
+        key: Any = None,
+        headers: Headers | None = None,
+        timestamp: int | None = None,
+        partition: int | None = None,
+    ) -> Delivery:
+        """Like `send`, but raises a `KafkaError` of kind ``"full"`` instead of waiting."""
+    def _start(self, runtime: Runtime, settings: _Pairs, serializes: bool) -> None: ...
+    def _send_rows(self, topic: str, rows: ArrowRows) -> Call[int]: ...
+    def _begin(self, batch: Batch[Any, Any] | None) -> Call[Transaction]: ...
+    def _flush(self, seconds: float) -> Call[object]: ...
+    def _close(self, seconds: float) -> Call[object]: ...
+    def _status(self) -> _Status: ...
+
+class BlockingProducer(Producer):
+    def __new__(cls, *_args: Any, **_kwargs: Any) -> Self: ...
+    def send(
+        self,
+        topic: str,
+        value: Any,
+        *,
+        key: Any = None,
+        headers: Headers | None = None,
+        timestamp: int | None = None,
+        partition: int | None = None,
+    ) -> Delivery:
+        """Hands a record to the producer. It waits only for metadata and buffer space, for up to ``max.block.ms``.
+
+        :param value: `bytes`, a `str`, or the input of the `value_serializer`. ``None`` is a tombstone.
+        :param timestamp: milliseconds since the epoch. The default is now.
+        :param partition: by default, the key selects it as in Kafka's Java client.
+        """
+
+class AsyncProducer(Producer):
+    def __new__(cls, *_args: Any, **_kwargs: Any) -> Self: ...
+    def send(
+        self,
+        topic: str,
+        value: Any,
+        *,
+        key: Any = None,
+        headers: Headers | None = None,
+        timestamp: int | None = None,
+        partition: int | None = None,
+    ) -> Coroutine[Any, Any, Delivery]:
+        """See `ottla.Producer.send`. Await the `Delivery` too for the acknowledgement."""
+
+@final
+class ConsumerRecord(Generic[_K, _V]):
+    """A fetched record. It keeps the buffer of its fetch alive."""
+
+    @property
+    def topic(self) -> str: ...
+    @property
+    def partition(self) -> int: ...
+    @property
+    def offset(self) -> int: ...
+    @property
+    def timestamp(self) -> int:
+        """Milliseconds since the epoch."""
+    @property
+    def key(self) -> _K | None:
+        """The key, after the consumer's `key_deserializer`."""
+    @property
+    def value(self) -> _V | None:
+        """The value, after the consumer's `value_deserializer`. ``None`` is a tombstone."""
+    @property
+    def raw_key(self) -> bytes | None: ...
+    @property
+    def raw_value(self) -> bytes | None: ...
+    @property
+    def headers(self) -> list[tuple[str, bytes | None]]: ...
+
+@final
+class Batch(Generic[_K, _V]):
+    """The records of one poll, in offset order within each partition. It is also an Arrow table."""
+
+    def __len__(self) -> int: ...
+    def __getitem__(self, index: int, /) -> ConsumerRecord[_K, _V]: ...
+    def __iter__(self) -> Iterator[ConsumerRecord[_K, _V]]: ...
+    def __arrow_c_stream__(self, requested_schema: object = None) -> object: ...
+
+@final
+class Polling:
+    def __enter__(self) -> None: ...
+    def __exit__(self, *_error: object) -> None: ...
+
+@disjoint_base
+class Consumer(Generic[_K, _V]):
+    def stop(self) -> None:
+        """Ends iteration and all polls. It is safe to call from a signal handler or from another thread."""
+    @property
+    def stopped(self) -> bool:
+        """Whether `stop` has been called."""
+    def _start(self, runtime: Runtime, settings: _Pairs, deserializers: list[Callable[[bytes], Any] | None], listens: bool) -> None: ...
+    def _polling(self) -> Polling: ...
+    def _take_record(self) -> ConsumerRecord[_K, _V] | None: ...
+    def _take_batch(self, most: int | None) -> Batch[_K, _V] | None: ...
+    def _concatenate(self, batches: list[Batch[_K, _V]]) -> Batch[_K, _V]: ...
+    def _rebalance(self) -> tuple[str, list[_Partition]] | None: ...
+    def _end_rebalance(self) -> None: ...
+    def _readable(self, seconds: float) -> Call[bool]: ...
+    def _subscribe(self, topics: list[str]) -> None: ...
+    def _assign(self, partitions: list[tuple[_Partition, _Start]]) -> None: ...
+    def _assignment(self) -> list[_Partition]: ...
+    def _seek(self, partition: _Partition, to: _Start) -> None: ...
+    def _set_paused(self, partitions: list[_Partition], is_paused: bool) -> None: ...
+    def _ready(self, seconds: float) -> Call[object]: ...
+    def _position(self, partition: _Partition) -> Call[int]: ...
+    def _commit(self, offsets: list[tuple[_Partition, int]] | None) -> Call[object]: ...
+    def _close(self, seconds: float) -> Call[object]: ...
+    def _status(self) -> _Status: ...
+
+class BlockingConsumer(Consumer[_K, _V]):
+    def __new__(cls, *_args: Any, **_kwargs: Any) -> Self: ...
+    def __iter__(self) -> Self: ...
+    def __next__(self) -> ConsumerRecord[_K, _V]: ...
+
+class AsyncConsumer(Consumer[_K, _V]):
+    def __new__(cls, *_args: Any, **_kwargs: Any) -> Self: ...
+    def __aiter__(self) -> Self: ...
+    def __anext__(self) -> Coroutine[Any, Any, ConsumerRecord[_K, _V]]: ...
+
+@final
+class Admin:
+    def __new__(cls, runtime: Runtime, settings: _Pairs) -> Admin: ...
+    def run(self, name: str, arguments: str) -> Call[str]: ...
+    def status(self) -> _Status: ...
+    def close(self) -> Call[object]: ...

@@ -1,8 +1,8 @@
 """The types of arguments and results."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import timedelta
-from typing import Literal, NamedTuple, TypedDict
+from datetime import datetime, timedelta
+from typing import Literal, NamedTuple, Protocol, TypedDict
 
 Data = str | bytes | bytearray | memoryview
 """A key, a value or a header value. A `str` is stored as UTF-8."""
@@ -82,3 +82,70 @@ class Group(NamedTuple):
     state: str
     members: list[Member]
     offsets: list[Committed]
+
+
+class HasBootstrap(Protocol):
+    """A `Broker` or a `Cluster`."""
+
+    @property
+    def bootstrap(self) -> str: ...
+
+
+ClientSetting = Setting | Sequence[str] | None
+"""The value of a client's setting. A list is joined with commas, and ``None`` keeps the default."""
+
+ClientSettings = Mapping[str, ClientSetting]
+
+Servers = str | Sequence[str] | HasBootstrap | ClientSettings
+"""``"HOST:PORT,HOST:PORT"``, a list of addresses, a `Broker`, a `Cluster`, or settings with ``bootstrap.servers``."""
+
+
+class TopicPartition(NamedTuple):
+    """One partition of a topic. Arguments also accept a plain tuple."""
+
+    topic: str
+    partition: int
+
+
+class Timestamp(NamedTuple):
+    """The first record at or after a time in milliseconds since the epoch, or else the end of the log."""
+
+    ms: int
+
+
+Start = Literal["committed", "earliest", "latest"] | int | Timestamp | datetime
+"""A place in a partition. An `int` is an offset."""
+
+Partitions = Iterable[tuple[str, int]]
+
+Assignment = Partitions | Mapping[tuple[str, int], Start] | Mapping[TopicPartition, Start]
+"""The partitions to read. Each starts at ``"committed"``, unless a mapping gives its start."""
+
+Offsets = Mapping[tuple[str, int], int] | Mapping[TopicPartition, int]
+
+
+class PartitionStatus(NamedTuple):
+    """The state of one partition of a producer or a consumer. ``waiting`` is the reason that it makes no progress."""
+
+    topic: str
+    partition: int
+    leader: int | None
+    buffered_records: int
+    position: int | None
+    lag: int | None
+    waiting: str | None
+
+
+class Status(NamedTuple):
+    """What a client is doing. ``state`` and ``waiting`` are for people, and their wording may change."""
+
+    state: str
+    waiting: str | None
+    buffered_bytes: int
+    partitions: list[PartitionStatus]
+
+
+class ArrowTable(Protocol):
+    """A table of Polars, pandas, DuckDB, pyarrow or any other library with the Arrow PyCapsule interface."""
+
+    def __arrow_c_stream__(self) -> object: ...

@@ -38,7 +38,7 @@ fn requests(times: Option<u32>, topic: Option<&str>, client_id: Option<&str>) ->
 }
 
 /// The level's number in Python's `logging`.
-fn of_logging(level: Level) -> u8 {
+pub fn of_logging(level: Level) -> u8 {
     match level {
         Level::Debug => 10,
         Level::Info => 20,

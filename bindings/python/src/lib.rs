@@ -2,9 +2,10 @@
 //! validated, and returns plain tuples.
 //!
 //! Every call that may block releases the GIL.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod broker;
+mod client;
 mod cluster;
 mod command_line;
 mod error;
@@ -18,6 +19,11 @@ use pyo3::prelude::*;
 mod _ottla {
     #[pymodule_export]
     use super::broker::Broker;
+    #[pymodule_export]
+    use super::client::{
+        Admin, ArrowRows, AsyncConsumer, AsyncProducer, Batch, BlockingConsumer, BlockingProducer,
+        Call, Consumer, ConsumerRecord, Delivery, Polling, Producer, Runtime, Signal, Transaction,
+    };
     #[pymodule_export]
     use super::cluster::Cluster;
     #[pymodule_export]

@@ -1,0 +1,321 @@
+//! The native base classes of `ottla.Consumer` and `ottla.aio.Consumer`. They return records that
+//! are already fetched, and call `_next` of their Python subclass to wait or to run a callback.
+//!
+//! Waiting never takes records, so an interrupted or cancelled wait loses none.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use ottla::client::{self, Error, Polled, Rebalance};
+use pyo3::exceptions::PyRuntimeError;
+use pyo3::prelude::*;
+use pyo3::types::{PyDict, PyTuple};
+use pyo3::{IntoPyObjectExt, intern};
+
+use super::awaitable::{Awaitable, RECORDS_PER_YIELD, Step};
+use super::call::Call;
+use super::records::{Batch, ConsumerRecord, Deserializers};
+use super::runtime::Runtime;
+use super::values::{
+    self, Partition, Place, Settings, Status, duration, locked, not_started, raised,
+};
+
+/// The methods that both consumers share.
+#[pyclass(frozen, subclass, generic, module = "ottla._ottla")]
+#[derive(Default)]
+pub struct Consumer {
+    started: Mutex<Option<Started>>,
+    /// Whether a thread or task is inside a poll that may wait.
+    is_polling: Arc<AtomicBool>,
+}
+
+struct Started {
+    client: client::Consumer,
+    deserializers: Option<Deserializers>,
+    /// A change of the assignment whose callback has not returned. No records are taken until then.
+    rebalance: Option<Rebalance>,
+    /// The records that asyncio has taken since it last yielded to the event loop.
+    streak: u32,
+}
+
+impl Started {
+    #[inline]
+    fn take<T>(
+        &mut self,
+        poll: impl FnOnce(&client::Consumer) -> Result<Option<Polled<T>>, Error>,
+    ) -> Result<Option<T>, Error> {
+        if self.rebalance.is_none() {
+            match poll(&self.client)? {
+                Some(Polled::Records(records)) => return Ok(Some(records)),
+                Some(Polled::Rebalance(change)) => self.rebalance = Some(change),
+                None => {}
+            }
+        }
+        Ok(None)
+    }
+
+    #[inline]
+    fn take_record(&mut self) -> Result<Option<ConsumerRecord>, Error> {
+        let record = self.take(client::Consumer::try_poll_record)?;
+        Ok(record.map(|it| ConsumerRecord::new(it, self.deserializers.as_ref())))
+    }
+
+    fn batch(&self, batch: client::Batch) -> Batch {
+        Batch {
+            batch,
+            consumer: self.client.clone(),
+            deserializers: self.deserializers.clone(),
+        }
+    }
+}
+
+impl Consumer {
+    #[inline]
+    fn with<T>(&self, call: impl FnOnce(&mut Started) -> Result<T, Error>) -> PyResult<T> {
+        let result = locked(&self.started).as_mut().map(call);
+        result.ok_or_else(not_started)?.map_err(raised)
+    }
+
+    fn client(&self) -> PyResult<client::Consumer> {
+        self.with(|it| Ok(it.client.clone()))
+    }
+
+    #[inline]
+    fn check_not_polling(&self) -> PyResult<()> {
+        match self.is_polling.load(Ordering::Acquire) {
+            true => Err(concurrent_use()),
+            false => Ok(()),
+        }
+    }
+}
+
+#[cold]
+fn concurrent_use() -> PyErr {
+    PyRuntimeError::new_err(
+        "the consumer is already being polled: give each thread or task its own consumer, and do \
+         not poll in a rebalance callback",
+    )
+}
+
+#[pymethods]
+impl Consumer {
+    /// Ends iteration and all polls, once the current records are finished. It is safe to call
+    /// from a signal handler or from another thread.
+    fn stop(&self) -> PyResult<()> {
+        self.with(|it| it.client.stop())
+    }
+
+    /// Whether `stop` has been called.
+    #[getter]
+    fn stopped(&self) -> PyResult<bool> {
+        self.with(|it| it.client.is_stopped())
+    }
+
+    fn _start(
+        &self,
+        runtime: &Runtime,
+        settings: Settings,
+        deserializers: [Option<Py<PyAny>>; 2],
+        listens: bool,
+    ) -> PyResult<()> {
+        let mut builder = runtime.configure(client::Consumer::builder(""), &settings);
+        if listens {
+            builder = builder.listen_for_rebalances();
+        }
+        let deserializes = deserializers.iter().any(Option::is_some);
+        let started = Started {
+            client: builder.build().map_err(raised)?,
+            deserializers: deserializes.then(|| Arc::new(deserializers)),
+            rebalance: None,
+            streak: 0,
+        };
+        let earlier = locked(&self.started).replace(started);
+        drop(earlier);
+        Ok(())
+    }
+
+    fn _polling(&self) -> Polling {
+        Polling(self.is_polling.clone())
+    }
+
+    fn _take_record(&self) -> PyResult<Option<ConsumerRecord>> {
+        self.with(Started::take_record)
+    }
+
+    fn _take_batch(&self, most: Option<usize>) -> PyResult<Option<Batch>> {
+        self.with(|it| {
+            let most = most.unwrap_or(it.client.max_poll_records());
+            let batch = it.take(|client| client.try_poll(most))?;
+            Ok(batch.map(|batch| it.batch(batch)))
+        })
+    }
+
+    fn _concatenate(&self, batches: Vec<Bound<'_, Batch>>) -> PyResult<Batch> {
+        let all = batches.iter().map(|it| it.get().batch.clone());
+        self.with(|it| Ok(it.batch(all.collect())))
+    }
+
+    fn _rebalance(&self) -> PyResult<Option<(&'static str, Vec<Partition>)>> {
+        self.with(|it| {
+            Ok(it.rebalance.as_ref().map(|change| match change {
+                Rebalance::Assigned(all) => ("on_assigned", values::partitions(all)),
+                Rebalance::Revoked(all) => ("on_revoked", values::partitions(all)),
+                Rebalance::Lost(all) => ("on_lost", values::partitions(all)),
+            }))
+        })
+    }
+
+    fn _end_rebalance(&self) -> PyResult<()> {
+        self.with(|it| Ok(it.rebalance.take())).map(drop)
+    }
+
+    fn _readable(&self, seconds: f64) -> PyResult<Call> {
+        let (client, timeout) = (self.client()?, duration(seconds));
+        Ok(Call::new(async move { client.readable(timeout).await }))
+    }
+
+    fn _subscribe(&self, topics: Vec<String>) -> PyResult<()> {
+        self.with(|it| it.client.subscribe(topics.iter().map(String::as_str)))
+    }
+
+    fn _assign(&self, partitions: Vec<(Partition, Place)>) -> PyResult<()> {
+        let convert = |(id, start)| Ok((values::partition(id), values::start(start)?));
+        let partitions: PyResult<Vec<_>> = partitions.into_iter().map(convert).collect();
+        self.client()?.assign(partitions?).map_err(raised)
+    }
+
+    fn _assignment(&self) -> PyResult<Vec<Partition>> {
+        Ok(values::partitions(&self.with(|it| it.client.assignment())?))
+    }
+
+    fn _seek(&self, partition: Partition, to: Place) -> PyResult<()> {
+        let (partition, to) = (values::partition(partition), values::start(to)?);
+        self.with(|it| it.client.seek(&partition, to))
+    }
+
+    fn _set_paused(&self, partitions: Vec<Partition>, is_paused: bool) -> PyResult<()> {
+        let partitions: Vec<_> = partitions.into_iter().map(values::partition).collect();
+        self.with(|it| match is_paused {
+            true => it.client.pause(&partitions),
+            false => it.client.resume(&partitions),
+        })
+    }
+
+    fn _ready(&self, seconds: f64) -> PyResult<Call> {
+        let (client, timeout) = (self.client()?, duration(seconds));
+        Ok(Call::new(async move { client.ready(timeout).await }))
+    }
+
+    fn _position(&self, partition: Partition) -> PyResult<Call> {
+        let (client, partition) = (self.client()?, values::partition(partition));
+        Ok(Call::new(async move { client.position(&partition).await }))
+    }
+
+    fn _commit(&self, offsets: Option<Vec<(Partition, i64)>>) -> PyResult<Call> {
+        let Some(offsets) = offsets else {
+            return Ok(Call::new(self.client()?.commit()));
+        };
+        let offsets = offsets.into_iter();
+        let offsets = offsets.map(|(id, at)| (values::partition(id), at.into()));
+        Ok(Call::new(self.client()?.commit_offsets(offsets.collect())))
+    }
+
+    fn _close(&self, seconds: f64) -> PyResult<Call> {
+        let (client, timeout) = (self.client()?, duration(seconds));
+        Ok(Call::new(async move { client.close(timeout).await }))
+    }
+
+    fn _status(&self) -> PyResult<Status> {
+        values::status(self.client()?.status())
+    }
+}
+
+/// A context manager around a poll. It is native so that Ctrl-C cannot skip its exit.
+#[pyclass(frozen, module = "ottla._ottla")]
+pub struct Polling(Arc<AtomicBool>);
+
+#[pymethods]
+impl Polling {
+    fn __enter__(&self) -> PyResult<()> {
+        match self.0.swap(true, Ordering::Acquire) {
+            true => Err(concurrent_use()),
+            false => Ok(()),
+        }
+    }
+
+    #[pyo3(signature = (*_error))]
+    fn __exit__(&self, _error: &Bound<'_, PyTuple>) {
+        self.0.store(false, Ordering::Release);
+    }
+}
+
+/// The iterator that blocks.
+#[pyclass(frozen, subclass, extends = Consumer, module = "ottla._ottla")]
+pub struct BlockingConsumer;
+
+#[pymethods]
+impl BlockingConsumer {
+    /// The arguments are for the `__init__` of the Python subclass.
+    #[new]
+    #[pyo3(signature = (*_args, **_kwargs))]
+    fn new(
+        _args: &Bound<'_, PyTuple>,
+        _kwargs: Option<&Bound<'_, PyDict>>,
+    ) -> PyClassInitializer<Self> {
+        PyClassInitializer::from(Consumer::default()).add_subclass(BlockingConsumer)
+    }
+
+    fn __iter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __next__(slf: &Bound<'_, Self>) -> PyResult<Py<PyAny>> {
+        let (py, consumer) = (slf.py(), slf.as_super().get());
+        consumer.check_not_polling()?;
+        match consumer.with(Started::take_record)? {
+            Some(record) => record.into_py_any(py),
+            None => Ok(slf.call_method0(intern!(py, "_next"))?.unbind()),
+        }
+    }
+}
+
+/// The iterator for asyncio.
+#[pyclass(frozen, subclass, extends = Consumer, module = "ottla._ottla")]
+pub struct AsyncConsumer;
+
+#[pymethods]
+impl AsyncConsumer {
+    /// The arguments are for the `__init__` of the Python subclass.
+    #[new]
+    #[pyo3(signature = (*_args, **_kwargs))]
+    fn new(
+        _args: &Bound<'_, PyTuple>,
+        _kwargs: Option<&Bound<'_, PyDict>>,
+    ) -> PyClassInitializer<Self> {
+        PyClassInitializer::from(Consumer::default()).add_subclass(AsyncConsumer)
+    }
+
+    fn __aiter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __anext__(slf: Py<Self>) -> Awaitable {
+        Step::Start(next_record, slf.into_any()).into()
+    }
+}
+
+fn next_record(object: &Bound<'_, PyAny>) -> PyResult<Step> {
+    let (py, consumer) = (object.py(), object.cast::<Consumer>()?.get());
+    consumer.check_not_polling()?;
+    let record = consumer.with(|it| {
+        it.streak = (it.streak + 1) % RECORDS_PER_YIELD;
+        match it.streak {
+            0 => Ok(None),
+            _ => it.take_record(),
+        }
+    })?;
+    Ok(match record {
+        Some(record) => Step::Return(record.into_py_any(py)?),
+        None => Step::Delegate(object.call_method0(intern!(py, "_next"))?.unbind()),
+    })
+}

@@ -1,0 +1,302 @@
+//! The native base classes of `ottla.Producer` and `ottla.aio.Producer`. They implement `send`, and
+//! call methods of their Python subclass for serializers, after a fork, and to wait in asyncio.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use ottla::client::{self, Error};
+use pyo3::prelude::*;
+use pyo3::types::{PyDict, PyTuple};
+use pyo3::{IntoPyObjectExt, intern};
+
+use super::arrow::ArrowRows;
+use super::awaitable::{Awaitable, RECORDS_PER_YIELD, Step};
+use super::call::{Call, block};
+use super::delivery::Delivery;
+use super::outgoing::{Arguments, Record};
+use super::records::Batch;
+use super::runtime::Runtime;
+use super::transaction::Transaction;
+use super::values::{self, Settings, Status, duration, locked, not_started, raised};
+
+type Object<'a, 'py> = &'a Bound<'py, PyAny>;
+
+/// The methods that both producers share.
+#[pyclass(frozen, subclass, module = "ottla._ottla")]
+#[derive(Default)]
+pub struct Producer {
+    /// It is replaced in a forked child.
+    started: Mutex<Option<Started>>,
+    serializes: AtomicBool,
+}
+
+struct Started {
+    client: client::Producer,
+    runtime: Py<Runtime>,
+    /// Each asyncio `send` that waits holds a clone. Later ones must not overtake it.
+    queued: Arc<()>,
+    /// The records that asyncio has sent since it last yielded to the event loop.
+    streak: u32,
+}
+
+impl Started {
+    #[inline]
+    fn offer(
+        &self,
+        py: Python<'_>,
+        topic: &str,
+        record: &Record<'_>,
+    ) -> Result<Option<Delivery>, Error> {
+        let headers = record.headers();
+        let accepted = self.client.offer(topic, &record.outgoing(&headers))?;
+        Ok(accepted.map(|delivery| Delivery {
+            delivery,
+            runtime: self.runtime.clone_ref(py),
+        }))
+    }
+
+    /// A call that sends the record when Python runs it.
+    fn queue(&self, py: Python<'_>, topic: &str, record: Record<'_>) -> Call {
+        let (client, runtime) = (self.client.clone(), self.runtime.clone_ref(py));
+        let (topic, record) = (topic.to_owned(), record.into_owned());
+        let (queued, since) = (self.queued.clone(), Instant::now());
+        Call::new(async move {
+            let (_queued, headers) = (queued, record.headers());
+            let record = record.outgoing(&headers);
+            let delivery = client.send_queued(&topic, &record, since.elapsed()).await?;
+            Ok(Delivery { delivery, runtime })
+        })
+    }
+}
+
+/// Calls the running client, after giving Python the chance to restart it in a forked child.
+#[inline]
+fn with_started<T>(
+    slf: &Bound<'_, Producer>,
+    call: impl FnOnce(&mut Started) -> Result<T, Error>,
+) -> PyResult<T> {
+    let mut started = locked(&slf.get().started);
+    if (started.as_ref()).is_some_and(|it| it.runtime.get().is_forked()) {
+        drop(started);
+        slf.call_method0("_restart")?;
+        started = locked(&slf.get().started);
+    }
+    let result = started.as_mut().map(call);
+    drop(started);
+    result.ok_or_else(not_started)?.map_err(raised)
+}
+
+fn client_of(slf: &Bound<'_, Producer>) -> PyResult<client::Producer> {
+    with_started(slf, |it| Ok(it.client.clone()))
+}
+
+/// Serializes and checks the arguments, and calls `send` with the topic and the record.
+#[inline]
+fn with_record<'py, T>(
+    slf: &Bound<'py, Producer>,
+    arguments: Arguments<'_, 'py>,
+    send: impl FnOnce(&str, Record<'_>) -> PyResult<T>,
+) -> PyResult<T> {
+    let topic = arguments.topic()?;
+    if !slf.get().serializes.load(Ordering::Relaxed) {
+        return send(topic, arguments.record()?);
+    }
+    let name = intern!(slf.py(), "_serialize");
+    let serialized = slf.call_method1(name, (arguments.key, arguments.value))?;
+    let (key, value): (Bound<'py, PyAny>, Bound<'py, PyAny>) = serialized.extract()?;
+    let arguments = Arguments {
+        key: Some(&key),
+        value: &value,
+        ..arguments
+    };
+    send(topic, arguments.record()?)
+}
+
+#[pymethods]
+impl Producer {
+    /// Like `send`, but raises a `KafkaError` of kind ``"full"`` instead of waiting.
+    #[pyo3(signature = (topic, value, *, key=None, headers=None, timestamp=None, partition=None))]
+    fn try_send<'py>(
+        slf: &Bound<'py, Self>,
+        topic: Object<'_, 'py>,
+        value: Object<'_, 'py>,
+        key: Option<Object<'_, 'py>>,
+        headers: Option<Object<'_, 'py>>,
+        timestamp: Option<Object<'_, 'py>>,
+        partition: Option<Object<'_, 'py>>,
+    ) -> PyResult<Delivery> {
+        let arguments = Arguments {
+            topic,
+            value,
+            key,
+            headers,
+            timestamp,
+            partition,
+        };
+        with_record(slf, arguments, |topic, record| {
+            with_started(slf, |it| {
+                let accepted = it.offer(slf.py(), topic, &record)?;
+                accepted.ok_or_else(|| it.client.full(topic))
+            })
+        })
+    }
+
+    fn _start(&self, runtime: Py<Runtime>, settings: Settings, serializes: bool) -> PyResult<()> {
+        let builder = client::Producer::builder("");
+        let client = runtime.get().configure(builder, &settings).build();
+        let started = Started {
+            client: client.map_err(raised)?,
+            runtime,
+            queued: Arc::default(),
+            streak: 0,
+        };
+        self.serializes.store(serializes, Ordering::Relaxed);
+        let inherited = locked(&self.started).replace(started);
+        drop(inherited);
+        Ok(())
+    }
+
+    /// Sends the next rows and returns their number, which is 0 at the end of the table.
+    fn _send_rows(slf: &Bound<'_, Self>, topic: String, rows: &ArrowRows) -> PyResult<Call> {
+        let (client, records) = (client_of(slf)?, rows.next(slf.py())?);
+        Ok(Call::new(async move {
+            for record in &records {
+                let headers = record.headers();
+                let record = record.outgoing(&headers);
+                client.send_outgoing(&topic, &record).await?;
+            }
+            Ok(records.len())
+        }))
+    }
+
+    fn _begin(slf: &Bound<'_, Self>, batch: Option<&Batch>) -> PyResult<Call> {
+        let (client, input) = (client_of(slf)?, batch.map(Batch::input));
+        Ok(Call::new(async move {
+            let open = match &input {
+                Some((consumer, batch)) => client.begin_with(consumer, batch).await,
+                None => client.begin().await,
+            };
+            open.map(Transaction::from)
+        }))
+    }
+
+    fn _flush(slf: &Bound<'_, Self>, seconds: f64) -> PyResult<Call> {
+        let (client, timeout) = (client_of(slf)?, duration(seconds));
+        Ok(Call::new(async move { client.flush(timeout).await }))
+    }
+
+    fn _close(slf: &Bound<'_, Self>, seconds: f64) -> PyResult<Call> {
+        let (client, timeout) = (client_of(slf)?, duration(seconds));
+        Ok(Call::new(async move { client.close(timeout).await }))
+    }
+
+    fn _status(slf: &Bound<'_, Self>) -> PyResult<Status> {
+        values::status(client_of(slf)?.status())
+    }
+}
+
+/// The `send` that blocks.
+#[pyclass(frozen, subclass, extends = Producer, module = "ottla._ottla")]
+pub struct BlockingProducer;
+
+#[pymethods]
+impl BlockingProducer {
+    /// The arguments are for the `__init__` of the Python subclass.
+    #[new]
+    #[pyo3(signature = (*_args, **_kwargs))]
+    fn new(
+        _args: &Bound<'_, PyTuple>,
+        _kwargs: Option<&Bound<'_, PyDict>>,
+    ) -> PyClassInitializer<Self> {
+        PyClassInitializer::from(Producer::default()).add_subclass(BlockingProducer)
+    }
+
+    /// Hands a record to the producer and returns its `Delivery`. It waits only for the topic's
+    /// metadata and for buffer space, for up to ``max.block.ms``.
+    #[pyo3(signature = (topic, value, *, key=None, headers=None, timestamp=None, partition=None))]
+    fn send<'py>(
+        slf: &Bound<'py, Self>,
+        topic: Object<'_, 'py>,
+        value: Object<'_, 'py>,
+        key: Option<Object<'_, 'py>>,
+        headers: Option<Object<'_, 'py>>,
+        timestamp: Option<Object<'_, 'py>>,
+        partition: Option<Object<'_, 'py>>,
+    ) -> PyResult<Delivery> {
+        let (py, slf) = (slf.py(), slf.as_super());
+        let arguments = Arguments {
+            topic,
+            value,
+            key,
+            headers,
+            timestamp,
+            partition,
+        };
+        with_record(slf, arguments, |topic, record| {
+            if let Some(delivery) = with_started(slf, |it| it.offer(py, topic, &record))? {
+                return Ok(delivery);
+            }
+            let (client, runtime) =
+                with_started(slf, |it| Ok((it.client.clone(), it.runtime.clone_ref(py))))?;
+            let headers = record.headers();
+            let delivery = block(py, client.send_outgoing(topic, &record.outgoing(&headers)))?;
+            Ok(Delivery { delivery, runtime })
+        })
+    }
+}
+
+/// The `send` for asyncio.
+#[pyclass(frozen, subclass, extends = Producer, module = "ottla._ottla")]
+pub struct AsyncProducer;
+
+#[pymethods]
+impl AsyncProducer {
+    /// The arguments are for the `__init__` of the Python subclass.
+    #[new]
+    #[pyo3(signature = (*_args, **_kwargs))]
+    fn new(
+        _args: &Bound<'_, PyTuple>,
+        _kwargs: Option<&Bound<'_, PyDict>>,
+    ) -> PyClassInitializer<Self> {
+        PyClassInitializer::from(Producer::default()).add_subclass(AsyncProducer)
+    }
+
+    /// Hands a record to the producer. Awaiting this returns its `Delivery`, and waits only for the
+    /// topic's metadata and for buffer space, for up to ``max.block.ms``.
+    #[pyo3(signature = (topic, value, *, key=None, headers=None, timestamp=None, partition=None))]
+    fn send<'py>(
+        slf: &Bound<'py, Self>,
+        topic: Object<'_, 'py>,
+        value: Object<'_, 'py>,
+        key: Option<Object<'_, 'py>>,
+        headers: Option<Object<'_, 'py>>,
+        timestamp: Option<Object<'_, 'py>>,
+        partition: Option<Object<'_, 'py>>,
+    ) -> PyResult<Py<PyAny>> {
+        let (py, slf) = (slf.py(), slf.as_super());
+        let arguments = Arguments {
+            topic,
+            value,
+            key,
+            headers,
+            timestamp,
+            partition,
+        };
+        with_record(slf, arguments, |topic, record| {
+            let accepted = with_started(slf, |it| {
+                it.streak = (it.streak + 1) % RECORDS_PER_YIELD;
+                match it.streak == 0 || 1 < Arc::strong_count(&it.queued) {
+                    true => Ok(None),
+                    false => it.offer(py, topic, &record),
+                }
+            })?;
+            if let Some(delivery) = accepted {
+                return Awaitable::from(Step::Return(delivery.into_py_any(py)?)).into_py_any(py);
+            }
+            let call = with_started(slf, |it| Ok(it.queue(py, topic, record)))?;
+            let coroutine = slf.call_method1(intern!(py, "_send_queued"), (call,))?;
+            Ok(coroutine.unbind())
+        })
+    }
+}

@@ -1,0 +1,248 @@
+"""The signatures of the admin operations. `ottla.Admin` and `ottla.aio.Admin` turn each function into a method."""
+
+import json
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from typing import Any, Generic, Literal, TypeVar, get_args, get_origin
+
+from ottla import _arguments as check
+from ottla import _ottla
+from ottla.admin_values import (
+    ClusterDescription,
+    ConfigEntry,
+    GroupDescription,
+    GroupListing,
+    PartitionOffset,
+    ProducerDescription,
+    Reassignment,
+    TopicDescription,
+    TransactionDescription,
+    TransactionListing,
+)
+from ottla.values import Offsets, Partitions, Setting, Settings, Timestamp, TopicPartition
+
+T = TypeVar("T")
+Native = _ottla.Admin
+
+
+class Running(Generic[T]):
+    """An operation that has started."""
+
+    def __init__(self, admin: Native, name: str, output: type[T], /, **arguments: object) -> None:
+        self.call = admin.run(name, json.dumps(arguments))
+        self._output = output
+
+    def parse(self, text: str) -> T:
+        result: T = _build(self._output, json.loads(text))
+        return result
+
+
+def _build(kind: Any, value: Any) -> Any:
+    """Converts JSON objects to the named tuples that `kind` declares."""
+    if get_origin(kind) is list:
+        return [_build(get_args(kind)[0], it) for it in value]
+    if isinstance(value, dict):
+        return kind(**{name: _build(field, value[name]) for name, field in kind.__annotations__.items()})
+    return value
+
+
+def _strings(**arguments: object) -> dict[str, str]:
+    return {name: check.string(name, value) for name, value in arguments.items()}
+
+
+def _partition(partition: object) -> dict[str, object]:
+    topic, index = check.partition("partition", partition)
+    return {"topic": topic, "partition": index}
+
+
+def _partitions(partitions: object) -> list[dict[str, object]]:
+    return [_partition(it) for it in check.partitions("partitions", partitions)]
+
+
+def _offsets(name: str, offsets: object, least: int) -> list[dict[str, object]]:
+    return [{**_partition(partition), "offset": offset} for partition, offset in check.offsets(name, offsets, least)]
+
+
+def _resource(topic: object, broker: object, cluster: object) -> object:
+    if (topic is not None) + (broker is not None) + check.boolean("cluster", cluster) != 1:
+        raise TypeError("name one resource: topic=NAME, broker=ID or cluster=True")
+    if topic is not None:
+        return _strings(topic=topic)
+    return "cluster" if cluster else {"broker": check.integer("broker", broker, 0)}
+
+
+def list_topics(self: Native, *, internal: bool = False) -> Running[list[TopicDescription]]:
+    """Returns all topics. `internal` includes those of the brokers themselves."""
+    return Running(self, "list_topics", list[TopicDescription], internal=check.boolean("internal", internal))
+
+
+def describe_topic(self: Native, topic: str) -> Running[TopicDescription]:
+    """Returns the partitions of a topic with their leaders and replicas."""
+    return Running(self, "describe_topic", TopicDescription, **_strings(topic=topic))
+
+
+def create_topic(
+    self: Native,
+    topic: str,
+    partitions: int | None = None,
+    *,
+    replication_factor: int | None = None,
+    assignment: Iterable[Iterable[int]] = (),
+    configs: Settings | None = None,
+    validate_only: bool = False,
+) -> Running[None]:
+    """Creates a topic. The counts default to the broker's. `assignment` lists the replicas of each partition instead."""
+    return Running(
+        self,
+        "create_topic",
+        type(None),
+        topic=check.string("topic", topic),
+        partitions=check.optional_integer("partitions", partitions),
+        replication_factor=check.optional_integer("replication_factor", replication_factor, -(2**15), 2**15 - 1),
+        assignment=[check.integers("each list in assignment", it) for it in check.items("assignment", assignment, "a list of lists")],
+        configs=dict(check.settings(configs, "configs")),
+        validate_only=check.boolean("validate_only", validate_only),
+    )
+
+
+def delete_topic(self: Native, topic: str) -> Running[None]:
+    """Deletes a topic and its records."""
+    return Running(self, "delete_topic", type(None), **_strings(topic=topic))
+
+
+def create_partitions(self: Native, topic: str, partitions: int) -> Running[None]:
+    """Raises the partition count of a topic to `partitions`."""
+    return Running(self, "create_partitions", type(None), partitions=check.integer("partitions", partitions), **_strings(topic=topic))
+
+
+def list_offsets(
+    self: Native, topic: str, at: Literal["earliest", "latest"] | Timestamp | datetime = "latest", *, read_committed: bool = False
+) -> Running[list[PartitionOffset]]:
+    """Returns an offset for each partition. With `read_committed`, ``"latest"`` stops before open transactions."""
+    kind, number = check.start("at", at)
+    if kind in ("committed", "offset"):
+        raise ValueError(f"at must be 'earliest', 'latest', a Timestamp or a datetime, not {at!r}")
+    place, committed = {kind: number} if kind == "timestamp" else kind, check.boolean("read_committed", read_committed)
+    return Running(self, "list_offsets", list[PartitionOffset], at=place, read_committed=committed, **_strings(topic=topic))
+
+
+def delete_records(self: Native, before: Offsets) -> Running[list[PartitionOffset]]:
+    """Deletes the records before these offsets, or all for -1. Returns the new log start offsets."""
+    return Running(self, "delete_records", list[PartitionOffset], before=_offsets("before", before, -1))
+
+
+def describe_configs(self: Native, *, topic: str | None = None, broker: int | None = None, cluster: bool = False) -> Running[list[ConfigEntry]]:
+    """Returns the configs of a topic or a broker, or the dynamic defaults of the cluster."""
+    return Running(self, "describe_configs", list[ConfigEntry], resource=_resource(topic, broker, cluster))
+
+
+def alter_configs(
+    self: Native,
+    configs: Mapping[str, Setting | None],
+    *,
+    topic: str | None = None,
+    broker: int | None = None,
+    cluster: bool = False,
+    validate_only: bool = False,
+) -> Running[None]:
+    """Changes these configs and keeps all others. ``None`` restores a default."""
+    if not isinstance(configs, Mapping):
+        check.reject("configs", "a mapping of keys to values", configs)
+    values = dict(check.settings({name: it for name, it in configs.items() if it is not None}, "configs"))
+    changes = {check.string("each key in configs", name): values.get(name) for name in configs}
+    resource, dry_run = _resource(topic, broker, cluster), check.boolean("validate_only", validate_only)
+    return Running(self, "alter_configs", type(None), resource=resource, configs=changes, validate_only=dry_run)
+
+
+def list_groups(self: Native) -> Running[list[GroupListing]]:
+    """Returns all groups."""
+    return Running(self, "list_groups", list[GroupListing])
+
+
+def describe_group(self: Native, group: str) -> Running[GroupDescription]:
+    """Returns the state and the members of a group."""
+    return Running(self, "describe_group", GroupDescription, **_strings(group=group))
+
+
+def delete_group(self: Native, group: str) -> Running[None]:
+    """Deletes a group without members, and its offsets."""
+    return Running(self, "delete_group", type(None), **_strings(group=group))
+
+
+def remove_member(self: Native, group: str, instance_id: str) -> Running[None]:
+    """Removes the static member with this ``group.instance.id``."""
+    return Running(self, "remove_member", type(None), **_strings(group=group, instance_id=instance_id))
+
+
+def list_group_offsets(self: Native, group: str, *, require_stable: bool = False) -> Running[list[PartitionOffset]]:
+    """Returns the committed offsets. `require_stable` waits for transactions that have offsets for the group."""
+    stable = check.boolean("require_stable", require_stable)
+    return Running(self, "list_group_offsets", list[PartitionOffset], require_stable=stable, **_strings(group=group))
+
+
+def alter_group_offsets(self: Native, group: str, offsets: Offsets) -> Running[None]:
+    """Sets the committed offsets of a group without members."""
+    return Running(self, "alter_group_offsets", type(None), offsets=_offsets("offsets", offsets, 0), **_strings(group=group))
+
+
+def delete_group_offsets(self: Native, group: str, partitions: Partitions) -> Running[None]:
+    """Deletes the committed offsets of these partitions."""
+    return Running(self, "delete_group_offsets", type(None), partitions=_partitions(partitions), **_strings(group=group))
+
+
+def describe_cluster(self: Native) -> Running[ClusterDescription]:
+    """Returns the cluster id and the running brokers."""
+    return Running(self, "describe_cluster", ClusterDescription)
+
+
+def elect_leaders(self: Native, partitions: Partitions | None = None, *, unclean: bool = False) -> Running[list[TopicPartition]]:
+    """Elects the preferred leaders of these partitions or of all, and returns those whose leader has changed.
+
+    :param unclean: elects an out-of-sync replica where there is no leader instead. This can lose records.
+    """
+    chosen = None if partitions is None else _partitions(partitions)
+    return Running(self, "elect_leaders", list[TopicPartition], partitions=chosen, unclean=check.boolean("unclean", unclean))
+
+
+def reassign_partition(self: Native, partition: tuple[str, int], replicas: Iterable[int] | None) -> Running[None]:
+    """Starts to move a partition to these brokers. ``None`` cancels its reassignment."""
+    brokers = None if replicas is None else check.integers("replicas", replicas)
+    return Running(self, "reassign_partition", type(None), replicas=brokers, **_partition(partition))
+
+
+def list_reassignments(self: Native) -> Running[list[Reassignment]]:
+    """Returns the reassignments in progress."""
+    return Running(self, "list_reassignments", list[Reassignment])
+
+
+def list_transactions(self: Native) -> Running[list[TransactionListing]]:
+    """Returns all transactional ids."""
+    return Running(self, "list_transactions", list[TransactionListing])
+
+
+def describe_transaction(self: Native, transactional_id: str) -> Running[TransactionDescription]:
+    """Returns the state of a transactional id."""
+    return Running(self, "describe_transaction", TransactionDescription, **_strings(transactional_id=transactional_id))
+
+
+def fence_producer(self: Native, transactional_id: str) -> Running[None]:
+    """Fences the producer with this transactional id, and aborts its open transaction."""
+    return Running(self, "fence_producer", type(None), **_strings(transactional_id=transactional_id))
+
+
+def describe_producers(self: Native, partition: tuple[str, int]) -> Running[list[ProducerDescription]]:
+    """Returns the idempotent and transactional producers of a partition."""
+    return Running(self, "describe_producers", list[ProducerDescription], **_partition(partition))
+
+
+def abort_transaction(self: Native, partition: tuple[str, int], *, producer_id: int, producer_epoch: int, coordinator_epoch: int) -> Running[None]:
+    """Aborts a hanging transaction in one partition (KIP-664). `describe_producers` returns the numbers."""
+    return Running(
+        self,
+        "abort_transaction",
+        type(None),
+        producer_id=check.integer("producer_id", producer_id, 0, check.INT64_MAX),
+        producer_epoch=check.integer("producer_epoch", producer_epoch, 0, 2**15 - 1),
+        coordinator_epoch=check.integer("coordinator_epoch", coordinator_epoch),
+        **_partition(partition),
+    )

@@ -1,0 +1,128 @@
+"""What all clients of a process share: the native threads, the log, and the cleanup at exit."""
+
+import os
+import sys
+import threading
+import weakref
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from ottla import _ottla
+from ottla.values import PartitionStatus, Position, Status
+
+if TYPE_CHECKING:
+    from logging import Logger
+
+CLOSE_SECONDS = 30.0
+"""The default timeout of `close`."""
+
+HURRIED_CLOSE_SECONDS = 5.0
+"""The timeout of `close` after an exception, at garbage collection and at exit."""
+
+lock = threading.RLock()
+_runtime: _ottla.Runtime | None = None
+
+
+def logger() -> "Logger":
+    # Imported here to keep `import ottla` fast.
+    import logging
+
+    return logging.getLogger("ottla.client")
+
+
+def current() -> _ottla.Runtime:
+    """Returns the runtime of this process. The first call starts it."""
+    global _runtime
+    with lock:
+        if _runtime is None:
+            runtime = _ottla.Runtime(Position)
+            threading.Thread(target=_forward_log, args=(runtime, logger().log), name="ottla-client-log", daemon=True).start()
+            _runtime = runtime
+        return _runtime
+
+
+def _forward_log(runtime: _ottla.Runtime, log: Callable[[int, str], None]) -> None:
+    """Runs on a Python thread, so that the client's threads never wait for the GIL."""
+    while True:
+        for level, line in runtime.log_lines(3600):
+            log(level, line)
+
+
+def _after_fork() -> None:
+    """The child has none of the parent's threads, and they may have held locks."""
+    global lock, _runtime
+    if _runtime is not None:
+        _runtime.mark_forked()
+    lock, _runtime = threading.RLock(), None
+
+
+os.register_at_fork(after_in_child=_after_fork)
+
+
+class Lifetime:
+    """Closes a client that is garbage-collected or still open at exit.
+
+    At exit, finalizers run in reverse order, so a client closes before an earlier embedded broker.
+    """
+
+    def __init__(self, client: object, close: _ottla.Call[object]) -> None:
+        self._process = os.getpid()
+        self._finalizer = weakref.finalize(client, _finish, close, self._process, type(client).__name__)
+
+    @property
+    def is_inherited(self) -> bool:
+        return self._process != os.getpid()
+
+    @property
+    def is_closed(self) -> bool:
+        return not self._finalizer.alive
+
+    @property
+    def needs_close(self) -> bool:
+        return not self.is_closed and not self.is_inherited
+
+    def __enter__(self) -> None:
+        """Surrounds an explicit close. If that is interrupted, the finalizer completes it."""
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if error is None or isinstance(error, _ottla.KafkaError):
+            self._finalizer.detach()
+
+
+def flush_at_worker_exit(producer: _ottla.Producer) -> None:
+    """A `multiprocessing` worker ends with `os._exit`, which skips `atexit`."""
+    multiprocessing = sys.modules.get("multiprocessing")
+    if multiprocessing is not None and multiprocessing.parent_process() is not None:
+        from multiprocessing.util import Finalize
+
+        Finalize(producer, _finish, (producer._flush(HURRIED_CLOSE_SECONDS), os.getpid(), type(producer).__name__), exitpriority=0)
+
+
+def _finish(call: _ottla.Call[object], process: int, name: str) -> None:
+    if process == os.getpid():
+        try:
+            call.wait()
+        except _ottla.KafkaError as error:
+            logger().error("the %s was not closed by the application, and failed to finish: %s", name, error)
+
+
+class Cleanup:
+    """Surrounds the cleanup after a ``with`` block. Its failure must not replace the block's own exception."""
+
+    def __init__(self, what: str, original: BaseException | None) -> None:
+        self._what, self._original = what, original
+
+    def __enter__(self) -> float:
+        """Returns the timeout for `close`."""
+        return CLOSE_SECONDS if self._original is None else HURRIED_CLOSE_SECONDS
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> bool | None:
+        if self._original is None or not isinstance(error, _ottla.KafkaError):
+            return None
+        logger().error("cannot %s after %s: %s", self._what, type(self._original).__name__, error)
+        return True
+
+
+def status(native: "_ottla._Status") -> Status:
+    state, waiting, buffered_bytes, partitions = native
+    return Status(state, waiting, buffered_bytes, [PartitionStatus(*it) for it in partitions])

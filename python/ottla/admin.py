@@ -1,0 +1,79 @@
+"""The blocking admin client. `ottla.admin_values` has the types of its results."""
+
+import functools
+from collections.abc import Callable
+from typing import Concatenate, ParamSpec, Self, TypeVar
+
+from ottla import _arguments as check
+from ottla import _operations, _ottla, _runtime
+from ottla.values import ClientSetting, ClientSettings, Servers, Status
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class BaseAdmin:
+    """The methods that never wait."""
+
+    def __init__(self, servers: Servers | None = None, settings: ClientSettings | None = None, **keywords: ClientSetting) -> None:
+        self._native = _ottla.Admin(_runtime.current(), check.client_settings(servers, settings, keywords))
+        self._lifetime = _runtime.Lifetime(self, self._native.close())
+
+    def status(self) -> Status:
+        """Returns whether the client can reach the cluster."""
+        return _runtime.status(self._native.status())
+
+
+def _method(start: Callable[Concatenate[_ottla.Admin, P], _operations.Running[T]]) -> Callable[Concatenate["Admin", P], T]:
+    def method(self: "Admin", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        running = start(self._native, *args, **kwargs)
+        return running.parse(running.call.wait())
+
+    functools.update_wrapper(method, start)
+    return method
+
+
+class Admin(BaseAdmin):
+    """Manages topics, configs, groups, reassignments and transactions. Any thread may use it.
+
+    It takes its settings as a `Producer` does. Each call is retried for up to ``default.api.timeout.ms``.
+    """
+
+    list_topics = _method(_operations.list_topics)
+    describe_topic = _method(_operations.describe_topic)
+    create_topic = _method(_operations.create_topic)
+    delete_topic = _method(_operations.delete_topic)
+    create_partitions = _method(_operations.create_partitions)
+    list_offsets = _method(_operations.list_offsets)
+    delete_records = _method(_operations.delete_records)
+    describe_configs = _method(_operations.describe_configs)
+    alter_configs = _method(_operations.alter_configs)
+    list_groups = _method(_operations.list_groups)
+    describe_group = _method(_operations.describe_group)
+    delete_group = _method(_operations.delete_group)
+    remove_member = _method(_operations.remove_member)
+    list_group_offsets = _method(_operations.list_group_offsets)
+    alter_group_offsets = _method(_operations.alter_group_offsets)
+    delete_group_offsets = _method(_operations.delete_group_offsets)
+    describe_cluster = _method(_operations.describe_cluster)
+    elect_leaders = _method(_operations.elect_leaders)
+    reassign_partition = _method(_operations.reassign_partition)
+    list_reassignments = _method(_operations.list_reassignments)
+    list_transactions = _method(_operations.list_transactions)
+    describe_transaction = _method(_operations.describe_transaction)
+    fence_producer = _method(_operations.fence_producer)
+    describe_producers = _method(_operations.describe_producers)
+    abort_transaction = _method(_operations.abort_transaction)
+
+    def close(self) -> None:
+        """Fails the calls that are still running, and closes the connections."""
+        if self._lifetime.needs_close:
+            with self._lifetime:
+                self._native.close().wait()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        with _runtime.Cleanup("close the admin client", error):
+            self.close()

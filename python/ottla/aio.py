@@ -1,0 +1,230 @@
+"""The client for asyncio. Each class has the arguments and methods of its blocking counterpart in `ottla`.
+
+It uses no thread pool and never blocks the event loop. A cancelled poll takes no records.
+"""
+
+import asyncio
+import functools
+import inspect
+import math
+import time
+from collections.abc import AsyncIterator, Callable, Coroutine
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+
+from ottla import _arguments as check
+from ottla import _operations, _ottla, _runtime
+from ottla._event_loop import run
+from ottla._ottla import Batch, ConsumerRecord, Delivery
+from ottla.admin import BaseAdmin
+from ottla.consumer import BaseConsumer, K, V
+from ottla.producer import BaseProducer, BaseTransaction
+from ottla.values import ArrowTable, Duration, Offsets
+
+__all__ = ["Admin", "Consumer", "Producer", "Transaction"]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Producer(_ottla.AsyncProducer, BaseProducer):
+    """See `ottla.Producer`. ``await send(...)`` returns a `Delivery`, and awaiting that returns the record's `Position`."""
+
+    _queue: tuple[asyncio.AbstractEventLoop, asyncio.Lock] | None = None
+
+    async def send_arrow(
+        self,
+        topic: str,
+        table: ArrowTable,
+        *,
+        value: str | None = "value",
+        key: str | None = None,
+        headers: str | None = None,
+        timestamp: str | None = None,
+        partition: str | None = None,
+    ) -> int:
+        """See `ottla.Producer.send_arrow`."""
+        topic, total = check.string("topic", topic), 0
+        rows = self._rows(table, value=value, key=key, headers=headers, timestamp=timestamp, partition=partition)
+        while count := await run(self._send_rows(topic, rows)):
+            total += count
+            await asyncio.sleep(0)
+        return total
+
+    async def flush(self, timeout: Duration | None = None) -> None:
+        """See `ottla.Producer.flush`."""
+        await run(self._flush(check.optional_timeout(timeout)))
+
+    def transaction(self, batch: Batch[Any, Any] | None = None) -> "Transaction":
+        """Returns a transaction for an ``async with`` block. It also commits the offsets of `batch`."""
+        return Transaction(self, batch)
+
+    async def close(self, timeout: Duration = _runtime.CLOSE_SECONDS) -> None:
+        """See `ottla.Producer.close`."""
+        seconds = check.timeout(timeout)
+        if self._lifetime.needs_close:
+            with self._lifetime:
+                await run(self._close(seconds))
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        with _runtime.Cleanup("close the producer", error) as timeout:
+            await self.close(timeout)
+
+    async def _send_queued(self, send: _ottla.Call[Delivery]) -> Delivery:
+        """The native `send` continues here to wait, or to let other tasks run. The lock keeps the order of the calls."""
+        loop = asyncio.get_running_loop()
+        if self._queue is None or self._queue[0] is not loop:
+            self._queue = loop, asyncio.Lock()
+        queue = self._queue[1]
+        try:
+            await asyncio.sleep(0)
+            async with queue:
+                return await run(send)
+        finally:
+            send.cancel()
+
+
+class Transaction(BaseTransaction):
+    """See `ottla.Transaction`."""
+
+    async def begin(self) -> Self:
+        """Begins the transaction without an ``async with`` block."""
+        self._native = await run(self._begin())
+        return self
+
+    async def commit(self) -> bool:
+        """Delivers the records and commits. Returns ``False`` if a rebalance has aborted the transaction."""
+        self.committed = await run(self._begun().commit())
+        return self.committed
+
+    async def abort(self) -> None:
+        """Aborts the transaction and rewinds the consumer."""
+        await run(self._begun().abort())
+
+    async def __aenter__(self) -> Self:
+        return await self.begin()
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if not self._remains_open(error):
+            return
+        if error is None:
+            await self.commit()
+        else:
+            with _runtime.Cleanup("confirm the abort of the transaction", error):
+                await self.abort()
+
+
+class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
+    """See `ottla.Consumer`. Rebalance callbacks may be coroutine functions. Only one task may poll at a time."""
+
+    async def poll(self, timeout: Duration | None = None, *, max_records: int | None = None) -> Batch[K, V]:
+        """See `ottla.Consumer.poll`."""
+        return await self._wait_for(self._batch_taker(max_records), check.optional_timeout(timeout)) or self._concatenate([])
+
+    async def batches(self, *, max_records: int | None = None, idle_timeout: Duration | None = None) -> AsyncIterator[Batch[K, V]]:
+        """See `ottla.Consumer.batches`."""
+        while batch := await self.poll(idle_timeout, max_records=max_records):
+            yield batch
+
+    async def commit(self, offsets: Offsets | None = None) -> None:
+        """See `ottla.Consumer.commit`."""
+        await run(self._start_commit(offsets))
+
+    async def position(self, partition: tuple[str, int]) -> int:
+        """See `ottla.Consumer.position`."""
+        return await run(self._position(check.partition("partition", partition)))
+
+    async def ready(self, timeout: Duration = 60) -> None:
+        """See `ottla.Consumer.ready`."""
+        await run(self._ready(check.timeout(timeout)))
+
+    async def close(self, timeout: Duration = _runtime.CLOSE_SECONDS) -> None:
+        """See `ottla.Consumer.close`."""
+        seconds = check.timeout(timeout)
+        if self._lifetime.needs_close:
+            with self._lifetime:
+                await run(self._close(seconds))
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        with _runtime.Cleanup("close the consumer", error) as timeout:
+            await self.close(timeout)
+
+    async def _next(self) -> ConsumerRecord[K, V]:
+        """The native `__anext__` continues here if it has no record, or to let other tasks run."""
+        record = await self._wait_for(self._take_record, math.inf)
+        if record is None:
+            raise StopAsyncIteration
+        return record
+
+    async def _wait_for(self, take: Callable[[], T | None], seconds: float) -> T | None:
+        deadline = time.monotonic() + seconds
+        with self._polling():
+            # A consumer that always has records must not starve other tasks. Nothing suspends after the take.
+            await asyncio.sleep(0)
+            while (taken := take()) is None:
+                if rebalance := self._rebalance():
+                    with self._handling_rebalance():
+                        if inspect.isawaitable(result := self._call_back(*rebalance)):
+                            await result
+                elif self.stopped or not await run(self._readable(max(0, deadline - time.monotonic()))):
+                    return None
+            return taken
+
+
+def _method(
+    start: Callable[Concatenate[_ottla.Admin, P], _operations.Running[T]],
+) -> Callable[Concatenate["Admin", P], Coroutine[Any, Any, T]]:
+    async def method(self: "Admin", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        running = start(self._native, *args, **kwargs)
+        return running.parse(await run(running.call))
+
+    functools.update_wrapper(method, start)
+    return method
+
+
+class Admin(BaseAdmin):
+    """See `ottla.Admin`. A cancelled operation may still take effect."""
+
+    list_topics = _method(_operations.list_topics)
+    describe_topic = _method(_operations.describe_topic)
+    create_topic = _method(_operations.create_topic)
+    delete_topic = _method(_operations.delete_topic)
+    create_partitions = _method(_operations.create_partitions)
+    list_offsets = _method(_operations.list_offsets)
+    delete_records = _method(_operations.delete_records)
+    describe_configs = _method(_operations.describe_configs)
+    alter_configs = _method(_operations.alter_configs)
+    list_groups = _method(_operations.list_groups)
+    describe_group = _method(_operations.describe_group)
+    delete_group = _method(_operations.delete_group)
+    remove_member = _method(_operations.remove_member)
+    list_group_offsets = _method(_operations.list_group_offsets)
+    alter_group_offsets = _method(_operations.alter_group_offsets)
+    delete_group_offsets = _method(_operations.delete_group_offsets)
+    describe_cluster = _method(_operations.describe_cluster)
+    elect_leaders = _method(_operations.elect_leaders)
+    reassign_partition = _method(_operations.reassign_partition)
+    list_reassignments = _method(_operations.list_reassignments)
+    list_transactions = _method(_operations.list_transactions)
+    describe_transaction = _method(_operations.describe_transaction)
+    fence_producer = _method(_operations.fence_producer)
+    describe_producers = _method(_operations.describe_producers)
+    abort_transaction = _method(_operations.abort_transaction)
+
+    async def close(self) -> None:
+        """See `ottla.Admin.close`."""
+        if self._lifetime.needs_close:
+            with self._lifetime:
+                await run(self._native.close())
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        with _runtime.Cleanup("close the admin client", error):
+            await self.close()

@@ -1,0 +1,185 @@
+"""The blocking consumer, and the parts that it shares with the asyncio one."""
+
+import math
+import time
+from collections.abc import Callable, Coroutine, Iterable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, Self
+
+from ottla import _arguments as check
+from ottla import _ottla, _runtime
+from ottla._ottla import Batch, ConsumerRecord
+from ottla.values import Assignment, ClientSetting, ClientSettings, Duration, Offsets, Partitions, Servers, Start, Status, TopicPartition
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    K = TypeVar("K", default=bytes)
+    V = TypeVar("V", default=bytes)
+else:
+    # Defaults of type variables need Python 3.13.
+    from typing import TypeVar
+
+    K, V = TypeVar("K"), TypeVar("V")
+
+T = TypeVar("T")
+
+RebalanceCallback = Callable[[Any, list[TopicPartition]], object]
+"""Takes the consumer and the partitions."""
+
+
+class BaseConsumer(_ottla.Consumer[K, V]):
+    """The methods that never wait. Any thread or task may call them."""
+
+    def __init__(
+        self,
+        servers: Servers | None = None,
+        settings: ClientSettings | None = None,
+        *,
+        group: str | None = None,
+        topics: Iterable[str] | None = None,
+        assign: Assignment | None = None,
+        key_deserializer: Callable[[bytes], K] | None = None,
+        value_deserializer: Callable[[bytes], V] | None = None,
+        on_assigned: RebalanceCallback | None = None,
+        on_revoked: RebalanceCallback | None = None,
+        on_lost: RebalanceCallback | None = None,
+        **keywords: ClientSetting,
+    ) -> None:
+        self._callbacks = {"on_assigned": on_assigned, "on_revoked": on_revoked, "on_lost": on_lost}
+        for name, function in {**self._callbacks, "key_deserializer": key_deserializer, "value_deserializer": value_deserializer}.items():
+            check.optional_function(name, function)
+        if topics is not None and assign is not None:
+            raise TypeError("a consumer takes either topics= or assign=, not both")
+        pairs = check.client_settings(servers, settings, {"group.id": check.optional_string("group", group), **keywords})
+        listens = any(it is not None for it in self._callbacks.values())
+        self._start(_runtime.current(), pairs, [key_deserializer, value_deserializer], listens)
+        self._lifetime = _runtime.Lifetime(self, self._close(_runtime.HURRIED_CLOSE_SECONDS))
+        if topics is not None:
+            self.subscribe(topics)
+        if assign is not None:
+            self.assign(assign)
+
+    def subscribe(self, topics: Iterable[str]) -> None:
+        """Joins the group with these topics, or replaces the subscription."""
+        self._subscribe(check.strings("topics", topics))
+
+    def assign(self, partitions: Assignment) -> None:
+        """Reads exactly these partitions, without joining a group. A mapping gives the start of each."""
+        self._assign(check.assignment("assign", partitions))
+
+    def assignment(self) -> list[TopicPartition]:
+        """Returns the partitions that the consumer reads."""
+        return [TopicPartition(*it) for it in self._assignment()]
+
+    def seek(self, partition: tuple[str, int], to: Start) -> None:
+        """Moves the position of an assigned partition to an offset, a time, ``"earliest"``, ``"latest"`` or ``"committed"``."""
+        self._seek(check.partition("partition", partition), check.start("to", to))
+
+    def pause(self, partitions: Partitions) -> None:
+        """Stops returning the records of assigned partitions."""
+        self._set_paused(check.partitions("partitions", partitions), True)
+
+    def resume(self, partitions: Partitions) -> None:
+        """Continues paused partitions where they stopped."""
+        self._set_paused(check.partitions("partitions", partitions), False)
+
+    def status(self) -> Status:
+        """Returns what the consumer is doing, each partition's lag, and why it is waiting."""
+        return _runtime.status(self._status())
+
+    def _batch_taker(self, max_records: int | None) -> Callable[[], Batch[K, V] | None]:
+        most = check.optional_integer("max_records", max_records, 1)
+        return lambda: self._take_batch(most)
+
+    def _start_commit(self, offsets: Offsets | None) -> _ottla.Call[object]:
+        return self._commit(None if offsets is None else check.offsets("offsets", offsets))
+
+    def _call_back(self, name: str, partitions: list[tuple[str, int]]) -> object:
+        callback = self._callbacks[name]
+        return None if callback is None else callback(self, [TopicPartition(*it) for it in partitions])
+
+    @contextmanager
+    def _handling_rebalance(self) -> Iterator[None]:
+        """The next poll repeats a callback that Ctrl-C or a cancellation has interrupted."""
+        try:
+            yield
+        except Exception:
+            self._end_rebalance()
+            raise
+        self._end_rebalance()
+
+
+class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
+    """Reads records, as a member of a group or from assigned partitions. Iterate over it, or over `batches`.
+
+    A record is finished when the application asks for more, and only finished records are committed
+    automatically. Only one thread may poll at a time.
+
+    :param servers: ``"HOST:PORT,HOST:PORT"``, a list of addresses, a `Broker` or a `Cluster`.
+    :param settings: settings with Kafka's names, such as ``{"auto.offset.reset": "latest"}``.
+    :param group: the ``group.id``.
+    :param topics: the topics to subscribe to, which needs a group.
+    :param assign: the ``(topic, partition)`` pairs to read instead, or a mapping of them to their starts.
+    :param key_deserializer: converts a key that is not ``None``, when it is first read.
+    :param value_deserializer: the same for values, such as `json.loads`.
+    :param on_assigned: runs inside a poll, before the first record of new partitions.
+    :param on_revoked: runs inside a poll, while the partitions' offsets can still be committed.
+    :param on_lost: runs inside a poll, when another member may already own the partitions.
+    :param keywords: settings with underscores, such as ``auto_offset_reset="latest"``.
+    """
+
+    def poll(self, timeout: Duration | None = None, *, max_records: int | None = None) -> Batch[K, V]:
+        """Waits for records. The batch is empty after the timeout or `stop`. `max_records` defaults to ``max.poll.records``."""
+        return self._wait_for(self._batch_taker(max_records), check.optional_timeout(timeout)) or self._concatenate([])
+
+    def batches(self, *, max_records: int | None = None, idle_timeout: Duration | None = None) -> Iterator[Batch[K, V]]:
+        """Yields batches until `stop`, or until no record has arrived for `idle_timeout`."""
+        while batch := self.poll(idle_timeout, max_records=max_records):
+            yield batch
+
+    def commit(self, offsets: Offsets | None = None) -> None:
+        """Commits all records returned so far, or the given offsets of the next records to read."""
+        self._start_commit(offsets).wait()
+
+    def position(self, partition: tuple[str, int]) -> int:
+        """Returns the offset of the next record of an assigned partition."""
+        return self._position(check.partition("partition", partition)).wait()
+
+    def ready(self, timeout: Duration = 60) -> None:
+        """Waits until the group is stable and all positions are known."""
+        self._ready(check.timeout(timeout)).wait()
+
+    def close(self, timeout: Duration = _runtime.CLOSE_SECONDS) -> None:
+        """Commits the finished records and leaves the group. It returns by the timeout."""
+        seconds = check.timeout(timeout)
+        if self._lifetime.needs_close:
+            with self._lifetime:
+                self._close(seconds).wait()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        with _runtime.Cleanup("close the consumer", error) as timeout:
+            self.close(timeout)
+
+    def _next(self) -> ConsumerRecord[K, V]:
+        """The native `__next__` continues here if it has no record."""
+        record = self._wait_for(self._take_record, math.inf)
+        if record is None:
+            raise StopIteration
+        return record
+
+    def _wait_for(self, take: Callable[[], T | None], seconds: float) -> T | None:
+        deadline = time.monotonic() + seconds
+        with self._polling():
+            while (taken := take()) is None:
+                if rebalance := self._rebalance():
+                    with self._handling_rebalance():
+                        if isinstance(result := self._call_back(*rebalance), Coroutine):
+                            result.close()
+                            raise TypeError(f"{rebalance[0]} is a coroutine function: use ottla.aio.Consumer")
+                elif self.stopped or not self._readable(max(0, deadline - time.monotonic())).wait():
+                    return None
+            return taken
