@@ -44,8 +44,10 @@ class Delivery {
   #left
   /** A position, or for `sendAll` an array of them. */
   #result
-  /** The state that most deliveries never need. */
-  #wait
+  #promise
+  /** Settles the promise. It is set only while a caller is waiting. */
+  #resolve
+  #signal
   #failure
 
   /** `count` is undefined for a single record. */
@@ -58,7 +60,7 @@ class Delivery {
   static succeed(delivery, index, partition, offset) {
     if (delivery.#result === undefined) delivery.#result = { partition, offset }
     else delivery.#result[index] = { partition, offset }
-    if (--delivery.#left === 0 && (delivery.#wait !== undefined || delivery.#failure !== undefined)) delivery.#end()
+    if (--delivery.#left === 0 && (delivery.#resolve !== undefined || delivery.#failure !== undefined)) delivery.#end()
   }
 
   static fail(delivery, error, count = 1) {
@@ -72,7 +74,7 @@ class Delivery {
 
   /** Makes the delivery reject when the signal is aborted. Its records are still sent. */
   static abortOn(delivery, signal) {
-    delivery.#wait = { signal, promise: undefined, settle: undefined }
+    delivery.#signal = signal
   }
 
   #end() {
@@ -84,54 +86,58 @@ class Delivery {
       const outcome = mayBeWritten || count < total ? 'unknown' : 'not-written'
       failure.error = new KafkaError({ ...error, message: `${count} of ${total} records failed: ${error.message}`, outcome })
     }
-    if (this.#wait?.settle) this.#wait.settle()
+    if (this.#resolve) this.#resolve(this.#outcome())
     else if (failure) failure.retract = this.#owner.onUnseenFailure(this, failure)
   }
 
-  #promise() {
-    this.#wait ??= { signal: undefined, promise: undefined, settle: undefined }
-    const wait = this.#wait
-    wait.promise ??= new Promise((resolve, reject) => {
-      const settle = () => (this.#failure ? reject(this.#failure.error) : resolve(this.#result))
-      if (this.#left === 0) {
-        this.#failure?.retract?.()
-        return settle()
-      }
-      wait.signal?.throwIfAborted()
-      wait.settle = wait.signal ? abortable(wait, settle, reject) : settle
+  #outcome() {
+    return this.#failure ? Promise.reject(this.#failure.error) : this.#result
+  }
+
+  #observe() {
+    if (this.#promise !== undefined) return this.#promise
+    if (this.#left === 0) {
+      this.#failure?.retract?.()
+      this.#promise = Promise.resolve(this.#outcome())
+    } else {
+      this.#promise = new Promise((resolve) => {
+        this.#resolve = resolve
+      })
+      if (this.#signal !== undefined) this.#listen(this.#signal, this.#resolve)
       this.#owner.onAwaited()
-    })
-    return wait.promise
+    }
+    return this.#promise
+  }
+
+  #listen(signal, resolve) {
+    const abort = () => {
+      // No caller is waiting any longer, so a failure counts as unseen.
+      this.#resolve = undefined
+      resolve(Promise.reject(signal.reason))
+    }
+    if (signal.aborted) return abort()
+    signal.addEventListener('abort', abort, { once: true })
+    this.#resolve = (outcome) => {
+      signal.removeEventListener('abort', abort)
+      resolve(outcome)
+    }
   }
 
   // biome-ignore lint/suspicious/noThenProperty: a delivery is meant to be awaited
   then(onFulfilled, onRejected) {
-    return this.#promise().then(onFulfilled, onRejected)
+    return this.#observe().then(onFulfilled, onRejected)
   }
 
   catch(onRejected) {
-    return this.#promise().catch(onRejected)
+    return this.#observe().catch(onRejected)
   }
 
   finally(onFinally) {
-    return this.#promise().finally(onFinally)
+    return this.#observe().finally(onFinally)
   }
 
   get [Symbol.toStringTag]() {
     return 'Delivery'
-  }
-}
-
-/** Wraps `settle`. After an abort, no caller is waiting, so a failure counts as unseen. */
-function abortable(wait, settle, reject) {
-  const abort = () => {
-    wait.settle = undefined
-    reject(wait.signal.reason)
-  }
-  wait.signal.addEventListener('abort', abort, { once: true })
-  return () => {
-    wait.signal.removeEventListener('abort', abort)
-    settle()
   }
 }
 
