@@ -2,6 +2,7 @@
 //! time and without entropy, so a script gives the same run on every machine.
 
 pub mod agenda;
+pub mod application;
 pub mod atlas;
 mod batch;
 pub mod chance;

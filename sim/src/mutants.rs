@@ -20,7 +20,7 @@ use crate::world::World;
 pub struct Search {
     /// The first seeds. Each bug is searched for from each of them.
     pub starts: Vec<u64>,
-    /// The bugs to search for, or all if this is empty.
+    /// The bugs to search for, or all that the profile can reach if this is empty.
     pub only: Vec<String>,
     /// The most seeds per search.
     pub within: u64,
@@ -49,9 +49,11 @@ pub struct Found {
 
 /// Runs all searches, and calls `progress` after each.
 pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> Vec<Found> {
-    let bugs = PLANTED
-        .iter()
-        .filter(|bug| search.only.is_empty() || search.only.contains(&bug.id));
+    let is_wanted = |id: &String| match search.only.is_empty() {
+        true => id.starts_with("client-") == (search.profile == Profile::Client),
+        false => search.only.contains(id),
+    };
+    let bugs = PLANTED.iter().filter(|bug| is_wanted(&bug.id));
     let all: Vec<(&'static str, u64)> = bugs
         .flat_map(|bug| search.starts.iter().map(|start| (&*bug.id, *start)))
         .collect();

@@ -27,6 +27,7 @@ pub static PLANTED: LazyLock<Vec<Planted>> = LazyLock::new(|| {
         include_str!("../planted/shard.ron"),
         include_str!("../planted/coordinator.ron"),
         include_str!("../planted/broker.ron"),
+        include_str!("../planted/client.ron"),
     ];
     let parse = |list| ron::from_str::<Vec<Planted>>(list).expect("a list of planted bugs");
     lists.into_iter().flat_map(parse).collect()

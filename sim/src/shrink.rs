@@ -92,9 +92,17 @@ impl Shrinker {
         for client in 0..self.best.clients.len() {
             self.list(|script| &mut script.clients[client].ops);
         }
+        self.applications();
         self.settings();
         self.weather();
         self.values();
+    }
+
+    fn applications(&mut self) {
+        self.list(|script| &mut script.applications);
+        for place in 0..self.best.applications.len() {
+            self.list(|script| &mut script.applications[place].steps);
+        }
     }
 
     /// Drops everything after the failure, and then tries shorter runs.

@@ -4,6 +4,7 @@
 //! Choices made during the run (latencies, turn sizes, which unsynced sectors survive) are keyed by
 //! where they are used, so removing a fault, an operation or a client changes no other choice.
 
+pub mod applications;
 mod faults;
 mod operations;
 
@@ -53,6 +54,9 @@ pub struct Script {
     pub faults: Vec<TimedFault>,
     /// The clients.
     pub clients: Vec<ClientScript>,
+    /// The applications, which run the real client. A script has either these or `clients`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub applications: Vec<applications::Application>,
 }
 
 impl Script {
@@ -102,6 +106,9 @@ impl Script {
         self.faults.retain(|fault| fault.at < horizon);
         for client in &mut self.clients {
             client.ops.retain(|op| op.at < horizon);
+        }
+        for application in &mut self.applications {
+            application.steps.retain(|step| step.at < horizon);
         }
     }
 }

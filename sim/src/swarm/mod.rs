@@ -1,6 +1,8 @@
 //! Generates a script from a seed (swarm testing). Each fault class and workload feature is either
 //! disabled, with probability 1/2, or given random parameters. Omitting features exposes more bugs.
 
+mod application_steps;
+mod applications;
 mod cluster;
 mod cluster_faults;
 mod faults;
@@ -35,11 +37,13 @@ pub enum Profile {
     Cluster,
     /// Voters and one broker, with metadata changes as the only workload. These runs are short.
     Quorum,
+    /// Applications that run the real client. `Mixed` does not include it.
+    Client,
 }
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Profile); 8] = [
+    pub const ALL: [(&'static str, Profile); 9] = [
         ("mixed", Profile::Mixed),
         ("calm", Profile::Calm),
         ("crashes", Profile::Crashes),
@@ -48,11 +52,15 @@ impl Profile {
         ("single", Profile::Single),
         ("cluster", Profile::Cluster),
         ("quorum", Profile::Quorum),
+        ("client", Profile::Client),
     ];
 }
 
 /// Generates the script for a seed and profile.
 pub fn script(seed: u64, profile: Profile) -> Script {
+    if profile == Profile::Client {
+        return applications::script(seed, |size| script(seed, size));
+    }
     let draw = Draw::new(seed);
     let stream = |of: u64| draw.stream(Domain::Script, of);
     let size = match (profile, stream(13).below(8)) {
@@ -78,6 +86,7 @@ pub fn script(seed: u64, profile: Profile) -> Script {
     let mut script = Script {
         seed,
         planted: None,
+        applications: Vec::new(),
         limits: stream(8).coin().then_some(seed),
         aged: stream(14).one_in(4),
         topology: cluster::topology(&mut stream(15), size),

@@ -24,6 +24,7 @@ impl World {
     }
 
     pub(super) fn on_client_time(&mut self, id: u32) {
+        self.run_application(id, None);
         let is_due = |place: &usize| self.awake[*place].is_some_and(|at| at <= self.now);
         let Some(place) = self.place_of(id).filter(is_due) else {
             return;
@@ -35,6 +36,7 @@ impl World {
     }
 
     pub(super) fn on_client_net(&mut self, id: u32, tell: ClientSocketEvent) {
+        self.run_application(id, Some(&tell));
         let Some(place) = self.place_of(id) else {
             return;
         };

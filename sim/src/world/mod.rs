@@ -5,6 +5,7 @@
 //! broker, from one of its jobs, or from the host when the broker breaks the driver contract.
 
 mod aim;
+mod applications;
 mod clients;
 mod disks;
 mod faults;
@@ -22,6 +23,7 @@ use ottla_broker::Broker;
 use ottla_machine::NodeId;
 
 use crate::agenda::ScheduledEvent;
+use crate::application::Applications;
 use crate::atlas::{Atlas, Entry};
 use crate::client::Client;
 use crate::clock::Clock;
@@ -100,6 +102,7 @@ pub struct World {
     stirred: u8,
     atlas: Atlas,
     clients: Vec<Client>,
+    applications: Option<Applications>,
     /// When each client is on the agenda.
     awake: Vec<Option<Nanos>>,
     /// The faults that wait for their triggers, by their position in the script.
@@ -142,6 +145,7 @@ impl World {
             stirred: 0,
             atlas,
             clients: Vec::new(),
+            applications: None,
             awake: Vec::new(),
             armed: Vec::new(),
             phase: Phase::Faulty,
@@ -160,6 +164,7 @@ impl World {
             script,
         };
         world.begin();
+        world.start_applications(lines);
         world
     }
 
@@ -353,6 +358,7 @@ impl World {
                 .lines
                 .say(self.now, lane, || crate::messages::say(seen)),
         }
+        self.show_applications(node, seen);
         if let Some(export) = &mut self.export {
             export.see(self.now, node, seen);
         }

@@ -67,6 +67,7 @@ impl World {
         let is_idle = || self.clients.iter().all(Client::is_idle);
         match self.phase {
             Phase::Faulty | Phase::Over => {}
+            _ if self.applications.is_some() => self.await_applications(),
             _ if self.script.is_cluster() && !self.is_tolerated() => self.end_if_overdue(),
             Phase::Healing if is_idle() && self.is_whole() => self.start_checking(),
             Phase::Checking if is_idle() => self.start_resting(),

@@ -75,6 +75,7 @@ impl World {
             chances: Chances::default(),
             faults: Vec::new(),
             clients: Vec::new(),
+            applications: Vec::new(),
             ..*self.script
         };
         // What compaction would do next says nothing about what was recovered.

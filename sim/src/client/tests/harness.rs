@@ -300,6 +300,7 @@ pub(super) fn script(seed: u64, clients: Vec<ClientScript>) -> Script {
         planted: None,
         limits: None,
         aged: false,
+        applications: Vec::new(),
         topology: Topology::default(),
         arm: Arm::Contract,
         horizon: 10 * SECOND,

@@ -505,6 +505,7 @@ pub(crate) fn script(operations: Vec<Operation>) -> Script {
         planted: None,
         limits: None,
         aged: false,
+        applications: Vec::new(),
         topology: Topology::default(),
         arm: Arm::Contract,
         horizon: HORIZON,

@@ -1,0 +1,348 @@
+//! Compares what consumers return and commit with the committed logs.
+//!
+//! - `client-records`: a consumer returns the log's records from its position on, without gaps or
+//!   repeats. Only the application moves the position. Compaction may remove replaced records.
+//! - `client-positions`: a partition starts at the group's offset, or where `auto.offset.reset`
+//!   says. `latest` skips nothing in a partition that is newer than the consumer.
+//! - `client-commits`: a commit passes only records that a member has finished or skipped.
+//! - `client-ownership`: members of the same generation share no partition. A member that gives up
+//!   a partition whose records the application holds logs a warning.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client_core::{Batch, Outcome, Start, Status, TopicPartition};
+
+use super::logs::{GroupPartition, Logs, is_volatile};
+use crate::oracle::{Verdict, Violation};
+use crate::script::Nanos;
+use crate::script::applications::{Application, Topic};
+
+const RECORDS: &str = "client-records";
+const POSITIONS: &str = "client-positions";
+const COMMITS: &str = "client-commits";
+const OWNERSHIP: &str = "client-ownership";
+
+fn fired(oracle: &'static str, what: String) -> Verdict {
+    Err(Violation { oracle, what })
+}
+
+/// A successful JoinGroup response.
+#[derive(Clone, Debug)]
+pub struct Joined {
+    pub generation: i32,
+    pub member_id: String,
+    /// All members, if this one is the leader.
+    pub members: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Position {
+    At(i64),
+    /// The consumer is looking up where to start.
+    Pending {
+        start: Start,
+        since: Nanos,
+        /// Replaces `auto.offset.reset`.
+        fallback: Option<i64>,
+    },
+}
+
+impl Position {
+    fn new(now: Nanos, start: Start, fallback: Option<i64>) -> Position {
+        match start {
+            Start::Offset(offset) => Position::At(offset),
+            _ => Position::Pending {
+                start,
+                since: now,
+                fallback,
+            },
+        }
+    }
+}
+
+/// A record that the application holds.
+#[derive(Debug)]
+struct Held {
+    partition: TopicPartition,
+    offset: i64,
+    /// Whether the partition has been neither lost nor moved since.
+    is_current: bool,
+}
+
+#[derive(Debug, Default)]
+struct Consumer {
+    /// The group, or a name of its own.
+    group: String,
+    read_committed: bool,
+    starts_at_latest: bool,
+    positions: BTreeMap<TopicPartition, Position>,
+    in_hand: Vec<Held>,
+    joined: Option<Joined>,
+    /// Since when it has had the metadata of each topic.
+    knows_since: BTreeMap<String, Nanos>,
+}
+
+impl Consumer {
+    fn move_to(&mut self, id: &TopicPartition, position: Option<Position>) {
+        let held = self.in_hand.iter_mut().filter(|it| it.partition == *id);
+        held.for_each(|it| it.is_current = false);
+        match position {
+            Some(position) => self.positions.insert(id.clone(), position),
+            None => self.positions.remove(id),
+        };
+    }
+
+    /// Validates the result of a lookup. Returns whether it may skip records.
+    fn check_start(&self, logs: &Logs, id: &TopicPartition, at: i64) -> Result<bool, Violation> {
+        let Position::Pending {
+            start,
+            since,
+            fallback,
+        } = self.positions[id]
+        else {
+            unreachable!("the partition has a lookup");
+        };
+        let log = &logs.partitions[id];
+        let committed = logs.committed_since(&(self.group.clone(), id.clone()), since);
+        let is_earliest = log.first_required(0, at, false).is_none();
+        let known_since = self.knows_since.get(&*id.topic);
+        let is_new = known_since.is_some_and(|since| *since < log.created_at);
+        let (is_valid, skips) = match (start, fallback) {
+            (Start::Earliest, _) => (is_earliest, false),
+            (Start::Committed, _) if committed.contains(&Some(at)) => (true, false),
+            (Start::Committed, _) if !committed.contains(&None) => (false, false),
+            (Start::Committed, Some(fallback)) => (at == fallback, false),
+            (Start::Committed, _) if is_new || !self.starts_at_latest => (is_earliest, false),
+            _ => (at <= log.end, true),
+        };
+        let what = format!(
+            "{id} starts at {at} for {start:?}; the group's offsets were {committed:?}, and the log ends at {}",
+            log.end
+        );
+        match is_valid {
+            true => Ok(skips),
+            false => fired(POSITIONS, what).map(|()| false),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    read_committed: bool,
+    /// The offset below which members have finished or skipped every record.
+    finished: BTreeMap<TopicPartition, i64>,
+    /// The last JoinGroup response of a leader.
+    generation: Option<Joined>,
+}
+
+impl Group {
+    fn finish(&mut self, id: &TopicPartition, below: i64) {
+        let finished = self.finished.entry(id.clone()).or_default();
+        *finished = below.max(*finished);
+    }
+
+    fn unfinished(&self, logs: &Logs, id: &TopicPartition, below: i64) -> Option<i64> {
+        let from = self.finished.get(id).copied().unwrap_or_default();
+        logs.partitions[id].first_required(from, below, self.read_committed)
+    }
+}
+
+/// The expected state of every running consumer, by client, and the progress of the groups.
+#[derive(Debug, Default)]
+pub struct Consumers {
+    consumers: BTreeMap<u64, Consumer>,
+    groups: BTreeMap<String, Group>,
+}
+
+impl Consumers {
+    pub fn on_started(&mut self, client: u64, script: &Application) {
+        let group = script.setting("group.id");
+        let consumer = Consumer {
+            group: group.map_or_else(|| format!("client {client}"), str::to_owned),
+            read_committed: script.setting("isolation.level") != Some("read_uncommitted"),
+            starts_at_latest: script.setting("auto.offset.reset") == Some("latest"),
+            ..Consumer::default()
+        };
+        let group = self.groups.entry(consumer.group.clone()).or_default();
+        group.read_committed = consumer.read_committed;
+        self.consumers.insert(client, consumer);
+    }
+
+    /// The consumer has crashed, or has started to close.
+    pub fn on_ended(&mut self, client: u64) {
+        self.consumers.remove(&client);
+    }
+
+    fn of(&mut self, client: u64) -> (&mut Consumer, &mut Group) {
+        let consumer = self.consumers.get_mut(&client).expect("the consumer runs");
+        let group = self
+            .groups
+            .get_mut(&consumer.group)
+            .expect("it has a group");
+        (consumer, group)
+    }
+
+    /// Whether the consumer's group has finished every record of a topic.
+    pub fn has_finished(&self, logs: &Logs, client: u64, topic: Topic) -> bool {
+        let group = &self.groups[&self.consumers[&client].group];
+        let mut partitions = logs.of(topic);
+        partitions.all(|(id, _)| group.unfinished(logs, id, i64::MAX).is_none())
+    }
+
+    pub fn on_joined(&mut self, client: u64, joined: Joined) {
+        if self.consumers.contains_key(&client) {
+            let (consumer, group) = self.of(client);
+            if !joined.members.is_empty() {
+                group.generation = Some(joined.clone());
+            }
+            consumer.joined = Some(joined);
+        }
+    }
+
+    /// Follows the consumer's assignment and lookups after each of its turns.
+    pub fn on_turn(
+        &mut self,
+        (now, logs): (Nanos, &Logs),
+        client: u64,
+        status: &Status,
+        has_warned: bool,
+    ) -> Verdict {
+        if !self.consumers.contains_key(&client) {
+            return Ok(());
+        }
+        let (consumer, group) = self.of(client);
+        let mut removed: BTreeSet<_> = consumer.positions.keys().cloned().collect();
+        for it in &status.partitions {
+            let id = TopicPartition::new(&*it.topic, it.partition);
+            removed.remove(&id);
+            let new = Position::new(now, Start::Committed, None);
+            let position = *consumer.positions.entry(id.clone()).or_insert(new);
+            if it.leader.is_some() && !consumer.knows_since.contains_key(&it.topic) {
+                consumer.knows_since.insert(it.topic.clone(), now);
+            }
+            if let (Position::Pending { .. }, Some(at), false) =
+                (position, it.position, is_volatile(&id))
+            {
+                if consumer.check_start(logs, &id, at)? {
+                    group.finish(&id, at);
+                }
+                consumer.positions.insert(id, Position::At(at));
+            }
+        }
+        for id in removed {
+            let is_held = |it: &Held| it.partition == id && it.is_current;
+            if consumer.in_hand.iter().any(is_held) && !has_warned {
+                let what = format!("{id} was released while the application held its records");
+                return fired(OWNERSHIP, what);
+            }
+            consumer.move_to(&id, None);
+        }
+        self.check_ownership(client)
+    }
+
+    fn check_ownership(&self, client: u64) -> Verdict {
+        let name = &self.consumers[&client].group;
+        let Some(current) = &self.groups[name].generation else {
+            return Ok(());
+        };
+        let is_current = |it: &Joined| {
+            it.generation == current.generation && current.members.contains(&it.member_id)
+        };
+        let members = self.consumers.values().filter(|it| it.group == *name);
+        let members = members.filter(|it| it.joined.as_ref().is_some_and(is_current));
+        let mut owned = BTreeSet::new();
+        let mut partitions = members.flat_map(|it| it.positions.keys());
+        partitions
+            .find(|id| !owned.insert(*id))
+            .map_or(Ok(()), |id| {
+                let generation = current.generation;
+                let what = format!("two members of generation {generation} of {name} own {id}");
+                fired(OWNERSHIP, what)
+            })
+    }
+
+    /// A poll has returned these records.
+    pub fn on_records(&mut self, logs: &Logs, client: u64, batch: &Batch) -> Verdict {
+        let (consumer, _) = self.of(client);
+        for record in batch {
+            let (id, offset) = (record.topic_partition(), record.offset());
+            consumer.in_hand.push(Held {
+                partition: id.clone(),
+                offset,
+                is_current: true,
+            });
+            if is_volatile(id) {
+                continue;
+            }
+            let wrong = |why: String| fired(RECORDS, format!("{id} returned {offset}, {why}"));
+            let Some(Position::At(position)) = consumer.positions.get_mut(id) else {
+                return wrong("but has no position".into());
+            };
+            let log = &logs.partitions[id];
+            let Some(stored) = log.at(offset) else {
+                return wrong("which is not committed".into());
+            };
+            if (stored.key.as_deref(), Some(&*stored.value)) != (record.key(), record.value()) {
+                return wrong("which differs from the stored record".into());
+            }
+            if consumer.read_committed && stored.is_visible != Some(true) {
+                return wrong("whose transaction is open or aborted".into());
+            }
+            if offset < *position {
+                return wrong(format!("which is before the position {position}"));
+            }
+            if let Some(skipped) = log.first_required(*position, offset, consumer.read_committed) {
+                return wrong(format!("and skipped {skipped}"));
+            }
+            *position = offset + 1;
+        }
+        Ok(())
+    }
+
+    /// The application has processed the records in hand. It still holds them if `keeps`.
+    pub fn on_finished(&mut self, client: u64, keeps: bool) {
+        let (consumer, group) = self.of(client);
+        for held in &consumer.in_hand {
+            group.finish(&held.partition, held.offset + 1);
+        }
+        if !keeps {
+            consumer.in_hand.clear();
+        }
+    }
+
+    /// The application has put back the records in hand, except for the first `kept`.
+    pub fn on_put_back(&mut self, client: u64, kept: usize) {
+        let (consumer, _) = self.of(client);
+        let unread = consumer.in_hand.drain(kept..).rev();
+        for held in unread.filter(|it| it.is_current) {
+            let position = Position::At(held.offset);
+            consumer.positions.insert(held.partition, position);
+        }
+    }
+
+    pub fn on_seek(&mut self, now: Nanos, client: u64, id: &TopicPartition, start: Start) {
+        let position = Position::new(now, start, None);
+        self.of(client).0.move_to(id, Some(position));
+    }
+
+    /// The transaction of the records in hand has failed.
+    pub fn on_rewind(&mut self, now: Nanos, client: u64, outcome: Outcome) {
+        let (consumer, _) = self.of(client);
+        let unread = consumer.in_hand.drain(..).rev();
+        for held in unread.filter(|it| it.is_current) {
+            let position = match outcome {
+                Outcome::NotWritten => Position::At(held.offset),
+                Outcome::Unknown => Position::new(now, Start::Committed, Some(held.offset)),
+            };
+            consumer.positions.insert(held.partition, position);
+        }
+    }
+
+    pub fn on_committed(&self, logs: &Logs, (name, id): &GroupPartition, offset: i64) -> Verdict {
+        let unfinished = self.groups[name].unfinished(logs, id, offset);
+        unfinished.map_or(Ok(()), |at| {
+            let what = format!("{name} committed {offset} for {id}, but has not finished {at}");
+            fired(COMMITS, what)
+        })
+    }
+}

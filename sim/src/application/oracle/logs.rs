@@ -1,0 +1,209 @@
+//! The ground truth for the applications' oracles: every record below a high watermark, the outcome
+//! of its transaction, and the groups' committed offsets. It is read from the leaders' disks.
+
+use std::collections::BTreeMap;
+
+use ottla_client_core::TopicPartition;
+use ottla_protocol::{DecodeError, Reader};
+use ottla_record::{Batch, COMMIT, control_kind};
+
+use crate::group_log;
+use crate::on_disk::DECOMPRESSED_LIMIT;
+use crate::script::Nanos;
+use crate::script::applications::Topic;
+
+/// The id of a record, which is the start of its value.
+pub fn id_of(value: Option<&[u8]>) -> Option<usize> {
+    Some(u64::from_be_bytes(*value?.first_chunk()?) as usize)
+}
+
+/// Whether the records of this partition may disappear with their topic.
+pub fn is_volatile(id: &TopicPartition) -> bool {
+    *id.topic == *Topic::Recreated.name()
+}
+
+/// A committed record.
+#[derive(Clone, Debug)]
+pub struct Record {
+    pub offset: i64,
+    pub key: Option<Vec<u8>>,
+    pub value: Vec<u8>,
+    /// Whether `read_committed` consumers see it, or `None` while its transaction is open.
+    pub is_visible: Option<bool>,
+}
+
+/// One partition.
+#[derive(Debug, Default)]
+pub struct Log {
+    pub records: Vec<Record>,
+    /// The offset after the last batch.
+    pub end: i64,
+    pub created_at: Nanos,
+    is_compacted: bool,
+    /// The indexes of the records of each producer's open transaction.
+    open: BTreeMap<i64, Vec<usize>>,
+    /// The offset of each key's last visible record.
+    latest: BTreeMap<Option<Vec<u8>>, i64>,
+}
+
+impl Log {
+    /// The record at an offset.
+    pub fn at(&self, offset: i64) -> Option<&Record> {
+        let index = self.records.binary_search_by_key(&offset, |it| it.offset);
+        index.ok().map(|index| &self.records[index])
+    }
+
+    /// The first offset in `from..to` that a consumer must not skip.
+    pub fn first_required(&self, from: i64, to: i64, read_committed: bool) -> Option<i64> {
+        let first = self.records.partition_point(|it| it.offset < from);
+        let is_required = |it: &&Record| {
+            let is_aborted = it.is_visible == Some(false);
+            let is_replaced = || self.latest.get(&it.key).is_some_and(|at| it.offset < *at);
+            let may_be_removed = self.is_compacted && (is_aborted || is_replaced());
+            !(may_be_removed || is_aborted && read_committed)
+        };
+        let records = self.records[first..].iter();
+        let mut records = records.take_while(|it| it.offset < to);
+        records.find(is_required).map(|it| it.offset)
+    }
+
+    fn decide(&mut self, index: usize, is_visible: bool, changes: &mut Vec<Change>) {
+        let record = &mut self.records[index];
+        record.is_visible = Some(is_visible);
+        if is_visible && self.is_compacted {
+            let latest = self.latest.entry(record.key.clone()).or_default();
+            *latest = record.offset.max(*latest);
+        }
+        changes.push(Change::Decided(id_of(Some(&record.value)), is_visible));
+    }
+}
+
+/// A group and a partition.
+pub type GroupPartition = (String, TopicPartition);
+
+/// What a committed batch means to the oracles.
+#[derive(Debug)]
+pub enum Change {
+    /// The record with this id is stored at this offset.
+    Stored(Option<usize>, i64),
+    /// The record with this id has become visible, or has been aborted.
+    Decided(Option<usize>, bool),
+    /// A consumer has committed this offset outside a transaction.
+    Committed(GroupPartition, i64),
+}
+
+/// All partitions and committed offsets.
+#[derive(Debug, Default)]
+pub struct Logs {
+    pub partitions: BTreeMap<TopicPartition, Log>,
+    /// The most memory that the records of one batch can take in a consumer.
+    pub largest_batch: usize,
+    commits: BTreeMap<GroupPartition, Vec<(Nanos, i64)>>,
+    /// The offsets of open transactions, by partition of `__consumer_offsets` and producer id.
+    pending: BTreeMap<(i32, i64), Vec<(GroupPartition, i64)>>,
+}
+
+impl Logs {
+    /// The partitions of a topic.
+    pub fn of(&self, topic: Topic) -> impl Iterator<Item = (&TopicPartition, &Log)> {
+        let all = self.partitions.iter();
+        all.filter(move |(id, _)| *id.topic == *topic.name())
+    }
+
+    pub fn has_open_transactions(&self) -> bool {
+        !self.pending.is_empty() || self.partitions.values().any(|log| !log.open.is_empty())
+    }
+
+    /// The values that a committed offset has had from `since` on. `None` is no offset.
+    pub fn committed_since(&self, key: &GroupPartition, since: Nanos) -> Vec<Option<i64>> {
+        let history = self.commits.get(key).map_or(&[][..], Vec::as_slice);
+        let (before, after) = history.split_at(history.partition_point(|it| it.0 < since));
+        let later = after.iter().map(|it| Some(it.1));
+        later.chain([before.last().map(|it| it.1)]).collect()
+    }
+
+    pub fn on_created(&mut self, now: Nanos, id: TopicPartition) {
+        if !id.topic.starts_with("__") {
+            let log = Log {
+                created_at: now,
+                is_compacted: *id.topic == *Topic::Compacted.name(),
+                ..Log::default()
+            };
+            self.partitions.insert(id, log);
+        }
+    }
+
+    /// Adds a batch that a high watermark has passed.
+    pub fn on_batch(&mut self, now: Nanos, id: &TopicPartition, bytes: &[u8]) -> Vec<Change> {
+        const VALID: &str = "a committed batch is valid";
+        const INDEX_ENTRY: usize = 64;
+        let batch = Batch::parse(bytes).expect(VALID);
+        let (header, mut changes) = (batch.header(), Vec::new());
+        let records = batch.records(DECOMPRESSED_LIMIT).expect(VALID);
+        let size = bytes.len() + records.bytes().len();
+        let records: Vec<_> = records.iter().map(|it| it.expect(VALID)).collect();
+        let marker = records.first().filter(|_| header.is_control());
+        let commits = marker.map(|it| control_kind(it.key) == Ok(COMMIT));
+        if *id.topic == *group_log::TOPIC {
+            let transaction = (id.partition, header.producer_id);
+            let offsets = records.iter().filter(|_| commits.is_none());
+            let offsets = offsets.filter_map(|it| offset_commit(it.key?, it.value?).expect(VALID));
+            let mut offsets: Vec<_> = offsets.collect();
+            if let Some(commits) = commits {
+                let pending = self.pending.remove(&transaction);
+                offsets = pending.filter(|_| commits).unwrap_or_default();
+            } else if header.is_transactional() {
+                let pending = self.pending.entry(transaction).or_default();
+                pending.append(&mut offsets);
+            }
+            for (key, offset) in offsets {
+                changes.extend(
+                    commits
+                        .is_none()
+                        .then(|| Change::Committed(key.clone(), offset)),
+                );
+                self.commits.entry(key).or_default().push((now, offset));
+            }
+        } else if let Some(log) = self.partitions.get_mut(id) {
+            log.end = header.next_offset();
+            self.largest_batch = self.largest_batch.max(size + INDEX_ENTRY * records.len());
+            if let Some(commits) = commits {
+                for index in log.open.remove(&header.producer_id).unwrap_or_default() {
+                    log.decide(index, commits, &mut changes);
+                }
+                return changes;
+            }
+            for record in &records {
+                let (offset, index) = (header.offset_of(record), log.records.len());
+                log.records.push(Record {
+                    offset,
+                    key: record.key.map(Vec::from),
+                    value: record.value.unwrap_or_default().to_vec(),
+                    is_visible: None,
+                });
+                changes.push(Change::Stored(id_of(record.value), offset));
+                match header.is_transactional() {
+                    true => log.open.entry(header.producer_id).or_default().push(index),
+                    false => log.decide(index, true, &mut changes),
+                }
+            }
+        }
+        changes
+    }
+}
+
+/// Parses a record of `__consumer_offsets`, if it is an offset commit.
+fn offset_commit(key: &[u8], value: &[u8]) -> Result<Option<(GroupPartition, i64)>, DecodeError> {
+    let (mut key, mut value) = (Reader::new(key), Reader::new(value));
+    if 1 < key.i16()? {
+        return Ok(None);
+    }
+    let mut string = || -> Result<String, DecodeError> {
+        let bytes = (0..key.i16()?).map(|_| key.i8().map(|byte| char::from(byte as u8)));
+        bytes.collect()
+    };
+    let (group, topic) = (string()?, string()?);
+    let partition = TopicPartition::new(topic, key.i32()?);
+    let _version = value.i16()?;
+    Ok(Some(((group, partition), value.i64()?)))
+}

@@ -1,0 +1,141 @@
+//! One connection of a client. It passes complete responses to the machine, lowers the API versions
+//! that the broker offers, and reports JoinGroup responses to the oracles.
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use ottla_machine::{NodeId, Want};
+use ottla_protocol::messages::{ApiVersionsResponse, JoinGroupResponse};
+use ottla_protocol::{ApiKey, DecodeError, Reader, ResponseHeader};
+
+use super::oracle::consumers::Joined;
+use crate::net::Link;
+use crate::script::applications::Offered;
+
+/// The newest versions in Kafka 3.0 and 3.9, of the APIs in which the client uses later ones.
+const OLDER: [(ApiKey, i16, i16); 11] = [
+    (ApiKey::Produce, 9, 11),
+    (ApiKey::Fetch, 12, 17),
+    (ApiKey::Metadata, 11, 12),
+    (ApiKey::JoinGroup, 7, 9),
+    (ApiKey::LeaveGroup, 4, 5),
+    (ApiKey::ListGroups, 4, 5),
+    (ApiKey::InitProducerId, 4, 5),
+    (ApiKey::AddOffsetsToTxn, 3, 4),
+    (ApiKey::EndTxn, 3, 4),
+    (ApiKey::TxnOffsetCommit, 3, 4),
+    (ApiKey::ApiVersions, 3, 4),
+];
+
+pub struct Socket {
+    pub link: Link,
+    pub node: NodeId,
+    pub want: Option<Want>,
+    pub is_open: bool,
+    pub is_gone: bool,
+    /// Whether the responses are lost.
+    pub is_deaf: bool,
+    /// The API keys and versions of the requests in flight.
+    pending: VecDeque<(ApiKey, i16)>,
+    arrived: BytesMut,
+    unread: BytesMut,
+}
+
+impl Socket {
+    pub fn new(link: Link, node: NodeId) -> Socket {
+        Socket {
+            link,
+            node,
+            want: None,
+            is_open: false,
+            is_gone: false,
+            is_deaf: false,
+            pending: VecDeque::new(),
+            arrived: BytesMut::new(),
+            unread: BytesMut::new(),
+        }
+    }
+
+    /// Notes a request, and returns its API key.
+    pub fn on_request(&mut self, frame: &[u8]) -> ApiKey {
+        let field = |at: usize| i16::from_be_bytes([frame[at], frame[at + 1]]);
+        let key = ApiKey::from_i16(field(4)).expect("the client sends known APIs");
+        self.pending.push_back((key, field(6)));
+        key
+    }
+
+    pub fn on_bytes(&mut self, bytes: &[u8]) {
+        if !self.is_deaf {
+            self.arrived.extend_from_slice(bytes);
+        }
+    }
+
+    fn complete_frame(&self) -> Option<usize> {
+        let size = 4 + u32::from_be_bytes(*self.arrived.first_chunk()?) as usize;
+        (size <= self.arrived.len()).then_some(size)
+    }
+
+    /// Whether the machine has an event to receive.
+    pub fn is_ready(&self) -> bool {
+        let has_input = !self.unread.is_empty() || self.complete_frame().is_some();
+        self.is_gone || self.want.is_some() && has_input
+    }
+
+    /// The input that the machine has asked for, if it has arrived.
+    pub fn receive(&mut self, offered: Offered, joins: &mut Vec<Joined>) -> Option<Bytes> {
+        while let Some(size) = self.complete_frame() {
+            let frame = self.arrived.split_to(size).freeze();
+            let frame = self.on_response(frame, offered, joins);
+            let frame = frame.expect("a broker sends well-formed responses");
+            self.unread.extend_from_slice(&frame);
+        }
+        let want = self.want.take_if(|_| !self.unread.is_empty())?;
+        let length = self.unread.len().min(want.most - want.carry.len());
+        assert!(
+            want.least <= want.carry.len() + length,
+            "frames are complete"
+        );
+        Some(
+            [&want.carry[..], &self.unread.split_to(length)]
+                .concat()
+                .into(),
+        )
+    }
+
+    fn on_response(
+        &mut self,
+        frame: Bytes,
+        offered: Offered,
+        joins: &mut Vec<Joined>,
+    ) -> Result<Bytes, DecodeError> {
+        let (key, version) = self.pending.pop_front().expect("a response has a request");
+        let mut body = Reader::new(&frame[4..]);
+        let header = ResponseHeader::decode(&mut body, key.response_header_version(version))?;
+        if key == ApiKey::JoinGroup {
+            let response = JoinGroupResponse::decode(&mut body, version)?;
+            let members = response.members.iter().map(|it| it.member_id.to_string());
+            joins.extend((response.error_code == 0).then(|| Joined {
+                generation: response.generation_id,
+                member_id: response.member_id.to_string(),
+                members: members.collect(),
+            }));
+        } else if key == ApiKey::ApiVersions && offered != Offered::Newest {
+            let mut response = ApiVersionsResponse::decode(&mut body, version)?;
+            for api in &mut response.api_keys {
+                if let Some((_, v3_0, v3_9)) = OLDER.iter().find(|it| it.0.code() == api.api_key) {
+                    let newest = if offered == Offered::Kafka30 {
+                        v3_0
+                    } else {
+                        v3_9
+                    };
+                    api.max_version = api.max_version.min(*newest);
+                }
+            }
+            let rewritten = ottla_protocol::response(key, version, header.correlation_id, |w| {
+                response.encode(w, version)
+            });
+            return Ok(rewritten.expect("a decoded response can be encoded").bytes);
+        }
+        Ok(frame)
+    }
+}

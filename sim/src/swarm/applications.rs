@@ -1,0 +1,323 @@
+//! Generates the scripts of the profile `client`. It takes the nodes and faults of another profile,
+//! keeps those that lose no committed record, and replaces the model clients with applications.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::ApiKey;
+
+use super::{Profile, application_steps, cluster, faults};
+use crate::draw::{Domain, Draw, Stream};
+use crate::script::applications::{Application, Offered, Program, Topic, TopicScript};
+use crate::script::{Aim, Direction, Fault, MS, SECOND, Script, TimedFault, Trigger, US};
+
+/// The prefixes of the broker settings that are kept. The others delete or reject records, or only
+/// cost CPU time.
+const KEPT: [&str; 10] = [
+    "broker.",
+    "connections.max.idle.ms",
+    "controller.",
+    "default.replication.factor",
+    "fetch.max.bytes",
+    "max.incremental.fetch.session.cache.slots",
+    "min.insync.replicas",
+    "offsets.topic.replication.factor",
+    "replica.",
+    "transaction.state.log.",
+];
+
+/// Client settings and their ranges. Each keeps its default in half of the applications.
+const NUMBERS: [(&str, u64, u64); 14] = [
+    ("retry.backoff.ms", 10, 200),
+    ("default.api.timeout.ms", 1_000, 20_000),
+    ("buffer.memory", 1_024, 32_000),
+    ("linger.ms", 1, 200),
+    ("batch.size", 64, 4_000),
+    ("max.request.size", 1_000, 8_000),
+    ("max.block.ms", 200, 5_000),
+    ("delivery.timeout.ms", 500, 10_000),
+    ("max.in.flight.requests.per.connection", 1, 5),
+    ("max.poll.records", 4, 60),
+    ("fetch.min.bytes", 1, 2_000),
+    ("fetch.max.wait.ms", 100, 2_000),
+    ("fetch.max.bytes", 100, 10_000),
+    ("max.partition.fetch.bytes", 100, 4_000),
+];
+
+/// Client settings whose defaults are too long for a run.
+const TIMERS: [(&str, u64, u64); 6] = [
+    ("request.timeout.ms", 500, 8_000),
+    ("metadata.max.age.ms", 500, 8_000),
+    ("transaction.timeout.ms", 1_500, 10_000),
+    ("heartbeat.interval.ms", 100, 500),
+    ("max.poll.interval.ms", 1_500, 10_000),
+    ("auto.commit.interval.ms", 50, 3_000),
+];
+
+const STRATEGIES: [&str; 5] = [
+    "cooperative-sticky,range",
+    "cooperative-sticky,range",
+    "cooperative-sticky,range",
+    "range",
+    "roundrobin,range",
+];
+
+/// The client requests that trigger faults of their broker.
+const TRIGGERS: [ApiKey; 7] = [
+    ApiKey::Produce,
+    ApiKey::Produce,
+    ApiKey::EndTxn,
+    ApiKey::TxnOffsetCommit,
+    ApiKey::OffsetCommit,
+    ApiKey::JoinGroup,
+    ApiKey::SyncGroup,
+];
+
+type Settings = BTreeMap<String, String>;
+
+fn set(settings: &mut Settings, name: &str, value: impl ToString) {
+    settings.insert(name.to_owned(), value.to_string());
+}
+
+/// The script of a seed. `base` generates that of another profile.
+pub(super) fn script(seed: u64, base: impl FnOnce(Profile) -> Script) -> Script {
+    let stream = &mut Draw::new(seed).stream(Domain::Script, 101);
+    let mut script = base(*stream.pick(&[Profile::Single, Profile::Cluster]));
+    script.clients.clear();
+    script.topology.exceeds_tolerance = false;
+    script.truncate_at(
+        script
+            .horizon
+            .clamp(6 * SECOND, stream.within(8, 16) * SECOND),
+    );
+    cluster::speed_up(&mut script.weather);
+    configure(stream, &mut script);
+    let topics = topics(stream);
+    add_applications(stream, &mut script, &topics);
+    adapt_faults(stream, &mut script);
+    script
+}
+
+fn configure(stream: &mut Stream, script: &mut Script) {
+    let settings = &mut script.settings;
+    settings.retain(|name, _| KEPT.iter().any(|prefix| name.starts_with(prefix)));
+    set(settings, "log.flush.on.ack", true);
+    set(settings, "log.cleaner.backoff.ms", stream.size(200, 2_000));
+    set(settings, "group.min.session.timeout.ms", 10);
+    let delay = stream.size(1, 1_000);
+    set(settings, "group.initial.rebalance.delay.ms", delay);
+    set(
+        settings,
+        "offsets.topic.num.partitions",
+        stream.within(1, 2),
+    );
+    set(settings, "transaction.state.log.num.partitions", 1);
+    let cleanup = "transaction.abort.timed.out.transaction.cleanup.interval.ms";
+    set(settings, cleanup, stream.size(200, 2_000));
+    if stream.one_in(3) {
+        let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+        set(settings, "replica.selector.class", selector);
+    }
+}
+
+fn topics(stream: &mut Stream) -> Vec<TopicScript> {
+    let mut topics = vec![Topic::Input];
+    topics.extend(stream.coin().then_some(Topic::Output));
+    topics.extend(stream.one_in(3).then_some(Topic::Compacted));
+    topics.extend(stream.one_in(6).then_some(Topic::Recreated));
+    let script = |topic| {
+        let mut settings = Settings::new();
+        if topic == Topic::Compacted {
+            set(&mut settings, "cleanup.policy", "compact");
+            set(&mut settings, "min.cleanable.dirty.ratio", "0.01");
+            set(&mut settings, "segment.ms", stream.size(200, 2_000));
+        }
+        if stream.one_in(3) {
+            set(&mut settings, "max.message.bytes", stream.size(800, 3_000));
+        }
+        TopicScript {
+            topic,
+            partitions: stream.within(1, if topic == Topic::Input { 4 } else { 2 }) as i32,
+            settings,
+        }
+    };
+    topics.into_iter().map(script).collect()
+}
+
+fn add_applications(stream: &mut Stream, script: &mut Script, scripts: &[TopicScript]) {
+    let topics: Vec<Topic> = scripts.iter().map(|it| it.topic).collect();
+    let mut programs = vec![(Program::Operator(scripts.to_vec()), Settings::new())];
+    for number in 0..stream.within(1, 3) {
+        programs.push((Program::Producer, producer(stream, number)));
+    }
+    if topics.contains(&Topic::Output) {
+        for number in 0..stream.within(1, 3) {
+            let mut settings = Settings::new();
+            set(
+                &mut settings,
+                "transactional.id",
+                format!("processor-{number}"),
+            );
+            join(stream, &mut settings, "processors", number);
+            let work = stream.size(US, 100 * MS);
+            programs.push((Program::Processor { work }, settings));
+        }
+    }
+    for is_group in [true, false] {
+        let mut shared = Settings::new();
+        if stream.one_in(4) {
+            set(&mut shared, "isolation.level", "read_uncommitted");
+        }
+        if stream.one_in(3) && !topics.contains(&Topic::Recreated) {
+            set(&mut shared, "auto.offset.reset", "latest");
+        } else if topics.contains(&Topic::Recreated) && !is_group {
+            set(&mut shared, "auto.offset.reset", "earliest");
+        }
+        for number in 0..stream.within(0, if is_group { 3 } else { 1 }) {
+            let mut settings = shared.clone();
+            if is_group {
+                join(stream, &mut settings, "readers", number);
+                set(&mut settings, "enable.auto.commit", !stream.one_in(5));
+            }
+            // A group's offsets for a deleted topic may be applied to its successor.
+            let reads = |it: &Topic| match it {
+                Topic::Input => true,
+                Topic::Recreated => !is_group,
+                _ => !stream.one_in(3),
+            };
+            let program = Program::Consumer {
+                topics: topics.iter().copied().filter(reads).collect(),
+                listens: is_group && stream.one_in(3),
+                work: stream.size(US, 200 * MS),
+            };
+            programs.push((program, settings));
+        }
+    }
+    let offered = [
+        Offered::Newest,
+        Offered::Newest,
+        Offered::Kafka39,
+        Offered::Kafka30,
+    ];
+    let offered = *stream.pick(&offered);
+    for (id, (program, mut settings)) in (1..).zip(programs) {
+        tune(stream, &mut settings);
+        let is_late = 1 < id && stream.one_in(3);
+        let mut application = Application {
+            id,
+            start: stream.below(if is_late {
+                script.horizon / 2
+            } else {
+                SECOND / 2
+            }),
+            program,
+            settings,
+            offered,
+            is_probed: stream.coin(),
+            steps: Vec::new(),
+        };
+        application.steps = application_steps::steps(stream, script, &application, &topics);
+        script.applications.push(application);
+    }
+}
+
+fn producer(stream: &mut Stream, number: u64) -> Settings {
+    let mut settings = Settings::new();
+    match stream.below(10) {
+        0..=3 => set(
+            &mut settings,
+            "transactional.id",
+            format!("producer-{number}"),
+        ),
+        4 => {
+            set(&mut settings, "enable.idempotence", false);
+            set(&mut settings, "acks", stream.pick(&["1", "all"]));
+        }
+        _ => {}
+    }
+    if stream.one_in(4) {
+        set(&mut settings, "retries", stream.below(4));
+    }
+    settings
+}
+
+fn join(stream: &mut Stream, settings: &mut Settings, group: &str, number: u64) {
+    set(settings, "group.id", group);
+    set(settings, "session.timeout.ms", stream.size(1_500, 6_000));
+    let strategy = stream.pick(&STRATEGIES);
+    set(settings, "partition.assignment.strategy", strategy);
+    if stream.one_in(4) {
+        set(settings, "group.instance.id", format!("{group}-{number}"));
+    }
+}
+
+fn tune(stream: &mut Stream, settings: &mut Settings) {
+    for (name, least, most) in NUMBERS {
+        if stream.coin() {
+            set(settings, name, stream.size(least, most));
+        }
+    }
+    for (name, least, most) in TIMERS {
+        set(settings, name, stream.size(least, most));
+    }
+    if stream.coin() {
+        let codec = stream.pick(&["gzip", "snappy", "lz4", "zstd"]);
+        set(settings, "compression.type", codec);
+    }
+    if stream.coin() {
+        set(settings, "client.rack", format!("r{}", stream.below(3)));
+    }
+}
+
+fn adapt_faults(stream: &mut Stream, script: &mut Script) {
+    let (is_cluster, count) = (script.is_cluster(), script.applications.len() as u32);
+    script.faults.retain_mut(|fault| match &mut fault.what {
+        Fault::Visit { .. } | Fault::Damage(_) | Fault::Age => false,
+        Fault::WallJump { .. } | Fault::WallFreeze { .. } => false,
+        Fault::Wipe | Fault::Unmount { .. } | Fault::Restore => is_cluster,
+        Fault::Break {
+            client: Some(client),
+            ..
+        }
+        | Fault::Cut {
+            client: Some(client),
+            ..
+        }
+        | Fault::SlowReader { client, .. } => {
+            *client = *client % count + 1;
+            true
+        }
+        _ => true,
+    });
+    // With too many faults, the applications get nothing done.
+    let (most, all) = (stream.size(1, 12), script.faults.len() as u64);
+    script.faults.retain(|_| stream.below(all) < most);
+    for _ in 0..stream.below(6) {
+        let lasts = stream.size(200 * MS, 6 * SECOND);
+        let what = match stream.below(if is_cluster { 8 } else { 4 }) {
+            0 => Fault::Kill { effects: None },
+            1 => Fault::Pause { lasts },
+            2 => Fault::DiskStall { lasts },
+            3 => Fault::Break {
+                client: None,
+                how: faults::break_how(stream),
+            },
+            4 => Fault::Stop {
+                patience: lasts,
+                power: false,
+            },
+            _ => Fault::Isolate {
+                peers: u8::MAX,
+                direction: *stream.pick(&[Direction::Both, Direction::In, Direction::Out]),
+                clients: false,
+                lasts,
+            },
+        };
+        let trigger = Trigger::Request(stream.pick(&TRIGGERS).code());
+        script.faults.push(TimedFault {
+            after: Some((trigger, stream.size(10 * US, 20 * MS))),
+            aim: Aim::Target,
+            ..TimedFault::new(stream.within(SECOND, script.horizon), what)
+        });
+    }
+    script.faults.sort_by_key(|fault| fault.at);
+}
