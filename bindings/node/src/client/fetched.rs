@@ -2,8 +2,8 @@
 //!
 //! The buffer starts with 32 bytes per record, in native byte order: the offset and the timestamp
 //! as `f64`, then as `i32` the position of the key, the lengths of the key and the value, and the
-//! header count. The value follows the key, and the headers follow the value. A header is a name and
-//! a value, each after its length as a little-endian `i32`. A length of -1 means null.
+//! header count. The value follows the key, and the headers follow the value. A header is a name
+//! and a value, each after its length as a little-endian `i32`. A length of -1 means null.
 
 use ottla::client::{Batch, Error};
 
