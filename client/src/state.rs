@@ -92,6 +92,8 @@ pub(crate) struct State {
     /// Whether a commit or the caller reports delivery failures, so that `flush` and `close` need
     /// not.
     pub(crate) skips_failures: bool,
+    /// Whether a transaction has yet to read its result, which the next one would overwrite.
+    pub(crate) is_ending: bool,
     /// The calls that a future is waiting for.
     pub(crate) calls: BTreeMap<Ticket, Option<Output>>,
     /// The futures to wake when anything changes, by their ids.
@@ -118,6 +120,7 @@ impl State {
             alarm: None,
             is_woken: false,
             is_stopping: false,
+            is_ending: false,
         }
     }
 

@@ -68,8 +68,10 @@ impl Transaction {
         {
             return Err(error);
         }
-        let begin =
-            |state: &mut State| Ok(state.client.producer().begin_transaction()?.then_some(()));
+        let begin = |state: &mut State| {
+            let has_begun = !state.is_ending && state.client.producer().begin_transaction()?;
+            Ok(has_begun.then_some(()))
+        };
         producer
             .within(producer.api_timeout(), "begin a transaction", begin)
             .await?;
@@ -104,7 +106,10 @@ impl Transaction {
 
     async fn try_commit(&self) -> Result<(), Error> {
         let (offsets, producer) = (self.input.offsets()?, &self.producer);
-        producer.broadcast(|state| state.client.producer().commit_transaction(offsets))?;
+        producer.broadcast(|state| {
+            state.is_ending = true;
+            state.client.producer().commit_transaction(offsets)
+        })?;
         let result = |state: &mut State| Ok(state.client.producer().transaction_result());
         producer
             .within(producer.api_timeout(), "commit the transaction", result)
@@ -133,10 +138,10 @@ impl Transaction {
     /// Returns whether the transaction is certain not to commit.
     fn request_abort(&mut self) -> bool {
         self.is_ended = true;
-        let is_aborted = self
-            .producer
-            .broadcast(|state| state.client.producer().abort_transaction())
-            == Ok(true);
+        let is_aborted = self.producer.broadcast(|state| {
+            state.is_ending = true;
+            state.client.producer().abort_transaction()
+        }) == Ok(true);
         if !is_aborted {
             self.input.outcome = Outcome::Unknown;
         }
@@ -149,5 +154,10 @@ impl Drop for Transaction {
         if !self.is_ended {
             self.request_abort();
         }
+        // This fails only if the producer is unusable, and then no `begin` waits.
+        let _ = self.producer.broadcast(|state| {
+            state.is_ending = false;
+            Ok(())
+        });
     }
 }

@@ -453,9 +453,13 @@ impl Operation for DeleteRecords {
     }
 
     fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
-        for topic in &body.decode(DeleteRecordsResponse::decode)?.topics {
+        let response = body.decode(DeleteRecordsResponse::decode)?;
+        let mut entries = response.topics.iter().flat_map(|it| &it.partitions);
+        let is_partial = entries.any(|it| it.error_code == 0);
+        for topic in &response.topics {
             for it in &topic.partitions {
-                check_partition(&topic.name, it.partition_index, it.error_code, None)?;
+                check_partition(&topic.name, it.partition_index, it.error_code, None)
+                    .map_err(|error| error.unknown_if(is_partial))?;
                 output.push(PartitionOffset::new(
                     &topic.name,
                     it.partition_index,

@@ -41,7 +41,7 @@ pub(super) struct Partition {
     pub(super) stamps: Stamps,
     /// The lookup that has to finish before the partition can be fetched.
     pub(super) start: Option<Start>,
-    /// Replaces `auto.offset.reset` if the group has no committed offset.
+    /// The position if the lookup finds no committed offset, or no record for the timestamp.
     pub(super) fallback: Option<Offset>,
     /// Whether `start` comes from `auto.offset.reset`.
     pub(super) is_reset: bool,

@@ -115,6 +115,10 @@ impl Group {
         self.state == State::Stable && !self.needs_join && self.follow_up_at.is_none()
     }
 
+    pub(super) fn subscription(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.topics.iter().flatten()
+    }
+
     /// The subscribed topics and, as the leader, those of the other members.
     pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
         self.topics
@@ -386,6 +390,8 @@ impl Group {
         let is_next =
             (0..=1).contains(&(i64::from(joined.generation_id) - i64::from(self.generation)));
         if !is_next || self.member_id != joined.member_id {
+            // The leader may withhold the partitions that the request has claimed.
+            self.needs_join |= !assignment.slots.is_empty();
             self.lose_partitions(
                 cx,
                 assignment,
@@ -435,7 +441,7 @@ impl Group {
         let topics = self.topics.clone().unwrap_or_default();
         let is_wanted = |id: &&TopicPartition| topics.contains(&id.topic) && 0 <= id.partition;
         let partitions: BTreeSet<_> = share.partitions.iter().filter(is_wanted).collect();
-        self.needs_join |= share.subscription.is_some_and(|it| it != hash(&topics));
+        self.needs_join |= self.is_outdated(&share, &topics);
         assignment.revoke(|id| !partitions.contains(id));
         let added: Vec<_> = partitions
             .into_iter()
@@ -459,6 +465,20 @@ impl Group {
         self.backoff.reset();
         cx.notify();
         Ok(())
+    }
+
+    /// Whether a share predates the subscription or the topics. A static member that restarts gets
+    /// its old share without a rebalance.
+    fn is_outdated(&self, share: &Share, topics: &BTreeSet<Arc<str>>) -> bool {
+        let is_leader = !self.assigned_topics.is_empty();
+        let partitions = requests::partition_total(&self.assigned_topics);
+        share
+            .partitions
+            .iter()
+            .any(|id| !topics.contains(&id.topic))
+            || share.basis.is_some_and(|it| {
+                it.subscription != hash(topics) || is_leader && it.partitions != partitions
+            })
     }
 
     fn heartbeat_interval_ms(&self, cx: &Context<'_>) -> i64 {

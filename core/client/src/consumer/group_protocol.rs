@@ -19,7 +19,7 @@ use crate::offsets::{TopicPartition, by_topic};
 const VERSION: i16 = 3;
 
 /// Starts the user data of an assignment that Ottla has computed. Other clients ignore the data.
-const MAGIC: [u8; 4] = *b"otl1";
+const MAGIC: u32 = u32::from_be_bytes(*b"otl1");
 
 /// One member's share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,9 +27,17 @@ pub(crate) struct Share {
     pub(crate) partitions: Vec<TopicPartition>,
     /// Whether a follow-up rebalance has to assign withheld partitions.
     pub(super) is_partial: bool,
-    /// A hash of the subscription for which it was computed. A static member that restarts gets its
-    /// old share, even if it now subscribes to other topics.
-    pub(super) subscription: Option<u32>,
+    /// Present if Ottla has computed the share.
+    pub(super) basis: Option<Basis>,
+}
+
+/// The inputs from which a share was computed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Basis {
+    /// The hash of the member's subscription.
+    pub(super) subscription: u32,
+    /// The number of partitions of all topics of the group.
+    pub(super) partitions: u32,
 }
 
 pub(super) fn hash(topics: &BTreeSet<Arc<str>>) -> u32 {
@@ -93,7 +101,13 @@ pub(super) fn decode_subscription(bytes: &[u8]) -> Result<Member, DecodeError> {
 
 pub(super) fn encode_share(share: &Share) -> Vec<u8> {
     let partitions = share.partitions.iter().map(|id| (id, id.partition));
-    let hash = share.subscription.unwrap_or_default().to_be_bytes();
+    let basis = share.basis.unwrap_or_default();
+    let words = [
+        MAGIC,
+        share.is_partial.into(),
+        basis.subscription,
+        basis.partitions,
+    ];
     let assignment = ConsumerProtocolAssignment {
         assigned_partitions: by_topic(partitions, |name, partitions| {
             consumer_protocol_assignment::TopicPartition {
@@ -101,11 +115,7 @@ pub(super) fn encode_share(share: &Share) -> Vec<u8> {
                 partitions,
             }
         }),
-        user_data: Some(
-            [&MAGIC[..], &hash, &[share.is_partial.into()]]
-                .concat()
-                .into(),
-        ),
+        user_data: Some(words.map(u32::to_be_bytes).concat().into()),
     };
     versioned(|w| assignment.encode(w, VERSION))
 }
@@ -118,18 +128,19 @@ pub(crate) fn decode_share(bytes: &[u8]) -> Result<Share, DecodeError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?.min(VERSION);
     let it = ConsumerProtocolAssignment::decode(&mut reader, version)?;
-    let ours = it
-        .user_data
-        .as_deref()
-        .and_then(|data| data.strip_prefix(&MAGIC));
-    let ours = ours.and_then(|data| data.split_first_chunk());
+    let (words, _) = it.user_data.as_deref().unwrap_or_default().as_chunks();
+    let word = |at: usize| u32::from_be_bytes(words[at]);
+    let is_ours = 4 <= words.len() && word(0) == MAGIC;
     let topics = it.assigned_partitions.iter();
     Ok(Share {
         partitions: topics
             .flat_map(|topic| expand(&topic.topic, &topic.partitions))
             .collect(),
-        is_partial: ours.is_some_and(|(_, flags)| flags.first() == Some(&1)),
-        subscription: ours.map(|(hash, _)| u32::from_be_bytes(*hash)),
+        is_partial: is_ours && word(1) == 1,
+        basis: is_ours.then(|| Basis {
+            subscription: word(2),
+            partitions: word(3),
+        }),
     })
 }
 

@@ -13,7 +13,9 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::assignor::{Member, assign};
-use super::group_protocol::{Share, decode_subscription, encode_share, encode_subscription, hash};
+use super::group_protocol::{
+    Basis, Share, decode_subscription, encode_share, encode_subscription, hash,
+};
 use crate::cluster::{Call, Cluster, owned};
 use crate::config::{Config, Strategy};
 use crate::context::Context;
@@ -139,6 +141,10 @@ pub(super) fn shape(cluster: &Cluster, topic: &str) -> (Uuid, usize) {
     (id, cluster.topics.count(topic))
 }
 
+pub(super) fn partition_total(topics: &BTreeMap<Arc<str>, (Uuid, usize)>) -> u32 {
+    topics.values().map(|it| it.1).sum::<usize>() as u32
+}
+
 /// Computes each member's share, and records the shapes of the topics that it is based on.
 pub(super) fn shares(
     cx: &Context<'_>,
@@ -153,15 +159,19 @@ pub(super) fn shares(
         .iter()
         .map(|(name, it)| (name.clone(), it.1))
         .collect();
+    let total = partition_total(topics);
     let plan = assign(strategy, members, &counts, cx.fx.switch());
     let share = |(member, partitions): (&Member, _)| {
-        let subscription = Some(hash(&member.topics));
+        let basis = Some(Basis {
+            subscription: hash(&member.topics),
+            partitions: total,
+        });
         (
             member.id.clone(),
             Share {
                 partitions,
                 is_partial: plan.is_partial,
-                subscription,
+                basis,
             },
         )
     };

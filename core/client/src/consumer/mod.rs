@@ -64,6 +64,9 @@ pub struct Consumer {
     holds_event: bool,
     /// Whether a turn is waiting for the application's next poll.
     awaits_poll: bool,
+    /// The metadata that was last checked for unusable topics, and those topics.
+    metadata_version: u64,
+    missing_topics: BTreeSet<Arc<str>>,
     /// Fetching resumes when the buffer is below this size.
     resume_bytes: usize,
     /// The error of every call, once the consumer is closing or has been fenced.
@@ -89,6 +92,8 @@ impl Consumer {
             waiting_since: None,
             holds_event: false,
             awaits_poll: false,
+            metadata_version: 0,
+            missing_topics: BTreeSet::new(),
             resume_bytes: config.buffer_memory / 2,
             closed: None,
             closes_after: None,

@@ -206,9 +206,13 @@ impl Positions {
                 Error::check(entry.error_code, None, what).map(|()| entry.offset)
             });
             let partition = &mut assignment.partitions[slot];
+            let end = partition.fallback.map_or(-1, |it| it.offset);
+            let result = result.map(|offset| if offset < 0 { end } else { offset });
             match (result, partition.start) {
                 (_, None) => {}
-                (Ok(..0), Some(Start::Timestamp(_))) => partition.start = Some(Start::Latest),
+                (Ok(offset @ 0..), Some(Start::Timestamp(_))) if partition.fallback.is_none() => {
+                    partition.fallback = Some(offset.into());
+                }
                 (Ok(..0), _) => fail(cx, assignment, slot, missing(&what())),
                 (Ok(offset), start) => {
                     // Committing this keeps the next owner from skipping to a later end.
@@ -276,7 +280,8 @@ fn timestamp(cx: &Context<'_>, partition: &Partition) -> i64 {
     let is_new = first_count.is_some_and(|count| count <= partition.id.partition as usize);
     plant!(cx.fx, "client-latest-skips-new-partitions" => let is_new = false);
     match partition.start {
-        Some(Start::Timestamp(ms)) => ms,
+        // The end is looked up first, so that it cannot be past a record that matches.
+        Some(Start::Timestamp(ms)) => partition.fallback.map_or(-1, |_| ms),
         Some(Start::Latest) if !(partition.is_reset && is_new) => -1,
         _ => -2,
     }

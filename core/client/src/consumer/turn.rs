@@ -1,5 +1,8 @@
 //! What the consumer does in a turn of the client, and how it reports its state.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use ottla_machine::plant;
 use ottla_protocol::ApiKey;
 
@@ -58,8 +61,34 @@ impl Consumer {
         if self.closed.is_some() {
             return Vec::new();
         }
+        self.report_topics(cx);
         self.positions.poll(cx, &mut self.assignment);
         self.fetcher.poll(cx, &mut self.assignment)
+    }
+
+    /// Warns once about a topic that does not exist, and keeps reporting one that cannot be used.
+    fn report_topics(&mut self, cx: &mut Context<'_>) {
+        if std::mem::replace(&mut self.metadata_version, cx.cluster.version) == cx.cluster.version {
+            return;
+        }
+        let assigned = self.assignment.slots.keys().map(|id| &id.topic);
+        let subscribed = self.group.iter().flat_map(|group| group.subscription());
+        let failure = |name: &Arc<str>| {
+            Some((
+                name.clone(),
+                cx.cluster.topics.get(name)?.failure()?.clone(),
+            ))
+        };
+        let failures: BTreeMap<_, _> = assigned.chain(subscribed).filter_map(failure).collect();
+        for (name, error) in &failures {
+            if !error.is_retriable() {
+                self.assignment.error = Some(error.clone());
+                cx.notify();
+            } else if !self.missing_topics.contains(name) {
+                cx.warn(format!("waiting for a topic: {error}"));
+            }
+        }
+        self.missing_topics = failures.into_keys().collect();
     }
 
     /// Whether the application has just exceeded `max.poll.interval.ms`.

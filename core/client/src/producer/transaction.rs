@@ -389,7 +389,8 @@ impl Transactions {
         let may_be_committed = self.current.may_be_committed;
         plant!(cx.fx, "client-reports-ambiguous-commit-as-aborted" => let may_be_committed = false);
         match step {
-            Step::Init
+            // Initializing again would abort the successor's transaction and fence it.
+            Step::Init | Step::End(false)
                 if error.is_any(&[ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch]) =>
             {
                 self.give_up(error.within(&format!(
@@ -404,7 +405,7 @@ impl Transactions {
                 );
             }
             Step::End(true) => self.doom(&error),
-            // The coordinator may have aborted it already. InitProducerId succeeds if it was a timeout.
+            // The coordinator has never heard of the transaction, or has forgotten the id.
             Step::End(false) => self.phase = Phase::Initializing,
             _ => self.fail(&error),
         }

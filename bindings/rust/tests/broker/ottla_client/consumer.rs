@@ -6,7 +6,9 @@ use std::time::Duration;
 use ottla::client::admin::{
     CreatePartitions, CreateTopic, DeleteRecords, DeleteTopic, PartitionOffset,
 };
-use ottla::client::{Admin, Blocking, Consumer, Polled, Rebalance, Recovery, TopicPartition};
+use ottla::client::{
+    Admin, Blocking, Consumer, Polled, Rebalance, Recovery, Start, TopicPartition,
+};
 use ottla::{Broker, Message, Requests};
 
 use super::{Outcome, TIMEOUT, batch, member, numbers, until, values};
@@ -262,5 +264,49 @@ fn authorization_failure_is_reported_and_the_consumer_recovers() -> Outcome {
         Some("TOPIC_AUTHORIZATION_FAILED")
     );
     assert_eq!(read(&consumer, 1), ["0"]);
+    Ok(())
+}
+
+#[test]
+fn static_leader_assigns_partitions_that_were_added_while_it_was_down() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    let join = || member(&broker, "t").set("group.instance.id", "one").build();
+    join()?.ready(TIMEOUT).wait()?;
+    let more = CreatePartitions {
+        topic: "t".into(),
+        partitions: 2,
+    };
+    Admin::builder(broker.bootstrap())
+        .build()?
+        .run(more)
+        .wait()?;
+    fill(&broker, 1, &numbers(1));
+    assert_eq!(read(&join()?, 1), ["0"]);
+    Ok(())
+}
+
+#[test]
+fn topic_that_cannot_be_described_is_reported() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    broker.refuse(
+        "Metadata",
+        "TOPIC_AUTHORIZATION_FAILED",
+        Requests::all().topic("t"),
+    )?;
+    let error = batch(&member(&broker, "t").build()?, 1).unwrap_err();
+    assert_eq!(error.code(), Some("TOPIC_AUTHORIZATION_FAILED"));
+    Ok(())
+}
+
+#[test]
+fn seek_to_a_future_time_starts_at_the_end() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    fill(&broker, 0, &numbers(3));
+    let (consumer, id) = (
+        Consumer::builder(broker.bootstrap()).build()?,
+        TopicPartition::new("t", 0),
+    );
+    consumer.assign([(id.clone(), Start::Timestamp(i64::MAX))])?;
+    assert_eq!(consumer.position(&id).wait()?, 3);
     Ok(())
 }

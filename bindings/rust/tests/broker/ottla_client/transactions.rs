@@ -1,5 +1,6 @@
 //! Transactions and the exactly-once loop.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use ottla::client::{self, Blocking, Consumer, Ended, Producer, Recovery};
@@ -94,5 +95,41 @@ fn transaction_that_timed_out_does_not_commit() -> Outcome {
     let error = transaction.commit().wait().unwrap_err();
     assert_eq!(error.outcome(), client::Outcome::NotWritten, "{error}");
     assert!(committed(&broker).is_empty());
+    Ok(())
+}
+
+#[test]
+fn fenced_producer_leaves_the_open_transaction_of_its_successor_alone() -> Outcome {
+    let broker = broker_with_input(0)?;
+    let start = |value: &'static str| {
+        let producer = producer(&broker).set("transactional.id", "same").build()?;
+        let transaction = producer.begin().wait()?;
+        producer.send("out", value).wait()?.wait()?;
+        Ok::<_, client::Error>(transaction)
+    };
+    let (zombie, successor) = (start("zombie")?, start("successor")?);
+    assert_eq!(
+        zombie.commit().wait().unwrap_err().code(),
+        Some("PRODUCER_FENCED")
+    );
+    successor.commit().wait()?;
+    until("the markers", || committed(&broker) == ["successor"]);
+    Ok(())
+}
+
+#[test]
+fn next_transaction_waits_until_the_last_one_has_read_its_result() -> Outcome {
+    let broker = broker_with_input(0)?;
+    let producer = producer(&broker).set("transactional.id", "x").build()?;
+    let transaction = producer.begin().wait()?;
+    producer.send("out", "first").wait()?;
+    broker.pause()?;
+    let (mut commit, mut begin) = (pin!(transaction.commit()), pin!(producer.begin()));
+    assert!(Blocking::wait_for(commit.as_mut(), Duration::ZERO).is_pending());
+    broker.resume()?;
+    until("the commit", || producer.status().unwrap().state == "ready");
+    assert!(Blocking::wait_for(begin.as_mut(), Duration::ZERO).is_pending());
+    assert_eq!(commit.wait()?, Ended::Committed);
+    begin.wait()?;
     Ok(())
 }
