@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::ptr;
 
 use ottla::ErrorKind;
+use ottla::client::{Outcome, Recovery};
 
 /// The category of an error.
 #[repr(C)]
@@ -14,7 +15,7 @@ pub enum OttlaErrorKind {
     None = 0,
     /// An argument or a setting is invalid.
     Invalid = 1,
-    /// The broker is stopped or paused, or belongs to the parent process.
+    /// The client is closed, the broker is stopped or paused, or either belongs to the parent process.
     Stopped = 2,
     /// The broker responded with a Kafka error. See `ottla_error_code`.
     Kafka = 3,
@@ -22,11 +23,43 @@ pub enum OttlaErrorKind {
     TimedOut = 4,
     /// A disk or a thread failed, or Ottla has a bug.
     Broken = 5,
+    /// A connection failed.
+    Network = 6,
+    /// The producer cannot accept a record without waiting.
+    Full = 7,
+}
+
+/// What the application should do after an error.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub enum OttlaRecovery {
+    /// No error.
+    None = 0,
+    /// The same call may succeed later.
+    Retry = 1,
+    /// The transaction cannot commit. Abort it and begin another.
+    Abort = 2,
+    /// Repeating the call will not help.
+    Fatal = 3,
+}
+
+/// Whether a client's failed write may have taken effect.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub enum OttlaOutcome {
+    /// No error.
+    None = 0,
+    /// It has had no effect and never will.
+    NotWritten = 1,
+    /// It may have taken effect, or may still do so.
+    Unknown = 2,
 }
 
 /// An error. Free it with `ottla_error_free`.
 pub struct OttlaError {
     kind: OttlaErrorKind,
+    recovery: OttlaRecovery,
+    outcome: OttlaOutcome,
     code: Option<CString>,
     message: CString,
 }
@@ -40,6 +73,8 @@ impl OttlaError {
     fn new(kind: OttlaErrorKind, message: &str) -> OttlaError {
         OttlaError {
             kind,
+            recovery: OttlaRecovery::Fatal,
+            outcome: OttlaOutcome::NotWritten,
             code: None,
             message: text(message),
         }
@@ -53,12 +88,29 @@ impl From<ottla::Error> for OttlaError {
             ErrorKind::Stopped => OttlaErrorKind::Stopped,
             ErrorKind::Kafka => OttlaErrorKind::Kafka,
             ErrorKind::TimedOut => OttlaErrorKind::TimedOut,
+            ErrorKind::Network => OttlaErrorKind::Network,
+            ErrorKind::Full => OttlaErrorKind::Full,
             _ => OttlaErrorKind::Broken,
         };
         OttlaError {
+            recovery: match error.recovery() {
+                Recovery::Retry => OttlaRecovery::Retry,
+                Recovery::Abort => OttlaRecovery::Abort,
+                Recovery::Fatal => OttlaRecovery::Fatal,
+            },
+            outcome: match error.outcome() {
+                Outcome::NotWritten => OttlaOutcome::NotWritten,
+                Outcome::Unknown => OttlaOutcome::Unknown,
+            },
             code: error.code().map(text),
             ..OttlaError::new(kind, &error.to_string())
         }
+    }
+}
+
+impl From<ottla::client::Error> for OttlaError {
+    fn from(error: ottla::client::Error) -> OttlaError {
+        ottla::Error::from(error).into()
     }
 }
 
@@ -68,24 +120,51 @@ pub fn text(text: &str) -> CString {
 }
 
 /// Runs the body of an exported function, and converts a panic to an error.
+#[inline]
 pub fn call(work: impl FnOnce() -> Result<(), OttlaError>) -> Option<Box<OttlaError>> {
+    caught(work).err().map(Box::new)
+}
+
+/// Drops an object whose destructor runs the client's code. A `_free` function cannot return an
+/// error, and the panic hook has already printed the message.
+pub fn release<T>(object: T) {
+    drop(catch_unwind(AssertUnwindSafe(|| drop(object))));
+}
+
+/// Converts a panic to an error.
+#[inline]
+pub fn caught<T>(work: impl FnOnce() -> Result<T, OttlaError>) -> Result<T, OttlaError> {
     // The `ottla` crate keeps its state behind locks that tolerate a panic.
-    let done = catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         let why = panic.downcast_ref::<String>().map(String::as_str);
         let why = why.or_else(|| panic.downcast_ref::<&str>().copied());
         let message = format!(
             "internal error: {}; please report this bug",
             why.unwrap_or("panic")
         );
-        Err(OttlaError::new(OttlaErrorKind::Broken, &message))
-    });
-    done.err().map(Box::new)
+        Err(OttlaError {
+            outcome: OttlaOutcome::Unknown,
+            ..OttlaError::new(OttlaErrorKind::Broken, &message)
+        })
+    })
 }
 
 /// Returns the category of an error, or `OTTLA_ERROR_KIND_NONE` for NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_error_kind(error: Option<&OttlaError>) -> OttlaErrorKind {
     error.map_or(OttlaErrorKind::None, |error| error.kind)
+}
+
+/// Returns whether to retry, abort the transaction or give up, or `OTTLA_RECOVERY_NONE` for NULL.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_error_recovery(error: Option<&OttlaError>) -> OttlaRecovery {
+    error.map_or(OttlaRecovery::None, |error| error.recovery)
+}
+
+/// Returns whether a client's write may have taken effect, or `OTTLA_OUTCOME_NONE` for NULL.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_error_outcome(error: Option<&OttlaError>) -> OttlaOutcome {
+    error.map_or(OttlaOutcome::None, |error| error.outcome)
 }
 
 /// Returns the Kafka error name, such as `TOPIC_ALREADY_EXISTS`, or NULL if there is none. The

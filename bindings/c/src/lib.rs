@@ -6,14 +6,26 @@
 //!
 //! `tools/generator/tests/header.rs` generates `include/ottla.h` from this crate.
 
+mod admin;
+mod assignment;
+mod batch;
 mod broker;
+mod client;
+mod consumer;
+mod delivery;
 mod error;
 mod faults;
 mod groups;
+mod handles;
 mod list;
 mod log;
 mod nodes;
+mod operation;
 mod pointers;
+mod producer;
 mod records;
+mod send;
+mod signal;
 mod topics;
+mod transaction;
 mod wait;

@@ -6,8 +6,7 @@ use std::{ptr, slice};
 
 use crate::error::OttlaError;
 
-/// A nullable C string. Only C callers and [`Text::of`] create one, and Rust only reads those of C
-/// callers.
+/// A nullable C string. Rust only reads those of C callers.
 #[repr(transparent)]
 #[derive(Clone, Copy)]
 pub struct Text(*const c_char);
@@ -16,6 +15,11 @@ impl Text {
     /// A string to return to C. It is valid as long as its argument.
     pub fn of(text: &CStr) -> Text {
         Text(text.as_ptr())
+    }
+
+    /// Like `of`, for a NUL-terminated string inside a larger buffer.
+    pub fn at(first: *const u8) -> Text {
+        Text(first.cast())
     }
 
     /// A NULL string to return to C.
@@ -109,8 +113,23 @@ pub unsafe fn bytes(
     what: &str,
 ) -> Result<Option<Vec<u8>>, OttlaError> {
     // SAFETY: guaranteed by this function's caller.
+    Ok(unsafe { borrowed(first, len, what) }?.map(<[u8]>::to_vec))
+}
+
+/// Like [`bytes`], without a copy.
+///
+/// # Safety
+///
+/// See [`array`].
+#[inline]
+pub unsafe fn borrowed<'a>(
+    first: *const c_void,
+    len: usize,
+    what: &str,
+) -> Result<Option<&'a [u8]>, OttlaError> {
+    // SAFETY: guaranteed by this function's caller.
     let bytes = unsafe { array(first.cast::<u8>(), len, what) }?;
-    Ok((!first.is_null()).then(|| bytes.to_vec()))
+    Ok((!first.is_null()).then_some(bytes))
 }
 
 /// A struct that C callers fill. It starts with its size, so that later versions can append fields.

@@ -39,8 +39,8 @@ pub struct OttlaMessage {
     pub headers_len: usize,
     /// Points to the timestamp in milliseconds since the epoch. NULL means now.
     pub timestamp_ms: *const i64,
-    /// Points to the partition. With NULL, the key selects it, and records without a key go
-    /// round-robin.
+    /// Points to the partition. With NULL, the key selects it, and records without a key are
+    /// spread over all partitions.
     pub partition: *const i32,
 }
 
@@ -149,7 +149,7 @@ pub unsafe extern "C" fn ottla_produce_all(
 /// # Safety
 ///
 /// All pointers in the struct must be null or valid for their lengths.
-unsafe fn message(given: &OttlaMessage) -> Result<ottla::Message, OttlaError> {
+pub(crate) unsafe fn message(given: &OttlaMessage) -> Result<ottla::Message, OttlaError> {
     // SAFETY: guaranteed by this function's caller.
     let value = unsafe { bytes(given.value, given.value_len, "the value") }?;
     let mut message = value.map_or_else(ottla::Message::default, ottla::Message::new);

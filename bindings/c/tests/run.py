@@ -1,147 +1,30 @@
 #!/usr/bin/env python3
-"""Tests the installed C interface: the header compiles, the examples run, and the shared library passes every scenario.
+"""Tests the installed C interface: the headers compile, the examples run, and the broker and the client pass every scenario.
 
 It runs `make install` for a debug build in a temporary directory.
 """
 
 import ctypes as c
 import json
-import os
 import shutil
 import socket
-import subprocess
 import sys
 import tempfile
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[2]
-KINDS = ("none", "invalid", "stopped", "kafka", "timed-out", "broken")
+sys.dont_write_bytecode = True
+
+import client_guide  # noqa: E402
+import client_scenarios  # noqa: E402
+from library import (  # noqa: E402
+    HERE, ROOT, Committed, Error, Group, Header, Library, LogLine, Message, NewTopic, Options, Position, Record, Requests, Setting, Topic,
+    build, data, holds, run, text, utf8,
+)
+
 EXAMPLES = HERE.parent / "examples"
-WARNINGS = ("-Wall", "-Wextra", "-pedantic", "-Werror")
-
-
-class Struct(c.Structure):
-    """A struct whose `size` field is set on creation."""
-
-    def __init__(self, **fields: Any) -> None:
-        named = [field[0] for field in self._fields_]
-        super().__init__(**({"size": c.sizeof(self)} if "size" in named else {}), **fields)
-
-
-class NewTopic(Struct):
-    _fields_ = [("name", c.c_char_p), ("partitions", c.c_int32)]
-
-
-class Setting(Struct):
-    _fields_ = [("key", c.c_char_p), ("value", c.c_char_p)]
-
-
-class Options(Struct):
-    _fields_ = [("size", c.c_size_t), ("directory", c.c_char_p), ("listen", c.c_char_p), ("topics", c.POINTER(NewTopic)),
-                ("topics_len", c.c_size_t), ("settings", c.POINTER(Setting)), ("settings_len", c.c_size_t), ("nodes", c.c_size_t)]
-
-
-class Topic(Struct):
-    _fields_ = [("name", c.c_char_p), ("partitions", c.POINTER(c.c_int64 * 2)), ("partitions_len", c.c_size_t)]
-
-
-class Header(Struct):
-    _fields_ = [("name", c.c_char_p), ("value", c.c_void_p), ("value_len", c.c_size_t)]
-
-
-class Message(Struct):
-    _fields_ = [("size", c.c_size_t), ("key", c.c_void_p), ("key_len", c.c_size_t), ("value", c.c_void_p), ("value_len", c.c_size_t),
-                ("headers", c.POINTER(Header)), ("headers_len", c.c_size_t), ("timestamp_ms", c.POINTER(c.c_int64)),
-                ("partition", c.POINTER(c.c_int32))]
-
-
-class Record(Struct):
-    _fields_ = [("partition", c.c_int32), ("offset", c.c_int64), ("timestamp_ms", c.c_int64), ("key", c.c_void_p), ("key_len", c.c_size_t),
-                ("value", c.c_void_p), ("value_len", c.c_size_t), ("headers", c.POINTER(Header)), ("headers_len", c.c_size_t), ("state", c.c_char_p)]
-
-
-class Member(Struct):
-    _fields_ = [("id", c.c_char_p), ("client_id", c.c_char_p), ("instance_id", c.c_char_p), ("partitions", c.c_void_p),
-                ("partitions_len", c.c_size_t)]
-
-
-class Committed(Struct):
-    _fields_ = [("topic", c.c_char_p), ("partition", c.c_int32), ("offset", c.c_int64), ("lag", c.c_int64), ("metadata", c.c_char_p)]
-
-
-class Group(Struct):
-    _fields_ = [("id", c.c_char_p), ("state", c.c_char_p), ("members", c.POINTER(Member)), ("members_len", c.c_size_t),
-                ("offsets", c.POINTER(Committed)), ("offsets_len", c.c_size_t)]
-
-
-class Position(Struct):
-    _fields_ = [("partition", c.c_int32), ("offset", c.c_int64)]
-
-
-class LogLine(Struct):
-    _fields_ = [("level", c.c_int), ("text", c.c_char_p)]
-
-
-class Requests(Struct):
-    _fields_ = [("size", c.c_size_t), ("topic", c.c_char_p), ("client_id", c.c_char_p), ("times", c.c_uint32)]
-
-
-class Error(Exception):
-    """An error that a function returned."""
-
-    def __init__(self, kind: str, code: str | None, message: str) -> None:
-        super().__init__(message)
-        self.kind, self.code = kind, code
-
-
-def utf8(text: str | None) -> bytes | None:
-    return None if text is None else text.encode()
-
-
-def data(text: str | None) -> tuple[Any, int]:
-    """Bytes as a pointer and a length."""
-    return (None, 0) if text is None else (c.cast(c.c_char_p(text.encode()), c.c_void_p), len(text.encode()))
-
-
-def text(at: int | None, length: int) -> str | None:
-    return None if at is None else c.string_at(at, length).decode()
-
-
-class Library:
-    """The functions, with errors raised."""
-
-    def __init__(self, path: Path) -> None:
-        self.library = c.CDLL(str(path))
-        self.library.ottla_error_kind.argtypes = self.library.ottla_error_free.argtypes = [c.c_void_p]
-        for name in ("code", "message"):
-            function = getattr(self.library, f"ottla_error_{name}")
-            function.argtypes, function.restype = [c.c_void_p], c.c_char_p
-        self.library.ottla_bootstrap.restype = c.c_char_p
-        self.library.ottla_is_running.restype = c.c_bool
-
-    def call(self, name: str, *given: Any) -> None:
-        function = getattr(self.library, f"ottla_{name}")
-        function.restype = c.c_void_p
-        error = function(*given)
-        if error is None:
-            return
-        code, message = self.library.ottla_error_code(error), self.library.ottla_error_message(error)
-        raised = Error(KINDS[self.library.ottla_error_kind(error)], code and code.decode(), message.decode())
-        self.library.ottla_error_free(error)
-        raise raised
-
-    def all(self, name: str, struct: type[Struct], show: Callable[[Any], Any], *given: Any) -> list[Any]:
-        """The items of a list that a function returns."""
-        items, at, free = c.c_void_p(), getattr(self.library, f"ottla_{name}_at"), getattr(self.library, f"ottla_{name}_free")
-        self.call(name, *given, c.byref(items))
-        at.restype, at.argtypes, shown = c.POINTER(struct), [c.c_void_p, c.c_size_t], []
-        while item := at(items, len(shown)):
-            shown.append(show(item.contents))
-        free(items)
-        return shown
 
 
 class Broker:
@@ -174,9 +57,12 @@ class Broker:
     def cut(self, one: int, other: int) -> None:
         self.library.call("cut", self.handle, c.c_int32(one), c.c_int32(other))
 
+    def bootstrap(self) -> str:
+        return str(self.library.library.ottla_bootstrap(self.handle).decode())
+
     def send(self, over: str, request: str) -> None:
         if over not in self.open:
-            host, port = self.library.library.ottla_bootstrap(self.handle).decode().split(",")[0].rsplit(":", 1)
+            host, port = self.bootstrap().split(",")[0].rsplit(":", 1)
             self.open[over] = socket.create_connection((host, int(port)), timeout=30)
         self.open[over].sendall(bytes.fromhex(request))
 
@@ -285,15 +171,6 @@ class Broker:
         self.library.library.ottla_free(self.handle)
 
 
-def holds(wanted: Any, found: Any) -> bool:
-    """Compares the listed fields of an object, and every element of a list."""
-    if isinstance(wanted, dict):
-        return all(name in found and holds(value, found[name]) for name, value in wanted.items())
-    if isinstance(wanted, list):
-        return len(wanted) == len(found) and all(map(holds, wanted, found))
-    return bool(wanted == found)
-
-
 def scenario(library: Library, told: dict[str, Any]) -> None:
     broker, kept = Broker(library, told.get("topics", {}), told.get("settings", {}), told.get("nodes", 0)), dict[Any, Any]()
     for step in told["steps"]:
@@ -367,14 +244,6 @@ def refused(sentence: str, library: Library, name: str, *given: Any) -> None:
         raise AssertionError(f"{name} took it: {sentence}")
 
 
-def example(compiler: tuple[str, ...], source: str, prefix: Path) -> None:
-    """Compiles a program as a user would, and runs it."""
-    program = prefix / source.replace(".", "-")
-    flags = run("pkg-config", "--cflags", "--libs", "ottla", PKG_CONFIG_PATH=str(prefix / "lib" / "pkgconfig")).split()
-    run(*compiler, *WARNINGS, EXAMPLES / source, "-o", program, *flags)
-    started(program, prefix=prefix)
-
-
 def started(*command: object, prefix: Path) -> None:
     said = run(*command, LD_LIBRARY_PATH=str(prefix / "lib"))
     assert said.startswith("bootstrap.servers=127.0.0.1:"), said
@@ -403,21 +272,17 @@ def csharp(prefix: Path) -> None:
     started("mono", prefix / "start.exe", prefix=prefix)
 
 
-def run(*command: object, **environment: str) -> str:
-    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, env={**os.environ, **environment}, check=False)
-    assert done.returncode == 0, f"{command[0]} ended with {done.returncode}: {done.stderr}"
-    return done.stdout
-
-
 def main() -> None:
     failed = passed = 0
-    with tempfile.TemporaryDirectory() as name:
+    with tempfile.TemporaryDirectory() as name, ThreadPoolExecutor(2) as compilers:
         prefix = Path(name)
         run("make", "-C", ROOT, "install", "PROFILE=dev", "ALSO=--package ottla-server", f"PREFIX={prefix}")
         library = Library(prefix / "lib" / "libottla.so.0")
-        tests: dict[str, Callable[[], None]] = {
-            "C99": lambda: example(("cc", "-std=c99"), "start.c", prefix),
-            "C++17": lambda: example(("c++", "-std=c++17"), "start.cpp", prefix),
+        sources = [EXAMPLES / "start.c", EXAMPLES / "start.cpp", HERE / "client.c", HERE / "steps.cpp", *client_guide.sources(prefix)]
+        builds = {source.name: compilers.submit(build, source, prefix) for source in sources}
+        tests: dict[str, Callable[[], object]] = {
+            "C99": lambda: started(builds["start.c"].result(), prefix=prefix),
+            "C++17": lambda: started(builds["start.cpp"].result(), prefix=prefix),
             "cmake": lambda: cmake(prefix),
             "mcs": lambda: csharp(prefix),
             "mistakes": lambda: mistakes(library),
@@ -429,6 +294,12 @@ def main() -> None:
                 del tests[program]
         for told in json.loads((ROOT / "bindings" / "scenarios.json").read_text())["scenarios"]:
             tests[told["name"]] = lambda told=told: scenario(library, told)
+        tests["client.c"] = lambda: run(builds["client.c"].result())
+        for told in json.loads((ROOT / "bindings" / "client-scenarios.json").read_text())["scenarios"]:
+            tests[f"C client: {told['name']}"] = lambda told=told: client_scenarios.in_c(library, told)
+            tests[f"C++ client: {told['name']}"] = lambda told=told: client_scenarios.in_cpp(library, builds["steps.cpp"].result(), told)
+        for source in client_guide.sources(prefix):
+            tests[f"guide: {source.name}"] = lambda it=source: client_guide.check(Broker(library, client_guide.TOPICS, {}), it.stem, builds[it.name].result())
         for name, test in tests.items():
             try:
                 test()

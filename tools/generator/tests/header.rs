@@ -6,8 +6,27 @@ use std::path::Path;
 use cbindgen::{Builder, Config};
 
 /// The source files, in the order in which the header presents them.
-const SOURCES: [&str; 9] = [
-    "error", "broker", "topics", "records", "groups", "wait", "faults", "nodes", "log",
+const SOURCES: [&str; 20] = [
+    "error",
+    "broker",
+    "topics",
+    "records",
+    "groups",
+    "wait",
+    "faults",
+    "nodes",
+    "log",
+    "handles",
+    "client",
+    "producer",
+    "send",
+    "delivery",
+    "transaction",
+    "consumer",
+    "assignment",
+    "batch",
+    "admin",
+    "operation",
 ];
 
 #[test]

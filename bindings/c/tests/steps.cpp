@@ -1,0 +1,169 @@
+// Performs the steps of bindings/client-scenarios.json through ottla.hpp, for client_scenarios.py.
+//
+// Each input line is an action and its arguments. An argument is `-` for null, or `x` and hex digits. Each output line is
+// a JSON object with a `result` or an `error`.
+#include <ottla.hpp>
+
+#include <cstdio>
+#include <iostream>
+#include <map>
+#include <sstream>
+
+using namespace std::chrono_literals;
+using std::string;
+using std::to_string;
+
+class Arguments {
+public:
+    explicit Arguments(std::istream &words) {
+        for (string word; words >> word;) {
+            all_.emplace_back(word == "-" ? std::nullopt : std::optional<string>(""));
+            for (size_t i = 1; i < word.size(); i += 2) *all_.back() += char(std::stoi(word.substr(i, 2), nullptr, 16));
+        }
+    }
+    bool more() const { return next_ < all_.size(); }
+    ottla::Bytes bytes() { return all_.at(next_++); }
+    string text() { return string(bytes().value()); }
+    int64_t number() { return std::stoll(text()); }
+    int32_t partition() { return std::stoi(text()); }
+    ottla::Start start() {
+        const int64_t kind = number(), at = number();
+        using ottla::Start;
+        return std::vector{Start::committed(), Start::earliest(), Start::latest(), Start::offset(at), Start::timestamp(at)}.at(kind);
+    }
+    ottla::Settings settings() {
+        ottla::Settings settings;
+        while (more()) settings.push_back({text(), text()});
+        return settings;
+    }
+
+private:
+    std::vector<std::optional<string>> all_;
+    size_t next_ = 0;
+};
+
+static string quote(ottla::Bytes text) {
+    if (!text) return "null";
+    string quoted = "\"";
+    for (unsigned char c : *text) {
+        char escaped[8];
+        std::snprintf(escaped, sizeof escaped, c < 32 || c == '"' || c == '\\' ? "\\u%04x" : "%c", c);
+        quoted += escaped;
+    }
+    return quoted + '"';
+}
+
+template <class Items, class Show> static string list(const Items &items, Show show) {
+    string all;
+    for (auto item : items) all += (all.empty() ? "" : ",") + show(item);
+    return "[" + all + "]";
+}
+
+static string show(ottla::Record it) {
+    auto header = [](ottla::Header header) { return "[" + quote(header.name) + "," + quote(header.value) + "]"; };
+    return "{\"topic\":" + quote(it.topic()) + ",\"partition\":" + to_string(it.partition()) + ",\"offset\":" +
+           to_string(it.offset()) + ",\"timestamp\":" + to_string(it.timestamp()) + ",\"key\":" + quote(it.key()) +
+           ",\"value\":" + quote(it.value()) + ",\"headers\":" + list(it.headers(), header) + "}";
+}
+
+struct Clients {
+    ottla::Runtime runtime;
+    ottla::Options options{&runtime, true, false};
+    std::map<string, ottla::Producer> producers;
+    std::map<string, ottla::Consumer> consumers;
+    std::map<string, ottla::Batch> batches;
+    std::map<string, ottla::Transaction> transactions;
+
+    string perform(const string &action, Arguments in) {
+        const string name = in.text();
+        if (action == "admin") {
+            const string servers = in.text(), arguments = in.text();
+            return ottla::Admin(servers, {}, options).run(name, arguments);
+        }
+        if (action == "producer" || action == "consumer") {
+            const string servers = in.text();
+            if (action == "producer") producers.emplace(name, ottla::Producer(servers, in.settings(), options));
+            else consumers.emplace(name, ottla::Consumer(servers, in.settings(), options));
+            return "null";
+        }
+        return producers.count(name) ? produce(action, name, in) : consume(action, name, in);
+    }
+
+    string produce(const string &action, const string &name, Arguments &in) {
+        ottla::Producer &producer = producers.at(name);
+        if (action == "send") {
+            const string topic = in.text();
+            const bool waits = in.number();
+            ottla::Message message(in.bytes());
+            message.key(in.bytes());
+            if (auto ms = in.bytes()) message.timestamp(std::stoll(string(*ms)));
+            if (auto partition = in.bytes()) message.partition(std::stoi(string(*partition)));
+            while (in.more()) {
+                const string header = in.text();
+                message.header(header, in.bytes());
+            }
+            if (!waits) return (++enqueued % 2 ? producer.enqueue(topic, message) : producer.enqueue_all(topic, {message})), "null";
+            const ottla::Position at = producer.send(topic, message).wait(30s);
+            return "{\"partition\":" + to_string(at.partition) + ",\"offset\":" + to_string(at.offset) + "}";
+        }
+        if (action == "begin") {
+            const string input = in.more() ? in.text() : "";
+            transactions[name] = input.empty() ? producer.begin() : producer.begin(consumers.at(input), batches.at(input));
+        } else if (action == "commit_transaction") return transactions.at(name).commit() ? "true" : "false";
+        else if (action == "abort_transaction") transactions.at(name).abort();
+        else if (action == "flush") producer.flush(30s);
+        else if (action == "close") producer.close();
+        else throw std::logic_error("unknown action " + action);
+        return "null";
+    }
+
+    string consume(const string &action, const string &name, Arguments &in) {
+        ottla::Consumer &consumer = consumers.at(name);
+        if (action == "poll") {
+            const int64_t most = in.number();
+            return list(batches[name] = consumer.poll(ottla::Timeout(in.number()), most), show);
+        }
+        if (action == "assignment")
+            return list(consumer.assignment(), [](const ottla::TopicPartition &it) {
+                return "{\"topic\":" + quote(it.topic) + ",\"partition\":" + to_string(it.partition) + "}";
+            });
+        if (action == "subscribe") {
+            std::vector<string> topics;
+            while (in.more()) topics.push_back(in.text());
+            consumer.subscribe(topics);
+        } else if (action == "assign") {
+            std::vector<ottla::PartitionStart> partitions;
+            while (in.more()) partitions.push_back({in.text(), in.partition(), in.start()});
+            consumer.assign(partitions);
+        } else if (action == "ready") consumer.ready();
+        else if (action == "commit") consumer.commit();
+        else if (action == "close") consumer.close();
+        else {
+            const ottla::TopicPartition at{in.text(), in.partition()};
+            if (action == "position") return to_string(consumer.position(at.topic, at.partition));
+            if (action == "seek") consumer.seek(at.topic, at.partition, in.start());
+            else if (action == "pause") consumer.pause(at.topic, at.partition);
+            else if (action == "resume") consumer.resume(at.topic, at.partition);
+            else throw std::logic_error("unknown action " + action);
+        }
+        return "null";
+    }
+
+    int enqueued = 0;
+};
+
+int main() {
+    Clients clients;
+    for (string line; std::getline(std::cin, line);) {
+        std::istringstream words(line);
+        string action;
+        words >> action;
+        try {
+            const string result = clients.perform(action, Arguments(words));
+            std::cout << "{\"result\":" << result << "}" << std::endl;
+        } catch (const ottla::Error &error) {
+            std::cout << "{\"error\":[" << error.kind() << "," << quote(error.code()) << "," << quote(error.what()) << ","
+                      << error.recovery() << "," << error.outcome() << "]}" << std::endl;
+        }
+    }
+}

@@ -1,0 +1,450 @@
+// Ottla for C++17: a header-only wrapper of the Kafka client in ottla.h. docs/client/c.md is the guide.
+//
+//     ottla::Consumer consumer(servers, {{"group.id", "billing"}});
+//     consumer.subscribe({"orders"});
+//     while (auto batch = consumer.poll(1s))
+//         for (auto record : batch) use(record.value());
+//
+// Failures throw ottla::Error. Objects are move-only and may be destroyed in any order. ottla.h documents the
+// behavior of each call, and `get()` returns the C object for the functions that are not wrapped here.
+#ifndef OTTLA_HPP
+#define OTTLA_HPP
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <iterator>
+#include <memory>
+#include <optional>
+#include <stdexcept>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "ottla.h"
+
+namespace ottla {
+
+// A key or a value. `std::nullopt` is null, which differs from empty.
+using Bytes = std::optional<std::string_view>;
+// Settings with Kafka's names.
+using Settings = std::vector<std::pair<std::string, std::string>>;
+// A negative timeout means zero.
+using Timeout = std::chrono::milliseconds;
+using Position = OttlaPosition;
+
+inline constexpr Timeout forever = Timeout::max();
+
+class Error : public std::runtime_error {
+public:
+    explicit Error(const OttlaError *error)
+        : std::runtime_error(ottla_error_message(error)), kind_(ottla_error_kind(error)),
+          recovery_(ottla_error_recovery(error)), outcome_(ottla_error_outcome(error)),
+          code_(ottla_error_code(error) ? ottla_error_code(error) : "") {}
+    // An invalid argument.
+    explicit Error(const std::string &message) : std::runtime_error(message) {}
+
+    OttlaErrorKind kind() const noexcept { return kind_; }
+    // Whether to retry, abort the transaction or give up.
+    OttlaRecovery recovery() const noexcept { return recovery_; }
+    // Whether the write may have taken effect.
+    OttlaOutcome outcome() const noexcept { return outcome_; }
+    // The Kafka error name, such as `TOPIC_ALREADY_EXISTS`, or an empty string.
+    const std::string &code() const noexcept { return code_; }
+
+private:
+    OttlaErrorKind kind_ = OTTLA_ERROR_KIND_INVALID;
+    OttlaRecovery recovery_ = OTTLA_RECOVERY_FATAL;
+    OttlaOutcome outcome_ = OTTLA_OUTCOME_NOT_WRITTEN;
+    std::string code_;
+};
+
+// A string argument. It borrows a C string or a std::string.
+class Text {
+public:
+    Text(const char *text) noexcept : text_(text) {}
+    Text(const std::string &text) : text_(text.c_str()) {
+        if (text.find('\0') != std::string::npos)
+            throw Error("the string that starts with \"" + std::string(text_) + "\" contains a NUL: remove it");
+    }
+    const char *c_str() const noexcept { return text_; }
+
+private:
+    const char *text_;
+};
+
+namespace detail {
+
+template <class T, void (*Free)(T *)> class Handle {
+public:
+    explicit Handle(T *object = nullptr) noexcept : object_(object) {}
+    // The C object, which this one still owns. It is NULL after a move.
+    T *get() const noexcept { return object_.get(); }
+
+private:
+    struct Deleter {
+        void operator()(T *object) const noexcept { Free(object); }
+    };
+    std::unique_ptr<T, Deleter> object_;
+};
+
+inline void check(OttlaError *error) {
+    if (error) throw Error(Handle<OttlaError, ottla_error_free>(error).get());
+}
+
+// Calls a function whose last parameter is an output object.
+template <class T, class Function, class... Arguments> T *make(Function function, Arguments... arguments) {
+    T *object = nullptr;
+    detail::check(function(arguments..., &object));
+    return object;
+}
+
+template <class Function, class... Arguments> std::string json(Function function, Arguments... arguments) {
+    return ottla_json_text(Handle<OttlaJson, ottla_json_free>(detail::make<OttlaJson>(function, arguments...)).get());
+}
+
+inline std::uint64_t ms(Timeout timeout) noexcept {
+    return timeout.count() < 0 ? 0 : static_cast<std::uint64_t>(timeout.count());
+}
+
+inline Bytes bytes(const void *data, std::size_t len) noexcept {
+    return data ? Bytes(std::string_view(static_cast<const char *>(data), len)) : std::nullopt;
+}
+
+// An empty view may have a null pointer, which C would read as a null value.
+inline const void *data(const Bytes &bytes) noexcept { return !bytes ? nullptr : bytes->empty() ? "" : bytes->data(); }
+inline std::size_t len(const Bytes &bytes) noexcept { return bytes ? bytes->size() : 0; }
+
+} // namespace detail
+
+// Two background threads that any number of clients can share.
+class Runtime : public detail::Handle<OttlaRuntime, ottla_runtime_free> {
+public:
+    Runtime() : Handle(detail::make<OttlaRuntime>(ottla_runtime_new)) {}
+};
+
+struct Options {
+    // With nullptr, the client starts its own threads.
+    const Runtime *runtime = nullptr;
+    // Whether the client prints no warnings to standard error.
+    bool quiet = false;
+    // Whether a consumer's polls also return the changes of its assignment. See Batch::rebalance.
+    bool rebalances = false;
+};
+
+namespace detail {
+
+template <class T, class New> T *client(New create, Text servers, const Settings &settings, const Options &given) {
+    std::vector<OttlaSetting> pairs;
+    for (const auto &[key, value] : settings) pairs.push_back({Text(key).c_str(), Text(value).c_str()});
+    OttlaClientOptions options{};
+    options.size = sizeof options;
+    options.settings = pairs.data();
+    options.settings_len = pairs.size();
+    options.runtime = given.runtime ? given.runtime->get() : nullptr;
+    if (given.quiet) options.flags |= OTTLA_CLIENT_QUIET;
+    if (given.rebalances) options.flags |= OTTLA_CLIENT_REBALANCES;
+    return detail::make<T>(create, servers.c_str(), &options);
+}
+
+} // namespace detail
+
+// A record to produce: `Message("paid").key("7")`. It borrows its key and values until the send returns.
+class Message {
+public:
+    Message(Bytes value) noexcept : value_(value) {}
+    Message(std::nullopt_t) noexcept {}
+    Message(std::string_view value) noexcept : value_(value) {}
+    Message(const std::string &value) noexcept : value_(value) {}
+    Message(const char *value) noexcept : value_(value ? Bytes(value) : std::nullopt) {}
+
+    Message &key(Bytes key) noexcept { return key_ = key, *this; }
+    Message &header(std::string name, Bytes value) { return headers_.emplace_back(std::move(name), value), *this; }
+    // Milliseconds since the epoch. The default is now.
+    Message &timestamp(std::int64_t ms) noexcept { return timestamp_ = ms, *this; }
+    Message &partition(std::int32_t partition) noexcept { return partition_ = partition, *this; }
+
+private:
+    friend class Producer;
+
+    // Appends the headers to `headers`, which must not reallocate while the result is in use.
+    OttlaMessage to_c(std::vector<OttlaHeader> &headers) const {
+        const std::size_t first = headers.size();
+        for (const auto &[name, value] : headers_)
+            headers.push_back({Text(name).c_str(), detail::data(value), detail::len(value)});
+        return {sizeof(OttlaMessage),   detail::data(key_), detail::len(key_),
+                detail::data(value_),   detail::len(value_), headers.data() + first,
+                headers.size() - first, timestamp_ ? &*timestamp_ : nullptr, partition_ ? &*partition_ : nullptr};
+    }
+
+    Bytes value_, key_;
+    std::vector<std::pair<std::string, Bytes>> headers_;
+    std::optional<std::int64_t> timestamp_;
+    std::optional<std::int32_t> partition_;
+};
+
+struct Header {
+    std::string_view name;
+    Bytes value;
+};
+
+// A view of a fetched record. It and its fields are valid as long as the batch.
+class Record {
+public:
+    explicit Record(const OttlaConsumerRecord *record) noexcept : record_(record) {}
+
+    std::string_view topic() const noexcept { return record_->topic; }
+    std::int32_t partition() const noexcept { return record_->partition; }
+    std::int64_t offset() const noexcept { return record_->offset; }
+    // Milliseconds since the epoch.
+    std::int64_t timestamp() const noexcept { return record_->timestamp_ms; }
+    Bytes key() const noexcept { return detail::bytes(record_->key, record_->key_len); }
+    Bytes value() const noexcept { return detail::bytes(record_->value, record_->value_len); }
+    std::vector<Header> headers() const {
+        std::vector<Header> all;
+        for (std::size_t i = 0; i < record_->headers_len; i++) {
+            const OttlaHeader &header = record_->headers[i];
+            all.push_back({header.name, detail::bytes(header.value, header.value_len)});
+        }
+        return all;
+    }
+
+private:
+    const OttlaConsumerRecord *record_;
+};
+
+// The records of one poll.
+class Batch : public detail::Handle<OttlaBatch, ottla_batch_free> {
+public:
+    class iterator {
+    public:
+        using iterator_category = std::input_iterator_tag;
+        using value_type = Record;
+        using difference_type = std::ptrdiff_t;
+        using pointer = void;
+        using reference = Record;
+
+        explicit iterator(const OttlaConsumerRecord *at = nullptr) noexcept : at_(at) {}
+        Record operator*() const noexcept { return Record(at_); }
+        iterator &operator++() noexcept { return ++at_, *this; }
+        iterator operator++(int) noexcept { return iterator(at_++); }
+        bool operator==(iterator other) const noexcept { return at_ == other.at_; }
+        bool operator!=(iterator other) const noexcept { return at_ != other.at_; }
+
+    private:
+        const OttlaConsumerRecord *at_;
+    };
+
+    using Handle::Handle;
+
+    // False once the consumer has been stopped. The empty batch of a timeout is true.
+    explicit operator bool() const noexcept { return get() != nullptr; }
+    std::size_t size() const noexcept { return ottla_batch_len(get()); }
+    bool empty() const noexcept { return size() == 0; }
+    iterator begin() const noexcept { return iterator(ottla_batch_at(get(), 0)); }
+    iterator end() const noexcept { return iterator(ottla_batch_at(get(), 0) + size()); }
+    Record at(std::size_t index) const {
+        if (const OttlaConsumerRecord *record = ottla_batch_at(get(), index)) return Record(record);
+        throw std::out_of_range("the batch has no record at index " + std::to_string(index));
+    }
+    // The change of the assignment that the poll returned instead of records, or nullptr.
+    const OttlaRebalance *rebalance() const noexcept { return ottla_batch_rebalance(get()); }
+};
+
+// A place in a partition from which to read.
+struct Start {
+    OttlaStart kind = OTTLA_START_COMMITTED;
+    std::int64_t at = 0;
+
+    static Start committed() noexcept { return {}; }
+    static Start earliest() noexcept { return {OTTLA_START_EARLIEST, 0}; }
+    static Start latest() noexcept { return {OTTLA_START_LATEST, 0}; }
+    static Start offset(std::int64_t offset) noexcept { return {OTTLA_START_OFFSET, offset}; }
+    static Start timestamp(std::int64_t ms) noexcept { return {OTTLA_START_TIMESTAMP, ms}; }
+};
+
+struct TopicPartition {
+    std::string topic;
+    std::int32_t partition;
+};
+
+struct PartitionStart {
+    std::string topic;
+    std::int32_t partition;
+    Start start = {};
+};
+
+struct Offset {
+    std::string topic;
+    std::int32_t partition;
+    // The offset of the next record to read.
+    std::int64_t offset;
+};
+
+// Only one thread may poll at a time. Without `close`, the destructor blocks for up to five seconds.
+class Consumer : public detail::Handle<OttlaConsumer, ottla_consumer_free> {
+public:
+    explicit Consumer(Text servers, const Settings &settings = {}, const Options &options = {})
+        : Handle(detail::client<OttlaConsumer>(ottla_consumer_new, servers, settings, options)) {}
+
+    void subscribe(const std::vector<std::string> &topics) {
+        std::vector<const char *> names;
+        for (const auto &topic : topics) names.push_back(Text(topic).c_str());
+        detail::check(ottla_consumer_subscribe(get(), names.data(), names.size()));
+    }
+    // Without this overload, `{"a", "b"}` would also match a vector's constructor from two iterators.
+    void subscribe(std::initializer_list<std::string> topics) { subscribe(std::vector<std::string>(topics)); }
+    void assign(const std::vector<PartitionStart> &partitions) {
+        std::vector<OttlaPartitionStart> all;
+        for (const auto &it : partitions) all.push_back({Text(it.topic).c_str(), it.partition, it.start.kind, it.start.at});
+        detail::check(ottla_consumer_assign(get(), all.data(), all.size()));
+    }
+    // Finishes the records of the last poll, and waits for more. 0 records means `max.poll.records`.
+    Batch poll(Timeout timeout = forever, std::size_t max_records = 0) {
+        return Batch(detail::make<OttlaBatch>(ottla_consumer_poll, get(), max_records, detail::ms(timeout)));
+    }
+    // Makes the next poll return the records of the last batch again, from `index` on.
+    void put_back(const Batch &batch, std::size_t index) {
+        detail::check(ottla_consumer_put_back(get(), batch.get(), index));
+    }
+    // Makes the current and all later polls return a false batch. Any thread may call it.
+    void stop() { detail::check(ottla_consumer_stop(get())); }
+    void commit() { detail::check(ottla_consumer_commit(get())); }
+    void commit(const std::vector<Offset> &offsets) {
+        std::vector<OttlaOffset> all;
+        for (const auto &it : offsets) all.push_back({Text(it.topic).c_str(), it.partition, it.offset});
+        detail::check(ottla_consumer_commit_offsets(get(), all.data(), all.size()));
+    }
+    void seek(Text topic, std::int32_t partition, Start start) {
+        const OttlaPartitionStart to{topic.c_str(), partition, start.kind, start.at};
+        detail::check(ottla_consumer_seek(get(), &to));
+    }
+    void pause(Text topic, std::int32_t partition) {
+        detail::check(ottla_consumer_pause(get(), topic.c_str(), partition));
+    }
+    void resume(Text topic, std::int32_t partition) {
+        detail::check(ottla_consumer_resume(get(), topic.c_str(), partition));
+    }
+    std::int64_t position(Text topic, std::int32_t partition) {
+        std::int64_t offset = 0;
+        detail::check(ottla_consumer_position(get(), topic.c_str(), partition, &offset));
+        return offset;
+    }
+    std::vector<TopicPartition> assignment() const {
+        const detail::Handle<OttlaAssignment, ottla_assignment_free> list(
+            detail::make<OttlaAssignment>(ottla_consumer_assignment, get()));
+        std::vector<TopicPartition> all;
+        while (const OttlaAssigned *it = ottla_assignment_at(list.get(), all.size()))
+            all.push_back({it->topic, it->partition});
+        return all;
+    }
+    // Waits until the group is stable and all positions are known.
+    void ready(Timeout timeout = std::chrono::seconds(60)) {
+        detail::check(ottla_consumer_ready(get(), detail::ms(timeout)));
+    }
+    // A JSON object.
+    std::string status() const { return detail::json(ottla_consumer_status, get()); }
+    int fd() const noexcept { return ottla_consumer_fd(get()); }
+    void clear_fd() noexcept { ottla_consumer_clear_fd(get()); }
+    void close(Timeout timeout = std::chrono::seconds(30)) {
+        detail::check(ottla_consumer_close(get(), detail::ms(timeout)));
+    }
+};
+
+// The pending result of a record. Destroying it does not recall the record.
+class Delivery : public detail::Handle<OttlaDelivery, ottla_delivery_free> {
+public:
+    using Handle::Handle;
+
+    bool is_done() const noexcept { return ottla_delivery_is_done(get()); }
+    Position wait(Timeout timeout = forever) const {
+        Position position{};
+        detail::check(ottla_delivery_wait(get(), detail::ms(timeout), &position));
+        return position;
+    }
+};
+
+// The destructor aborts a transaction that is still open.
+class Transaction : public detail::Handle<OttlaTransaction, ottla_transaction_free> {
+public:
+    using Handle::Handle;
+
+    // Returns false if the consumer's group has rebalanced. The batch is then read again, so just continue.
+    bool commit() {
+        bool committed = false;
+        detail::check(ottla_transaction_commit(get(), &committed));
+        return committed;
+    }
+    void abort() { detail::check(ottla_transaction_abort(get())); }
+};
+
+// Any thread may use it. Without `close`, the destructor blocks for up to five seconds and can only log failures.
+class Producer : public detail::Handle<OttlaProducer, ottla_producer_free> {
+public:
+    explicit Producer(Text servers, const Settings &settings = {}, const Options &options = {})
+        : Handle(detail::client<OttlaProducer>(ottla_producer_new, servers, settings, options)) {}
+
+    // Copies the record into the buffer. It waits only for metadata and buffer space.
+    Delivery send(Text topic, const Message &message) {
+        std::vector<OttlaHeader> headers;
+        const OttlaMessage record = message.to_c(headers);
+        return Delivery(detail::make<OttlaDelivery>(ottla_producer_send, get(), topic.c_str(), &record));
+    }
+    // Like `send`, but faster. The next `flush` or `close` reports a failure.
+    void enqueue(Text topic, const Message &message) {
+        std::vector<OttlaHeader> headers;
+        const OttlaMessage record = message.to_c(headers);
+        detail::check(ottla_producer_send(get(), topic.c_str(), &record, nullptr));
+    }
+    // Like `enqueue` for each message in order. It stops at the first error.
+    void enqueue_all(Text topic, const std::vector<Message> &messages) {
+        std::size_t header_count = 0;
+        for (const auto &message : messages) header_count += message.headers_.size();
+        std::vector<OttlaHeader> headers;
+        headers.reserve(header_count);
+        std::vector<OttlaMessage> all;
+        all.reserve(messages.size());
+        for (const auto &message : messages) all.push_back(message.to_c(headers));
+        detail::check(ottla_producer_send_all(get(), topic.c_str(), all.data(), all.size(), nullptr, nullptr));
+    }
+    void flush(Timeout timeout = forever) { detail::check(ottla_producer_flush(get(), detail::ms(timeout))); }
+    [[nodiscard]] Transaction begin() {
+        return Transaction(detail::make<OttlaTransaction>(ottla_producer_begin, get(), nullptr, nullptr));
+    }
+    // Begins a transaction that also commits the offsets of `batch`, or else rewinds the consumer.
+    [[nodiscard]] Transaction begin(Consumer &consumer, const Batch &batch) {
+        return Transaction(detail::make<OttlaTransaction>(ottla_producer_begin, get(), consumer.get(), batch.get()));
+    }
+    // A JSON object.
+    std::string status() const { return detail::json(ottla_producer_status, get()); }
+    void close(Timeout timeout = std::chrono::seconds(30)) {
+        detail::check(ottla_producer_close(get(), detail::ms(timeout)));
+    }
+};
+
+class Admin : public detail::Handle<OttlaAdmin, ottla_admin_free> {
+public:
+    explicit Admin(Text servers, const Settings &settings = {}, const Options &options = {})
+        : Handle(detail::client<OttlaAdmin>(ottla_admin_new, servers, settings, options)) {}
+
+    // Runs an operation, such as `create_topic`. The arguments and the result are JSON.
+    std::string run(Text name, Text arguments = "{}") {
+        return detail::json(ottla_admin_run, get(), name.c_str(), arguments.c_str());
+    }
+    // A JSON object.
+    std::string status() const { return detail::json(ottla_admin_status, get()); }
+    void close() { detail::check(ottla_admin_close(get())); }
+};
+
+// A Kafka broker in this process, for tests. Pass `get()` to the functions in ottla.h to inject faults.
+class Broker : public detail::Handle<OttlaBroker, ottla_free> {
+public:
+    explicit Broker(const OttlaOptions *options = nullptr) : Handle(detail::make<OttlaBroker>(ottla_new, options)) {}
+
+    const char *bootstrap() const noexcept { return ottla_bootstrap(get()); }
+};
+
+} // namespace ottla
+
+#endif
