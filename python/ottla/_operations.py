@@ -118,7 +118,7 @@ def create_partitions(self: Native, topic: str, partitions: int) -> Running[None
 def list_offsets(
     self: Native, topic: str, at: Literal["earliest", "latest"] | Timestamp | datetime = "latest", *, read_committed: bool = False
 ) -> Running[list[PartitionOffset]]:
-    """Returns an offset for each partition. With `read_committed`, ``"latest"`` stops before open transactions."""
+    """Returns an offset for each partition, or -1 if it has no record at or after the time. With `read_committed`, ``"latest"`` stops before open transactions."""
     kind, number = check.start("at", at)
     if kind in ("committed", "offset"):
         raise ValueError(f"at must be 'earliest', 'latest', a Timestamp or a datetime, not {at!r}")

@@ -36,16 +36,26 @@ def current() -> _ottla.Runtime:
     with lock:
         if _runtime is None:
             runtime = _ottla.Runtime(Position)
-            threading.Thread(target=_forward_log, args=(runtime, logger().log), name="ottla-client-log", daemon=True).start()
+            thread = threading.Thread(target=_forward_log, args=(runtime, logger().log), name="ottla-client-log", daemon=True)
+            thread.start()
+            # This finalizer is older than those of the clients, so it runs after them at exit.
+            weakref.finalize(sys.modules[__name__], _end_log, runtime, thread)
             _runtime = runtime
         return _runtime
 
 
 def _forward_log(runtime: _ottla.Runtime, log: Callable[[int, str], None]) -> None:
     """Runs on a Python thread, so that the client's threads never wait for the GIL."""
-    while True:
-        for level, line in runtime.log_lines(3600):
+    while (lines := runtime.log_lines(3600)) is not None:
+        for level, line in lines:
             log(level, line)
+
+
+def _end_log(runtime: _ottla.Runtime, thread: threading.Thread) -> None:
+    """Writes the last lines. A daemon thread that still writes to stderr would abort the interpreter's shutdown."""
+    if runtime is _runtime:
+        runtime.end_log()
+        thread.join(HURRIED_CLOSE_SECONDS)
 
 
 def _after_fork() -> None:
@@ -91,11 +101,19 @@ class Lifetime:
 
 def flush_at_worker_exit(producer: _ottla.Producer) -> None:
     """A `multiprocessing` worker ends with `os._exit`, which skips `atexit`."""
-    multiprocessing = sys.modules.get("multiprocessing")
-    if multiprocessing is not None and multiprocessing.parent_process() is not None:
-        from multiprocessing.util import Finalize
+    util, process = sys.modules.get("multiprocessing.util"), os.getpid()
+    if util is None:
+        return
 
-        Finalize(producer, _finish, (producer._flush(HURRIED_CLOSE_SECONDS), os.getpid(), type(producer).__name__), exitpriority=0)
+    def register(producer: _ottla.Producer) -> None:
+        if process == os.getpid():
+            util.Finalize(producer, _finish, (producer._flush(HURRIED_CLOSE_SECONDS), process, type(producer).__name__), exitpriority=0)
+
+    if sys.modules["multiprocessing"].parent_process() is not None:
+        register(producer)
+    else:
+        # The worker of a fork server imports the main module before it knows that it is a worker.
+        util.register_after_fork(producer, register)
 
 
 def _finish(call: _ottla.Call[object], process: int, name: str) -> None:

@@ -49,11 +49,14 @@ impl Runtime {
         self.threads.mark_forked();
     }
 
-    fn log_lines(&self, py: Python<'_>, seconds: f64) -> Vec<(u8, String)> {
-        let lines = py.detach(|| self.log.next(duration(seconds)));
-        let lines = lines.into_iter().flatten();
-        lines
-            .map(|(level, line)| (of_logging(level), line))
-            .collect()
+    /// Returns `None` once the log has ended and all lines have been read.
+    fn log_lines(&self, py: Python<'_>, seconds: f64) -> Option<Vec<(u8, String)>> {
+        let lines = py.detach(|| self.log.next(duration(seconds)))?.into_iter();
+        let lines = lines.map(|(level, line)| (of_logging(level), line));
+        Some(lines.collect())
+    }
+
+    fn end_log(&self) {
+        self.log.end();
     }
 }
