@@ -1,0 +1,158 @@
+"""The behavior that is specific to `ottla.aio`."""
+
+import asyncio
+import functools
+import gc
+import os
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+import pytest
+
+import ottla
+from ottla import aio
+
+pytestmark = pytest.mark.kafka(topics=["t", "out"])
+
+T0 = ("t", 0)
+
+
+def in_loop(test: Callable[[ottla.Broker], Coroutine[Any, Any, None]]) -> Callable[[ottla.Broker], None]:
+    @functools.wraps(test)
+    def run(kafka: ottla.Broker) -> None:
+        asyncio.run(asyncio.wait_for(test(kafka), 60))
+
+    return run
+
+
+def without_suspending(awaitable: Any) -> Any:
+    with pytest.raises(StopIteration) as result:
+        next(awaitable.__await__())
+    return result.value.value
+
+
+@in_loop
+async def test_calls_that_need_not_wait_do_not_suspend(kafka: ottla.Broker) -> None:
+    async with aio.Producer(kafka, linger_ms=60_000) as producer, aio.Consumer(kafka, assign=[T0]) as consumer:
+        await producer.send("t", "a")
+        delivery = without_suspending(producer.send("t", "b"))
+        await producer.flush()
+        assert without_suspending(delivery) == (0, 1)
+        assert (await anext(consumer, None)).value == b"a"
+        assert without_suspending(anext(consumer)).value == b"b"
+
+
+@in_loop
+async def test_concurrent_sends_keep_their_order(kafka: ottla.Broker) -> None:
+    async with aio.Producer(kafka, buffer_memory=4096) as producer:
+        # Small records would fit into the buffer while a large one waits.
+        tasks = [asyncio.create_task(producer.send("t", "x" * (3000 if n % 50 == 0 else 1))) for n in range(300)]
+        await tasks[10]
+        tasks += [asyncio.create_task(producer.send("t", "y")) for _ in range(300)]
+        positions = await asyncio.gather(*await asyncio.gather(*tasks))
+    assert [it.offset for it in positions] == list(range(600))
+
+
+@in_loop
+async def test_queued_sends_time_out_together_and_cancelled_ones_are_not_sent(kafka: ottla.Broker) -> None:
+    kafka.pause()
+    async with aio.Producer(kafka, max_block_ms=200) as hurried, aio.Producer(kafka) as producer:
+        cancelled = asyncio.create_task(producer.send("t", "cancelled"))
+        # One timeout after the other would exceed the limit of this test.
+        errors = await asyncio.gather(*(hurried.send("t", "late") for _ in range(500)), return_exceptions=True)
+        assert {(it.kind, it.outcome) for it in errors} == {("timed-out", "not-written")}
+        cancelled.cancel()
+        kafka.resume()
+        await producer.send("t", "sent")
+    assert [it.value for it in kafka.records("t")] == [b"sent"]
+
+
+@in_loop
+async def test_cancelled_polls_lose_no_records(kafka: ottla.Broker) -> None:
+    offsets, attempt = [], 0
+    async with aio.Producer(kafka, linger_ms=0) as producer, aio.Consumer(kafka, assign=[T0]) as consumer:
+        while len(offsets) < 300:
+            attempt += 1
+            await producer.send("t", "v")
+            poll = asyncio.create_task(anext(consumer) if attempt % 2 else consumer.poll(max_records=2))
+            for _ in range(attempt % 5):
+                await asyncio.sleep(0)
+            poll.cancel()
+            await asyncio.wait([poll])
+            if not poll.cancelled():
+                offsets += [poll.result().offset] if attempt % 2 else [it.offset for it in poll.result()]
+    assert offsets == list(range(len(offsets)))
+
+
+@in_loop
+async def test_busy_clients_let_other_tasks_run(kafka: ottla.Broker) -> None:
+    loop = asyncio.get_running_loop()
+    async with aio.Producer(kafka, linger_ms=60_000) as producer, aio.Consumer(kafka, assign=[T0]) as consumer:
+
+        async def yields(step: Callable[[], Any]) -> bool:
+            await step()
+            ran = []
+            loop.call_soon(ran.append, True)
+            for _ in range(300):
+                await step()
+            return bool(ran)
+
+        assert await yields(lambda: producer.send("t", "v"))
+        await producer.flush()
+        assert await yields(lambda: anext(consumer))
+
+
+@in_loop
+async def test_cancelled_callback_runs_again_and_a_second_poller_raises(kafka: ottla.Broker) -> None:
+    kafka.produce("t", "v")
+    calls, is_called = [], asyncio.Event()
+
+    async def on_assigned(consumer: aio.Consumer, partitions: list[ottla.TopicPartition]) -> None:
+        calls.append(partitions)
+        if not is_called.is_set():
+            is_called.set()
+            await asyncio.Future()
+
+    async with aio.Consumer(kafka, group="g", topics=["t"], on_assigned=on_assigned) as consumer:
+        first = asyncio.create_task(anext(consumer))
+        await is_called.wait()
+        with pytest.raises(RuntimeError, match="already being polled"):
+            await anext(consumer)
+        first.cancel()
+        await asyncio.wait([first])
+        async for record in consumer:
+            assert (record.value, calls) == (b"v", [[T0], [T0]])
+            consumer.stop()
+
+
+@in_loop
+async def test_cancelled_transaction_aborts_and_rewinds(kafka: ottla.Broker) -> None:
+    kafka.produce("t", "a")
+    async with aio.Consumer(kafka, group="g", topics=["t"]) as consumer, aio.Producer(kafka, transactional_id="x") as producer:
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(None) as limit, producer.transaction(await consumer.poll()):
+                await (await producer.send("out", "aborted"))
+                limit.reschedule(0)
+                await asyncio.Future()
+        async for batch in consumer.batches():
+            async with producer.transaction(batch):
+                await producer.send("out", batch[0].value)
+            consumer.stop()
+    assert [it.value for it in kafka.records("out", count=1, state="committed")] == [b"a"]
+
+
+def test_client_outlives_event_loops_without_leaking_descriptors(kafka: ottla.Broker) -> None:
+    producer = aio.Producer(kafka)
+
+    async def send() -> int:
+        return (await (await producer.send("t", "v"))).offset
+
+    def descriptors() -> int:
+        gc.collect()
+        return len(os.listdir("/dev/fd"))
+
+    asyncio.run(send())
+    before = descriptors()
+    assert [asyncio.run(send()) for _ in range(20)] == list(range(1, 21))
+    assert descriptors() < before + 20
+    asyncio.run(producer.close())
