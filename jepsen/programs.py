@@ -3,6 +3,7 @@
 In: what `./test java` and `./test foreign` have put into this checkout. Out: what the programs say, line by line, as operations.
 """
 
+import importlib.util
 import json
 import os
 import shutil
@@ -25,6 +26,8 @@ JAVA_NAMES = {"retry.backoff.ms": "retry.backoff.ms", "reconnect.backoff.ms": "r
 
 def missing(kind: str) -> str:
     """What a kind of program lacks here, as a sentence; nothing if it can run."""
+    if kind == "ottla":
+        return "" if importlib.util.find_spec("ottla") else "the Python package is not installed; run ./test python once"
     program, folder, stage = ("node", MODULES, "foreign") if kind == "kafkajs" else ("java", JARS, "java")
     if not shutil.which(program):
         return f"{program} is not installed"

@@ -33,6 +33,7 @@ CLIENTS = {
     "committers": "3 clients that commit up to 400 kB of offsets for up to 100 partitions, one in transactions",
     "java": "Kafka's Java producer, and its consumer in the same group",
     "kafkajs": "an idempotent KafkaJS producer",
+    "ottla": "Ottla's own client: a producer, a member of the same group, and a teller if the bank runs",
 }
 # What a restarted node may take to have all copies again before the next one follows
 CATCH_UP_SECONDS = 20
@@ -211,6 +212,11 @@ def line_up(kinds: tuple[str, ...], run: Shared, topics: list[str], directory: P
         readers.append(JavaMember(run, directory))
     if "kafkajs" in kinds:
         writers.append(KafkaJsWriter(run, directory))
+    if "ottla" in kinds:
+        # The other workloads run without the Python package.
+        from .ottla_client import OttlaMember, OttlaTeller, OttlaWriter
+        writers += [OttlaWriter(run), *([OttlaTeller(run)] if "bank" in kinds else [])]
+        readers.append(OttlaMember(run))
     return writers, readers
 
 

@@ -152,6 +152,7 @@ class Verifiable(Member):
         return jvm.java("org.apache.kafka.tools.VerifiableConsumer", "--bootstrap-server", self.address, "--topic", self.topic,
                         "--group-id", self.group, "--group-protocol", protocol, "--verbose", "--reset-policy", "earliest",
                         *(["--session-timeout", self.session_ms] if protocol == "classic" else []),
+                        *(["--assignment-strategy", self.more["assignor"]] if "assignor" in self.more else []),
                         "--command-config", config, *(["--group-instance-id", instance] if instance else []))
 
     @property

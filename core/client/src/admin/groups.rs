@@ -249,7 +249,8 @@ impl Operation for RemoveMember {
 pub struct ListGroupOffsets {
     /// The group id.
     pub group: String,
-    /// Whether to wait for the outcome of transactions that have offsets for the group.
+    /// Whether to wait for transactions that replace one of the offsets. Kafka does not wait for
+    /// one that has a partition's first offset.
     #[serde(default)]
     pub require_stable: bool,
 }

@@ -1,0 +1,110 @@
+"""Ottla's client together with other implementations: Apache Kafka as the broker, and Java's and librdkafka's clients as peers."""
+
+import os
+import subprocess
+import sys
+import threading
+
+import ottla
+import pytest
+from brokers import ROOT, Apache, wait_until
+from clients import murmur2_of
+from confluent_kafka import Producer
+from group_clients import Confluent, Verifiable
+from groups import SECONDS, await_commits, await_owners, described, ends, places, write
+
+SETTINGS = {"group.initial.rebalance.delay.ms": "0", "group.min.session.timeout.ms": "1000", "offsets.topic.num.partitions": "4",
+            "offsets.topic.replication.factor": "1"}
+PARTITIONS = 6
+JAVA_COOPERATIVE = "org.apache.kafka.clients.consumer.CooperativeStickyAssignor"
+
+
+class Ours:
+    """Our consumer on a thread, with the interface of the members in group_clients.py."""
+
+    who = "ottla"
+
+    def __init__(self, address, topic, group):
+        self.consumer = ottla.Consumer(address, group=group, topics=[topic], heartbeat_interval_ms=100, auto_commit_interval_ms=100)
+        self.records = []
+        self.thread = threading.Thread(target=self.read, daemon=True)
+        self.thread.start()
+
+    def read(self):
+        for record in self.consumer:
+            self.records.append((record.partition, record.offset, record.value.decode()))
+
+    @property
+    def owns(self):
+        return {partition for _, partition in self.consumer.assignment()}
+
+    def alive(self):
+        assert self.thread.is_alive()
+        return True
+
+    def leave(self):
+        self.consumer.stop()
+        self.thread.join(SECONDS)
+        self.consumer.close()
+
+    kill = leave
+
+
+@pytest.mark.parametrize(("order", "protocol"), [
+    (("ours", "cooperative", "ours"), "cooperative-sticky"),
+    (("cooperative", "ours", "cooperative java"), "cooperative-sticky"),
+    (("cooperative java", "ours"), "cooperative-sticky"),
+    (("java", "ours", "librdkafka"), "range"),
+    (("ours", "librdkafka", "ours"), "range"),
+], ids=lambda it: it if isinstance(it, str) else "+".join(it))
+def test_mixed_group_shares_partitions_and_offsets(broker, raw, tmp_path, name, order, protocol):
+    """The first member is the leader, whose assignor the others have to understand."""
+    raw.create(name, PARTITIONS)
+    group, members = f"group-{name}", []
+    kinds = {"ours": lambda who: Ours(broker.address, name, group),
+             "java": lambda who: Verifiable(tmp_path, who, broker.address, name, group),
+             "cooperative java": lambda who: Verifiable(tmp_path, who, broker.address, name, group, assignor=JAVA_COOPERATIVE),
+             "librdkafka": lambda who: Confluent(tmp_path, who, broker.address, name, group),
+             "cooperative": lambda who: Confluent(tmp_path, who, broker.address, name, group, strategy="cooperative-sticky")}
+
+    def check(running, what):
+        await_owners(running, PARTITIONS, what)
+        write(raw, name, PARTITIONS, 5)
+        await_commits(raw, group, name, PARTITIONS, what)
+
+    try:
+        for number, kind in enumerate(order):
+            members.append(kinds[kind](f"member-{number}"))
+            check(members, f"{kind} has joined")
+        assert wait_until(lambda: described(raw, group).protocol_data, "a stable group") == protocol
+        members[0].leave()
+        check(members[1:], "the leader has left")
+        assert {(partition, offset) for it in members for partition, offset, _ in it.records} == places({}, ends(raw, name, PARTITIONS))
+    finally:
+        for member in members:
+            member.kill()
+
+
+def test_partitioners_agree_with_java_and_librdkafka(broker, raw, name):
+    raw.create(name, PARTITIONS)
+    keys = [b"%d" % number * (number % 7 + 1) for number in range(200)]
+    theirs = {}
+    librdkafka = Producer({"bootstrap.servers": broker.address})
+    for key in keys:
+        librdkafka.produce(name, b"", key, on_delivery=lambda _, message: theirs.update({message.key(): message.partition()}))
+    assert librdkafka.flush(SECONDS) == 0
+    del librdkafka
+    for partitioner, expected in (("consistent_random", theirs), ("murmur2_random", {key: murmur2_of(key, PARTITIONS) for key in keys})):
+        with ottla.Producer(broker.address, partitioner=partitioner) as producer:
+            deliveries = {key: producer.send(name, b"", key=key) for key in keys}
+            assert {key: it.result().partition for key, it in deliveries.items()} == expected
+
+
+@pytest.mark.parametrize("release", ["4.3.1", pytest.param("3.9.1", id="transaction-version-1")])
+def test_shared_scenarios_pass_against_apache_kafka(own, release):
+    kind = type("Release", (Apache,), {"jars": ROOT / ".cache" / f"kafka-{release}"})
+    kafka = own(kind=kind, settings={**SETTINGS, "transaction.state.log.num.partitions": "2", "log.message.timestamp.after.max.ms": "3600000"})
+    kafka.start()
+    command = [sys.executable, "-m", "pytest", "--quiet", "--tb=short", ROOT / "python" / "tests" / "test_client_scenarios.py", "-k", "blocking"]
+    done = subprocess.run(command, env={**os.environ, "OTTLA_TEST_KAFKA": kafka.address}, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout[-6000:]
