@@ -1,0 +1,183 @@
+using System.Runtime.CompilerServices;
+
+namespace Ottla;
+
+/// <summary>
+/// Reads records, as a member of a group or from assigned partitions. A record is finished when the application asks for
+/// more, and the consumer commits only finished records. So only one task may poll at a time.
+/// </summary>
+public sealed class Consumer : Client
+{
+    private readonly ConsumerHandle handle;
+    private readonly Func<Rebalance, Task>? onRebalance;
+    private int isPolling;
+
+    /// <summary>Creates a consumer.</summary>
+    /// <param name="servers">A comma-separated list of <c>HOST:PORT</c>.</param>
+    /// <param name="settings">Kafka's settings, such as <c>group.id</c>.</param>
+    /// <param name="onRebalance">Runs inside a poll for each change of the assignment, in order with the records.</param>
+    public Consumer(string servers, Settings? settings = null, Func<Rebalance, Task>? onRebalance = null)
+        : this(Open<ConsumerHandle>(Native.ottla_consumer_new, servers, settings, onRebalance is null ? 0 : Native.Rebalances)) =>
+        this.onRebalance = onRebalance;
+
+    private Consumer(ConsumerHandle handle) : base(handle, Native.ottla_consumer_fd(handle), Native.ottla_consumer_clear_fd) => this.handle = handle;
+
+    /// <summary>Joins the group with these topics, or replaces the subscription.</summary>
+    public void Subscribe(params IEnumerable<string> topics)
+    {
+        string[] names = [.. topics.Select(topic => Interop.Text(topic))];
+        Interop.Check(Native.ottla_consumer_subscribe(handle, names, (nuint)names.Length));
+    }
+
+    /// <summary>Reads exactly these partitions, without joining a group.</summary>
+    public void Assign(params IEnumerable<(TopicPartition Partition, Start Start)> partitions)
+    {
+        using var arguments = new Arguments();
+        Native.PartitionStart[] starts = [.. partitions.Select(it => it.Start.Of(it.Partition, arguments))];
+        Interop.Check(Native.ottla_consumer_assign(handle, starts, (nuint)starts.Length));
+    }
+
+    /// <summary>
+    /// Returns batches until the consumer is stopped, and disposes each when the loop continues. Cancelling the token calls
+    /// <see cref="Stop"/>: the loop ends without an exception, and the last batch counts as finished.
+    /// </summary>
+    public async IAsyncEnumerable<Batch> Batches([EnumeratorCancellation] CancellationToken token = default)
+    {
+        using var registration = token.Register(Stop);
+        while (await PollAsync(Timeout.InfiniteTimeSpan).ConfigureAwait(false) is { } batch)
+        {
+            using (batch) yield return batch;
+        }
+    }
+
+    /// <summary>Finishes the records of the last poll, and waits for more. Cancellation loses no records.</summary>
+    /// <param name="timeout">How long to wait.</param>
+    /// <param name="maxRecords">0 means <c>max.poll.records</c>.</param>
+    /// <param name="token">Cancels the wait.</param>
+    /// <returns>A batch that the caller disposes, or null after the timeout or <see cref="Stop"/>.</returns>
+    public async ValueTask<Batch?> PollAsync(TimeSpan timeout, int maxRecords = 0, CancellationToken token = default)
+    {
+        ArgumentOutOfRangeException.ThrowIfNegative(maxRecords);
+        var ms = Interop.Milliseconds(timeout);
+        token.ThrowIfCancellationRequested();
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
+        if (ms <= int.MaxValue) limit.CancelAfter((int)ms);
+        if (Interlocked.Exchange(ref isPolling, 1) != 0)
+            throw new InvalidOperationException("Another task is polling this consumer: poll from one task at a time.");
+        try
+        {
+            while (true)
+            {
+                (Batch? Batch, Rebalance? Change) polled = default;
+                try
+                {
+                    await Readiness.UntilAsync(() => TryPoll(maxRecords, out polled), limit.Token).ConfigureAwait(false);
+                }
+                catch (OperationCanceledException)
+                {
+                    token.ThrowIfCancellationRequested();
+                    return null;
+                }
+                if (polled.Change is null) return polled.Batch;
+                await onRebalance!(polled.Change).ConfigureAwait(false);
+            }
+        }
+        finally
+        {
+            Volatile.Write(ref isPolling, 0);
+        }
+    }
+
+    /// <summary>Returns false if there is nothing yet. Both outputs are null once the consumer is stopped.</summary>
+    private bool TryPoll(int maxRecords, out (Batch? Batch, Rebalance? Change) polled)
+    {
+        Interop.Check(Native.ottla_consumer_poll(handle, (nuint)maxRecords, 0, out var batch));
+        if (Native.ottla_batch_len(batch) is > 0 and var count)
+        {
+            polled = (new Batch(handle, batch, (int)count), null);
+            return true;
+        }
+        using (batch)
+        {
+            polled = (null, Rebalance.Of(batch));
+            return batch.IsInvalid || polled.Change is not null;
+        }
+    }
+
+    /// <summary>Makes the next poll return the records of the last batch again, from <paramref name="index"/> on.</summary>
+    public void PutBack(Batch batch, int index)
+    {
+        ArgumentNullException.ThrowIfNull(batch);
+        ArgumentOutOfRangeException.ThrowIfNegative(index);
+        Interop.Check(Native.ottla_consumer_put_back(handle, batch.Handle, (nuint)index));
+    }
+
+    /// <summary>Makes the current and all later polls return null. Any thread may call it.</summary>
+    public void Stop() => Interop.Check(Native.ottla_consumer_stop(handle));
+
+    /// <summary>Commits all records returned so far, including those of the last poll.</summary>
+    public async Task CommitAsync(CancellationToken token = default)
+    {
+        token.ThrowIfCancellationRequested();
+        Interop.Check(Native.ottla_consumer_commit_start(handle, out var operation));
+        await Readiness.RunAsync(operation, token).ConfigureAwait(false);
+    }
+
+    /// <summary>Commits specific offsets. Each is the offset of the next record to read.</summary>
+    public async Task CommitAsync(IEnumerable<KeyValuePair<TopicPartition, long>> offsets, CancellationToken token = default)
+    {
+        token.ThrowIfCancellationRequested();
+        using var arguments = new Arguments();
+        Native.Offset[] all = [.. offsets.Select(it => new Native.Offset(arguments.Text(it.Key.Topic), it.Key.Partition, it.Value))];
+        Interop.Check(Native.ottla_consumer_commit_offsets_start(handle, all, (nuint)all.Length, out var operation));
+        await Readiness.RunAsync(operation, token).ConfigureAwait(false);
+    }
+
+    /// <summary>Moves the position of an assigned partition.</summary>
+    public void Seek(TopicPartition partition, Start to)
+    {
+        using var arguments = new Arguments();
+        Interop.Check(Native.ottla_consumer_seek(handle, to.Of(partition, arguments)));
+    }
+
+    /// <summary>Stops returning the records of an assigned partition.</summary>
+    public void Pause(TopicPartition partition) => Interop.Check(Native.ottla_consumer_pause(handle, Interop.Text(partition.Topic), partition.Partition));
+
+    /// <summary>Continues a paused partition where it stopped.</summary>
+    public void Resume(TopicPartition partition) => Interop.Check(Native.ottla_consumer_resume(handle, Interop.Text(partition.Topic), partition.Partition));
+
+    /// <summary>The offset of the next record that a poll returns from an assigned partition.</summary>
+    public async Task<long> PositionAsync(TopicPartition partition, CancellationToken token = default)
+    {
+        Interop.Check(Native.ottla_consumer_position_start(handle, Interop.Text(partition.Topic), partition.Partition, out var operation));
+        return (await Readiness.RunAsync(operation, token).ConfigureAwait(false)).Offset;
+    }
+
+    /// <summary>Waits until the group is stable and all positions are known, for 60 seconds by default.</summary>
+    public async Task ReadyAsync(TimeSpan? timeout = null, CancellationToken token = default)
+    {
+        Interop.Check(Native.ottla_consumer_ready_start(handle, Interop.Milliseconds(timeout ?? TimeSpan.FromSeconds(60)), out var operation));
+        await Readiness.RunAsync(operation, token).ConfigureAwait(false);
+    }
+
+    /// <summary>The partitions whose records the consumer returns.</summary>
+    public unsafe IReadOnlyList<TopicPartition> Assignment()
+    {
+        Interop.Check(Native.ottla_consumer_assignment(handle, out var list));
+        using (list)
+        {
+            List<TopicPartition> all = [];
+            for (Native.Assigned* it; (it = Native.ottla_assignment_at(list, (nuint)all.Count)) != null;)
+                all.Add(new(Interop.Read(it->Topic), it->Partition));
+            return all;
+        }
+    }
+
+    private protected override nint ReadStatus(out JsonHandle json) => Native.ottla_consumer_status(handle, out json);
+
+    private protected override async Task ShutDownAsync(TimeSpan timeout)
+    {
+        Interop.Check(Native.ottla_consumer_close_start(handle, Interop.Milliseconds(timeout), out var operation));
+        await Readiness.RunAsync(operation, default).ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,184 @@
+// The functions and structs of include/ottla.h. A function that returns an error returns it as `nint`.
+using System.Runtime.InteropServices;
+
+[assembly: System.Runtime.CompilerServices.DisableRuntimeMarshalling]
+
+namespace Ottla;
+
+internal static unsafe partial class Native
+{
+    private const string Library = "ottla";
+    private const StringMarshalling Utf8 = StringMarshalling.Utf8;
+
+    public const ulong Forever = ulong.MaxValue;
+    public const uint Quiet = 1, Rebalances = 2;
+
+    public readonly record struct Setting(nint Key, nint Value);
+    public readonly record struct BrokerOptions(
+        nint Size, nint Directory, nint Listen, nint Topics, nint TopicCount, nint Settings, nint SettingCount, nint Nodes);
+    public readonly record struct ClientOptions(nint Size, nint Settings, nint SettingCount, nint Runtime, uint Flags);
+    public readonly record struct Header(nint Name, nint Value, nint ValueLength);
+    public readonly record struct Message(
+        nint Size, nint Key, nint KeyLength, nint Value, nint ValueLength, nint Headers, nint HeaderCount, nint Timestamp, nint Partition);
+    public readonly record struct Record(
+        nint Topic, int Partition, int LeaderEpoch, long Offset, long Timestamp, nint Key, nint KeyLength, nint Value, nint ValueLength,
+        nint Headers, nint HeaderCount);
+    public readonly record struct Assigned(nint Topic, int Partition);
+    public readonly record struct PartitionStart(nint Topic, int Partition, int Start, long At);
+    public readonly record struct Offset(nint Topic, int Partition, long Next);
+    public readonly record struct Rebalance(RebalanceKind Kind, nint Partitions, nint PartitionCount);
+    public readonly record struct Result(nint Delivery, nint Transaction, nint Json, long Offset, byte Committed);
+
+    [LibraryImport(Library)]
+    public static partial ErrorKind ottla_error_kind(nint error);
+    [LibraryImport(Library)]
+    public static partial Recovery ottla_error_recovery(nint error);
+    [LibraryImport(Library)]
+    public static partial Outcome ottla_error_outcome(nint error);
+    [LibraryImport(Library)]
+    public static partial nint ottla_error_code(nint error);
+    [LibraryImport(Library)]
+    public static partial nint ottla_error_message(nint error);
+    [LibraryImport(Library)]
+    public static partial void ottla_error_free(nint error);
+
+    [LibraryImport(Library)]
+    public static partial nint ottla_new(in BrokerOptions options, out BrokerHandle broker);
+    [LibraryImport(Library)]
+    public static partial nint ottla_bootstrap(BrokerHandle broker);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_create_topic(BrokerHandle broker, string topic, int partitions, Setting* configs, nuint count);
+    [LibraryImport(Library)]
+    public static partial nint ottla_start(BrokerHandle broker);
+    [LibraryImport(Library)]
+    public static partial nint ottla_stop(BrokerHandle broker);
+    [LibraryImport(Library)]
+    public static partial nint ottla_crash(BrokerHandle broker);
+    [LibraryImport(Library)]
+    public static partial nint ottla_pause(BrokerHandle broker);
+    [LibraryImport(Library)]
+    public static partial nint ottla_resume(BrokerHandle broker);
+    [LibraryImport(Library)]
+    public static partial nint ottla_reset(BrokerHandle broker);
+
+    [LibraryImport(Library)]
+    public static partial nint ottla_runtime_new(out RuntimeHandle runtime);
+    [LibraryImport(Library)]
+    public static partial nint ottla_json_text(JsonHandle json);
+    [LibraryImport(Library)] [return: MarshalAs(UnmanagedType.U1)]
+    public static partial bool ottla_operation_is_done(OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_operation_result(OperationHandle operation, out Result result);
+
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_producer_new(string servers, in ClientOptions options, out ProducerHandle producer);
+    [LibraryImport(Library)]
+    public static partial nint ottla_producer_status(ProducerHandle producer, out JsonHandle json);
+    [LibraryImport(Library)]
+    public static partial int ottla_producer_fd(ProducerHandle producer);
+    [LibraryImport(Library)]
+    public static partial void ottla_producer_clear_fd(nint producer);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_producer_try_send(ProducerHandle producer, string topic, in Message message, nint* delivery);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_producer_send_start(ProducerHandle producer, string topic, in Message message, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_producer_flush_start(ProducerHandle producer, ulong timeoutMs, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_producer_close_start(ProducerHandle producer, ulong timeoutMs, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_producer_begin_start(ProducerHandle producer, ConsumerHandle consumer, BatchHandle batch, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_transaction_commit_start(TransactionHandle transaction, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_transaction_abort_start(TransactionHandle transaction, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_delivery_wait(DeliveryHandle delivery, ulong timeoutMs, out Position position);
+    [LibraryImport(Library)]
+    public static partial nint ottla_delivery_wait_start(DeliveryHandle delivery, ulong timeoutMs, out OperationHandle operation);
+    [LibraryImport(Library)] [return: MarshalAs(UnmanagedType.U1)]
+    public static partial bool ottla_delivery_is_done(DeliveryHandle delivery);
+    [LibraryImport(Library)]
+    public static partial ulong ottla_delivery_batch(DeliveryHandle delivery);
+
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_consumer_new(string servers, in ClientOptions options, out ConsumerHandle consumer);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_status(ConsumerHandle consumer, out JsonHandle json);
+    [LibraryImport(Library)]
+    public static partial int ottla_consumer_fd(ConsumerHandle consumer);
+    [LibraryImport(Library)]
+    public static partial void ottla_consumer_clear_fd(nint consumer);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_consumer_subscribe(ConsumerHandle consumer, string[] topics, nuint count);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_assign(ConsumerHandle consumer, ReadOnlySpan<PartitionStart> partitions, nuint count);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_poll(ConsumerHandle consumer, nuint maxRecords, ulong timeoutMs, out BatchHandle batch);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_put_back(ConsumerHandle consumer, BatchHandle batch, nuint index);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_stop(ConsumerHandle consumer);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_seek(ConsumerHandle consumer, in PartitionStart to);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_consumer_pause(ConsumerHandle consumer, string topic, int partition);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_consumer_resume(ConsumerHandle consumer, string topic, int partition);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_assignment(ConsumerHandle consumer, out AssignmentHandle assignment);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_commit_start(ConsumerHandle consumer, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_commit_offsets_start(ConsumerHandle consumer, ReadOnlySpan<Offset> offsets, nuint count, out OperationHandle operation);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_consumer_position_start(ConsumerHandle consumer, string topic, int partition, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_ready_start(ConsumerHandle consumer, ulong timeoutMs, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_close_start(ConsumerHandle consumer, ulong timeoutMs, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial Assigned* ottla_assignment_at(AssignmentHandle assignment, nuint index);
+    [LibraryImport(Library)]
+    public static partial nuint ottla_batch_len(BatchHandle batch);
+    [LibraryImport(Library)]
+    public static partial Record* ottla_batch_at(BatchHandle batch, nuint index);
+    [LibraryImport(Library)]
+    public static partial Rebalance* ottla_batch_rebalance(BatchHandle batch);
+
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_admin_new(string servers, in ClientOptions options, out AdminHandle admin);
+    [LibraryImport(Library)]
+    public static partial nint ottla_admin_status(AdminHandle admin, out JsonHandle json);
+    [LibraryImport(Library)]
+    public static partial int ottla_admin_fd(AdminHandle admin);
+    [LibraryImport(Library)]
+    public static partial void ottla_admin_clear_fd(nint admin);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_admin_run_start(AdminHandle admin, string name, string arguments, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_admin_close(AdminHandle admin);
+
+    [LibraryImport(Library)]
+    public static partial void ottla_free(nint pointer);
+    [LibraryImport(Library)]
+    public static partial void ottla_runtime_free(nint pointer);
+    [LibraryImport(Library)]
+    public static partial void ottla_producer_free(nint pointer);
+    [LibraryImport(Library)]
+    public static partial void ottla_consumer_free(nint pointer);
+    [LibraryImport(Library)]
+    public static partial void ottla_admin_free(nint pointer);
+    [LibraryImport(Library)]
+    public static partial void ottla_delivery_free(nint pointer);
+    [LibraryImport(Library)]
+    public static partial void ottla_transaction_free(nint pointer);
+    [LibraryImport(Library)]
+    public static partial void ottla_batch_free(nint pointer);
+    [LibraryImport(Library)]
+    public static partial void ottla_operation_free(nint pointer);
+    [LibraryImport(Library)]
+    public static partial void ottla_json_free(nint pointer);
+    [LibraryImport(Library)]
+    public static partial void ottla_assignment_free(nint pointer);
+}

@@ -1,0 +1,185 @@
+using System.Diagnostics;
+
+namespace Ottla;
+
+/// <summary>Where a record was stored. The offset is -1 if the broker recognized a retry but no longer knew the offset.</summary>
+public readonly record struct Position(int Partition, long Offset);
+
+/// <summary>Sends records. By default an acknowledged record is stored once, in the order of the calls. Any thread may use it.</summary>
+public sealed class Producer : Client
+{
+    private readonly ProducerHandle handle;
+    private readonly Lock gate = new();
+    /// <summary>One wait per batch, so that a wake does not check every pending record.</summary>
+    private readonly Dictionary<ulong, Task> batches = [];
+    /// <summary>The last send that had to wait. Later sends queue behind it, so that they stay in order.</summary>
+    private volatile Task backlog = Task.CompletedTask;
+    private string? backlogTopic;
+
+    /// <summary>Creates a producer for <paramref name="servers"/>, a comma-separated list of <c>HOST:PORT</c>.</summary>
+    public Producer(string servers, Settings? settings = null) : this(Open<ProducerHandle>(Native.ottla_producer_new, servers, settings)) { }
+
+    private Producer(ProducerHandle handle) : base(handle, Native.ottla_producer_fd(handle), Native.ottla_producer_clear_fd) => this.handle = handle;
+
+    /// <summary>Sends a record without lingering, and waits for its acknowledgement. Cancellation does not recall the record.</summary>
+    public Task<Position> SendAsync(string topic, in Message message, CancellationToken token = default)
+    {
+        if (token.IsCancellationRequested) return Task.FromCanceled<Position>(token);
+        try
+        {
+            return backlog.IsCompleted && TrySend(topic, message, wantsDelivery: true, out var delivery)
+                ? DeliverAsync(new ValueTask<DeliveryHandle>(delivery!), token)
+                : DeliverAsync(new ValueTask<DeliveryHandle>(Queue(topic, message, token)), token);
+        }
+        catch (OttlaException error)
+        {
+            return Task.FromException<Position>(error);
+        }
+    }
+
+    /// <summary>
+    /// Copies a record into the buffer, and waits only for metadata and buffer space. It usually completes synchronously
+    /// without allocating. If the record fails later, the next flush, commit or close throws.
+    /// </summary>
+    public ValueTask EnqueueAsync(string topic, in Message message, CancellationToken token = default)
+    {
+        if (token.IsCancellationRequested) return ValueTask.FromCanceled(token);
+        try
+        {
+            var isAccepted = backlog.IsCompleted && TrySend(topic, message, wantsDelivery: false, out _);
+            return isAccepted ? default : DiscardAsync(Queue(topic, message, token));
+        }
+        catch (OttlaException error)
+        {
+            return ValueTask.FromException(error);
+        }
+
+        static async ValueTask DiscardAsync(Task<DeliveryHandle> accepted) => (await accepted.ConfigureAwait(false)).Dispose();
+    }
+
+    /// <summary>Waits until every record sent so far has its result. Throws if a record has failed unobserved.</summary>
+    public async Task FlushAsync(CancellationToken token = default)
+    {
+        await DrainBacklogAsync(token).ConfigureAwait(false);
+        Interop.Check(Native.ottla_producer_flush_start(handle, Native.Forever, out var operation));
+        await Readiness.RunAsync(operation, token).ConfigureAwait(false);
+    }
+
+    /// <summary>Begins a transaction, which takes all records sent until it ends. The producer needs a <c>transactional.id</c>.</summary>
+    public async Task<Transaction> BeginTransactionAsync(CancellationToken token = default)
+    {
+        using ConsumerHandle noConsumer = new();
+        using BatchHandle noBatch = new();
+        return await BeginAsync(noConsumer, noBatch, token).ConfigureAwait(false);
+    }
+
+    /// <summary>Begins a transaction that also commits the offsets of a batch. If it does not commit, the consumer returns the batch again.</summary>
+    public Task<Transaction> BeginTransactionAsync(Batch input, CancellationToken token = default)
+    {
+        ArgumentNullException.ThrowIfNull(input);
+        return BeginAsync(input.Consumer, input.Handle, token);
+    }
+
+    private async Task<Transaction> BeginAsync(ConsumerHandle consumer, BatchHandle batch, CancellationToken token)
+    {
+        token.ThrowIfCancellationRequested();
+        Interop.Check(Native.ottla_producer_begin_start(handle, consumer, batch, out var operation));
+        var result = await Readiness.RunAsync(operation, token).ConfigureAwait(false);
+        return new Transaction(this, Interop.Own<TransactionHandle>(result.Transaction));
+    }
+
+    /// <summary>Waits for the queued sends. Each reports its own failure.</summary>
+    internal async Task DrainBacklogAsync(CancellationToken token)
+    {
+        await backlog.WaitAsync(token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        token.ThrowIfCancellationRequested();
+    }
+
+    private unsafe bool TrySend(string topic, in Message message, bool wantsDelivery, out DeliveryHandle? delivery)
+    {
+        var error = message.Pin((handle, topic: Interop.Text(topic), wantsDelivery), static (call, in record, out output) =>
+        {
+            nint created = 0;
+            var error = Native.ottla_producer_try_send(call.handle, call.topic, record, call.wantsDelivery ? &created : null);
+            output = created;
+            return error;
+        }, out var pointer);
+        delivery = pointer == 0 ? null : Interop.Own<DeliveryHandle>(pointer);
+        if (error == 0) return true;
+        if (Native.ottla_error_kind(error) != ErrorKind.Full) throw OttlaException.Take(error);
+        Native.ottla_error_free(error);
+        return false;
+    }
+
+    private Task<DeliveryHandle> Queue(string topic, in Message message, CancellationToken token)
+    {
+        var stored = new StoredMessage(message);
+        lock (gate)
+        {
+            var accepted = AcceptAsync(backlog, !backlog.IsCompleted && backlogTopic == topic, topic, stored, token);
+            (backlog, backlogTopic) = (accepted, topic);
+            return accepted.WaitAsync(token);
+        }
+    }
+
+    private async Task<DeliveryHandle> AcceptAsync(Task previous, bool sharesWait, string topic, StoredMessage stored, CancellationToken token)
+    {
+        await previous.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        token.ThrowIfCancellationRequested();
+        if (TrySend(topic, stored.Message, wantsDelivery: true, out var delivery)) return delivery!;
+        // Otherwise each queued send would wait for another max.block.ms.
+        if (sharesWait && previous.Exception?.InnerException is OttlaException { Kind: ErrorKind.TimedOut }) await previous.ConfigureAwait(false);
+        OperationHandle operation = null!;
+        Interop.Check(stored.Message.Pin(handle, (producer, in record, out output) =>
+        {
+            output = 0;
+            return Native.ottla_producer_send_start(producer, topic, record, out operation);
+        }, out _));
+        return Interop.Own<DeliveryHandle>((await Readiness.RunAsync(operation, token).ConfigureAwait(false)).Delivery);
+    }
+
+    private async Task<Position> DeliverAsync(ValueTask<DeliveryHandle> accepted, CancellationToken token)
+    {
+        using var delivery = await accepted.ConfigureAwait(false);
+        var batch = Native.ottla_delivery_batch(delivery);
+        // This repeats only if the producer has split the batch.
+        while (!Native.ottla_delivery_is_done(delivery)) await WaitForBatch(batch, delivery).WaitAsync(token).ConfigureAwait(false);
+        Interop.Check(Native.ottla_delivery_wait(delivery, 0, out var position));
+        return position;
+    }
+
+    private Task WaitForBatch(ulong batch, DeliveryHandle delivery)
+    {
+        lock (gate)
+        {
+            if (batches.TryGetValue(batch, out var shared)) return shared;
+            Interop.Check(Native.ottla_delivery_wait_start(delivery, Native.Forever, out var operation));
+            return batches[batch] = RunAsync(operation);
+        }
+
+        async Task RunAsync(OperationHandle operation)
+        {
+            try
+            {
+                // Yielding ensures that the entry is added before it is removed.
+                await ((Task)Readiness.RunAsync(operation, default)).ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+            }
+            finally
+            {
+                lock (gate) batches.Remove(batch);
+            }
+        }
+    }
+
+    private protected override nint ReadStatus(out JsonHandle json) => Native.ottla_producer_status(handle, out json);
+
+    private protected override async Task ShutDownAsync(TimeSpan timeout)
+    {
+        var (started, queued, ms) = (Stopwatch.GetTimestamp(), backlog, Interop.Milliseconds(timeout));
+        // Closing fails the sends that are still queued, and their own tasks report that.
+        await queued.WaitAsync(int.MaxValue < ms ? Timeout.InfiniteTimeSpan : timeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var left = ms - Math.Min(ms, (ulong)Stopwatch.GetElapsedTime(started).TotalMilliseconds);
+        Interop.Check(Native.ottla_producer_close_start(handle, left, out var operation));
+        await Readiness.RunAsync(operation, default).ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,41 @@
+namespace Ottla;
+
+/// <summary>An open transaction. Disposing it without a commit aborts it.</summary>
+public sealed class Transaction : IAsyncDisposable
+{
+    private readonly Producer producer;
+    private readonly TransactionHandle handle;
+    private bool isEnded;
+
+    internal Transaction(Producer producer, TransactionHandle handle) => (this.producer, this.handle) = (producer, handle);
+
+    /// <summary>
+    /// Delivers the records and commits. After an exception, the transaction is aborted if the outcome is
+    /// <see cref="Outcome.NotWritten"/>. After any other exception or a cancellation, it may still commit.
+    /// </summary>
+    /// <returns>False if the group has rebalanced. The transaction is then aborted and its batch is read again, so just continue.</returns>
+    public async Task<bool> CommitAsync(CancellationToken token = default)
+    {
+        await producer.DrainBacklogAsync(token).ConfigureAwait(false);
+        isEnded = true;
+        Interop.Check(Native.ottla_transaction_commit_start(handle, out var operation));
+        return (await producer.Readiness.RunAsync(operation, token).ConfigureAwait(false)).Committed != 0;
+    }
+
+    /// <summary>Aborts, and waits until the coordinator has confirmed that. Even after an exception, the transaction never commits.</summary>
+    public async Task AbortAsync(CancellationToken token = default)
+    {
+        // A queued record must not end up in the next transaction.
+        await producer.DrainBacklogAsync(token).ConfigureAwait(false);
+        isEnded = true;
+        Interop.Check(Native.ottla_transaction_abort_start(handle, out var operation));
+        await producer.Readiness.RunAsync(operation, token).ConfigureAwait(false);
+    }
+
+    /// <summary>Aborts an open transaction in the background. The next transaction reports a failure of the abort.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        if (!isEnded) await producer.DrainBacklogAsync(default).ConfigureAwait(false);
+        handle.Dispose();
+    }
+}

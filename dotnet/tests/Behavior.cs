@@ -1,0 +1,250 @@
+// Tests of what is specific to .NET: tasks, cancellation, disposal and spans. Each public method is a test.
+using System.Runtime.CompilerServices;
+using Ottla;
+
+internal static class Behavior
+{
+    private static readonly TimeSpan Forever = Timeout.InfiniteTimeSpan;
+    private static readonly TopicPartition First = new("t", 0);
+
+    internal static void Expect(bool condition, [CallerArgumentExpression(nameof(condition))] string? text = null)
+    {
+        if (!condition) throw new Exception($"expected {text}");
+    }
+
+    private static async Task<T> Throws<T>(Func<Task> action) where T : Exception
+    {
+        try
+        {
+            await action();
+        }
+        catch (T error)
+        {
+            return error;
+        }
+        throw new Exception($"expected {typeof(T).Name}");
+    }
+
+    private static Broker StartBroker()
+    {
+        var broker = new Broker();
+        broker.CreateTopic("t");
+        return broker;
+    }
+
+    private static Consumer Member(Broker broker, Func<Rebalance, Task>? onRebalance = null)
+    {
+        var consumer = new Consumer(broker.BootstrapServers, new() { ["group.id"] = "g", ["heartbeat.interval.ms"] = "50" }, onRebalance);
+        consumer.Subscribe("t");
+        return consumer;
+    }
+
+    private static async Task<long> Committed(Broker broker)
+    {
+        await using var admin = new Admin(broker.BootstrapServers);
+        return (long)(await admin.RunAsync("list_group_offsets", new() { ["group"] = "g" }))![0]!["offset"]!;
+    }
+
+    public static async Task UnawaitedSendsKeepTheirOrderWhenTheBufferIsFull()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers, new() { ["buffer.memory"] = "8192" });
+        await using var consumer = Member(broker);
+        var reused = new byte[4];
+        var sends = Enumerable.Range(0, 5000).Select(index =>
+        {
+            BitConverter.TryWriteBytes(reused, index);
+            return producer.SendAsync("t", new() { Value = reused });
+        }).ToList();
+        Expect((await Task.WhenAll(sends)).Index().All(it => it.Item.Offset == it.Index));
+        await foreach (var batch in consumer.Batches())
+        {
+            Expect(batch.All(record => BitConverter.ToInt32(record.Value) == record.Offset));
+            if (batch[^1].Offset == sends.Count - 1) break;
+        }
+    }
+
+    public static async Task ConcurrentSendersAllGetTheirResults()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers);
+        var offsets = new System.Collections.Concurrent.ConcurrentBag<long>();
+        await Task.WhenAll(Enumerable.Range(0, 16).Select(_ => Task.Run(async () =>
+        {
+            for (var i = 0; i < 100; i++) offsets.Add((await producer.SendAsync("t", new() { Value = "v"u8 })).Offset);
+        })));
+        Expect(offsets.Distinct().Count() == 1600);
+    }
+
+    public static async Task EnqueueDoesNotAllocateAndEmptyIsNotNull()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers);
+        await using var consumer = Member(broker);
+        await producer.SendAsync("t", new() { Value = ReadOnlySpan<byte>.Empty });
+        await producer.EnqueueAsync("t", new() { Value = "v"u8 });
+        var before = GC.GetAllocatedBytesForCurrentThread();
+        for (var i = 0; i < 1000; i++) Expect(producer.EnqueueAsync("t", new() { Key = "k"u8, Value = "v"u8 }).IsCompletedSuccessfully);
+        Expect(GC.GetAllocatedBytesForCurrentThread() - before < 1000);
+        using var batch = await consumer.PollAsync(Forever);
+        Expect(batch![0].Key.IsNull && !batch[0].Value.IsNull && batch[0].Value.Span.IsEmpty);
+    }
+
+    public static async Task WaitingConsumersTakeNoThreads()
+    {
+        using var broker = StartBroker();
+        using var runtime = new ClientRuntime();
+        var consumers = Enumerable.Range(0, 40).Select(_ => new Consumer(broker.BootstrapServers, new() { Runtime = runtime })).ToList();
+        consumers.ForEach(consumer => consumer.Assign((First, Start.Earliest)));
+        var polls = consumers.Select(consumer => consumer.PollAsync(Forever).AsTask()).ToList();
+        await Task.WhenAll(consumers.Select(consumer => consumer.ReadyAsync()));
+        ThreadPool.GetMaxThreads(out var most, out _);
+        ThreadPool.GetAvailableThreads(out var available, out _);
+        Expect(most - available < consumers.Count && polls.All(poll => !poll.IsCompleted));
+        await using var producer = new Producer(broker.BootstrapServers);
+        await producer.SendAsync("t", new() { Value = "v" });
+        foreach (var batch in await Task.WhenAll(polls))
+            using (batch) Expect(batch![0].Value.ToString() == "v");
+        consumers.ForEach(consumer => consumer.Dispose());
+    }
+
+    public static async Task CancelledPollLosesNothingAndSecondPollThrows()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers);
+        await using var consumer = Member(broker);
+        using var cancellation = new CancellationTokenSource();
+        var poll = consumer.PollAsync(Forever, token: cancellation.Token).AsTask();
+        await Throws<InvalidOperationException>(async () => await consumer.PollAsync(Forever));
+        cancellation.Cancel();
+        Expect((await Throws<OperationCanceledException>(() => poll)).CancellationToken == cancellation.Token);
+        Expect(await consumer.PollAsync(TimeSpan.Zero) is null);
+        await producer.SendAsync("t", new() { Value = "v" });
+        using var batch = await consumer.PollAsync(Forever);
+        Expect(batch![0].Offset == 0);
+        consumer.PutBack(batch, 0);
+        using var again = await consumer.PollAsync(Forever);
+        Expect(again![0].Offset == 0);
+    }
+
+    public static async Task CancellingBatchesCommitsTheLastBatchAndDisposesIt()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers);
+        await producer.SendAsync("t", new() { Value = "v" });
+        using var cancellation = new CancellationTokenSource();
+        Record kept = default;
+        await using (var consumer = Member(broker))
+            await foreach (var batch in consumer.Batches(cancellation.Token))
+            {
+                kept = batch[0];
+                cancellation.Cancel();
+            }
+        Expect(await Committed(broker) == 1);
+        await Throws<ObjectDisposedException>(() => Task.FromResult(kept.Value.ToString()));
+    }
+
+    public static async Task DisposalEndsAWaitingPoll()
+    {
+        using var broker = StartBroker();
+        var consumer = Member(broker);
+        var poll = consumer.PollAsync(Forever).AsTask();
+        await consumer.DisposeAsync();
+        await consumer.DisposeAsync();
+        Expect(await Throws<Exception>(() => poll) is ObjectDisposedException or OttlaException { Kind: ErrorKind.Stopped });
+        await Throws<ObjectDisposedException>(() => consumer.CommitAsync());
+    }
+
+    public static async Task RebalanceHandlerCanCommitBeforeRevocation()
+    {
+        using var broker = StartBroker();
+        broker.CreateTopic("other");
+        var changes = new List<RebalanceKind>();
+        Consumer? consumer = null;
+        await using var member = consumer = Member(broker, async change =>
+        {
+            if (!change.Partitions.Contains(First)) return;
+            changes.Add(change.Kind);
+            if (change.Kind == RebalanceKind.Assigned) consumer!.Subscribe("other");
+            if (change.Kind != RebalanceKind.Revoked) return;
+            await consumer!.CommitAsync(new Dictionary<TopicPartition, long> { [First] = 7 });
+            consumer.Stop();
+        });
+        Expect(await consumer.PollAsync(Forever) is null);
+        Expect(changes is [RebalanceKind.Assigned, RebalanceKind.Revoked] && await Committed(broker) == 7);
+    }
+
+    public static async Task DisposedTransactionRewindsTheConsumer()
+    {
+        using var broker = StartBroker();
+        await using var source = new Producer(broker.BootstrapServers);
+        await using var producer = new Producer(broker.BootstrapServers, new() { ["transactional.id"] = "x" });
+        await using var consumer = Member(broker);
+        await source.SendAsync("t", new() { Value = "v" });
+        var attempts = 0;
+        await foreach (var batch in consumer.Batches())
+        {
+            Expect(batch is [{ Offset: 0 }]);
+            await using var transaction = await producer.BeginTransactionAsync(batch);
+            await producer.EnqueueAsync("t", new() { Value = "copy" });
+            if (++attempts == 1) continue;
+            Expect(await transaction.CommitAsync());
+            break;
+        }
+    }
+
+    public static async Task UnresponsiveBrokerGivesStatusAndTimeouts()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers, new() { Quiet = true });
+        await producer.SendAsync("t", new() { Value = "v" });
+        broker.Pause();
+        using var cancellation = new CancellationTokenSource();
+        var cancelled = producer.SendAsync("t", new() { Value = "v" }, cancellation.Token);
+        var pending = producer.SendAsync("t", new() { Value = "v" });
+        cancellation.Cancel();
+        await Throws<OperationCanceledException>(() => cancelled);
+        Expect(producer.Status() is { BufferedBytes: > 0, Partitions: [{ Topic: "t", BufferedRecords: 2 }] });
+        Expect(await Throws<OttlaException>(() => producer.CloseAsync(TimeSpan.FromMilliseconds(50))) is { Kind: ErrorKind.TimedOut, Outcome: Outcome.Unknown });
+        Expect((await Throws<OttlaException>(() => pending)).Kind == ErrorKind.TimedOut);
+
+        await using var blocked = new Producer(broker.BootstrapServers, new Settings { ["max.block.ms"] = "200", ["enable.idempotence"] = "false" });
+        // If each of these waited for its own max.block.ms, the test would time out.
+        var queued = Enumerable.Range(0, 1000).Select(_ => blocked.SendAsync("t", new() { Value = "v" })).ToList();
+        foreach (var send in queued) Expect(await Throws<OttlaException>(() => send) is { Kind: ErrorKind.TimedOut, Outcome: Outcome.NotWritten });
+        broker.Resume();
+    }
+
+    public static async Task ProducerSurvivesBrokerRestarts()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers, new() { Quiet = true });
+        await using var admin = new Admin(broker.BootstrapServers, new() { Quiet = true });
+        foreach (var (index, stop) in new Action[] { broker.Crash, broker.Stop }.Index())
+        {
+            stop();
+            var send = producer.SendAsync("t", new() { Value = "v" });
+            broker.Start();
+            Expect((await send).Offset == index);
+        }
+        await admin.CreateTopicAsync("u", 1, new Dictionary<string, string> { ["retention.ms"] = "60000" });
+        await admin.DeleteTopicAsync("t");
+        Expect(await admin.ListTopicsAsync() is ["u"]);
+        broker.Reset();
+        Expect(await admin.ListTopicsAsync() is []);
+    }
+
+    public static async Task InvalidArgumentsThrow()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers);
+        await using var consumer = Member(broker);
+        await Throws<ArgumentNullException>(() => producer.SendAsync(null!, default));
+        await Throws<ArgumentException>(() => producer.SendAsync("t\0other", default));
+        await Throws<ArgumentNullException>(() => producer.SendAsync("t", new() { Headers = [new(null!, null)] }));
+        await Throws<ArgumentOutOfRangeException>(async () => await consumer.PollAsync(TimeSpan.FromSeconds(-1)));
+        await Throws<ArgumentOutOfRangeException>(() => producer.CloseAsync(TimeSpan.FromSeconds(-1)));
+        await Throws<ArgumentNullException>(() => consumer.PositionAsync(default));
+        Expect((await producer.SendAsync("t", default)).Offset == 0);
+    }
+}

@@ -1,0 +1,31 @@
+// `Tests SCENARIOS.json` runs all tests. `Tests example NAME SERVERS` runs a program of the guide.
+using System.Reflection;
+using System.Text.Json.Nodes;
+
+if (args is ["example", var example, var servers])
+{
+    await (Task)Type.GetType($"Example_{example}")!.GetMethod("Run")!.Invoke(null, [new[] { servers }])!;
+    return 0;
+}
+
+var tests = new List<(string Name, Func<Task> Run)>();
+foreach (var scenario in JsonNode.Parse(File.ReadAllText(args[0]))!["scenarios"]!.AsArray())
+    tests.Add(((string)scenario!["name"]!, () => Scenario.Run(scenario)));
+foreach (var method in typeof(Behavior).GetMethods(BindingFlags.Public | BindingFlags.Static))
+    tests.Add((method.Name, () => (Task)method.Invoke(null, null)!));
+
+var failed = 0;
+foreach (var (name, run) in tests)
+{
+    try
+    {
+        await run().WaitAsync(TimeSpan.FromSeconds(60));
+    }
+    catch (Exception error)
+    {
+        failed++;
+        Console.WriteLine($"{name}: {error}");
+    }
+}
+Console.WriteLine($"{tests.Count - failed} passed, {failed} failed");
+return failed == 0 ? 0 : 1;
