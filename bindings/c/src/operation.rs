@@ -177,5 +177,9 @@ pub extern "C" fn ottla_operation_result(
 /// effect. Accepts NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_operation_free(operation: Option<Box<OttlaOperation>>) {
-    release(operation);
+    match operation {
+        // It may hold a transaction, whose abort would take a lock inherited from the parent.
+        Some(inherited) if inherited.signal.check_process().is_err() => std::mem::forget(inherited),
+        own => release(own),
+    }
 }

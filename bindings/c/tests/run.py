@@ -295,6 +295,7 @@ def main() -> None:
         for told in json.loads((ROOT / "bindings" / "scenarios.json").read_text())["scenarios"]:
             tests[told["name"]] = lambda told=told: scenario(library, told)
         tests["client.c"] = lambda: run(builds["client.c"].result())
+        tests["ottla.hpp"] = lambda: run(builds["steps.cpp"].result(), "check")
         for told in json.loads((ROOT / "bindings" / "client-scenarios.json").read_text())["scenarios"]:
             tests[f"C client: {told['name']}"] = lambda told=told: client_scenarios.in_c(library, told)
             tests[f"C++ client: {told['name']}"] = lambda told=told: client_scenarios.in_cpp(library, builds["steps.cpp"].result(), told)

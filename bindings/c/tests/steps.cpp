@@ -1,9 +1,10 @@
 // Performs the steps of bindings/client-scenarios.json through ottla.hpp, for client_scenarios.py.
 //
 // Each input line is an action and its arguments. An argument is `-` for null, or `x` and hex digits. Each output line is
-// a JSON object with a `result` or an `error`.
+// a JSON object with a `result` or an `error`. With an argument, the program runs its own checks instead.
 #include <ottla.hpp>
 
+#include <cassert>
 #include <cstdio>
 #include <iostream>
 #include <map>
@@ -102,7 +103,7 @@ struct Clients {
                 const string header = in.text();
                 message.header(header, in.bytes());
             }
-            if (!waits) return (++enqueued % 2 ? producer.enqueue(topic, message) : producer.enqueue_all(topic, {message})), "null";
+            if (!waits) return producer.enqueue(topic, message), "null";
             const ottla::Position at = producer.send(topic, message).wait(30s);
             return "{\"partition\":" + to_string(at.partition) + ",\"offset\":" + to_string(at.offset) + "}";
         }
@@ -148,11 +149,44 @@ struct Clients {
         }
         return "null";
     }
-
-    int enqueued = 0;
 };
 
-int main() {
+// Uses the parts of the wrapper that no scenario reaches.
+static void check_the_rest() {
+    ottla::Broker broker;
+    ottla::Admin admin(broker.bootstrap());
+    admin.run("create_topic", R"({"topic": "t", "partitions": 1})");
+    ottla::Producer first(broker.bootstrap());
+    ottla::Producer producer = std::move(first);
+    producer.enqueue_all("t", {std::string_view(), ottla::Message(std::nullopt).header("h", "1"), "c"});
+    ottla::Consumer consumer(broker.bootstrap(), {{"group.id", "g"}}, {nullptr, false, true});
+    producer.flush();
+    consumer.subscribe({"t", "t"});
+    assert(consumer.poll().rebalance()->kind == OTTLA_REBALANCE_KIND_ASSIGNED);
+    const ottla::Batch batch = consumer.poll();
+    assert(batch.size() == 3 && batch.at(0).value() == "" && !batch.at(1).value() && batch.at(1).headers().at(0).value == "1");
+    consumer.put_back(batch, 2);
+    string values;
+    for (auto record : consumer.poll(30s)) values += *record.value();
+    assert(values == "c");
+    consumer.commit({{"t", 0, 1}});
+    assert(admin.run("list_group_offsets", R"({"group": "g"})").find("\"offset\":1") != string::npos);
+    assert(consumer.status().find("\"position\":3") != string::npos && producer.status() == admin.status());
+    assert(consumer.poll(-1s) && consumer.poll(0s).empty());
+    consumer.stop();
+    assert(!consumer.poll());
+    for (auto [sender, topic] : {std::pair(&first, string("t")), std::pair(&producer, string("t\0u", 3))}) {
+        try {
+            sender->enqueue(topic, "v");
+            assert(!"a moved-from producer and a NUL in a topic are errors");
+        } catch (const ottla::Error &error) {
+            assert(error.kind() == OTTLA_ERROR_KIND_INVALID);
+        }
+    }
+}
+
+int main(int argc, char **) {
+    if (argc > 1) return check_the_rest(), 0;
     Clients clients;
     for (string line; std::getline(std::cin, line);) {
         std::istringstream words(line);
