@@ -246,5 +246,6 @@ def test_transaction_loop_continues_after_a_rebalance(kafka: ottla.Broker) -> No
             results.append(transaction.committed)
             if transaction.committed:
                 consumer.stop()
-    assert (results, lost) == ([False, True], [T0])
+    # The consumer may read the batch again before a heartbeat reveals the loss.
+    assert (results[0], results[-1], lost) == (False, True, [T0])
     assert values(kafka.records("out", count=1, state="committed")) == [b"a"]
