@@ -309,6 +309,11 @@ impl Machine for Client {
             self.out.replies = self.stop(&error);
         }
         self.cluster.network.poll(now, fx);
+        if self.stopped.is_none() {
+            // The requests of this turn have started the timer that detects a silent broker.
+            let metadata = self.cluster.metadata_due(&self.config);
+            self.out.deadline = self.out.deadline.into_iter().chain(metadata).min();
+        }
         while self.stopped.is_some() && self.cluster.network.next_response().is_some() {}
         self.out.replies.drain(..).for_each(|reply| fx.reply(reply));
         if std::mem::take(&mut self.out.has_progress) {

@@ -219,7 +219,8 @@ impl Cluster {
         metadata.into_iter().chain(coordinators).min()
     }
 
-    fn poll_metadata(&mut self, now: Time, config: &Config) -> Option<Time> {
+    /// When the next Metadata request is due, unless one is in flight.
+    pub(crate) fn metadata_due(&self, config: &Config) -> Option<Time> {
         if self.is_requesting || self.version == 0 && !self.is_wanted {
             return None;
         }
@@ -236,7 +237,11 @@ impl Cluster {
             };
             due = due.min(self.refreshed_at.after_ms(delay_ms));
         }
-        due = due.max(self.backoff.until);
+        Some(due.max(self.backoff.until))
+    }
+
+    fn poll_metadata(&mut self, now: Time, config: &Config) -> Option<Time> {
+        let due = self.metadata_due(config)?;
         if now < due {
             return Some(due);
         }

@@ -305,10 +305,9 @@ fn source(cx: &mut Context<'_>, partition: &mut Partition) -> Option<(i32, Leade
         partition.fetch.leader_epoch = -1;
     }
     partition.ahead_since = None;
-    let network = &cx.cluster.network;
     partition
         .replica
-        .take_if(|(node, until)| *until <= cx.now || !network.knows(*node));
+        .take_if(|(node, until)| cx.is_due(*until) || !cx.cluster.network.knows(*node));
     Some((partition.replica.map_or(leader.node, |it| it.0), leader))
 }
 

@@ -78,6 +78,10 @@ pub(super) struct Group {
     follow_up_at: Option<Time>,
     /// As the leader: the id and partition count of each topic when it was assigned.
     assigned_topics: BTreeMap<Arc<str>, (Uuid, usize)>,
+    /// As a static follower: how many partitions its topics had when they were assigned, and the
+    /// metadata version at the time. Before Kafka 3.2, a static leader that restarts is told that
+    /// it is a follower, so no other member would notice new partitions (KIP-814).
+    assigned_count: Option<(u32, u64)>,
     pub(super) is_leaving: bool,
     pub(super) fatal: Option<Error>,
     backoff: Backoff,
@@ -101,6 +105,7 @@ impl Group {
             alive_at: Time::ZERO,
             follow_up_at: None,
             assigned_topics: BTreeMap::new(),
+            assigned_count: None,
             is_leaving: false,
             fatal: None,
             backoff: Backoff::default(),
@@ -209,6 +214,8 @@ impl Group {
         }
         (self.state, self.generation, self.needs_join) = (State::Outside, -1, true);
         (self.heartbeat, self.follow_up_at) = (None, None);
+        // The commits of the lost partitions have to fail now.
+        cx.request_turn();
     }
 
     fn lose_partitions(
@@ -287,6 +294,11 @@ impl Group {
         if self.state == State::Stable {
             let mut topics = self.assigned_topics.iter();
             let has_changed = topics.any(|(name, old)| requests::shape(cx.cluster, name) != *old);
+            let subscribed = self.assigned_count.zip(self.topics.as_ref());
+            self.needs_join |= subscribed.is_some_and(|((count, version), topics)| {
+                version < cx.cluster.version
+                    && count < requests::partition_count(cx.cluster, topics)
+            });
             plant!(cx.fx, "client-leader-ignores-new-partitions" => let has_changed = false);
             self.needs_join |= has_changed || self.follow_up_at.is_some_and(|at| cx.is_due(at));
         }
@@ -304,17 +316,13 @@ impl Group {
         if !cx.is_due(self.backoff.until) {
             return;
         }
-        let owned = assignment.partitions.iter().map(|(_, it)| it);
-        let claims_revoked = true;
-        plant!(cx.fx, "client-disowns-partition-before-commit" => let claims_revoked = false);
+        let owned: Vec<_> = assignment.partitions.iter().map(|(_, it)| it).collect();
+        plant!(cx.fx, "client-disowns-partition-before-commit" => let owned = owned.into_iter().filter(|it| !it.is_revoked).collect());
         let member = Member {
             id: self.member_id.clone(),
             instance_id: cx.config.consumer.instance_id.clone(),
             topics: self.topics.clone().unwrap_or_default(),
-            owned: owned
-                .filter(|it| claims_revoked || !it.is_revoked)
-                .map(|it| it.id.clone())
-                .collect(),
+            owned: owned.iter().map(|it| it.id.clone()).collect(),
             generation: self.generation,
         };
         self.send(cx, node, requests::join(cx.config, &self.name, &member));
@@ -442,6 +450,9 @@ impl Group {
         let is_wanted = |id: &&TopicPartition| topics.contains(&id.topic) && 0 <= id.partition;
         let partitions: BTreeSet<_> = share.partitions.iter().filter(is_wanted).collect();
         self.needs_join |= self.is_outdated(&share, &topics);
+        let is_static = cx.config.consumer.instance_id.is_some();
+        let basis = (share.basis).filter(|_| is_static && self.assigned_topics.is_empty());
+        self.assigned_count = basis.map(|it| (it.subscribed, cx.cluster.version));
         assignment.revoke(|id| !partitions.contains(id));
         let added: Vec<_> = partitions
             .into_iter()

@@ -38,6 +38,8 @@ pub(super) struct Basis {
     pub(super) subscription: u32,
     /// The number of partitions of all topics of the group.
     pub(super) partitions: u32,
+    /// The number of partitions of the member's own topics.
+    pub(super) subscribed: u32,
 }
 
 pub(super) fn hash(topics: &BTreeSet<Arc<str>>) -> u32 {
@@ -107,6 +109,7 @@ pub(super) fn encode_share(share: &Share) -> Vec<u8> {
         share.is_partial.into(),
         basis.subscription,
         basis.partitions,
+        basis.subscribed,
     ];
     let assignment = ConsumerProtocolAssignment {
         assigned_partitions: by_topic(partitions, |name, partitions| {
@@ -130,7 +133,7 @@ pub(crate) fn decode_share(bytes: &[u8]) -> Result<Share, DecodeError> {
     let it = ConsumerProtocolAssignment::decode(&mut reader, version)?;
     let (words, _) = it.user_data.as_deref().unwrap_or_default().as_chunks();
     let word = |at: usize| u32::from_be_bytes(words[at]);
-    let is_ours = 4 <= words.len() && word(0) == MAGIC;
+    let is_ours = 5 <= words.len() && word(0) == MAGIC;
     let topics = it.assigned_partitions.iter();
     Ok(Share {
         partitions: topics
@@ -140,6 +143,7 @@ pub(crate) fn decode_share(bytes: &[u8]) -> Result<Share, DecodeError> {
         basis: is_ours.then(|| Basis {
             subscription: word(2),
             partitions: word(3),
+            subscribed: word(4),
         }),
     })
 }

@@ -1,6 +1,6 @@
 //! Builds the requests of a classic group's member, and the leader's assignment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_machine::quoted;
@@ -145,6 +145,14 @@ pub(super) fn partition_total(topics: &BTreeMap<Arc<str>, (Uuid, usize)>) -> u32
     topics.values().map(|it| it.1).sum::<usize>() as u32
 }
 
+/// The number of partitions that these topics have now.
+pub(super) fn partition_count(cluster: &Cluster, topics: &BTreeSet<Arc<str>>) -> u32 {
+    topics
+        .iter()
+        .map(|it| cluster.topics.count(it) as u32)
+        .sum()
+}
+
 /// Computes each member's share, and records the shapes of the topics that it is based on.
 pub(super) fn shares(
     cx: &Context<'_>,
@@ -165,6 +173,7 @@ pub(super) fn shares(
         let basis = Some(Basis {
             subscription: hash(&member.topics),
             partitions: total,
+            subscribed: partition_count(cx.cluster, &member.topics),
         });
         (
             member.id.clone(),

@@ -87,9 +87,6 @@ impl Positions {
             Err(error) => return fail(cx, assignment, assignment.slots[&asked[0].0], error),
         };
         let partitions = asked.iter().map(|(id, _)| (id, id.partition));
-        // Without this, the offsets of a transaction that is still committing would be missed.
-        let require_stable = true;
-        plant!(cx.fx, "client-reads-unstable-offsets" => let require_stable = false);
         let request = OffsetFetchRequest {
             group_id: owned(&group),
             topics: Some(by_topic(partitions, |name, partition_indexes| {
@@ -98,9 +95,11 @@ impl Positions {
                     partition_indexes,
                 }
             })),
-            require_stable,
+            // Without this, the offsets of a transaction that is still committing would be missed.
+            require_stable: true,
             groups: Vec::new(),
         };
+        plant!(cx.fx, "client-reads-unstable-offsets" => let request = OffsetFetchRequest { require_stable: false, ..request });
         let call = Call::new(request, cx.config.request_timeout_ms);
         cx.cluster.network.call(node, Lane::Coordinator, call);
         self.committed = Some(asked);

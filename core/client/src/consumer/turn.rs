@@ -122,6 +122,7 @@ impl Consumer {
         }
         // Committing before a rebalance limits the duplicates if the partitions are then lost.
         let rejoins = self.group.as_ref().is_some_and(|it| it.needs_join);
+        self.awaits_poll |= rejoins;
         let next = cx.now.after_ms(cx.config.consumer.auto_commit_interval_ms);
         let is_due = cx.is_due(*self.commit_at.get_or_insert(next));
         if is_due {
