@@ -94,6 +94,9 @@ pub(super) struct Assignment {
     pub(super) in_hand: Vec<(usize, Slice)>,
     /// Whether a partition was lost while the application held some of its records.
     pub(super) has_lost_records: bool,
+    /// Whether the application has taken a record. Until then it may turn out to use transactions,
+    /// whose offsets a delayed automatic commit would overwrite.
+    has_returned_records: bool,
     pub(super) buffered_bytes: usize,
     /// The changes that the application has not taken yet, if it listens for them.
     pub(super) events: Option<VecDeque<Rebalance>>,
@@ -303,7 +306,10 @@ impl Assignment {
             self.buffered_bytes -= taken.weight();
             partition.position = Some(taken.chunk.position_at(taken.range.end));
             plant!(self.switch, "client-commits-records-in-hand" => partition.finished = partition.position);
-            self.in_hand.push((slot, taken));
+            self.has_returned_records |= left < most;
+            if self.has_returned_records {
+                self.in_hand.push((slot, taken));
+            }
             if left == most {
                 // The chunk has only markers and aborted records.
                 self.finish();

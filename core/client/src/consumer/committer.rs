@@ -71,6 +71,12 @@ impl Committer {
         self.last()
     }
 
+    /// Stops sending and retrying the automatic commits that are queued.
+    pub(super) fn cancel_automatic(&mut self) {
+        let automatic = self.queue.iter_mut().filter(|it| !it.is_explicit);
+        automatic.for_each(|it| it.offsets.clear());
+    }
+
     /// The number of the last queued commit.
     pub(super) fn last(&self) -> u64 {
         self.ended + self.queue.len() as u64
@@ -251,6 +257,13 @@ fn result(response: &Response, commit: &mut Commit) -> Result<(), Error> {
     let decoded = decoded
         .inspect_err(|error| commit.may_be_written |= error.outcome() == Outcome::Unknown)?;
     let mut result = Ok(());
+    let entries = decoded.topics.iter().map(|it| it.partitions.len());
+    if let Ok(body) = &response.body
+        && entries.sum::<usize>() < commit.offsets.len()
+    {
+        commit.may_be_written = true;
+        return Err(body.incomplete());
+    }
     for topic in &decoded.topics {
         for entry in &topic.partitions {
             let what = || {

@@ -64,6 +64,7 @@ pub(super) struct Group {
     state: State,
     member_id: String,
     generation: i32,
+    synced_generation: i32,
     strategy: Option<Strategy>,
     pub(super) needs_join: bool,
     /// Whether the member stays out of the group, because the application has stalled or closed it.
@@ -96,6 +97,7 @@ impl Group {
             state: State::Outside,
             member_id: String::new(),
             generation: -1,
+            synced_generation: -1,
             strategy: None,
             needs_join: false,
             is_suspended: false,
@@ -324,6 +326,7 @@ impl Group {
             topics: self.topics.clone().unwrap_or_default(),
             owned: owned.iter().map(|it| it.id.clone()).collect(),
             generation: self.generation,
+            synced_generation: self.synced_generation.min(self.generation),
         };
         self.send(cx, node, requests::join(cx.config, &self.name, &member));
         (self.state, self.needs_join, self.follow_up_at) = (State::Joining, false, None);
@@ -472,6 +475,7 @@ impl Group {
             .is_partial
             .then(|| cx.now.after_ms(config.session_timeout_ms));
         (self.state, self.alive_at) = (State::Stable, cx.now);
+        self.synced_generation = self.generation;
         self.heartbeat_at = cx.now.after_ms(self.heartbeat_interval_ms(cx));
         self.backoff.reset();
         cx.notify();
@@ -540,7 +544,7 @@ impl Group {
         cx.back_off(&mut self.backoff, error.clone());
         cx.request_turn();
         if error.is(ErrorCode::FencedInstanceId) {
-            self.reset(cx, assignment, None);
+            self.reset(cx, assignment, Some(error.message()));
             self.member_id.clear();
             self.fatal =
                 Some(error.within(

@@ -56,6 +56,7 @@ pub struct Consumer {
     instance_id: Option<String>,
     auto_commit: bool,
     commit_at: Option<Time>,
+    renewed_at: Time,
     /// Whether the application has polled since the last turn.
     has_polled: bool,
     /// Since when the consumer has been waiting for the application.
@@ -88,6 +89,7 @@ impl Consumer {
             instance_id: consumer.instance_id.clone(),
             auto_commit: consumer.auto_commit && consumer.group.is_some(),
             commit_at: None,
+            renewed_at: Time::ZERO,
             has_polled: false,
             waiting_since: None,
             holds_event: false,
@@ -366,7 +368,10 @@ impl Consumer {
     /// automatic commits. Fails if a partition was lost or its position was moved in the meantime.
     pub fn transaction_offsets(&mut self, batch: &Batch) -> Result<GroupOffsets, Error> {
         self.check_open()?;
-        self.auto_commit = false;
+        if std::mem::take(&mut self.auto_commit) {
+            self.committer.cancel_automatic();
+            self.wants_turn = true;
+        }
         let group = self.group.as_ref().ok_or_else(|| {
             Error::invalid("a transaction can commit offsets only for a consumer with a group.id")
         })?;
