@@ -8,7 +8,7 @@ use ottla_client_core::{
 };
 
 use super::handle::{Env, FOREVER, Handle};
-use crate::script::applications::{Action, SeekTarget, Topic};
+use crate::script::applications::{Action, Application, SeekTarget, Topic};
 use crate::script::{Nanos, SECOND};
 
 /// Finishes the last records, and waits for more. Fails if the consumer has been fenced.
@@ -25,14 +25,22 @@ pub async fn poll(consumer: &Handle) -> Result<Option<Polled<Batch>>, Error> {
             let verdict = (oracles.consumers).on_records(&oracles.logs, consumer.key, batch);
             oracles.note(verdict);
         }
-        // A delayed JoinGroup of an earlier process can replace a static member.
-        Err(error) if !error.is(ErrorCode::FencedInstanceId) => {
-            oracles.on_unexpected("poll", error)
-        }
+        Err(error) if !is_explained(env, error) => oracles.on_unexpected("poll", error),
         Ok(None) => {}
         other => oracles.trace(env.script.id, || format!("polls {other:?}")),
     }
     polled
+}
+
+fn is_explained(env: &Env, error: &Error) -> bool {
+    let strategies = |it: &Application| it.settings.get("partition.assignment.strategy").cloned();
+    let members = env.run.applications.iter();
+    let mut members = members.filter(|it| it.setting("group.id") == env.script.setting("group.id"));
+    // A new coordinator knows only one assignor of each member: the one that the group uses.
+    error.is(ErrorCode::InconsistentGroupProtocol)
+        && members.any(|it| strategies(it) != strategies(&env.script))
+        // A delayed JoinGroup without a member id replaces a static member.
+        || error.is(ErrorCode::FencedInstanceId)
 }
 
 fn describe(batch: &Batch) -> String {
@@ -208,6 +216,7 @@ impl Consumer<'_> {
         let start = match (to, handle.with(|it| it.consumer().position(&id))?) {
             (SeekTarget::Back(by), Some(at)) => Start::Offset((at - i64::from(by)).max(0)),
             (SeekTarget::Back(_) | SeekTarget::Earliest, _) => Start::Earliest,
+            (SeekTarget::Ago(ms), _) => Start::Timestamp(env.oracles().wall - i64::from(ms)),
             (SeekTarget::Latest, _) => Start::Latest,
             (SeekTarget::Committed, _) => Start::Committed,
         };

@@ -3,6 +3,7 @@
 //!
 //! It also checks these rules:
 //! - `client-wakeups`: an extra turn finds nothing to do.
+//! - `client-commits`: a member commits only within a generation.
 //! - `client-bounds`: buffered records stay within `buffer.memory`, and the rates of turns and
 //!   requests are in proportion to the application's work.
 
@@ -17,7 +18,7 @@ use ottla_machine::{
 use ottla_protocol::ApiKey;
 
 use super::oracle::Oracles;
-use super::socket::Socket;
+use super::socket::{Socket, commits_as_outsider};
 use crate::draw::{Domain, Draw, Stream};
 use crate::net::{ClientSocketEvent, LISTENERS, Link, LinkSelector, Net, NetContext};
 use crate::script::applications::Application;
@@ -271,6 +272,10 @@ impl Hosted {
         };
         let frame = parts.leading_bytes();
         let (key, node, link) = (socket.on_request(&frame), socket.node, socket.link);
+        if commits_as_outsider(&frame).expect("the client sends well-formed requests") {
+            let what = "a member has committed offsets after it lost its generation";
+            oracles.fire("client-commits", what.into());
+        }
         let delay = delays.remove(&key.code());
         oracles.trace(self.script.id, || {
             let fault = delay.map_or(String::new(), |it| format!(", delayed: {it:?}"));

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use ottla_machine::{NodeId, Want};
-use ottla_protocol::messages::{ApiVersionsResponse, JoinGroupResponse};
-use ottla_protocol::{ApiKey, DecodeError, Reader, ResponseHeader};
+use ottla_protocol::messages::{ApiVersionsResponse, JoinGroupResponse, OffsetCommitRequest};
+use ottla_protocol::{ApiKey, DecodeError, Reader, RequestHeader, ResponseHeader};
 
 use super::oracle::consumers::Joined;
 use crate::net::Link;
@@ -26,6 +26,21 @@ const OLDER: [(ApiKey, i16, i16); 11] = [
     (ApiKey::TxnOffsetCommit, 3, 4),
     (ApiKey::ApiVersions, 3, 4),
 ];
+
+/// Whether a request commits offsets without a generation. The coordinator cannot fence that.
+pub fn commits_as_outsider(frame: &[u8]) -> Result<bool, DecodeError> {
+    let mut body = Reader::new(&frame[4..]);
+    let mut start = body.clone();
+    let (key, version) = (start.i16()?, start.i16()?);
+    if key != ApiKey::OffsetCommit.code() {
+        return Ok(false);
+    }
+    RequestHeader::decode(
+        &mut body,
+        ApiKey::OffsetCommit.request_header_version(version),
+    )?;
+    Ok(OffsetCommitRequest::decode(&mut body, version)?.generation_id_or_member_epoch < 0)
+}
 
 pub struct Socket {
     pub link: Link,
@@ -115,7 +130,11 @@ impl Socket {
             let response = JoinGroupResponse::decode(&mut body, version)?;
             let members = response.members.iter().map(|it| it.member_id.to_string());
             joins.extend((response.error_code == 0).then(|| Joined {
-                generation: response.generation_id,
+                generation: (
+                    response.generation_id,
+                    self.node,
+                    response.leader.to_string(),
+                ),
                 member_id: response.member_id.to_string(),
                 members: members.collect(),
             }));

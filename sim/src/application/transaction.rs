@@ -97,7 +97,11 @@ impl<'a> Transaction<'a> {
 
     fn offsets(&self) -> Result<Option<GroupOffsets>, Error> {
         let offsets = |(consumer, batch): (&Handle, &Batch)| {
-            consumer.with(|it| it.consumer().transaction_offsets(batch))
+            let offsets = consumer.with(|it| it.consumer().transaction_offsets(batch))?;
+            let mut oracles = consumer.env.oracles();
+            let verdict = oracles.consumers.on_transaction_offsets(consumer.key);
+            oracles.note(verdict);
+            Ok(offsets)
         };
         self.input.map(offsets).transpose()
     }

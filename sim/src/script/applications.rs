@@ -184,6 +184,8 @@ impl Action {
 pub enum SeekTarget {
     /// This many offsets before its position.
     Back(u32),
+    /// The first record that is at most this many milliseconds old.
+    Ago(u32),
     /// The start of the log.
     Earliest,
     /// The end of the log.

@@ -36,7 +36,8 @@ const SEEK: Kind = |stream, _| Action::Seek {
     to: match stream.below(8) {
         0 => SeekTarget::Latest,
         1 => SeekTarget::Committed,
-        2 | 3 => SeekTarget::Earliest,
+        2 => SeekTarget::Earliest,
+        3 => SeekTarget::Ago(stream.size(1, 4_000) as u32),
         _ => SeekTarget::Back(stream.size(1, 32) as u32 - 1),
     },
 };
@@ -48,7 +49,7 @@ const SEND: Kind = |stream, topics| Action::Send {
     bytes: stream.size(8, 600) as u32,
 };
 
-const PRODUCER_KEYS: [ApiKey; 2] = [ApiKey::Produce, ApiKey::Produce];
+const PRODUCER_KEYS: [ApiKey; 3] = [ApiKey::Produce; 3];
 const TRANSACTION_KEYS: [ApiKey; 7] = [
     ApiKey::Produce,
     ApiKey::EndTxn,
@@ -134,7 +135,7 @@ fn kinds(script: &Script, application: &Application, topics: &[Topic]) -> Vec<(K
                 kinds.extend([(COMMIT, 0, 8), (CANCEL, 0, 8)]);
             }
         }
-        Program::Processor { .. } => kinds.extend([(ABORT, 0, 6), (CANCEL, 0, 10)]),
+        Program::Processor { .. } => kinds.extend([(ABORT, 0, 6), (CANCEL, 0, 10), (STALL, 0, 2)]),
     }
     kinds
 }

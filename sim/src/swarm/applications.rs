@@ -123,7 +123,7 @@ fn topics(stream: &mut Stream) -> Vec<TopicScript> {
     let mut topics = vec![Topic::Input];
     topics.extend(stream.coin().then_some(Topic::Output));
     topics.extend(stream.one_in(3).then_some(Topic::Compacted));
-    topics.extend(stream.one_in(6).then_some(Topic::Recreated));
+    topics.extend(stream.one_in(4).then_some(Topic::Recreated));
     let script = |topic| {
         let mut settings = Settings::new();
         if topic == Topic::Compacted {
@@ -146,8 +146,12 @@ fn topics(stream: &mut Stream) -> Vec<TopicScript> {
 fn add_applications(stream: &mut Stream, script: &mut Script, scripts: &[TopicScript]) {
     let topics: Vec<Topic> = scripts.iter().map(|it| it.topic).collect();
     let mut programs = vec![(Program::Operator(scripts.to_vec()), Settings::new())];
-    for number in 0..stream.within(1, 3) {
-        programs.push((Program::Producer, producer(stream, number)));
+    // In some seeds all producers use transactions, which then interleave or fence each other.
+    let (all_transact, share_id) = (stream.one_in(3), stream.one_in(3));
+    for number in 0..stream.within(1 + u64::from(all_transact), 3) {
+        let id = format!("producer-{}", if share_id { 0 } else { number });
+        let id = (all_transact || stream.one_in(5)).then_some(id);
+        programs.push((Program::Producer, producer(stream, id)));
     }
     if topics.contains(&Topic::Output) {
         for number in 0..stream.within(1, 3) {
@@ -162,36 +166,8 @@ fn add_applications(stream: &mut Stream, script: &mut Script, scripts: &[TopicSc
             programs.push((Program::Processor { work }, settings));
         }
     }
-    for is_group in [true, false] {
-        let mut shared = Settings::new();
-        if stream.one_in(4) {
-            set(&mut shared, "isolation.level", "read_uncommitted");
-        }
-        if stream.one_in(3) && !topics.contains(&Topic::Recreated) {
-            set(&mut shared, "auto.offset.reset", "latest");
-        } else if topics.contains(&Topic::Recreated) && !is_group {
-            set(&mut shared, "auto.offset.reset", "earliest");
-        }
-        for number in 0..stream.within(0, if is_group { 3 } else { 1 }) {
-            let mut settings = shared.clone();
-            if is_group {
-                join(stream, &mut settings, "readers", number);
-                set(&mut settings, "enable.auto.commit", !stream.one_in(5));
-            }
-            // A group's offsets for a deleted topic may be applied to its successor.
-            let reads = |it: &Topic| match it {
-                Topic::Input => true,
-                Topic::Recreated => !is_group,
-                _ => !stream.one_in(3),
-            };
-            let program = Program::Consumer {
-                topics: topics.iter().copied().filter(reads).collect(),
-                listens: is_group && stream.one_in(3),
-                work: stream.size(US, 200 * MS),
-            };
-            programs.push((program, settings));
-        }
-    }
+    programs.extend(consumers(stream, &topics, true));
+    programs.extend(consumers(stream, &topics, false));
     let offered = [
         Offered::Newest,
         Offered::Newest,
@@ -220,22 +196,51 @@ fn add_applications(stream: &mut Stream, script: &mut Script, scripts: &[TopicSc
     }
 }
 
-fn producer(stream: &mut Stream, number: u64) -> Settings {
-    let mut settings = Settings::new();
-    match stream.below(10) {
-        0..=3 => set(
-            &mut settings,
-            "transactional.id",
-            format!("producer-{number}"),
-        ),
-        4 => {
-            set(&mut settings, "enable.idempotence", false);
-            set(&mut settings, "acks", stream.pick(&["1", "all"]));
-        }
-        _ => {}
-    }
+/// The members of a group, or else a consumer that assigns its partitions.
+fn consumers(stream: &mut Stream, topics: &[Topic], is_group: bool) -> Vec<(Program, Settings)> {
+    // A group's offsets for a deleted topic may be applied to its successor.
+    let reads_recreated = !is_group && topics.contains(&Topic::Recreated);
+    let mut shared = Settings::new();
     if stream.one_in(4) {
-        set(&mut settings, "retries", stream.below(4));
+        set(&mut shared, "isolation.level", "read_uncommitted");
+    }
+    if reads_recreated {
+        set(&mut shared, "auto.offset.reset", "earliest");
+    } else if stream.one_in(3) {
+        set(&mut shared, "auto.offset.reset", "latest");
+    }
+    let count = stream.within(reads_recreated.into(), if is_group { 3 } else { 1 });
+    let consumer = |number| {
+        let mut settings = shared.clone();
+        if is_group {
+            join(stream, &mut settings, "readers", number);
+            set(&mut settings, "enable.auto.commit", !stream.one_in(5));
+        }
+        let reads = |it: &Topic| match it {
+            Topic::Input => true,
+            Topic::Recreated => reads_recreated,
+            _ => !stream.one_in(3),
+        };
+        let program = Program::Consumer {
+            topics: topics.iter().copied().filter(reads).collect(),
+            listens: is_group && stream.one_in(3),
+            work: stream.size(US, 400 * MS),
+        };
+        (program, settings)
+    };
+    (0..count).map(consumer).collect()
+}
+
+fn producer(stream: &mut Stream, transactional_id: Option<String>) -> Settings {
+    let mut settings = Settings::new();
+    if let Some(id) = transactional_id {
+        set(&mut settings, "transactional.id", id);
+    } else if stream.one_in(8) {
+        set(&mut settings, "enable.idempotence", false);
+        set(&mut settings, "acks", stream.pick(&["1", "all"]));
+    }
+    if stream.one_in(3) {
+        set(&mut settings, "retries", stream.pick(&[0, 0, 0, 1, 3]));
     }
     settings
 }
@@ -319,5 +324,26 @@ fn adapt_faults(stream: &mut Stream, script: &mut Script) {
             ..TimedFault::new(stream.within(SECOND, script.horizon), what)
         });
     }
+    if is_cluster && stream.coin() {
+        add_handovers(stream, script);
+    }
     script.faults.sort_by_key(|fault| fault.at);
+}
+
+/// Stops leaders while Produce requests wait for a follower, so that they fail after their append.
+fn add_handovers(stream: &mut Stream, script: &mut Script) {
+    for _ in 0..stream.within(1, 3) {
+        let (at, lasts) = (stream.within(2 * SECOND, script.horizon), SECOND);
+        let (patience, power) = (5 * SECOND, false);
+        script.faults.push(TimedFault {
+            aim: Aim::Follower(stream.below(100) as u32),
+            ..TimedFault::new(at, Fault::DiskStall { lasts })
+        });
+        script.faults.push(TimedFault {
+            after: Some((Trigger::Request(ApiKey::Produce.code()), 30 * MS)),
+            aim: Aim::Target,
+            down: 100 * MS,
+            ..TimedFault::new(at, Fault::Stop { patience, power })
+        });
+    }
 }

@@ -6,11 +6,12 @@
 //!   says. `latest` skips nothing in a partition that is newer than the consumer.
 //! - `client-commits`: a commit passes only records that a member has finished or skipped.
 //! - `client-ownership`: members of the same generation share no partition. A member that gives up
-//!   a partition whose records the application holds logs a warning.
+//!   a partition whose records the application holds logs a warning, and commits none of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client_core::{Batch, Outcome, Start, Status, TopicPartition};
+use ottla_machine::NodeId;
 
 use super::logs::{GroupPartition, Logs, is_volatile};
 use crate::oracle::{Verdict, Violation};
@@ -29,7 +30,8 @@ fn fired(oracle: &'static str, what: String) -> Verdict {
 /// A successful JoinGroup response.
 #[derive(Clone, Debug)]
 pub struct Joined {
-    pub generation: i32,
+    /// The generation's number, coordinator and leader. A new coordinator may reuse the number.
+    pub generation: (i32, NodeId, String),
     pub member_id: String,
     /// All members, if this one is the leader.
     pub members: BTreeSet<String>,
@@ -113,6 +115,12 @@ impl Consumer {
             (Start::Committed, _) if !committed.contains(&None) => (false, false),
             (Start::Committed, Some(fallback)) => (at == fallback, false),
             (Start::Committed, _) if is_new || !self.starts_at_latest => (is_earliest, false),
+            (Start::Timestamp(ms), _) => {
+                let matches = log.records.iter().filter(|it| ms <= it.timestamp);
+                let mut skipped = matches.map(|it| it.offset).take_while(|it| *it < at);
+                let is_required = |it| log.first_required(it, it + 1, false).is_some();
+                (at <= log.end && !skipped.any(is_required), true)
+            }
             _ => (at <= log.end, true),
         };
         let what = format!(
@@ -255,7 +263,7 @@ impl Consumers {
         partitions
             .find(|id| !owned.insert(*id))
             .map_or(Ok(()), |id| {
-                let generation = current.generation;
+                let generation = current.generation.0;
                 let what = format!("two members of generation {generation} of {name} own {id}");
                 fired(OWNERSHIP, what)
             })
@@ -323,6 +331,15 @@ impl Consumers {
     pub fn on_seek(&mut self, now: Nanos, client: u64, id: &TopicPartition, start: Start) {
         let position = Position::new(now, start, None);
         self.of(client).0.move_to(id, Some(position));
+    }
+
+    /// The consumer has given a transaction the offsets of the records in hand.
+    pub fn on_transaction_offsets(&self, client: u64) -> Verdict {
+        let mut held = self.consumers[&client].in_hand.iter();
+        held.find(|it| !it.is_current).map_or(Ok(()), |it| {
+            let what = format!("a transaction may commit {}, which was lost", it.partition);
+            fired(OWNERSHIP, what)
+        })
     }
 
     /// The transaction of the records in hand has failed.

@@ -26,6 +26,7 @@ pub fn is_volatile(id: &TopicPartition) -> bool {
 #[derive(Clone, Debug)]
 pub struct Record {
     pub offset: i64,
+    pub timestamp: i64,
     pub key: Option<Vec<u8>>,
     pub value: Vec<u8>,
     /// Whether `read_committed` consumers see it, or `None` while its transaction is open.
@@ -177,6 +178,7 @@ impl Logs {
                 let (offset, index) = (header.offset_of(record), log.records.len());
                 log.records.push(Record {
                     offset,
+                    timestamp: header.timestamp_of(record),
                     key: record.key.map(Vec::from),
                     value: record.value.unwrap_or_default().to_vec(),
                     is_visible: None,
