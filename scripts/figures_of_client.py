@@ -59,7 +59,8 @@ def build() -> None:
         "--target", BUILT / "python", *(BUILT / "wheels").glob("*.whl"))
     run("node", "node/build.mjs", "--release")
     run("npm", "install", "--prefix", BUILT, "--no-audit", "--no-fund", "--loglevel=error", *NODE_RIVALS)
-    run("make", "all")
+    # With the server, cargo reuses what it has built for the other packages.
+    run("make", "all", "ALSO=--package ottla-server --lib")
     library = TARGET / "wheel" / "libottla_c.a"
     run("cc", "-O2", "-pthread", "-Iinclude", PROGRAMS / "ottla.c", library, "-lm", "-o", BUILT / "ottla")
     folder = run("pkg-config", "--variable=libdir", "rdkafka").strip()

@@ -14,7 +14,7 @@ use ottla_machine::{Level, Note, Rng};
 use crate::blocking::Blocking;
 use crate::builder::{Builder, Log};
 use crate::hosted::Hosted;
-use crate::runtime::Runtime;
+use crate::runtime::{Runtime, is_client_thread};
 use crate::state::{Output, Shared, State, locked};
 
 /// How long dropping a client that was not closed may block.
@@ -302,7 +302,13 @@ impl Drop for Owner {
             // The sockets and the thread belong to the parent process.
             return std::mem::forget(locked(&self.handle).take());
         }
-        if let Err(error) = self.link.close(DROP_TIMEOUT).wait() {
+        // A waker or a log callback can drop a client on the thread that would have to close it.
+        let timeout = if is_client_thread() {
+            Duration::ZERO
+        } else {
+            DROP_TIMEOUT
+        };
+        if let Err(error) = self.link.close(timeout).wait() {
             locked(&self.log)(
                 Level::Error,
                 &format!("a client was dropped without close: {error}"),

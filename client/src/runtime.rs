@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_client_core::{Error, ErrorKind};
 use ottla_io::Host;
 
+const THREAD_NAME: &str = "ottla-client";
+
 /// One thread for the network I/O of any number of clients, and one more for compression and
 /// decoding. A client that is given no runtime starts its own. The threads end when the runtime and
 /// all its clients have been dropped.
@@ -22,7 +24,7 @@ struct Threads {
 impl Runtime {
     /// Starts the thread.
     pub fn start() -> Result<Runtime, Error> {
-        let host = Host::start("ottla-client").map_err(|why| {
+        let host = Host::start(THREAD_NAME).map_err(|why| {
             Error::new(
                 ErrorKind::Broken,
                 format!("cannot start the client's thread: {why}"),
@@ -60,6 +62,11 @@ impl Runtime {
     }
 }
 
+/// Whether the caller runs on the thread of a runtime, and so must not wait for a client.
+pub(crate) fn is_client_thread() -> bool {
+    std::thread::current().name() == Some(THREAD_NAME)
+}
+
 impl Threads {
     fn is_inherited(&self) -> bool {
         self.process != std::process::id()
@@ -71,6 +78,10 @@ impl Drop for Threads {
         if self.is_inherited() {
             // Joining the parent's thread would never return.
             std::mem::forget(self.host.take());
+        } else if is_client_thread() {
+            // A thread cannot join itself.
+            let host = self.host.take();
+            std::thread::spawn(move || drop(host));
         }
     }
 }

@@ -41,3 +41,6 @@ pub const MAX_QUEUED_COMMITS: usize = 10_000;
 
 /// The most admin calls that may run at once. Further ones are rejected.
 pub const MAX_ADMIN_CALLS: usize = 1_000;
+
+/// How often unchanged offsets are committed again, so that they do not expire.
+pub const OFFSET_RENEWAL_MS: i64 = 3_600_000;

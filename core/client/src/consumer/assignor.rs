@@ -23,6 +23,8 @@ pub(super) struct Member {
     pub(super) owned: Vec<TopicPartition>,
     /// The generation in which it owned them.
     pub(super) generation: i32,
+    /// The last generation whose assignment it has received.
+    pub(super) synced_generation: i32,
 }
 
 /// The partitions of each member, in the order of the members.

@@ -89,7 +89,11 @@ impl Fetcher {
             let has_new = plan
                 .iter()
                 .any(|(slot, _)| assignment.partitions[*slot].is_new);
-            if has_new && matches!(session.state, State::Fetching { may_wait: true, .. }) {
+            // A full fetch is never interrupted, or frequent seeks would starve the session.
+            if has_new
+                && session.epoch != 0
+                && matches!(session.state, State::Fetching { may_wait: true, .. })
+            {
                 cx.cluster
                     .network
                     .drop_where(|id, lane| (id, lane) == (node, Lane::Fetch));
@@ -231,9 +235,10 @@ impl Session {
         });
         // Without a session, the broker fills the response in the order of the request.
         let first = self.fetches % topics.len().max(1);
+        let round = self.fetches / topics.len().max(1);
         topics.rotate_left(first);
         for partitions in topics.iter_mut().map(|it| it.partitions.to_mut()) {
-            let first = self.fetches / 2 % partitions.len();
+            let first = round % partitions.len();
             partitions.rotate_left(first);
         }
         let removed = self

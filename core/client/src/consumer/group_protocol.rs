@@ -64,7 +64,8 @@ pub(super) fn encode_subscription(
 ) -> Vec<u8> {
     let partitions = member.owned.iter().map(|id| (id, id.partition));
     // Java's cooperative assignor read the generation from the user data before version 2.
-    let generation = member.generation.to_be_bytes();
+    // It discards all claims with a lower one, so this must advance only when Java's does.
+    let generation = member.synced_generation.to_be_bytes();
     let subscription = ConsumerProtocolSubscription {
         topics: member.topics.iter().map(|it| owned(it)).collect(),
         user_data: is_cooperative.then_some(generation[..].into()),

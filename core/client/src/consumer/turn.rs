@@ -11,6 +11,7 @@ use super::{Consumer, Decode, Decoded};
 use crate::cluster::{Cluster, Response};
 use crate::context::{Context, Outputs};
 use crate::error::Error;
+use crate::limits::OFFSET_RENEWAL_MS;
 use crate::status::{PartitionStatus, Status};
 
 impl Consumer {
@@ -128,11 +129,25 @@ impl Consumer {
         if is_due {
             self.commit_at = Some(next);
             cx.is_due(next);
+            self.renew_offsets(cx);
         }
         if (is_due || has_stalled || rejoins && self.committer.last_failure.is_none())
             && self.committer.len() == 0
         {
             self.commit_finished(|_| true);
+        }
+    }
+
+    /// A group without members expires each offset some days after its last commit, so a consumer
+    /// with assigned partitions commits even the unchanged ones from time to time.
+    fn renew_offsets(&mut self, cx: &Context<'_>) {
+        if self.is_subscribed() || cx.now < self.renewed_at.after_ms(OFFSET_RENEWAL_MS) {
+            return;
+        }
+        self.renewed_at = cx.now;
+        for (_, it) in &mut self.assignment.partitions {
+            let committed = it.committed.take().map(Into::into);
+            it.finished = it.finished.or(committed);
         }
     }
 

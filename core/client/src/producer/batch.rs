@@ -131,6 +131,7 @@ impl Batch {
             let after = |first| ottla_record::sequence_after(first, range.start as i32);
             Batch {
                 is_full: true,
+                may_be_written: self.may_be_written,
                 expires_at: self.expires_at,
                 sequence: self.sequence.map(after),
                 ..Batch::new(

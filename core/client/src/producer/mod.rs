@@ -23,7 +23,7 @@ pub use partitioner::Partitioner;
 use crate::cluster::{Cluster, Response};
 use crate::config::Config;
 use crate::context::{Context, Outputs};
-use crate::error::{Error, Recovery};
+use crate::error::{Error, Outcome, Recovery};
 use crate::offsets::GroupOffsets;
 use crate::status::{PartitionStatus, Status};
 use accumulator::Accumulator;
@@ -169,7 +169,16 @@ impl Producer {
 
     pub(crate) fn on_response(&mut self, cx: &mut Context<'_>, response: &Response) {
         match (&mut self.session, response.key) {
-            (_, ApiKey::Produce) => self.sender.on_response(cx, &mut self.records, response),
+            (session, ApiKey::Produce) => {
+                if let (Session::Transactional(it), Err(error)) = (session, &response.body)
+                    && error.outcome() == Outcome::Unknown
+                {
+                    let slots = self.sender.slots(response.id);
+                    it.unanswered
+                        .extend(slots.map(|slot| self.records.queues[slot].id.clone()));
+                }
+                self.sender.on_response(cx, &mut self.records, response);
+            }
             (Session::Transactional(transactions), _) => transactions.on_response(cx, response),
             (Session::Idempotent(producer), _) => {
                 if let Err(error) = producer.on_response(cx, response) {

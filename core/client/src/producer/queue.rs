@@ -210,7 +210,9 @@ impl Queue {
         self.batches.iter_mut().for_each(|it| it.rejection = None);
         let (error, first) = (error?, &self.batches[0]);
         let is_absent = !first.may_be_written;
-        if error.is_any(&SIZE_ERRORS) && is_absent && 1 < first.count {
+        // The halves keep their sequences, so they cannot duplicate an earlier attempt.
+        let may_split = is_absent || first.sequence.is_some();
+        if error.is_any(&SIZE_ERRORS) && may_split && 1 < first.count {
             let halves = first.split(settings);
             self.batch_size = self.batch_size.min(first.size / 2);
             self.batches.pop_front();

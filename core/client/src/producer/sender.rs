@@ -68,6 +68,11 @@ impl Sender {
         self.requests.is_empty()
     }
 
+    /// The queues that have a batch in a request.
+    pub(super) fn slots(&self, request: u64) -> impl Iterator<Item = usize> {
+        self.requests[&request].iter().map(|(slot, _)| *slot)
+    }
+
     /// Sends all batches that are ready. Returns the batches that have to be compressed first.
     pub(super) fn poll(
         &mut self,

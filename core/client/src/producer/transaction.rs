@@ -4,6 +4,8 @@
 //! | phase | event | next |
 //! |---|---|---|
 //! | Initializing | InitProducerId succeeds | Ready |
+//! | Initializing | the same, while an aborted Produce request may still arrive | Fencing |
+//! | Fencing | an empty transaction in those partitions is aborted | Ready, or Initializing |
 //! | Ready | `begin` | Open |
 //! | Open | `commit` | Preparing |
 //! | Preparing | the records and offsets are stored | Committing |
@@ -15,7 +17,8 @@
 //!
 //! With transaction version 2 (KIP-890), the coordinator bumps the epoch after every transaction.
 //! With version 1, a request that timed out could arrive during the next transaction
-//! (KAFKA-17754). The producer then bumps the epoch itself, by initializing again.
+//! (KAFKA-17754). The producer then bumps the epoch itself, by initializing again. A partition
+//! learns the new epoch only from a marker, which is what Fencing writes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,6 +37,7 @@ use crate::offsets::{GroupOffsets, TopicPartition};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Initializing,
+    Fencing,
     Ready,
     Open,
     Preparing,
@@ -50,6 +54,8 @@ pub(super) struct Transactions {
     pub(super) is_v2: bool,
     /// Whether a delayed request of this epoch may still arrive.
     is_tainted: bool,
+    /// The partitions at which a Produce request without a response may still arrive.
+    pub(super) unanswered: BTreeSet<TopicPartition>,
     in_flight: Option<(Key, Step)>,
     backoff: Backoff,
     current: Transaction,
@@ -83,6 +89,7 @@ impl Transactions {
             identity: Identity::NONE,
             is_v2: false,
             is_tainted: false,
+            unanswered: BTreeSet::new(),
             in_flight: None,
             backoff: Backoff::default(),
             current: Transaction::default(),
@@ -96,7 +103,7 @@ impl Transactions {
             Phase::Ready => "ready",
             Phase::Open => "in a transaction",
             Phase::Preparing | Phase::Committing => "committing",
-            Phase::Aborting => "aborting",
+            Phase::Aborting | Phase::Fencing => "aborting",
             Phase::Failed => "failed",
         }
     }
@@ -294,10 +301,16 @@ impl Transactions {
     fn next_step(&mut self, cx: &mut Context<'_>, is_flushed: bool) -> Option<Step> {
         let it = &mut self.current;
         plant!(cx.fx, "client-commits-before-flush" => let is_flushed = true);
+        if self.phase == Phase::Fencing {
+            // The coordinator rejects a topic that has been deleted.
+            it.to_add
+                .retain(|id| 0 < cx.cluster.topics.count(&id.topic));
+        }
         match (self.phase, &it.offsets) {
-            (Phase::Open | Phase::Preparing, _) if !it.to_add.is_empty() => {
+            (Phase::Open | Phase::Preparing | Phase::Fencing, _) if !it.to_add.is_empty() => {
                 Some(Step::AddPartitions(it.to_add.iter().cloned().collect()))
             }
+            (Phase::Fencing, _) => Some(Step::End(false)),
             (Phase::Preparing, Some(offsets)) if self.is_v2 || it.has_group => {
                 Some(Step::CommitOffsets(offsets.clone()))
             }
@@ -333,6 +346,9 @@ impl Transactions {
         };
         self.is_tainted |= response.body.is_err() && may_have_effect;
         self.current.may_be_committed |= step == Step::End(true) && may_have_effect;
+        if error.is(ErrorCode::UnknownTopicOrPartition) {
+            cx.cluster.refresh();
+        }
         if error.is_retriable() {
             cx.cluster.on_coordinator_error(&key, response.node, &error);
             cx.back_off(&mut self.backoff, error);
@@ -358,6 +374,11 @@ impl Transactions {
                         && it.newest(ApiKey::EndTxn, &(5..=5)).is_some()
                 });
                 (self.phase, self.is_tainted) = (Phase::Ready, false);
+                self.current.added.clear();
+                self.current.to_add = std::mem::take(&mut self.unanswered);
+                if !self.is_v2 && !self.current.to_add.is_empty() {
+                    self.phase = Phase::Fencing;
+                }
                 cx.notify();
             }
             Step::AddPartitions(partitions) => {
@@ -370,8 +391,13 @@ impl Transactions {
             Step::End(is_commit) => {
                 self.current.result.get_or_insert(Ok(()));
                 // An abort may have left gaps in the sequences.
-                let needs_epoch = identity.is_none() && (self.is_tainted || !is_commit);
-                plant!(cx.fx, "client-keeps-epoch-after-retry" => let needs_epoch = identity.is_none() && !is_commit);
+                let has_gaps = self.phase == Phase::Aborting;
+                let needs_epoch = identity.is_none() && (self.is_tainted || has_gaps);
+                if is_commit || self.is_v2 {
+                    // The sequence or the epoch of the marker rejects a late request.
+                    self.unanswered.clear();
+                }
+                plant!(cx.fx, "client-keeps-epoch-after-retry" => let needs_epoch = identity.is_none() && has_gaps);
                 self.phase = if needs_epoch {
                     Phase::Initializing
                 } else {
@@ -407,6 +433,7 @@ impl Transactions {
             Step::End(true) => self.doom(&error),
             // The coordinator has never heard of the transaction, or has forgotten the id.
             Step::End(false) => self.phase = Phase::Initializing,
+            _ if self.phase == Phase::Fencing => self.give_up(error),
             _ => self.fail(&error),
         }
     }

@@ -61,6 +61,7 @@ fn batch_that_is_too_large_for_the_topic_is_split() -> Outcome {
         let broker = Broker::builder().new_topic(topic).start()?;
         let producer = producer(&broker).set("compression.type", codec);
         let producer = producer.set("linger.ms", 60_000).build()?;
+        broker.lose_answer("Produce", Requests::next(1))?;
         assert_eq!(
             send_all(&producer, "t", &numbers(1_000))?,
             Vec::from_iter(0..1_000)
