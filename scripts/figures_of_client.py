@@ -1,6 +1,6 @@
 """Measures the client's CPU time per record, beside the rival libraries.
 
-Each measurement is a process from `client_figures/` that produces or consumes 100-byte records, one
+Each measurement is a process from `bench/clients/` that produces or consumes 100-byte records, one
 per call. It reports the CPU time of all its threads, from creating the client to the last record.
 All consumers of a round read the same topic.
 """
@@ -16,7 +16,7 @@ from brokers import ROOT, TARGET, Ottla
 from measuring import PAGE_CACHE, PARTITIONS, show
 from wire import Connection
 
-PROGRAMS = ROOT / "scripts" / "client_figures"
+PROGRAMS = ROOT / "bench" / "clients"
 BUILT = ROOT / ".cache" / "figures"
 NODE_RIVALS = ("kafkajs@2.2.4", "@platformatic/kafka@1.35.0")
 RECORDS = 1_000_000

@@ -105,7 +105,7 @@ def hand_over(one, other, each, how):
         assert [record for record, times in delivered.items() if times > 1] == []
 
 
-@pytest.mark.parametrize("how", ["stop", "kill"])
+@pytest.mark.parametrize("how", [pytest.param("stop", marks=pytest.mark.nightly), "kill"])
 def test_members_live_through_apache_kafka_in_between(node, member, how):
     ottla, kafka = node(brokers.Ottla, **SETTINGS), node(brokers.Apache, **SETTINGS)
     ottla.start()
