@@ -202,7 +202,11 @@ impl Session {
             });
         }
         let has_ids = wanted.iter().all(|it| !it.topic_id.is_zero());
-        let request = self.request(cx, entries);
+        let mut request = self.request(cx, entries);
+        if !may_wait {
+            // If the size limits are below `fetch.min.bytes`, the broker would wait despite a backlog.
+            request.min_bytes = 1;
+        }
         let timeout_ms = cx.config.request_timeout_ms + cx.config.consumer.fetch_max_wait_ms;
         let call = Call::new(request, timeout_ms).versions(if has_ids { 12..=16 } else { 12..=12 });
         let call = cx.cluster.network.call(node, Lane::Fetch, call);

@@ -318,13 +318,12 @@ impl Group {
         if !cx.is_due(self.backoff.until) {
             return;
         }
-        let owned: Vec<_> = assignment.partitions.iter().map(|(_, it)| it).collect();
-        plant!(cx.fx, "client-disowns-partition-before-commit" => let owned = owned.into_iter().filter(|it| !it.is_revoked).collect());
+        let owned = assignment.partitions.iter().map(|(_, it)| it.id.clone());
         let member = Member {
             id: self.member_id.clone(),
             instance_id: cx.config.consumer.instance_id.clone(),
             topics: self.topics.clone().unwrap_or_default(),
-            owned: owned.iter().map(|it| it.id.clone()).collect(),
+            owned: owned.collect(),
             generation: self.generation,
             synced_generation: self.synced_generation.min(self.generation),
         };
@@ -554,7 +553,6 @@ impl Group {
             if error.is(ErrorCode::UnknownMemberId) {
                 self.member_id.clear();
             }
-            plant!(cx.fx, "client-keeps-partitions-after-expulsion" => return self.needs_join = true);
             self.reset(cx, assignment, Some(error.message()));
         } else if !error.is_retriable() && !error.is(ErrorCode::RebalanceInProgress) {
             self.backoff.until = cx.now.after_ms(ERROR_BACKOFF_MS);

@@ -412,8 +412,6 @@ impl Transactions {
     fn on_rejected(&mut self, cx: &mut Context<'_>, step: &Step, error: Error) {
         cx.notify();
         let id = quoted(&self.id);
-        let may_be_committed = self.current.may_be_committed;
-        plant!(cx.fx, "client-reports-ambiguous-commit-as-aborted" => let may_be_committed = false);
         match step {
             // Initializing again would abort the successor's transaction and fence it.
             Step::Init | Step::End(false)
@@ -425,7 +423,7 @@ impl Transactions {
                 )));
             }
             Step::Init => self.give_up(error),
-            Step::End(true) if may_be_committed => {
+            Step::End(true) if self.current.may_be_committed => {
                 self.give_up(
                     error.within("the outcome of the commit is unknown; close this producer"),
                 );
