@@ -8,6 +8,7 @@ use ottla_client_core::{
 };
 
 use super::handle::{Env, FOREVER, Handle};
+use super::oracle::logs::id_of;
 use crate::script::applications::{Action, Application, SeekTarget, Topic};
 use crate::script::{Nanos, SECOND};
 
@@ -24,6 +25,11 @@ pub async fn poll(consumer: &Handle) -> Result<Option<Polled<Batch>>, Error> {
             oracles.trace(env.script.id, || format!("polls {}", describe(batch)));
             let verdict = (oracles.consumers).on_records(&oracles.logs, consumer.key, batch);
             oracles.note(verdict);
+            if env.script.setting("isolation.level") != Some("read_uncommitted") {
+                let mut ids = batch.iter().filter_map(|it| id_of(it.value()));
+                let verdict = ids.try_for_each(|id| oracles.deliveries.on_read(id));
+                oracles.note(verdict);
+            }
         }
         Err(error) if !is_explained(env, error) => oracles.on_unexpected("poll", error),
         Ok(None) => {}

@@ -278,7 +278,9 @@ fn adapt_faults(stream: &mut Stream, script: &mut Script) {
     script.faults.retain_mut(|fault| match &mut fault.what {
         Fault::Visit { .. } | Fault::Damage(_) | Fault::Age => false,
         Fault::WallJump { .. } | Fault::WallFreeze { .. } => false,
-        Fault::Wipe | Fault::Unmount { .. } | Fault::Restore => is_cluster,
+        // These lose a disk twice, which can destroy a new partition that has only that replica.
+        Fault::Unmount { .. } | Fault::Restore => false,
+        Fault::Wipe => is_cluster,
         Fault::Break {
             client: Some(client),
             ..

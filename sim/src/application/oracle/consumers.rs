@@ -293,8 +293,8 @@ impl Consumers {
             if (stored.key.as_deref(), Some(&*stored.value)) != (record.key(), record.value()) {
                 return wrong("which differs from the stored record".into());
             }
-            if consumer.read_committed && stored.is_visible != Some(true) {
-                return wrong("whose transaction is open or aborted".into());
+            if consumer.read_committed && stored.is_visible == Some(false) {
+                return wrong("whose transaction is aborted".into());
             }
             if offset < *position {
                 return wrong(format!("which is before the position {position}"));

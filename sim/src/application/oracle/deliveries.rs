@@ -204,6 +204,13 @@ impl Deliveries {
         }
     }
 
+    /// A `read_committed` consumer has returned a record. Its marker may not be replicated yet: as
+    /// in Kafka, a restarted leader counts every marker in its log.
+    pub fn on_read(&mut self, id: usize) -> Verdict {
+        let transaction = self.sent[id].origin.transaction;
+        transaction.map_or(Ok(()), |number| self.on_outcome(number, true, "a consumer"))
+    }
+
     /// Returns the number of a new transaction.
     pub fn on_begin(&mut self) -> usize {
         self.transactions.push(Transaction::default());

@@ -61,7 +61,7 @@ impl Log {
             let is_aborted = it.is_visible == Some(false);
             let is_replaced = || self.latest.get(&it.key).is_some_and(|at| it.offset < *at);
             let may_be_removed = self.is_compacted && (is_aborted || is_replaced());
-            !(may_be_removed || is_aborted && read_committed)
+            !(may_be_removed || read_committed && it.is_visible != Some(true))
         };
         let records = self.records[first..].iter();
         let mut records = records.take_while(|it| it.offset < to);
