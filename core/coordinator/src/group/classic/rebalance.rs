@@ -193,7 +193,7 @@ impl ClassicGroup {
         if raised || renamed {
             turn.store(&Arc::clone(&self.group), metadata);
         }
-        self.generation += 1;
+        self.generation = self.generation.checked_add(1).unwrap_or(1);
         raised || renamed
     }
 
