@@ -69,6 +69,12 @@ impl<'a> ReplicaView<'a> {
         self.phase == Some(LogPhase::Open)
     }
 
+    /// The producer ids and first offsets of the aborted transactions that overlap `from..upto`.
+    pub fn aborted(&self, from: Offset, upto: Offset) -> Vec<(i64, i64)> {
+        self.log
+            .map_or_else(Vec::new, |log| log.aborted(from, upto))
+    }
+
     /// The producers that its log remembers.
     pub fn producers(&self) -> impl Iterator<Item = ProducerView> + 'a {
         self.log.into_iter().flat_map(Log::producer_views)

@@ -2,7 +2,9 @@
 //! timestamps of sealed segments, and producer snapshots.
 
 use bytes::Bytes;
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Mode, Name, Offset, plant, sometimes};
+use ottla_machine::{
+    DiskOp, DiskOutput, Emit, Fault, Level, Mode, Name, Offset, age, plant, sometimes,
+};
 
 use crate::Start;
 use crate::checkpoint::parse_epochs;
@@ -173,7 +175,9 @@ impl Opening {
     /// Loads the next small file, or moves on to the producer snapshots.
     pub(super) fn load_next_file(&mut self, fx: &mut impl Emit) {
         if let Some(base) = self.aborted.pop_front() {
-            let load = self.load(name(base, "txnindex"), SNAPSHOT_BYTES, fx);
+            let max_bytes = SNAPSHOT_BYTES;
+            age!(fx => let max_bytes = 64);
+            let load = self.load(name(base, "txnindex"), max_bytes, fx);
             self.stage = OpeningStage::Aborted(load, base);
         } else if let Some(base) = self.times.pop_front() {
             let file = self.log.new_file();
