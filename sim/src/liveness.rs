@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use crate::atlas::Atlas;
 use crate::history::Death;
 use crate::oracle::{Verdict, Violation};
-use crate::script::{ClientScript, MS, Nanos, Operation, SECOND, Script, Span, TimedOp, Versions};
+use crate::script::{
+    ClientScript, MS, Nanos, Operation, Place, SECOND, Script, Span, TimedOp, Versions,
+};
 
 /// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -179,6 +181,15 @@ pub fn last_clients(script: &Script, now: Nanos) -> Script {
         let places = None;
         op(number, Operation::FetchOffsets { group, places })
     }));
+    if script.is_cluster() {
+        // A broker forwards this to the controller. No reassignment is left to cancel.
+        let (topic, partition, replicas) = (1, 0, Vec::new());
+        let place = Place { topic, partition };
+        ops.push(op(
+            ops.len() as u32 + 1,
+            Operation::Reassign { place, replicas },
+        ));
+    }
     let last = ClientScript {
         id: id.unwrap_or(0) + 1,
         idempotent: true,

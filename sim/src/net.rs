@@ -39,7 +39,7 @@ use crate::script::{BreakHow, Nanos, Topology, Weather};
 use link::State;
 use peers::Peers;
 pub use peers::{CONTROLLER_PORT, LISTENERS};
-pub use tap::{Rpc, RpcEvent};
+pub use tap::{IsrBasis, Marker, Rpc, RpcEvent, Vote};
 
 /// The context of a call to the network.
 pub struct NetContext<'a> {

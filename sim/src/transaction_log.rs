@@ -16,6 +16,10 @@ pub const ONGOING: i8 = 1;
 pub const PREPARE_COMMIT: i8 = 2;
 /// See [`ONGOING`].
 pub const PREPARE_ABORT: i8 = 3;
+/// Kafka's code for a transaction whose commit markers are written.
+pub const COMPLETE_COMMIT: i8 = 4;
+/// Kafka's code for a transaction whose abort markers are written.
+pub const COMPLETE_ABORT: i8 = 5;
 
 /// The last record of a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,12 +35,16 @@ pub struct LoggedTransaction {
 /// The state of each transactional id.
 pub type TransactionLog = BTreeMap<String, LoggedTransaction>;
 
+/// The state of a transactional id before and after one record.
+pub type Transition = (Option<LoggedTransaction>, Option<LoggedTransaction>);
+
 /// Applies batches of `__transaction_state`. An error describes a record that cannot be decoded.
 pub fn replay(
     log: &mut TransactionLog,
     media: &Media,
     batches: &[StoredBatch],
-) -> Result<(), String> {
+) -> Result<Vec<Transition>, String> {
+    let mut transitions = Vec::new();
     for stored in batches {
         let bytes = stored.bytes(media);
         let batch = Batch::parse(&bytes).map_err(|why| format!("{why:?}"))?;
@@ -45,26 +53,25 @@ pub fn replay(
             .map_err(|why| format!("{why:?}"))?;
         for record in records.iter() {
             let record = record.map_err(|why| format!("{why:?}"))?;
-            apply(log, record.key.unwrap_or_default(), record.value)
-                .map_err(|why| why.to_string())?;
+            let applied = apply(log, record.key.unwrap_or_default(), record.value);
+            transitions.push(applied.map_err(|why| why.to_string())?);
         }
     }
-    Ok(())
+    Ok(transitions)
 }
 
 fn apply(
     log: &mut TransactionLog,
     key: &[u8],
     value: Option<&[u8]>,
-) -> Result<(), ottla_protocol::DecodeError> {
+) -> Result<Transition, ottla_protocol::DecodeError> {
     let mut key = Reader::new(key);
     let version = key.i16()?;
     let id = TransactionLogKey::decode(&mut key, version)?
         .transactional_id
         .into_owned();
     let Some(mut value) = value.map(Reader::new) else {
-        log.remove(&id);
-        return Ok(());
+        return Ok((log.remove(&id), None));
     };
     let version = value.i16()?;
     let value = TransactionLogValue::decode(&mut value, version)?;
@@ -79,6 +86,5 @@ fn apply(
         status: value.transaction_status,
         partitions: partitions.collect(),
     };
-    log.insert(id, transaction);
-    Ok(())
+    Ok((log.insert(id, transaction.clone()), Some(transaction)))
 }

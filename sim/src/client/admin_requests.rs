@@ -1,4 +1,4 @@
-//! An operator's requests: reassignments, leader elections and config changes.
+//! An operator's requests: reassignments, leader elections, upgrades and config changes.
 
 use std::borrow::Cow;
 
@@ -10,8 +10,10 @@ use ottla_protocol::messages::alter_partition_reassignments_request::{
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
+use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
+    UpdateFeaturesRequest,
 };
 
 use super::encode::Frame;
@@ -19,7 +21,8 @@ use super::task::Task;
 use super::{Act, Client, Sent};
 use crate::history::Ask;
 use crate::net::NodeId;
-use crate::script::{ConfigResource, Operation};
+use crate::script::{ConfigResource, Operation, Place};
+use crate::{group_log, transactions};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -35,6 +38,7 @@ impl Client {
     ) -> Sent {
         let (key, is_ready) = match operation {
             Operation::Reassign { .. } => (ApiKey::AlterPartitionReassignments, self.select_any()),
+            Operation::Upgrade { .. } => (ApiKey::UpdateFeatures, self.select_any()),
             Operation::ElectLeaders => (ApiKey::ElectLeaders, self.select_any()),
             Operation::AlterConfig {
                 resource: ConfigResource::Broker(id),
@@ -55,6 +59,28 @@ impl Client {
     }
 }
 
+fn topic_name(number: u32) -> Cow<'static, str> {
+    match number {
+        Place::OFFSETS => group_log::TOPIC.into(),
+        Place::TRANSACTIONS => transactions::TOPIC.into(),
+        _ => format!("t{number}").into(),
+    }
+}
+
+fn encode_upgrade(frame: Frame, level: i16, timeout_ms: i32) -> Bytes {
+    let update = FeatureUpdateKey {
+        feature: "metadata.version".into(),
+        max_version_level: level,
+        ..Default::default()
+    };
+    let request = UpdateFeaturesRequest {
+        timeout_ms,
+        feature_updates: vec![update],
+        validate_only: false,
+    };
+    frame.of(|writer| request.encode(writer, frame.version))
+}
+
 fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
     let version = frame.version;
     match operation {
@@ -64,7 +90,7 @@ fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
                 replicas: (!replicas.is_empty()).then(|| replicas.clone()),
             };
             let topic = ReassignableTopic {
-                name: format!("t{}", place.topic).into(),
+                name: topic_name(place.topic),
                 partitions: vec![partition],
             };
             let request = AlterPartitionReassignmentsRequest {
@@ -100,6 +126,7 @@ fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
             };
             frame.of(|writer| request.encode(writer, version))
         }
+        Operation::Upgrade { level } => encode_upgrade(frame, *level, timeout_ms),
         _ => {
             let request = ElectLeadersRequest {
                 timeout_ms,

@@ -72,6 +72,7 @@ impl Client {
             Operation::DescribeConfigs { .. } => TaskKind::Configs(index),
             Operation::Reassign { .. }
             | Operation::ElectLeaders
+            | Operation::Upgrade { .. }
             | Operation::AlterConfig { .. } => TaskKind::Admin(index),
             Operation::EpochEnd { .. } => TaskKind::EpochEnd(index),
             Operation::DeleteRecords { .. } => TaskKind::DeleteRecords(index),

@@ -255,7 +255,12 @@ impl Client {
             codec,
             time: self.wall.saturating_add(skew),
             keyed: self.topics.compacted(place.topic),
-            keys: batch::KEYS,
+            // With more keys, a tombstone can expire before its key is written again.
+            keys: if self.script.is_cluster() {
+                (batch::KEYS.0, 96)
+            } else {
+                batch::KEYS
+            },
             producer: None,
         }
     }

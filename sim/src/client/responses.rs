@@ -14,6 +14,7 @@ const REFRESH: Nanos = 20 * MS;
 /// The first Metadata version with topic ids.
 const IDS_SINCE: i16 = 10;
 
+const UNKNOWN_TOPIC: i16 = 3;
 const UNSUPPORTED_VERSION: i16 = 35;
 /// Too few brokers have registered yet.
 const INVALID_REPLICATION_FACTOR: i16 = 38;
@@ -81,7 +82,9 @@ impl Client {
                     self.retry_limited(task);
                 }
             }
-            Reply::Admin { error } if is_retriable(*error) => self.retry_limited(task),
+            Reply::Admin { error } if is_retriable(*error) && *error != UNKNOWN_TOPIC => {
+                self.retry_limited(task)
+            }
             Reply::Group(reply) => self.on_group(task, &asked.ask, reply, asked.at),
             Reply::Admin { .. } | Reply::DescribeConfigs { .. } | Reply::Transaction(_) => {}
         }

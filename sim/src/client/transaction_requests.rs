@@ -47,6 +47,7 @@ impl Client {
             bytes,
             offsets,
             pause,
+            linger,
             end,
         } = operation
         else {
@@ -64,6 +65,7 @@ impl Client {
             bytes: *bytes,
             offsets: offsets.map(|(group, places)| (group_name(*group), places.clone())),
             pause: *pause,
+            linger: *linger,
             end: *end,
         });
     }

@@ -6,7 +6,8 @@
 //!
 //! - The producer resends a request after a loss or a retriable error, and aborts after a fatal
 //!   one.
-//! - A fenced producer starts over, like a restarted client.
+//! - After every other fatal EndTxn, the producer tries to resume with its last epoch (KIP-360).
+//!   Otherwise it starts over like a restarted client, as it does when its transactional id changes.
 //! - An older client keeps its epoch, so a late request could join its next transaction. It
 //!   therefore bumps the epoch after a transaction with a lost or rejected request.
 //! - Every other transaction aborts as soon as a batch is lost, while that batch may still arrive.
@@ -56,6 +57,8 @@ pub(crate) struct TxnSpec {
     pub offsets: Option<(Arc<str>, Vec<Place>)>,
     /// The delay before the last write or before EndTxn; see `ends_late`.
     pub pause: Nanos,
+    /// The minimum time from a write to the next write or offset commit.
+    pub linger: Nanos,
     /// Whether to commit or abort. `None` leaves it open.
     pub end: Option<bool>,
 }
@@ -90,6 +93,8 @@ pub(crate) struct Transaction {
     offsets: State,
     /// When it sent the first request that may have opened the transaction.
     begun: Option<Nanos>,
+    /// When it last sent a write.
+    wrote: Option<Nanos>,
     must_abort: bool,
     lost: bool,
     tries: u32,
@@ -124,6 +129,7 @@ impl Transaction {
             added: false,
             added_offsets: false,
             begun: None,
+            wrote: None,
             must_abort: false,
             lost: false,
             tries: 0,
@@ -134,6 +140,7 @@ impl Transaction {
         let is = |state| move |write: &Write| write.state == state;
         let pause = self.begun.map_or(0, |begun| begun + self.spec.pause);
         let last = self.writes.len().saturating_sub(1);
+        let lingers = self.wrote.map_or(0, |wrote| wrote + self.spec.linger);
         // Pause after the offsets are sent, so that a stable OffsetFetch has to wait.
         let ends_late = last == 0 || self.spec.offsets.is_some();
         if !self.must_abort {
@@ -142,8 +149,12 @@ impl Transaction {
             }
             match self.writes.iter().position(is(State::Waiting)) {
                 Some(at) if at == last && !ends_late && pause > now => return Next::Wait(pause),
+                Some(_) if lingers > now => return Next::Wait(lingers),
                 Some(at) => return Next::Send(Step::Write(at)),
                 None => {}
+            }
+            if self.offsets == State::Waiting && lingers > now {
+                return Next::Wait(lingers);
             }
             if self.offsets == State::Waiting {
                 return Next::Send(
@@ -188,6 +199,8 @@ impl Outcome {
 /// A transactional producer, which runs one transaction at a time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transactor {
+    /// The transactional id that `producer` and `found` belong to.
+    id: Arc<str>,
     producer: Option<Epoch>,
     /// Whether it must bump its epoch before the next transaction.
     renews: bool,
@@ -215,7 +228,7 @@ impl Transactor {
         self.finishing = true;
         self.waiting.clear();
         if let Some(open) = &mut self.open {
-            open.spec.pause = 0;
+            (open.spec.pause, open.spec.linger) = (0, 0);
         }
     }
 
@@ -248,7 +261,11 @@ impl Transactor {
     pub fn next(&mut self, now: Nanos) -> Option<Step> {
         while !self.busy && self.not_before <= now {
             if self.open.is_none() {
-                self.open = Some(Transaction::new(self.waiting.pop_front()?));
+                let spec = self.waiting.pop_front()?;
+                if std::mem::replace(&mut self.id, Arc::clone(&spec.id)) != spec.id {
+                    (self.producer, self.renews, self.found) = (None, false, false);
+                }
+                self.open = Some(Transaction::new(spec));
             }
             let open = self.open.as_ref()?;
             if !self.is_ready() {
@@ -310,7 +327,7 @@ impl Transactor {
             }
         }
         match step {
-            Step::Write(at) => open.writes[at].state = State::InFlight,
+            Step::Write(at) => (open.writes[at].state, open.wrote) = (State::InFlight, Some(now)),
             Step::Offsets => open.offsets = State::InFlight,
             _ => self.busy = true,
         }
@@ -349,11 +366,10 @@ impl Transactor {
             }
             Step::Write(at) => open.writes[at].state = state,
             Step::Offsets => open.offsets = state,
-            // After a fatal error, such as fencing, start over.
             Step::Init | Step::End(_) => {
                 if outcome == Outcome::Fatal {
-                    self.producer = None;
-                    self.renews = false;
+                    self.renews = step != Step::Init && open.spec.op % 2 == 0;
+                    self.producer.take_if(|_| !self.renews);
                     self.open = None;
                 }
                 return;

@@ -20,7 +20,7 @@ pub use crate::agenda::HostEvent;
 use crate::chance::Dice;
 use crate::draw::Draw;
 use crate::net::{Link, Net, NetContext, SocketEvent};
-use crate::script::{Chances, Nanos, Topology, Weather};
+use crate::script::{Chances, MS, Nanos, Topology, Weather};
 use crate::topology::{index, node_of};
 
 /// The context of a call to a host.
@@ -35,6 +35,8 @@ pub struct Outside<'a> {
     pub weather: &'a Weather,
     /// No disk operation ends until then.
     pub stalled: Nanos,
+    /// Reads are slow until then.
+    pub slow_reads: Nanos,
     /// Whether the disk is full.
     pub full: bool,
     /// Decides which calls fail.
@@ -50,6 +52,11 @@ pub struct Outside<'a> {
 }
 
 impl Outside<'_> {
+    /// The extra time that a read takes, given six random bits.
+    fn read_delay(&self, bits: u64) -> Nanos {
+        u64::from(self.now < self.slow_reads) * bits * MS
+    }
+
     /// Opens a connection to another node.
     pub fn dial(&mut self, to: &Endpoint) -> Link {
         let node = node_of(self.life);
@@ -81,6 +88,8 @@ pub struct Hardware {
     pub media: Media,
     /// No disk operation ends until then.
     pub stalled: Nanos,
+    /// Reads are slow until then.
+    pub slow_reads: Nanos,
     /// Whether the disk is full.
     pub full: bool,
     /// Injected disk failures that are not in the atlas yet.
@@ -115,6 +124,7 @@ impl Surroundings {
             dice: Dice::new(draw.of_node(index), index, chances.clone()),
             media: Media::new(weather.capacity),
             stalled: 0,
+            slow_reads: 0,
             full: false,
             failed: Vec::new(),
         };
@@ -141,6 +151,7 @@ impl Surroundings {
             draw: node.draw,
             weather: &self.weather,
             stalled: node.stalled,
+            slow_reads: node.slow_reads,
             full: node.full,
             dice: &mut node.dice,
             agenda: &mut self.agenda,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ottla_machine::{CloseReason, Endpoint};
 
 use super::link::State;
-use super::tap::{Rpc, Tap};
+use super::tap::{Rpc, Tap, older_registration};
 use super::{
     ClientSocketEvent, Got, Link, Net, NetContext, NodeId, Notification, SocketEvent, Took,
 };
@@ -49,8 +49,8 @@ pub(super) struct Peers {
     /// Until when packets are dropped, by sender and receiver.
     cuts: [[Nanos; MAX_NODES]; MAX_NODES],
     refusing_until: [Nanos; MAX_NODES],
-    /// Whether the older nodes imitate Kafka yet. Kafka's voters are formatted, so they are never
-    /// asked whether they are empty, as those of a new static quorum are.
+    /// Whether the older nodes reject pre-votes yet. Kafka's voters are formatted, so they are
+    /// never asked whether they are empty, as those of a new static quorum are.
     imitates: bool,
     is_healed: bool,
     observed: Vec<Rpc>,
@@ -91,8 +91,11 @@ impl Peers {
         }
     }
 
-    pub(super) fn forget(&mut self, link: Link) {
-        self.dialed.remove(&link);
+    /// Removes a connection that a node has opened. Returns whether it existed.
+    pub(super) fn forget(&mut self, link: Link) -> bool {
+        let end = self.dialed.remove(&link);
+        end.inspect(|end| end.tap.closed(&mut self.observed))
+            .is_some()
     }
 
     pub(super) fn heal(&mut self) {
@@ -122,18 +125,20 @@ impl Net {
     pub fn dial(&mut self, node: NodeId, to: &Endpoint, air: &mut NetContext<'_>) -> Link {
         let (target, listener) = self.between_nodes.resolve(to);
         let link = self.connect(DIALERS + node.0 as u32, target, listener, air);
-        let older = self.between_nodes.imitates && self.between_nodes.topology.node(target).older;
+        let older = self.between_nodes.topology.node(target).older;
+        let mut tap = Tap::new(node, target, link, older);
+        tap.offers_pre_vote = !self.between_nodes.imitates;
         let end = Dialed {
             node,
             unread: VecDeque::new(),
             finished: false,
-            tap: Tap::new(node, target, link, older),
+            tap,
         };
         self.between_nodes.dialed.insert(link, end);
         link.outbound()
     }
 
-    /// The cluster is founded. From now on, older nodes imitate Kafka on new connections.
+    /// The cluster is founded. From now on, older nodes reject pre-votes on new connections.
     pub fn on_founded(&mut self) {
         self.between_nodes.imitates = true;
     }
@@ -175,6 +180,9 @@ impl Net {
             [part] => part.clone(),
             parts => parts.concat().into(),
         };
+        let is_older = nodes.topology.node(end.node).older;
+        let rewritten = is_older.then(|| older_registration(&bytes)).flatten();
+        let bytes = rewritten.unwrap_or(bytes);
         let length = bytes.len();
         end.tap.sent(bytes.clone(), air.now, &mut nodes.observed);
         self.client_send(link, bytes, air);
@@ -185,7 +193,8 @@ impl Net {
     pub(super) fn close_dialed(&mut self, node: NodeId, air: &mut NetContext<'_>) {
         let dialed = &mut self.between_nodes.dialed;
         let own: Vec<_> = dialed.extract_if(.., |_, end| end.node == node).collect();
-        for (link, _) in own {
+        for (link, end) in own {
+            end.tap.closed(&mut self.between_nodes.observed);
             self.client_close(link, air);
         }
     }
@@ -230,10 +239,9 @@ impl Net {
                     nodes.dialed.get_mut(link)?.finished = true;
                     Some(SocketEvent::Readable(link.outbound()))
                 }
-                why => {
-                    nodes.dialed.remove(link)?;
-                    Some(SocketEvent::Gone(link.outbound(), why))
-                }
+                why => nodes
+                    .forget(*link)
+                    .then_some(SocketEvent::Gone(link.outbound(), why)),
             },
         }
     }

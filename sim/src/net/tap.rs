@@ -1,21 +1,28 @@
 //! Observes the requests and responses on one connection between two nodes.
 //!
 //! Oracles use it to check decisions that leave no record, such as votes, and faults use it as a
-//! trigger. It also makes a node imitate Kafka 3.9, by rewriting two kinds of response: ApiVersions
-//! offers only older versions, and a Fetch sometimes carries a batch of a later leader epoch. Kafka
-//! sends that when it truncates and rewrites a file while it sends from it (KAFKA-18991).
+//! trigger. It also makes a node imitate Kafka 3.9, by rewriting three kinds of message:
+//!
+//! - ApiVersions offers only older versions.
+//! - ControllerRegistration supports no upgrade of `metadata.version`.
+//! - A Fetch response sometimes carries a batch of a later leader epoch. Kafka sends that when it
+//!   truncates and rewrites a file while it sends from it (KAFKA-18991).
 
 use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_protocol::messages::{
-    ApiVersionsResponse, BrokerHeartbeatResponse, EnvelopeRequest, FetchResponse,
-    IncrementalAlterConfigsRequest, VoteRequest, VoteResponse,
+    AlterPartitionRequest, ApiVersionsResponse, BrokerHeartbeatResponse, FetchResponse,
+    IncrementalAlterConfigsRequest, VoteRequest, VoteResponse, WriteTxnMarkersRequest,
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, RequestHeader, ResponseHeader, Uuid};
 
 use super::{Link, NodeId};
+use crate::places::Partition;
 use crate::script::Nanos;
+
+/// The `metadata.version` of a new cluster.
+const INITIAL_METADATA_VERSION: i16 = 30;
 
 /// The newest versions that Kafka 3.9 has, of the APIs that nodes send to each other and that
 /// have gained versions since.
@@ -34,7 +41,7 @@ const KAFKA_3_9: [(ApiKey, i16); 11] = [
 ];
 
 /// Something that one node sent to another, or received from it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rpc {
     /// The node that sent the request.
     pub from: NodeId,
@@ -47,18 +54,55 @@ pub struct Rpc {
 }
 
 /// See [`Rpc`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RpcEvent {
     /// A request was sent.
     Request(ApiKey),
-    /// A request was sent, directly or in an Envelope, in a version that its receiver lacks.
+    /// A request was sent in a version that its receiver lacks.
     UnofferedVersion(ApiKey, i16),
     /// A broker forwarded a broker config that it should have rejected.
     InvalidConfigForwarded,
-    /// The candidate received a vote for this epoch. Pre-votes do not count.
-    VoteGranted(i32),
+    /// A leader proposed this ISR, with the broker epoch of each member.
+    IsrProposed(IsrBasis, Vec<(NodeId, i64)>),
+    /// The leader received a response to AlterPartition.
+    IsrDecided,
+    /// A coordinator sent these markers.
+    MarkersSent(Vec<Marker>),
+    /// The coordinator received the response, or lost the connection.
+    MarkersEnded,
+    /// The candidate received a vote. Pre-votes do not count.
+    VoteGranted(Vote),
     /// The controller accepted a heartbeat, which was sent at this time, of an unfenced broker.
     HeartbeatAccepted(Nanos),
+}
+
+/// The state of a partition on which its leader bases an ISR proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs, reason = "the fields are those of AlterPartition")]
+pub struct IsrBasis {
+    pub partition: Partition,
+    pub leader_epoch: i32,
+    pub partition_epoch: i32,
+}
+
+/// One marker of a WriteTxnMarkers request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the fields are those of the request")]
+pub struct Marker {
+    pub producer: (i64, i16),
+    pub commit: bool,
+    pub coordinator_epoch: i32,
+}
+
+/// A request for a binding vote.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Vote {
+    /// The candidate's epoch.
+    pub epoch: i32,
+    /// The last epoch and the end offset of its log.
+    pub log_end: (i32, i64),
+    /// When it sent the request.
+    pub sent: Nanos,
 }
 
 #[derive(Clone, Debug)]
@@ -66,8 +110,7 @@ struct Pending {
     key: ApiKey,
     version: i16,
     sent: Nanos,
-    /// The epoch in which a Vote request asks for a binding vote.
-    vote: Option<i32>,
+    vote: Option<Vote>,
     /// Whether the response is decoded.
     is_decoded: bool,
 }
@@ -79,6 +122,8 @@ pub(super) struct Tap {
     to: NodeId,
     link: Link,
     older: bool,
+    /// Whether an older node offers pre-votes all the same.
+    pub(super) offers_pre_vote: bool,
     pub(super) injects_faults: bool,
     fetches: u32,
     request: BytesMut,
@@ -96,6 +141,7 @@ impl Tap {
             to,
             link,
             older,
+            offers_pre_vote: false,
             injects_faults: true,
             fetches: 0,
             request: BytesMut::new(),
@@ -154,6 +200,60 @@ impl Tap {
         }
     }
 
+    /// The sender has closed or lost the connection.
+    pub(super) fn closed(&self, out: &mut Vec<Rpc>) {
+        if self
+            .pending
+            .iter()
+            .any(|it| it.key == ApiKey::WriteTxnMarkers)
+        {
+            self.report(RpcEvent::MarkersEnded, out);
+        }
+    }
+
+    /// Reports the decisions that a request carries.
+    fn report_decisions(
+        &self,
+        key: ApiKey,
+        version: i16,
+        body: &mut Reader<'_>,
+        out: &mut Vec<Rpc>,
+    ) -> Result<(), DecodeError> {
+        if key == ApiKey::WriteTxnMarkers {
+            let markers = WriteTxnMarkersRequest::decode(body, version)?.markers;
+            let markers = markers.iter().map(|it| Marker {
+                producer: (it.producer_id, it.producer_epoch),
+                commit: it.transaction_result,
+                coordinator_epoch: it.coordinator_epoch,
+            });
+            self.report(RpcEvent::MarkersSent(markers.collect()), out);
+        } else if key == ApiKey::AlterPartition {
+            for topic in AlterPartitionRequest::decode(body, version)?.topics {
+                for it in topic.partitions {
+                    let (topic, index) = (topic.topic_id.0, it.partition_index);
+                    let basis = IsrBasis {
+                        partition: Partition { topic, index },
+                        leader_epoch: it.leader_epoch,
+                        partition_epoch: it.partition_epoch,
+                    };
+                    let members = it.new_isr_with_epochs.iter();
+                    let members = members.map(|it| (NodeId(it.broker_id), it.broker_epoch));
+                    self.report(RpcEvent::IsrProposed(basis, members.collect()), out);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The newest version of an API that the receiver may offer.
+    fn newest(&self, code: i16) -> i16 {
+        let is_older = self.older && !(self.offers_pre_vote && code == ApiKey::Vote.code());
+        let known = KAFKA_3_9
+            .iter()
+            .find(|(key, _)| is_older && key.code() == code);
+        known.map_or(i16::MAX, |(_, version)| *version)
+    }
+
     fn report(&self, event: RpcEvent, out: &mut Vec<Rpc>) {
         out.push(Rpc {
             from: self.from,
@@ -171,30 +271,28 @@ impl Tap {
     ) -> Result<(), DecodeError> {
         let (key, version, mut body) = open_request(frame)?;
         self.report(RpcEvent::Request(key), out);
+        self.report_decisions(key, version, &mut body, out)?;
         let mut vote = None;
-        let mut served = (key, version);
         if key == ApiKey::Vote {
             let request = VoteRequest::decode(&mut body, version)?;
             let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-            vote = partitions
-                .find(|it| !it.pre_vote)
-                .map(|it| it.replica_epoch);
-        } else if key == ApiKey::Envelope {
-            let request = EnvelopeRequest::decode(&mut body, version)?;
-            let (key, version, mut body) = open_request(&request.request_data)?;
-            if key == ApiKey::IncrementalAlterConfigs
-                && has_invalid_broker_config(&mut body, version)?
-            {
-                self.report(RpcEvent::InvalidConfigForwarded, out);
-            }
-            served = (key, version);
+            vote = partitions.find(|it| !it.pre_vote).map(|it| Vote {
+                epoch: it.replica_epoch,
+                log_end: (it.last_offset_epoch, it.last_offset),
+                sent: now,
+            });
+        } else if key == ApiKey::IncrementalAlterConfigs
+            && has_invalid_broker_config(&mut body, version)?
+        {
+            self.report(RpcEvent::InvalidConfigForwarded, out);
         }
-        if self.older && served.1 > newest_in_kafka_3_9(served.0.code()) {
-            self.report(RpcEvent::UnofferedVersion(served.0, served.1), out);
+        if version > self.newest(key.code()) {
+            self.report(RpcEvent::UnofferedVersion(key, version), out);
         }
         self.fetches += u32::from(key == ApiKey::Fetch);
         let is_decoded = match key {
             ApiKey::Vote | ApiKey::BrokerHeartbeat => true,
+            ApiKey::AlterPartition | ApiKey::WriteTxnMarkers => true,
             ApiKey::ApiVersions => self.older,
             ApiKey::Fetch => self.older && self.injects_faults && self.fetches.is_multiple_of(50),
             _ => false,
@@ -219,12 +317,16 @@ impl Tap {
         let mut body = Reader::new(&frame[4..]);
         let header =
             ResponseHeader::decode(&mut body, request.key.response_header_version(version))?;
-        if let Some(epoch) = request.vote {
+        if let Some(vote) = request.vote {
             let response = VoteResponse::decode(&mut body, version)?;
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             if partitions.any(|it| it.vote_granted) {
-                self.report(RpcEvent::VoteGranted(epoch), out);
+                self.report(RpcEvent::VoteGranted(vote), out);
             }
+        } else if request.key == ApiKey::AlterPartition {
+            self.report(RpcEvent::IsrDecided, out);
+        } else if request.key == ApiKey::WriteTxnMarkers {
+            self.report(RpcEvent::MarkersEnded, out);
         } else if request.key == ApiKey::BrokerHeartbeat {
             let response = BrokerHeartbeatResponse::decode(&mut body, version)?;
             if response.error_code == 0 && !response.is_fenced {
@@ -236,7 +338,7 @@ impl Tap {
         } else if request.key == ApiKey::ApiVersions && self.older {
             let mut response = ApiVersionsResponse::decode(&mut body, version)?;
             for api in &mut response.api_keys {
-                api.max_version = api.max_version.min(newest_in_kafka_3_9(api.api_key));
+                api.max_version = api.max_version.min(self.newest(api.api_key));
             }
             let rewritten =
                 ottla_protocol::response(request.key, version, header.correlation_id, |writer| {
@@ -246,6 +348,20 @@ impl Tap {
         }
         Ok(frame)
     }
+}
+
+/// The request as an older node sends it, if it is a ControllerRegistration.
+pub(super) fn older_registration(frame: &[u8]) -> Option<Bytes> {
+    const NAME: &[u8] = b"metadata.version";
+    let key = ApiKey::ControllerRegistration.code().to_be_bytes();
+    if frame_size(frame) != Some(frame.len()) || frame.get(4..6)? != key {
+        return None;
+    }
+    // The name is followed by the lowest and the highest supported level.
+    let at = frame.windows(NAME.len()).position(|it| it == NAME)? + NAME.len() + 2;
+    let mut frame = frame.to_vec();
+    frame[at..at + 2].copy_from_slice(&INITIAL_METADATA_VERSION.to_be_bytes());
+    Some(frame.into())
 }
 
 /// The frame with a later leader epoch in its first batch of a partition, if it has one.
@@ -296,9 +412,4 @@ fn open_request(frame: &[u8]) -> Result<(ApiKey, i16, Reader<'_>), DecodeError> 
     let version = peek.i16()?;
     RequestHeader::decode(&mut reader, key.request_header_version(version))?;
     Ok((key, version, reader))
-}
-
-fn newest_in_kafka_3_9(code: i16) -> i16 {
-    let known = KAFKA_3_9.iter().find(|(key, _)| key.code() == code);
-    known.map_or(i16::MAX, |(_, version)| *version)
 }

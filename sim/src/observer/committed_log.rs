@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_media::Media;
-use ottla_record::{HEADER_LEN, Header};
+use ottla_record::{Batch, COMMIT, HEADER_LEN, Header, control_kind};
 
 use crate::on_disk;
 
@@ -24,6 +24,19 @@ impl StoredBatch {
     pub fn bytes(&self, media: &Media) -> Bytes {
         let bytes = media.read(self.file, self.position, self.header.size());
         bytes.expect("the batch was found on this disk")
+    }
+
+    /// Whether this marker commits its transaction.
+    pub fn commits(&self, media: &Media) -> bool {
+        let bytes = self.bytes(media);
+        let records = Batch::parse(&bytes)
+            .ok()
+            .and_then(|it| it.records(on_disk::DECOMPRESSED_LIMIT).ok());
+        records.is_some_and(|it| {
+            it.iter()
+                .flatten()
+                .any(|it| control_kind(it.key) == Ok(COMMIT))
+        })
     }
 
     fn is_durable(&self, media: &Media) -> bool {

@@ -51,7 +51,9 @@ pub struct ReplicaState {
     pub leader_epoch: Option<i32>,
     pub log_start: i64,
     pub high_watermark: i64,
+    pub last_stable: i64,
     pub written: i64,
+    pub assigned: i64,
 }
 
 impl ReplicaState {
@@ -65,7 +67,9 @@ impl ReplicaState {
             leader_epoch: replica.leader_epoch.map(|epoch| epoch.0),
             log_start: replica.log_start.0,
             high_watermark: replica.high_watermark.0,
+            last_stable: replica.last_stable_offset.0,
             written: replica.written.0,
+            assigned: replica.assigned.0,
         })
     }
 }

@@ -5,6 +5,7 @@
 //! - Only an active broker joins an ISR or is elected.
 //! - A new partition spans as many racks as it can.
 //! - A running broker is not fenced before its session expires, unless its ports were refused.
+//! - A feature changes only to a level that every registered voter supports.
 //! - Producer id blocks never overlap, and config values are stored without surrounding spaces.
 //! - Every node's image equals the simulator's replay of the committed log, after it has loaded
 //!   its metadata and at every sweep.
@@ -21,7 +22,7 @@ use crate::atlas::Entry;
 use crate::history::Seen;
 use crate::net::RpcEvent;
 use crate::observer::{Assignment, ClusterEvent, MetadataCommit, describe_assignment};
-use crate::script::{Chance, MS, Nanos};
+use crate::script::{Chance, MS, Nanos, Operation, Place};
 use crate::topology::{MAX_NODES, index};
 use crate::{group_log, transactions};
 
@@ -109,6 +110,10 @@ impl Oracle for Controller {
 
     fn rested(&mut self, scene: &Scene<'_>, _: Rest) -> Verdict {
         let brokers = scene.script.topology.brokers().count() as u64;
+        let moves = |op: &Operation| matches!(op, Operation::Reassign { place, .. } if place.topic >= Place::OFFSETS);
+        if scene.script.operations().any(moves) {
+            return Ok(());
+        }
         for (name, setting) in [
             (group_log::TOPIC, "offsets.topic.replication.factor"),
             (
@@ -147,6 +152,7 @@ impl Controller {
                 format!("the next producer id fell to {}", after.next_producer_id()),
             );
         }
+        check_features(scene, before, after)?;
         let delta = Delta::between(before, after);
         let mut configs = delta
             .configs
@@ -244,4 +250,21 @@ impl Controller {
             after.leader_epoch.0 < least || after.partition_epoch <= before.partition_epoch;
         is_stale.then_some("an epoch has not advanced")
     }
+}
+
+fn check_features(scene: &Scene<'_>, before: &Image, after: &Image) -> Verdict {
+    let voters = &scene.observer.metadata.voters;
+    for (name, level) in after
+        .features()
+        .filter(|(name, level)| before.feature(name) != *level)
+    {
+        for controller in before.controllers() {
+            let range = controller.features.iter().find(|it| it.name == name);
+            let id = controller.id;
+            if range.is_some_and(|it| it.max < level) && voters.iter().any(|(it, _)| *it == id) {
+                return fired(NAME, format!("voter {id} does not support {name} {level}"));
+            }
+        }
+    }
+    Ok(())
 }

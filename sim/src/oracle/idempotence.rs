@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, excuses, fired};
-use crate::history::{Ask, Batch, Named, Partition, Producer, Reply, Seen, Wrong};
+use crate::history::{Ask, Batch, Named, Partition, Producer, Reply, Seen, SentRequest, Wrong};
 use crate::ledger::Sent;
 
 #[derive(Clone, Debug, Default)]
@@ -42,7 +42,7 @@ impl Oracle for Idempotence {
                         );
                     };
                     if produced.error == OUT_OF_ORDER && scene.is_from_leader(asked, named) {
-                        check_rejection(scene, named, batch)?;
+                        check_rejection(scene, asked, named, batch)?;
                     }
                     if produced.error != 0 {
                         continue;
@@ -82,7 +82,12 @@ fn is_known(scene: &Scene<'_>, named: &Named) -> bool {
 
 /// Checks that a batch rejected as out of order is not among its producer's five latest. This
 /// applies only while the process that appended it still leads.
-fn check_rejection(scene: &Scene<'_>, named: &Named, batch: &Batch) -> Verdict {
+fn check_rejection(
+    scene: &Scene<'_>,
+    asked: &SentRequest,
+    named: &Named,
+    batch: &Batch,
+) -> Verdict {
     let Some(partition) = scene.ledger.sure(named) else {
         return Ok(());
     };
@@ -113,7 +118,7 @@ fn check_rejection(scene: &Scene<'_>, named: &Named, batch: &Batch) -> Verdict {
         .take(REMEMBERED.saturating_sub(silent.count()))
         .find(|(_, acked)| acked.batch.records == batch.records);
     match known {
-        Some((base, acked)) if !scene.ledger.died_since(acked.at) => fired(
+        Some((base, acked)) if scene.has_led_since(asked, named, acked.at) => fired(
             NAME,
             format!(
                 "{}: the batch at {base} is among its producer's latest, but its retry was rejected as out of order",

@@ -13,6 +13,7 @@ use super::{Oracle, Scene, Verdict, fired};
 use crate::atlas::Entry;
 use crate::groups::{GroupRequest, GroupResponse};
 use crate::history::{Ask, Named, Reply, Seen, SentRequest};
+use crate::script::{Nanos, SECOND};
 use crate::transactions::{TransactionRequest, TransactionResponse};
 
 #[derive(Clone, Debug, Default)]
@@ -65,7 +66,7 @@ impl Oracle for KnownErrors {
     }
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        self.producers.see(seen);
+        self.producers.see(scene.at, seen);
         let Seen::Answered(asked, reply) = seen else {
             return Ok(());
         };
@@ -175,15 +176,16 @@ fn is_handled(scene: &Scene<'_>, asked: &SentRequest, error: ErrorCode) -> bool 
             E::NoReassignmentInProgress,
             E::InvalidReplicaAssignment,
             E::InvalidConfig,
+            E::InvalidUpdateVersion,
             E::InvalidRequest,
         ],
         _ => &[],
     };
-    let has_failed = |(_, entry): (_, &Entry)| {
-        matches!(
-            entry,
-            Entry::Failed { .. } | Entry::Full { .. } | Entry::Damaged { .. }
-        )
+    // The node exits or recovers soon after a disk fault, but corruption stays.
+    let has_failed = |(at, entry): (Nanos, &Entry)| match entry {
+        Entry::Failed { .. } => at + SECOND >= asked.at,
+        Entry::Full { until } => until + SECOND >= asked.at,
+        entry => matches!(entry, Entry::Damaged { .. }),
     };
     error.is_retriable()
         || deserved.contains(&error)

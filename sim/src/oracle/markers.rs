@@ -4,18 +4,23 @@
 //!   completed. Otherwise no marker would ever end it.
 //! - A marker that ends open records carries out the decision that the coordinator has committed
 //!   for them. A late or repeated marker must not end the producer's next transaction.
-//! - The coordinator completes a transaction only when none of its records is open.
+//! - The coordinator's log follows Kafka's state machine, and a producer's epoch never decreases.
+//! - The coordinator sends a marker, or responds to a client, only once its decision is committed.
+//! - A marker never waits in a socket behind another request, where it could be executed late.
+//! - The coordinator completes a transaction only when none of its records is open, and none of its
+//!   markers is in flight.
 
-use std::collections::BTreeSet;
-
-use ottla_record::{Batch, COMMIT, control_kind};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::history::{Partition, Seen};
+use crate::history::{Ask, Partition, Reply, Seen};
+use crate::net::{Link, Marker, Rpc, RpcEvent};
 use crate::observer::{ClusterEvent, StoredBatch};
-use crate::on_disk::DECOMPRESSED_LIMIT;
-use crate::transaction_log::{self, ONGOING, PREPARE_ABORT, PREPARE_COMMIT, TransactionLog};
-use crate::transactions;
+use crate::transaction_log::{
+    self, COMPLETE_ABORT, COMPLETE_COMMIT, LoggedTransaction, ONGOING, PREPARE_ABORT,
+    PREPARE_COMMIT, TransactionLog,
+};
+use crate::transactions::{self, Epoch, TransactionRequest, TransactionResponse};
 
 const NAME: &str = "markers";
 
@@ -23,8 +28,11 @@ const NAME: &str = "markers";
 #[derive(Clone, Debug, Default)]
 pub struct Markers {
     log: TransactionLog,
+    /// Every status that was committed for each producer id and epoch.
+    logged: BTreeSet<(Epoch, i8)>,
     /// The producers that have committed records without a marker, and where.
     open: BTreeSet<(i64, Partition)>,
+    in_flight: BTreeMap<Link, Vec<Marker>>,
 }
 
 impl Oracle for Markers {
@@ -33,30 +41,169 @@ impl Oracle for Markers {
     }
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        let Seen::Cluster(ClusterEvent::Committed(partition, batches)) = seen else {
-            return Ok(());
-        };
-        if &*scene.observer.partitions[partition].topic == transactions::TOPIC {
-            transaction_log::replay(&mut self.log, scene.media, batches)
-                .or_else(|why| fired(NAME, why))?;
-            return self.open.iter().try_for_each(|(producer, partition)| {
-                self.check_open(scene, *producer, *partition)
-            });
+        match seen {
+            Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
+                match &*scene.observer.partitions[partition].topic {
+                    transactions::TOPIC => self.on_decisions(scene, batches),
+                    _ => self.on_records(scene, *partition, batches),
+                }
+            }
+            Seen::Rpc(rpc) => self.on_rpc(rpc),
+            Seen::Answered(asked, Reply::Transaction(reply))
+                if !self.has_logged(&asked.ask, reply) =>
+            {
+                fired(
+                    NAME,
+                    format!(
+                        "request #{} got {reply:?} before that was committed",
+                        asked.number
+                    ),
+                )
+            }
+            _ => Ok(()),
         }
+    }
+}
+
+/// Whether one record of a transactional id may follow another.
+fn may_follow(before: Option<&LoggedTransaction>, after: Option<&LoggedTransaction>) -> bool {
+    let status = |it: Option<&LoggedTransaction>| it.map(|it| it.status);
+    let keeps_partitions = before.zip(after).is_some_and(|(before, after)| {
+        before.producer.0 == after.producer.0 && before.partitions.is_subset(&after.partitions)
+    });
+    let loses_epoch = before.zip(after).is_some_and(|(before, after)| {
+        before.producer.0 == after.producer.0 && before.producer.1 > after.producer.1
+    });
+    !loses_epoch
+        && match (status(before), status(after)) {
+            (Some(ONGOING), Some(ONGOING | PREPARE_COMMIT | PREPARE_ABORT)) => keeps_partitions,
+            (Some(PREPARE_COMMIT), after) => after == Some(COMPLETE_COMMIT),
+            (Some(PREPARE_ABORT), after) => after == Some(COMPLETE_ABORT),
+            (Some(ONGOING), _) | (_, Some(PREPARE_COMMIT)) => false,
+            _ => true,
+        }
+}
+
+impl Markers {
+    fn on_decisions(&mut self, scene: &Scene<'_>, batches: &[StoredBatch]) -> Verdict {
+        for batch in batches.chunks(1) {
+            let transitions = match transaction_log::replay(&mut self.log, scene.media, batch) {
+                Ok(transitions) => transitions,
+                Err(why) => return fired(NAME, why),
+            };
+            for (before, after) in transitions {
+                if !may_follow(before.as_ref(), after.as_ref()) {
+                    return fired(
+                        NAME,
+                        format!("the coordinator went from {before:?} to {after:?}"),
+                    );
+                }
+                self.logged.extend(after.map(|it| (it.producer, it.status)));
+                let completed =
+                    before.filter(|it| matches!(it.status, PREPARE_COMMIT | PREPARE_ABORT));
+                let of = completed.map(|it| (it.producer, batch[0].header.partition_leader_epoch));
+                let mut in_flight = self.in_flight.values().flatten();
+                if let Some(marker) =
+                    in_flight.find(|it| Some((it.producer, it.coordinator_epoch)) == of)
+                {
+                    return fired(
+                        NAME,
+                        format!("a transaction completed while {marker:?} is in flight"),
+                    );
+                }
+            }
+        }
+        let mut open = self.open.iter();
+        open.try_for_each(|(producer, partition)| self.check_open(scene, *producer, *partition))
+    }
+
+    fn on_records(
+        &mut self,
+        scene: &Scene<'_>,
+        partition: Partition,
+        batches: &[StoredBatch],
+    ) -> Verdict {
         for batch in batches.iter().filter(|it| it.header.is_transactional()) {
             let producer = batch.header.producer_id;
             if !batch.header.is_control() {
-                self.open.insert((producer, *partition));
-                self.check_open(scene, producer, *partition)?;
-            } else if self.open.remove(&(producer, *partition)) {
-                self.check_marker(scene, *partition, batch)?;
+                self.open.insert((producer, partition));
+                self.check_open(scene, producer, partition)?;
+                self.check_epoch(batch)?;
+            } else if self.open.remove(&(producer, partition)) {
+                self.check_marker(scene, partition, batch)?;
             }
         }
         Ok(())
     }
-}
 
-impl Markers {
+    fn on_rpc(&mut self, rpc: &Rpc) -> Verdict {
+        match &rpc.event {
+            RpcEvent::MarkersSent(markers) => {
+                let status = |it: &Marker| {
+                    if it.commit {
+                        PREPARE_COMMIT
+                    } else {
+                        PREPARE_ABORT
+                    }
+                };
+                if let Some(early) = markers
+                    .iter()
+                    .find(|it| !self.logged.contains(&(it.producer, status(it))))
+                {
+                    return fired(
+                        NAME,
+                        format!("{early:?} was sent before its decision was committed"),
+                    );
+                }
+                if let Some(earlier) = self.in_flight.insert(rpc.link, markers.clone()) {
+                    return fired(
+                        NAME,
+                        format!("{markers:?} wait in a socket behind {earlier:?}"),
+                    );
+                }
+            }
+            RpcEvent::MarkersEnded => _ = self.in_flight.remove(&rpc.link),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Whether the committed log has the epoch or the commit that a response reports.
+    fn has_logged(&self, ask: &Ask, reply: &TransactionResponse) -> bool {
+        match (ask, reply) {
+            (_, TransactionResponse::Init { error: 0, producer }) => self
+                .logged
+                .range((*producer, i8::MIN)..=(*producer, i8::MAX))
+                .next()
+                .is_some(),
+            (
+                Ask::Transaction(TransactionRequest::End { of, commit: true }),
+                TransactionResponse::End { error: 0, next },
+            ) => {
+                let epoch = of.producer.1.wrapping_add(next.is_some().into());
+                self.logged
+                    .contains(&((of.producer.0, epoch), PREPARE_COMMIT))
+            }
+            _ => true,
+        }
+    }
+
+    /// Checks that a batch has its transaction's epoch, which the decision may have bumped.
+    fn check_epoch(&self, batch: &StoredBatch) -> Verdict {
+        let (id, epoch) = (batch.header.producer_id, batch.header.producer_epoch);
+        let is_other = |it: &&LoggedTransaction| {
+            let bumps = i32::from(it.producer.1) - i32::from(epoch);
+            it.producer.0 == id && bumps != 0 && (bumps != 1 || it.status == ONGOING)
+        };
+        match self.log.values().find(is_other) {
+            Some(other) => fired(
+                NAME,
+                format!("a batch of epoch {epoch} was added to {other:?}"),
+            ),
+            None => Ok(()),
+        }
+    }
+
     /// The state of the producer's transaction, if that includes the partition.
     fn status(&self, scene: &Scene<'_>, producer: i64, partition: Partition) -> Option<i8> {
         let topic = &scene.observer.partitions.get(&partition)?.topic;
@@ -92,16 +239,7 @@ impl Markers {
         partition: Partition,
         marker: &StoredBatch,
     ) -> Verdict {
-        let bytes = marker.bytes(scene.media);
-        let records = Batch::parse(&bytes)
-            .ok()
-            .and_then(|batch| batch.records(DECOMPRESSED_LIMIT).ok());
-        let commits = records.is_some_and(|it| {
-            it.iter()
-                .flatten()
-                .any(|it| control_kind(it.key) == Ok(COMMIT))
-        });
-        let (kind, decision) = if commits {
+        let (kind, decision) = if marker.commits(scene.media) {
             ("COMMIT", PREPARE_COMMIT)
         } else {
             ("ABORT", PREPARE_ABORT)

@@ -1,4 +1,4 @@
-//! The active controller's image equals a replay of its disk: a snapshot plus the committed log
+//! A node's image equals a replay of its disk: a snapshot plus the committed log
 //! after it. This applies to older snapshots too, because a restart uses them if the newest is
 //! corrupt. Every `.checkpoint` file is complete, and some snapshot reaches the log start offset.
 
@@ -41,8 +41,10 @@ impl Oracle for MetadataReplay {
         let Some(image) = broker.committed_image() else {
             return Ok(());
         };
-        // The image may still be loading until the node leads.
-        if !view.leads {
+        // A follower's image may still be loading, at startup or from its leader's snapshot.
+        let is_loaded = scene.view(scene.node).ready
+            && observer::snapshot_end(scene.media) <= image.offset.0 + 1;
+        if !view.leads && !is_loaded {
             return Ok(());
         }
         // The `controller` oracle checks that a cluster's nodes apply only committed records.

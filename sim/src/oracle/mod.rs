@@ -10,6 +10,7 @@ mod bounds;
 mod commits;
 mod compaction;
 mod controller;
+mod convergence;
 mod cursors;
 mod deletions;
 mod epochs;
@@ -23,6 +24,7 @@ mod hang_ups;
 mod high_watermarks;
 mod idempotence;
 mod invariants;
+mod isr_changes;
 mod known_errors;
 mod log_truth;
 mod markers;
@@ -46,6 +48,7 @@ mod retention;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod transaction_index;
 mod transactions;
 mod transactions_replay;
 mod visibility;
@@ -148,6 +151,15 @@ impl Scene<'_> {
             self.observer.has_led_since(asked.node, partition, asked.at) && !may_lag
         };
         !self.script.is_cluster() || self.ledger.sure(named).is_some_and(has_led)
+    }
+
+    /// Whether the process that got the request has led the partition, in one epoch, since then.
+    fn has_led_since(&self, asked: &SentRequest, named: &Named, since: Nanos) -> bool {
+        let has_led = |partition| self.observer.has_led_since(asked.node, partition, since);
+        match self.script.is_cluster() {
+            true => self.ledger.sure(named).is_some_and(has_led),
+            false => !self.ledger.died_since(since),
+        }
     }
 
     /// As [`Scene::is_from_leader`], for the coordinator of a group.
@@ -327,7 +339,10 @@ impl Oracles {
                 Box::<quorum::Quorum>::default(),
                 Box::<controller::Controller>::default(),
                 Box::<replication::Replication>::default(),
+                Box::<isr_changes::IsrChanges>::default(),
+                Box::<convergence::Convergence>::default(),
                 Box::<markers::Markers>::default(),
+                Box::<transaction_index::TransactionIndex>::default(),
                 Box::<transactions_replay::TransactionsReplay>::default(),
                 Box::<progress::Progress>::default(),
                 Box::<monitoring::Monitoring>::default(),

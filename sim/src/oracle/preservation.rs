@@ -2,10 +2,13 @@
 //!
 //! At that moment the oracle notes the committed batches on each intact disk: those of the metadata
 //! log, and those of every replica that no client or setting may shorten. They must stay there.
+//! The node must also keep the topics that it knows, even if it is offered a snapshot without them.
 
 use std::collections::BTreeMap;
 
-use ottla_machine::NodeId;
+use ottla_broker::Broker;
+use ottla_machine::{NodeId, Offset};
+use ottla_protocol::Uuid;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
@@ -20,6 +23,8 @@ const NAME: &str = "preservation";
 pub struct Preservation {
     /// How far each intact replica had the committed log. The metadata log has no partition.
     kept: Option<BTreeMap<(NodeId, Option<Partition>), i64>>,
+    /// The topics that no client deletes, with each intact node that knew them and its offset.
+    topics: Vec<(NodeId, Offset, Uuid)>,
 }
 
 impl Oracle for Preservation {
@@ -33,16 +38,27 @@ impl Oracle for Preservation {
         }
         match seen {
             Seen::DiskLost => {
+                if self.kept.is_none() {
+                    self.topics = known_topics(scene);
+                }
+                self.topics.retain(|(node, ..)| *node != scene.node);
                 let kept = self.kept.get_or_insert_with(|| inventory(scene));
                 kept.retain(|(node, _), _| *node != scene.node);
                 Ok(())
             }
             Seen::Died { .. } => self.sweep(scene),
+            Seen::Tick => scene
+                .nodes
+                .iter()
+                .try_for_each(|node| self.check_topics(node)),
             _ => Ok(()),
         }
     }
 
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
+        if scene.observer.guarantee != Guarantee::Preservation {
+            return Ok(());
+        }
         for ((node, partition), to) in self
             .kept
             .iter()
@@ -72,6 +88,38 @@ impl Oracle for Preservation {
         }
         Ok(())
     }
+}
+
+impl Preservation {
+    fn check_topics(&self, node: &NodeView<'_>) -> Verdict {
+        let Some(image) = node.broker.and_then(Broker::committed_image) else {
+            return Ok(());
+        };
+        let mut known = self
+            .topics
+            .iter()
+            .filter(|(id, since, _)| *id == node.id && *since <= image.offset);
+        match known.find(|(.., topic)| image.topic(*topic).is_none()) {
+            Some((id, _, topic)) => fired(
+                NAME,
+                format!("the disk of node {id} is intact, but topic {topic} is gone"),
+            ),
+            None => Ok(()),
+        }
+    }
+}
+
+fn known_topics(scene: &Scene<'_>) -> Vec<(NodeId, Offset, Uuid)> {
+    let mut known = Vec::new();
+    for node in scene.nodes {
+        if let Some(image) = node.broker.and_then(Broker::committed_image)
+            && scene.observer.losses[index(node.id)].is_none()
+        {
+            let lasting = image.topics().filter(|it| !may_shrink(scene, &it.name));
+            known.extend(lasting.map(|it| (node.id, image.offset, it.id)));
+        }
+    }
+    known
 }
 
 fn inventory(scene: &Scene<'_>) -> BTreeMap<(NodeId, Option<Partition>), i64> {

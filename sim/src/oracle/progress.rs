@@ -7,6 +7,8 @@
 //! - if its ISR is large enough, what that leader appends is committed, and its coordinator loads;
 //! - a healthy replica outside the ISR catches up;
 //! - a node that cannot reach the quorum does not report that it is ready.
+//!
+//! After the faults, an admin request reaches the controller through any broker.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +16,17 @@ use ottla_broker::{Broker, ReplicaView};
 use ottla_machine::NodeId;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::history::{Partition, Seen};
+use crate::history::{Partition, Reply, Seen};
 use crate::node_config;
 use crate::observer::{Assignment, describe_assignment};
-use crate::script::{Chance, Nanos};
+use crate::script::{Chance, Nanos, SECOND};
 use crate::topology::index;
 use crate::{group_log, transactions};
 
 const NAME: &str = "progress";
+
+/// Longer than any disk stall, and shorter than the time for which a broker retries a request.
+const ADMIN_TIMEOUT: Nanos = 25 * SECOND;
 
 /// Faults that leave no entry in the atlas.
 const UNRECORDED: [Chance; 4] = [
@@ -44,6 +49,15 @@ impl Oracle for Progress {
     }
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        if let Seen::Answered(asked, Reply::Admin { error }) = seen
+            && scene.at > asked.at.max(scene.script.horizon) + ADMIN_TIMEOUT
+        {
+            let number = asked.number;
+            return fired(
+                NAME,
+                format!("admin request #{number} timed out with error {error}"),
+            );
+        }
         if !matches!(seen, Seen::Tick) {
             return Ok(());
         }

@@ -1,6 +1,9 @@
 //! The rules of KRaft, checked at each vote, election and commit.
 //!
 //! - A voter grants one vote per epoch, and has synced it before the candidate receives it.
+//! - It votes only for a log that is as up to date as its own. After it has lost its disk, it votes
+//!   only once it has caught up.
+//! - The voters change one at a time, and a removal leaves a live majority.
 //! - An epoch has one leader, which has the votes of a majority in that epoch and every record
 //!   committed in earlier epochs.
 //! - A committed batch is durable on a majority of the voters.
@@ -10,12 +13,15 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::NodeId;
+use ottla_media::Media;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::atlas::Entry;
 use crate::history::Seen;
-use crate::net::{Rpc, RpcEvent};
+use crate::net::{Rpc, RpcEvent, Vote};
 use crate::observer::{ClusterEvent, LogCursor, ReplicaState, Requirement, Voters, snapshot_end};
 use crate::on_disk::{self, METADATA_DIR};
+use crate::script::Nanos;
 use crate::topology::{MAX_NODES, index};
 
 const NAME: &str = "quorum";
@@ -33,6 +39,8 @@ pub struct Quorum {
     durable: [LogCursor; MAX_NODES],
     /// Whether a node has ever lost its disk, with the votes and batches on it.
     has_lost_disk: [bool; MAX_NODES],
+    /// When each node's disk was emptied, and the end of the committed log at that time.
+    emptied: [Option<(Nanos, i64)>; MAX_NODES],
 }
 
 impl Oracle for Quorum {
@@ -55,6 +63,12 @@ impl Oracle for Quorum {
                 self.votes.retain(|(voter, _), _| *voter != scene.node);
                 self.durable[node] = LogCursor::default();
                 self.has_lost_disk[node] = true;
+                let is_empty = on_disk::directory_id(scene.media).is_none();
+                self.emptied[node] =
+                    is_empty.then(|| (scene.at, scene.observer.metadata.log.end()));
+            }
+            Seen::Tick if scene.script.topology.dynamic_quorum => {
+                return self.check_voter_change(scene);
             }
             _ => {}
         }
@@ -92,13 +106,24 @@ impl Quorum {
                 NAME,
                 format!("node {from} forwarded an invalid broker config"),
             ),
-            RpcEvent::VoteGranted(epoch) => {
+            RpcEvent::VoteGranted(vote) => {
+                let epoch = vote.epoch;
                 self.received.entry((from, epoch)).or_default().push(to);
+                if let Some((_, end)) = self.emptied[index(to)].filter(|(at, _)| *at < vote.sent)
+                    && let Err(why) =
+                        has_committed(scene, to, &mut LogCursor::default(), end, false)
+                {
+                    return fired(
+                        NAME,
+                        format!("node {to} lost its disk and voted, but its metadata log {why}"),
+                    );
+                }
                 if self.has_lost_disk[index(to)] && scene.observer.losses[index(to)].is_some() {
                     // The vote may be from before the loss.
                     return Ok(());
                 }
                 self.vote(to, epoch, from)?;
+                check_candidate(scene, rpc, vote)?;
                 match has_synced_vote(scene, to, epoch) {
                     true => Ok(()),
                     false => fired(
@@ -110,6 +135,47 @@ impl Quorum {
                 }
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Checks the uncommitted voter changes in the controller's log.
+    fn check_voter_change(&self, scene: &Scene<'_>) -> Verdict {
+        let Some((node, ..)) = scene.observer.controller else {
+            return Ok(());
+        };
+        let leads = scene
+            .view(node)
+            .broker
+            .and_then(|it| it.metadata_log())
+            .is_some_and(|it| it.leads);
+        let sets = scene.observer.metadata.voter_sets(scene.view(node).media);
+        let [old, new, rest @ ..] = &sets[..] else {
+            return Ok(());
+        };
+        let mut removed = old.iter().filter(|it| !new.contains(it));
+        let changes = removed.clone().count() + new.iter().filter(|it| !old.contains(it)).count();
+        if leads && (changes > 1 || !rest.is_empty()) {
+            return fired(
+                NAME,
+                format!("node {node} changes several voters at once: {sets:?}"),
+            );
+        }
+        // The removal follows the loss of the disk, so it cannot count on a node that left before.
+        let Some((since, _)) = removed.find_map(|(id, _)| self.emptied[index(*id)]) else {
+            return Ok(());
+        };
+        let may_be_live = |id| {
+            let is_away = |(at, entry): (Nanos, &Entry)| {
+                at <= since && matches!(entry, Entry::Away { until } if *until > scene.at)
+            };
+            !scene.atlas.of(id).entries().any(is_away)
+        };
+        match is_majority(new, may_be_live) {
+            true => Ok(()),
+            false => fired(
+                NAME,
+                format!("node {node} removed a voter, and {new:?} have no live majority"),
+            ),
         }
     }
 
@@ -169,6 +235,13 @@ impl Quorum {
         {
             return Ok(());
         }
+        // A voter change takes effect before it is written. With an even number of voters, half of
+        // them then suffice.
+        let half = metadata.voters.iter().filter(|(id, _)| has_it(*id)).count() * 2
+            == metadata.voters.len();
+        if half && scene.script.topology.dynamic_quorum && has_unwritten_records(scene) {
+            return Ok(());
+        }
         let node = scene.node;
         fired(
             NAME,
@@ -177,6 +250,48 @@ impl Quorum {
             ),
         )
     }
+}
+
+/// Compares the candidate's log with the voter's, unless a leader may have changed that since.
+fn check_candidate(scene: &Scene<'_>, rpc: &Rpc, vote: Vote) -> Verdict {
+    let (voter, candidate) = (scene.view(rpc.to), rpc.from);
+    let state = quorum_state(voter.media);
+    if state("leaderEpoch") != i64::from(vote.epoch) || state("leaderId") >= 0 {
+        return Ok(());
+    }
+    let mut cursor = LogCursor::default();
+    cursor.offset = vote.log_end.1.min(scene.observer.metadata.log.end());
+    let last = cursor.read(voter.media, METADATA_DIR, i64::MAX).pop();
+    let own = last.map(|it| (it.header.partition_leader_epoch, it.header.next_offset()));
+    let end = voter
+        .broker
+        .and_then(|it| it.metadata_log())
+        .map(|it| it.assigned.0);
+    match own.filter(|own| Some(own.1) == end && *own > vote.log_end) {
+        Some(own) => fired(
+            NAME,
+            format!(
+                "node {} ends at {own:?}, but granted {vote:?} of node {candidate}",
+                voter.id
+            ),
+        ),
+        None => Ok(()),
+    }
+}
+
+/// The integer fields of a disk's `quorum-state`.
+fn quorum_state(disk: &Media) -> impl Fn(&str) -> i64 + use<> {
+    let text = on_disk::file(disk, &format!("{METADATA_DIR}/quorum-state")).unwrap_or_default();
+    let state: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
+    move |name| state[name].as_i64().unwrap_or(-1)
+}
+
+fn has_unwritten_records(scene: &Scene<'_>) -> bool {
+    let mut cursor = LogCursor::default();
+    cursor.offset = scene.observer.metadata.log.end();
+    cursor.read(scene.media, METADATA_DIR, i64::MAX);
+    let view = scene.broker.and_then(|it| it.metadata_log());
+    view.is_some_and(|it| it.assigned.0 > cursor.offset)
 }
 
 fn is_majority(voters: &Voters, mut counts: impl FnMut(NodeId) -> bool) -> bool {
@@ -211,10 +326,7 @@ fn has_committed(
 
 /// Whether `quorum-state` would keep the voter from voting again in this epoch after a power loss.
 fn has_synced_vote(scene: &Scene<'_>, voter: NodeId, epoch: i32) -> bool {
-    let disk = scene.view(voter).media.durable_image();
-    let text = on_disk::file(&disk, &format!("{METADATA_DIR}/quorum-state")).unwrap_or_default();
-    let state: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
-    let field = |name: &str| state[name].as_i64().unwrap_or(-1);
+    let field = quorum_state(&scene.view(voter).media.durable_image());
     let has_decided = field("votedId") >= 0 || field("leaderId") >= 0;
     (field("leaderEpoch"), has_decided) >= (epoch.into(), true)
 }

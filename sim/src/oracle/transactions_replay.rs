@@ -45,7 +45,7 @@ impl Oracle for TransactionsReplay {
             Seen::Cluster(ClusterEvent::Committed(partition, batches)) if is_ours(partition) => {
                 let log = self.logs.entry(*partition).or_default();
                 return transaction_log::replay(log, scene.media, batches)
-                    .or_else(|why| fired(NAME, why));
+                    .map_or_else(|why| fired(NAME, why), |_| Ok(()));
             }
             _ => {}
         }

@@ -90,6 +90,8 @@ pub enum Trigger {
     LeaderChange,
     /// The target enters or leaves the ISR of a partition that the source leads.
     IsrChange,
+    /// The source asks the controller to add the target to the ISR of a partition.
+    IsrProposal,
     /// The source replaces the target as the active controller.
     Election,
     /// The source, which is also the target, starts.
@@ -103,6 +105,8 @@ pub enum Aim {
     Node(i32),
     /// Every node.
     All,
+    /// Every node that may be a voter.
+    Voters,
     /// The active controller.
     Controller,
     /// A voter other than the active controller.
@@ -238,6 +242,12 @@ pub enum Fault {
     },
     /// No disk operation completes.
     DiskStall {
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// Each read from the disk takes up to 64 ms longer. Other operations are not affected.
+    SlowReads {
         /// How long.
         #[serde(with = "crate::nanos")]
         lasts: Nanos,

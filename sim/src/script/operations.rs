@@ -63,6 +63,13 @@ pub struct Place {
     pub partition: i32,
 }
 
+impl Place {
+    /// The number of `__consumer_offsets`, which only reassignments use.
+    pub const OFFSETS: u32 = 1_000;
+    /// The number of `__transaction_state`, likewise.
+    pub const TRANSACTIONS: u32 = 1_001;
+}
+
 /// The partition assignor that a group's leader runs.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assignor {
@@ -105,6 +112,10 @@ pub enum Operation {
     },
     /// Elects the preferred leader of every partition.
     ElectLeaders,
+    /// Raises `metadata.version`.
+    Upgrade {
+        level: i16,
+    },
     /// Sets a dynamic config, or deletes it if there is no value.
     AlterConfig {
         resource: ConfigResource,
@@ -267,6 +278,9 @@ pub enum Operation {
         /// it delays EndTxn instead.
         #[serde(with = "crate::nanos")]
         pause: Nanos,
+        /// The minimum time from a Produce request to the next one, or to TxnOffsetCommit.
+        #[serde(default, with = "crate::nanos")]
+        linger: Nanos,
         /// Whether to commit or abort. With `None`, the producer abandons the open transaction.
         end: Option<bool>,
     },

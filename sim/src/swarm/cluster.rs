@@ -46,9 +46,43 @@ const PER_NODE: [(&str, u64, u64); 5] = [
     ),
 ];
 
+/// The subsystem that a cluster's workload exercises. The same faults cost less, and hit that
+/// subsystem more often, if the other workloads are small.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Focus {
+    /// All workloads, as on a single node.
+    Everything,
+    /// A steady load on a few partitions.
+    Replication,
+    /// Transactional producers.
+    Transactions,
+    /// Transactions and groups, whose coordinators move and load slowly.
+    Coordinators,
+    /// Config changes only.
+    Metadata,
+}
+
+impl Focus {
+    pub(super) fn draw(stream: &mut Stream, size: Profile) -> Focus {
+        match (size, stream.below(12)) {
+            (Profile::Quorum, _) | (Profile::Cluster, 0 | 1) => Focus::Metadata,
+            (Profile::Cluster, 2..=4) => Focus::Replication,
+            (Profile::Cluster, 5..=7) => Focus::Transactions,
+            (Profile::Cluster, 8 | 9) => Focus::Coordinators,
+            _ => Focus::Everything,
+        }
+    }
+}
+
 /// The nodes of a seed.
 pub(super) fn topology(stream: &mut Stream, size: Profile) -> Topology {
+    let is_quorum = size == Profile::Quorum;
+    let exceeds_tolerance = stream.one_in(if is_quorum { 5 } else { 8 });
     let (count, voters): (u64, u64) = match size {
+        // A broker that is not a voter can outlive the history of the quorum.
+        Profile::Cluster | Profile::Quorum if exceeds_tolerance && !stream.one_in(3) => {
+            *stream.pick(&[(2, 1), (3, 1), (4, 3)])
+        }
         Profile::Cluster => *stream.pick(&[
             (2, 1),
             (2, 2),
@@ -67,7 +101,8 @@ pub(super) fn topology(stream: &mut Stream, size: Profile) -> Topology {
         _ => return Topology::default(),
     };
     let dedicated = match size {
-        Profile::Quorum => count - 1,
+        _ if exceeds_tolerance && stream.coin() => 0,
+        Profile::Quorum => count - stream.within(1, 2),
         _ if stream.one_in(8) => count - 2,
         _ => stream.within(0, count.saturating_sub(3)),
     };
@@ -105,8 +140,8 @@ pub(super) fn topology(stream: &mut Stream, size: Profile) -> Topology {
     };
     Topology {
         nodes: (0..count).map(node).collect(),
-        dynamic_quorum: stream.one_in(3),
-        exceeds_tolerance: stream.one_in(10),
+        dynamic_quorum: stream.one_in(if is_quorum { 2 } else { 3 }),
+        exceeds_tolerance,
     }
 }
 
@@ -127,7 +162,7 @@ pub(super) fn speed_up(weather: &mut Weather) {
 }
 
 /// Adds the settings of a cluster, and adapts the clients.
-pub(super) fn configure(stream: &mut Stream, script: &mut Script) {
+pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) {
     let brokers = script.topology.brokers().count() as u64;
     let replicas = if stream.one_in(6) {
         brokers
@@ -163,6 +198,7 @@ pub(super) fn configure(stream: &mut Stream, script: &mut Script) {
         settings.push(("offsets.topic.replication.factor", replicas));
         settings.push(("transaction.state.log.replication.factor", replicas));
     }
+    add_chores(stream, focus, &script.topology, &mut settings);
     script.settings.extend(
         settings
             .iter()
@@ -175,12 +211,13 @@ pub(super) fn configure(stream: &mut Stream, script: &mut Script) {
                 .insert(name.to_owned(), (*stream.pick(values)).to_owned());
         }
     }
-    if stream.one_in(3) {
+    // Only a configured id lets two histories share it.
+    if stream.one_in(3) || script.topology.exceeds_tolerance && !stream.one_in(3) {
         script
             .settings
             .insert("cluster.id".to_owned(), "b3R0bGEtc2ltdWxhdGlvbg".to_owned());
     }
-    vary_topics(stream, script, replicas);
+    vary_topics(stream, focus, script, replicas);
     for client in &mut script.clients {
         client.patience = client.patience.min(stream.within(2, 12) * SECOND);
         client
@@ -191,8 +228,45 @@ pub(super) fn configure(stream: &mut Stream, script: &mut Script) {
     script.horizon += STARTUP;
 }
 
+/// Adds the combinations of settings under which the logs in focus roll, compact and are trimmed.
+fn add_chores(
+    stream: &mut Stream,
+    focus: Focus,
+    topology: &Topology,
+    settings: &mut Vec<(&str, u64)>,
+) {
+    let tests_snapshots = focus == Focus::Metadata || topology.exceeds_tolerance;
+    if stream.one_in(if tests_snapshots { 2 } else { 8 }) {
+        let bytes = stream.size(1_000, 4_000);
+        settings.extend([
+            ("internal.metadata.log.segment.bytes", bytes),
+            ("metadata.log.max.record.bytes.between.snapshots", bytes),
+            ("metadata.max.retention.bytes", bytes),
+        ]);
+    }
+    if focus == Focus::Coordinators && stream.coin() {
+        settings.push(("log.roll.ms", stream.size(500, 4_000)));
+    }
+    if focus == Focus::Replication {
+        settings.push(("log.cleaner.backoff.ms", stream.size(100, 1_000)));
+    }
+}
+
+/// Adds a topic without traffic, whose partitions still need leaders.
+pub(super) fn add_idle_topic(script: &mut Script) {
+    let create = Operation::CreateTopic {
+        topic: 1,
+        partitions: 1,
+        replicas: 0,
+        settings: Vec::new(),
+    };
+    add_client(script, false, vec![(0, create)]);
+}
+
 /// Gives some topics their own replication settings.
-fn vary_topics(stream: &mut Stream, script: &mut Script, usual: u64) {
+fn vary_topics(stream: &mut Stream, focus: Focus, script: &mut Script, usual: u64) {
+    let compacts = focus == Focus::Replication && stream.one_in(3);
+    let most_partitions = if focus == Focus::Everything { 12 } else { 3 };
     let (varies, allows_unclean) = (stream.one_in(3), stream.one_in(10));
     for op in script.clients.iter_mut().flat_map(|client| &mut client.ops) {
         let Operation::CreateTopic {
@@ -205,7 +279,20 @@ fn vary_topics(stream: &mut Stream, script: &mut Script, usual: u64) {
             continue;
         };
         // Each replica costs as much as a partition does on a single node.
-        *partitions = (*partitions).min(12);
+        *partitions = (*partitions).min(most_partitions);
+        if compacts {
+            let own = [
+                ("cleanup.policy", "compact".to_owned()),
+                (
+                    "internal.segment.bytes",
+                    stream.size(1_000, 4_000).to_string(),
+                ),
+                ("min.cleanable.dirty.ratio", "0".to_owned()),
+                ("delete.retention.ms", stream.size(1, 1_000).to_string()),
+            ];
+            settings.retain(|(name, _)| own.iter().all(|(other, _)| other != name));
+            settings.extend(own.map(|(name, value)| (name.to_owned(), value)));
+        }
         if varies && stream.coin() {
             *replicas = stream.within(usual.min(2), usual) as i16;
             let padding = if stream.one_in(4) { " " } else { "" };

@@ -6,13 +6,12 @@
 
 use ottla_protocol::ApiKey;
 
-use super::cluster::STARTUP;
+use super::cluster::{Focus, STARTUP};
 use super::{Profile, faults};
 use crate::draw::Stream;
 use crate::node_config;
 use crate::script::{
-    Aim, Chance, Direction, Fault, MS, Nanos, Operation, SECOND, Script, Target, TimedFault,
-    Trigger,
+    Aim, BreakHow, Chance, Direction, Fault, MS, Nanos, SECOND, Script, Target, TimedFault, Trigger,
 };
 
 /// Kinds of fault. Each is off in half of the seeds.
@@ -53,24 +52,36 @@ const OF_NETWORK: [Kind; 5] = [
     Kind::Refuse,
 ];
 
-/// The requests between nodes that start a change of state.
-const REQUESTS: [ApiKey; 12] = [
+/// The requests between nodes that start a change of state, by the subsystem that sends them.
+const OF_QUORUM: [ApiKey; 9] = [
+    ApiKey::Vote,
     ApiKey::Vote,
     ApiKey::BeginQuorumEpoch,
     ApiKey::FetchSnapshot,
     ApiKey::Fetch,
-    ApiKey::AlterPartition,
-    ApiKey::AlterPartition,
+    ApiKey::AddRaftVoter,
     ApiKey::BrokerRegistration,
     ApiKey::BrokerHeartbeat,
-    ApiKey::Envelope,
+    ApiKey::IncrementalAlterConfigs,
+];
+const OF_REPLICATION: [ApiKey; 6] = [
+    ApiKey::Fetch,
+    ApiKey::AlterPartition,
+    ApiKey::AlterPartition,
+    ApiKey::AssignReplicasToDirs,
+    ApiKey::BrokerRegistration,
+    ApiKey::BrokerHeartbeat,
+];
+const OF_TRANSACTIONS: [ApiKey; 5] = [
     ApiKey::AllocateProducerIds,
     ApiKey::AddPartitionsToTxn,
+    ApiKey::AddPartitionsToTxn,
+    ApiKey::WriteTxnMarkers,
     ApiKey::WriteTxnMarkers,
 ];
 
 /// Spreads the script's faults over its nodes, and adds those that only a cluster can have.
-pub(super) fn add(stream: &mut Stream, profile: Profile, script: &mut Script) {
+pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &mut Script) {
     spread(stream, script);
     let machines = OF_MACHINES.iter().filter(|_| profile != Profile::Network);
     let network = OF_NETWORK.iter().filter(|_| profile != Profile::Crashes);
@@ -79,7 +90,13 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, script: &mut Script) {
         .copied()
         .filter(|_| stream.coin())
         .collect();
-    if script.topology.exceeds_tolerance {
+    // Either all voters lose their history and the other disks are spared, or any disk is lost.
+    let loses_quorum = script.topology.exceeds_tolerance && !stream.one_in(3);
+    if loses_quorum {
+        kinds.retain(|it| {
+            ![Kind::Wipe, Kind::Unmount, Kind::Restore, Kind::LoseReplica].contains(it)
+        });
+    } else if script.topology.exceeds_tolerance {
         kinds.extend([Kind::Wipe, Kind::Unmount]);
     }
     if profile == Profile::Calm || kinds.is_empty() {
@@ -90,29 +107,22 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, script: &mut Script) {
         stream,
         kinds,
         longest,
+        focus,
         nodes: script.topology.nodes.len() as u64,
         faults: Vec::new(),
     };
-    for _ in 0..generator.stream.size(1, 16) {
+    for _ in 0..generator.stream.size(2, 16) {
         let earliest = if generator.stream.one_in(16) {
             0
         } else {
             STARTUP
         };
         let at = generator.stream.within(earliest, script.horizon);
-        generator.episode(at, script);
+        generator.episode(at);
     }
-    if generator.kinds.contains(&Kind::Restore) {
-        for _ in 0..generator.stream.within(1, 3) {
-            let backup = TimedFault::new(
-                generator.stream.within(STARTUP / 2, script.horizon / 2),
-                Fault::Backup,
-            );
-            generator.faults.push(TimedFault {
-                aim: Aim::All,
-                ..backup
-            });
-        }
+    generator.background(script.horizon);
+    if loses_quorum {
+        generator.lose_quorum(script.horizon);
     }
     if generator.stream.one_in(5) {
         script.horizon = generator.outage(script);
@@ -190,53 +200,142 @@ struct Generator<'a> {
     kinds: Vec<Kind>,
     /// The longest that a fault of this seed lasts.
     longest: Nanos,
+    focus: Focus,
     nodes: u64,
     faults: Vec<TimedFault>,
 }
 
 impl Generator<'_> {
     /// Adds up to four faults that occur together, or wait for the same event.
-    fn episode(&mut self, at: Nanos, script: &Script) {
-        let transacts = script
-            .operations()
-            .any(|op| matches!(op, Operation::Transact { .. }));
-        let trigger = match self.stream.below(10) {
-            0 => Some(Trigger::LeaderChange),
-            1 => Some(Trigger::IsrChange),
-            2 => Some(Trigger::Election),
-            3 => Some(Trigger::Start),
-            4 if transacts => Some(Trigger::Request(ApiKey::WriteTxnMarkers.code())),
-            4..=6 => Some(Trigger::Request(self.stream.pick(&REQUESTS).code())),
+    fn episode(&mut self, at: Nanos) {
+        let trigger = match (self.stream.below(12), self.focus) {
+            (0, _) => Some(Trigger::LeaderChange),
+            (1, _) => Some(Trigger::IsrChange),
+            (2, _) | (3, Focus::Metadata) => Some(Trigger::Election),
+            (3, _) | (4 | 5, Focus::Replication) => Some(Trigger::IsrProposal),
+            (6, _) => Some(Trigger::Start),
+            (4..=8, _) => Some(self.request()),
             _ => None,
         };
+        // Most of these events occur only while the cluster recovers from another fault.
+        if trigger.is_some() && self.stream.coin() {
+            let kind = *self.stream.pick(&self.kinds);
+            self.push(kind, at, None);
+        }
+        let has_link = matches!(trigger, Some(Trigger::Request(_) | Trigger::IsrProposal));
         let mut delay = 0;
-        for nth in 0..self.stream.within(1, 4) {
-            let kind = match trigger {
-                Some(Trigger::Request(_)) if nth == 0 && self.stream.coin() => {
-                    *self.stream.pick(&[Kind::StallPeers, Kind::BreakPeers])
-                }
-                _ => *self.stream.pick(&self.kinds),
+        for nth in 0..self.stream.within(1 + u64::from(has_link), 4) {
+            let kind = match nth == 0 && has_link && !self.stream.one_in(3) {
+                true => *self
+                    .stream
+                    .pick(&[Kind::StallPeers, Kind::StallPeers, Kind::BreakPeers]),
+                false => *self.stream.pick(&self.kinds),
             };
-            let (what, aim) = (self.fault(kind), self.aim(kind, trigger.is_some()));
-            let down = if self.stream.coin() { 0 } else { self.lasts() };
-            self.faults.push(match trigger {
-                Some(trigger) => TimedFault {
-                    at,
-                    after: Some((trigger, delay)),
-                    aim,
-                    down,
-                    what,
-                },
-                None => TimedFault {
-                    at: at + delay,
-                    after: None,
-                    aim,
-                    down,
-                    what,
-                },
-            });
+            match trigger {
+                Some(trigger) => self.push(kind, at, Some((trigger, delay))),
+                None => self.push(kind, at + delay, None),
+            }
             delay += self.stream.size(10_000, 2 * SECOND);
         }
+    }
+
+    /// Adds the faults that are not part of an episode.
+    fn background(&mut self, horizon: Nanos) {
+        if self.kinds.contains(&Kind::Restore) {
+            for _ in 0..self.stream.within(1, 3) {
+                let at = self.stream.within(STARTUP / 2, horizon / 2);
+                self.add(at, Aim::All, Fault::Backup);
+            }
+        }
+        // The other faults hit a cluster that is already degraded.
+        if self.stream.one_in(3) {
+            let (at, aim) = (
+                self.stream.within(STARTUP, horizon),
+                self.aim(Kind::Pause, false),
+            );
+            self.add(at, aim, Fault::Kill { effects: None }).down =
+                self.stream.size(4 * SECOND, horizon);
+        }
+        if self.stream.below(12)
+            < if self.focus == Focus::Coordinators {
+                9
+            } else {
+                1
+            }
+        {
+            self.add(STARTUP, Aim::All, Fault::SlowReads { lasts: horizon });
+        }
+        // One or two kinds of request fail or stall again and again.
+        for _ in 0..self.stream.below(3) {
+            let trigger = self.request();
+            for _ in 0..self.stream.size(8, 120) {
+                let what = match self.stream.below(4) {
+                    0 => Fault::StallPeers {
+                        lasts: self.stream.size(10 * MS, self.longest),
+                    },
+                    1 => self.fault(Kind::BreakPeers),
+                    _ => Fault::BreakPeers {
+                        how: BreakHow::Reset,
+                    },
+                };
+                let at = self.stream.within(STARTUP, horizon);
+                self.add(at, Aim::Source, what).after = Some((trigger, 0));
+            }
+        }
+    }
+
+    /// Makes all voters lose their disks together. Later restarts advance the epoch of their new
+    /// history, which the other nodes would otherwise ignore.
+    fn lose_quorum(&mut self, horizon: Nanos) {
+        let at = self.stream.size(STARTUP, horizon / 2);
+        let kind = *self.stream.pick(&[
+            Kind::Wipe,
+            Kind::Wipe,
+            Kind::Wipe,
+            Kind::Unmount,
+            Kind::Restore,
+        ]);
+        let (what, backup) = (self.fault(kind), self.stream.below(at));
+        self.add(backup, Aim::Voters, Fault::Backup);
+        self.add(at, Aim::Voters, what);
+        for _ in 0..self.stream.within(0, 4) {
+            let at = self.stream.within(at, horizon);
+            self.add(at, Aim::Voters, Fault::Kill { effects: None });
+        }
+    }
+
+    fn add(&mut self, at: Nanos, aim: Aim, what: Fault) -> &mut TimedFault {
+        self.faults.push_mut(TimedFault {
+            aim,
+            ..TimedFault::new(at, what)
+        })
+    }
+
+    fn push(&mut self, kind: Kind, at: Nanos, after: Option<(Trigger, Nanos)>) {
+        let (what, aim) = (self.fault(kind), self.aim(kind, after.is_some()));
+        let down = if self.stream.coin() { 0 } else { self.lasts() };
+        self.faults.push(TimedFault {
+            at,
+            after,
+            aim,
+            down,
+            what,
+        });
+    }
+
+    /// A request between nodes, usually one of the subsystem in focus.
+    fn request(&mut self) -> Trigger {
+        let any = *self
+            .stream
+            .pick(&[&OF_QUORUM[..], &OF_REPLICATION, &OF_TRANSACTIONS]);
+        let requests = match self.focus {
+            _ if self.stream.one_in(5) => any,
+            Focus::Everything => any,
+            Focus::Metadata => &OF_QUORUM,
+            Focus::Replication => &OF_REPLICATION,
+            Focus::Transactions | Focus::Coordinators => &OF_TRANSACTIONS,
+        };
+        Trigger::Request(self.stream.pick(requests).code())
     }
 
     /// After the other faults, takes a minority away for longer than a failover may take. Returns
@@ -274,7 +373,7 @@ impl Generator<'_> {
 
     fn aim(&mut self, kind: Kind, is_triggered: bool) -> Aim {
         let nth = self.stream.below(1_000) as u32;
-        match self.stream.below(if is_triggered { 16 } else { 10 }) {
+        match self.stream.below(if is_triggered { 24 } else { 10 }) {
             0 if matches!(kind, Kind::Kill | Kind::PowerCut | Kind::Stop | Kind::Wipe) => Aim::All,
             0..=2 => Aim::Node(self.stream.within(1, self.nodes) as i32),
             3 => Aim::Controller,
@@ -283,7 +382,7 @@ impl Generator<'_> {
             7 => Aim::Follower(nth),
             8 => Aim::Coordinator(nth),
             9 | 10 => Aim::OutOfSync(nth),
-            11..=13 => Aim::Source,
+            11..=16 => Aim::Source,
             _ => Aim::Target,
         }
     }

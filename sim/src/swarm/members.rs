@@ -76,11 +76,8 @@ struct Group {
     assignors: Vec<Assignor>,
 }
 
-/// May add members, other group clients and group settings to a script.
+/// Adds members, other group clients and group settings to a script.
 pub(super) fn add(stream: &mut Stream, script: &mut Script) {
-    if !stream.one_in(if script.is_cluster() { 2 } else { 3 }) {
-        return;
-    }
     let features = Features::draw(stream);
     settings(stream, script);
     let groups: Vec<Group> = (1..=stream.within(1, 3) as u32)

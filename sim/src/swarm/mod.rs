@@ -5,7 +5,7 @@ mod cluster;
 mod cluster_faults;
 mod faults;
 mod members;
-pub(crate) mod operations;
+mod operations;
 mod operator;
 mod scenarios;
 mod settings;
@@ -15,6 +15,7 @@ mod transactions;
 use crate::draw::{Domain, Draw, Stream};
 use crate::script::{Arm, ClientScript, MS, Nanos, Operation, SECOND, Script, Span, US, Weather};
 use crate::script::{Fault, TimedFault};
+use cluster::Focus;
 
 /// Selects the faults, workload and cluster size of the generated runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,17 +98,18 @@ pub fn script(seed: u64, profile: Profile) -> Script {
     if script.is_cluster() || is_large {
         cluster::speed_up(&mut script.weather);
     }
-    if size != Profile::Quorum {
-        script.clients = operations::clients(&mut stream(3), script.horizon);
-        members::add(&mut stream(10), &mut script);
-        transactions::add(&mut stream(11), &mut script);
+    let focus = Focus::draw(&mut stream(22), size);
+    if focus == Focus::Coordinators {
+        // With the production limits, one read from memory loads all of a small log.
+        script.limits = Some(seed);
     }
+    add_clients(draw, focus, &mut script);
     add_faults(draw, profile, &mut script);
     if script.is_cluster() {
-        cluster::configure(&mut stream(17), &mut script);
-        cluster_faults::add(&mut stream(18), profile, &mut script);
+        cluster::configure(&mut stream(17), focus, &mut script);
+        cluster_faults::add(&mut stream(18), profile, focus, &mut script);
     }
-    operator::add(&mut stream(19), size, &mut script);
+    operator::add(&mut stream(19), focus, &mut script);
     if is_large {
         sizes::enlarge(&mut stream(20), &mut script);
     }
@@ -116,6 +118,31 @@ pub fn script(seed: u64, profile: Profile) -> Script {
     }
     script.faults.sort_by_key(|fault| fault.at);
     script
+}
+
+/// Adds the producers, consumers, group members and transactional producers.
+fn add_clients(draw: Draw, focus: Focus, script: &mut Script) {
+    let stream = |of: u64| draw.stream(Domain::Script, of);
+    let (topics, share) = match focus {
+        Focus::Metadata => return cluster::add_idle_topic(script),
+        Focus::Everything => (4, 1),
+        Focus::Replication => (2, 2),
+        Focus::Transactions | Focus::Coordinators => (1, 6),
+    };
+    script.clients = operations::clients(&mut stream(3), script.horizon, topics, share);
+    let odds = if script.is_cluster() { 2 } else { 3 };
+    let (mut groups, mut transactions) = (stream(10), stream(11));
+    let (has_groups, has_transactions) = match focus {
+        Focus::Everything => (groups.one_in(odds), transactions.one_in(odds)),
+        Focus::Coordinators => (groups.coin(), true),
+        _ => (false, focus == Focus::Transactions),
+    };
+    if has_groups {
+        members::add(&mut groups, script);
+    }
+    if has_transactions {
+        transactions::add(&mut transactions, script);
+    }
 }
 
 /// Delays everything but the creation of topics, so that they are empty when they are aged.

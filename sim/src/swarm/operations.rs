@@ -89,14 +89,15 @@ impl Features {
     }
 }
 
-/// Generates the producers and consumers of a script.
-pub fn clients(stream: &mut Stream, horizon: Nanos) -> Vec<ClientScript> {
+/// Generates the producers and consumers of a script, with up to `topics` topics and one `share`th
+/// of the usual number of operations.
+pub fn clients(stream: &mut Stream, horizon: Nanos, topics: u64, share: u64) -> Vec<ClientScript> {
     let features = Features::draw(stream);
-    let topics: Vec<Topic> = (1..=stream.within(1, 4) as u32)
+    let topics: Vec<Topic> = (1..=stream.within(1, topics) as u32)
         .map(|number| topic(stream, &features, number))
         .collect();
     let count = stream.within(2, 6) as u32;
-    let all = stream.size(50, 400);
+    let all = stream.size(50, 400) / share;
     // Leave time to start and to create the topics.
     let begin = (horizon / 10).min(300 * MS);
     let mut clients = Vec::with_capacity(count as usize);
@@ -218,7 +219,7 @@ mod tests {
 
     fn drawn(seed: u64) -> Vec<ClientScript> {
         let mut stream = Draw::new(seed).stream(Domain::Script, 3);
-        clients(&mut stream, 10 * SECOND)
+        clients(&mut stream, 10 * SECOND, 4, 1)
     }
 
     #[test]

@@ -1,10 +1,9 @@
 //! Generates the operator of a seed, who moves partitions and changes configs, and a producer
 //! whose steady load keeps replication busy while faults occur.
 
-use super::Profile;
-use super::cluster::{STARTUP, add_client, partitions};
+use super::cluster::{Focus, STARTUP, add_client, partitions};
 use crate::draw::Stream;
-use crate::script::{ConfigResource, MS, Nanos, Operation, Place, Script};
+use crate::script::{ConfigResource, MS, Nanos, Operation, Place, SECOND, Script};
 
 /// Configs that may change at any time without deleting data: the topic's name, the broker's name,
 /// and the range of values.
@@ -14,43 +13,64 @@ const DYNAMIC: [(&str, &str, u64, u64); 3] = [
     ("flush.messages", "log.flush.interval.messages", 1, 100),
 ];
 
-pub(super) fn add(stream: &mut Stream, size: Profile, script: &mut Script) {
+pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
     let places = partitions(script);
     let (moves, elects, alters) = (stream.one_in(3), stream.coin(), stream.coin());
     let mut ops = Vec::new();
     let mut repeat = |stream: &mut Stream, count, make: &dyn Fn(&mut Stream) -> Operation| {
-        ops.extend((0..count).map(|_| {
-            (
-                stream.within(script.horizon / 8, script.horizon),
-                make(stream),
-            )
-        }));
+        let mut at = 0;
+        for _ in 0..count {
+            // Half of the requests arrive while the previous one may still be taking effect.
+            at = match at > 0 && stream.coin() {
+                true => at + stream.size(MS, SECOND),
+                false => stream.within(script.horizon / 8, script.horizon),
+            };
+            ops.push((at, make(stream)));
+        }
     };
-    if alters || size == Profile::Quorum {
-        let count = if size == Profile::Quorum {
-            stream.size(30, 400)
-        } else {
-            stream.size(1, 20)
-        };
-        repeat(stream, count, &|stream| {
-            alter_config(stream, script, &places)
+    let count = match focus {
+        Focus::Metadata => stream.size(30, 400),
+        _ => stream.size(1, 20) * u64::from(alters),
+    };
+    repeat(stream, count, &|stream| {
+        alter_config(stream, script, &places)
+    });
+    if script.is_cluster() {
+        let has_older = script.topology.nodes.iter().any(|node| node.older);
+        let upgrades = stream.one_in(if has_older { 2 } else { 6 });
+        repeat(stream, u64::from(upgrades), &|stream| Operation::Upgrade {
+            level: stream.within(31, 33) as i16,
         });
+        let count = stream.size(1, 10) * u64::from(elects);
+        repeat(stream, count, &|_| Operation::ElectLeaders);
+        let count = stream.size(1, 30) * u64::from(moves && !places.is_empty());
+        repeat(stream, count, &|stream| reassign(stream, script, &places));
     }
-    if size == Profile::Cluster && !places.is_empty() {
-        let counts = [
-            stream.size(1, 30) * u64::from(moves),
-            stream.size(1, 10) * u64::from(elects),
-        ];
-        repeat(stream, counts[0], &|stream| {
-            reassign(stream, script, &places)
-        });
-        repeat(stream, counts[1], &|_| Operation::ElectLeaders);
+    if focus == Focus::Coordinators {
+        let (count, hot) = (stream.size(16, 100), internal_partitions(stream, script));
+        repeat(stream, count, &|stream| reassign(stream, script, &hot));
+    }
+    if script.is_cluster() && matches!(focus, Focus::Everything | Focus::Replication) {
         let load = steady_load(stream, script.horizon, &places);
         add_client(script, stream.coin(), load);
     }
     if !ops.is_empty() {
         add_client(script, false, ops);
     }
+}
+
+/// A partition of the transaction log, and sometimes one of the offsets topic.
+fn internal_partitions(stream: &mut Stream, script: &Script) -> Vec<Place> {
+    let topics = [
+        (Place::TRANSACTIONS, "transaction.state.log.num.partitions"),
+        (Place::OFFSETS, "offsets.topic.num.partitions"),
+    ];
+    let topics = &topics[..stream.within(1, 2) as usize];
+    let choose = |&(topic, count): &(u32, &str)| {
+        let partition = stream.below(script.setting(count).unwrap_or(1)) as i32;
+        Place { topic, partition }
+    };
+    topics.iter().map(choose).collect()
 }
 
 fn alter_config(stream: &mut Stream, script: &Script, places: &[Place]) -> Operation {

@@ -1,4 +1,4 @@
-//! Adds transactions to a third of the single-node scripts and half of the cluster scripts.
+//! Adds transactions to a script.
 //!
 //! Transactional producers write to their own topics, which have no retention limit, and another
 //! client reads them. The generator has its own random stream and changes no other client.
@@ -29,33 +29,41 @@ struct Features {
     /// A client writes to the same partitions without transactions.
     mixed: bool,
     rolls: bool,
+    /// Some transactions stay open for most of a second.
+    slow: bool,
+    /// The network's latency.
+    latency: Nanos,
 }
 
 impl Features {
-    fn draw(stream: &mut Stream) -> Features {
+    fn draw(stream: &mut Stream, latency: Nanos) -> Features {
         Features {
-            offsets: stream.coin(),
-            older: stream.coin(),
+            offsets: !stream.one_in(3),
+            older: !stream.one_in(4),
             zombies: stream.coin(),
             pauses: stream.coin(),
             abandons: stream.coin(),
             aborts: stream.coin(),
-            pipelined: stream.coin(),
+            pipelined: !stream.one_in(4),
             short_timeout: stream.coin(),
             random_versions: stream.one_in(3),
             bursts: stream.coin(),
             mixed: stream.coin(),
             rolls: stream.coin(),
+            slow: stream.one_in(3),
+            latency,
         }
     }
 }
 
-/// May add transactional producers and a consumer to a script.
+/// Adds transactional producers and a consumer to a script.
 pub(super) fn add(stream: &mut Stream, script: &mut Script) {
-    if !stream.one_in(if script.is_cluster() { 2 } else { 3 }) {
-        return;
-    }
-    let features = Features::draw(stream);
+    let features = Features::draw(
+        stream,
+        script.weather.latency.least + script.weather.latency.spread,
+    );
+    // A cluster costs more to start, so it gets more work.
+    let scale = 1 + u64::from(script.is_cluster());
     settings(stream, script);
     let topics: Vec<(u32, i32)> = (0..stream.within(1, 2) as u32)
         .map(|nth| (FIRST + nth, stream.within(1, 3) as i32))
@@ -79,7 +87,7 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     let creations = topics.iter();
     let creations = creations.map(|topic| (0, create(stream, &features, *topic)));
     let mut creations: Vec<(Nanos, Operation)> = creations.collect();
-    for id in 1..=stream.within(1, 3) as u32 {
+    for id in 1..=stream.within(1, 2 + scale) as u32 {
         let many = if features.zombies && stream.coin() {
             2
         } else {
@@ -92,7 +100,12 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
         for _ in 0..many {
             let older = features.older && stream.coin();
             let mut ops = std::mem::take(&mut creations);
-            for at in times(stream, &features, horizon) {
+            // A short-lived producer changes its id, so partitions keep meeting new producer ids.
+            let is_short_lived = stream.coin();
+            let (mut id, mut times) = (id, times(stream, &features, horizon, scale));
+            times.sort_unstable();
+            for at in times {
+                id += 10 * u32::from(is_short_lived && stream.coin());
                 ops.push((
                     at,
                     transact(stream, &features, id, older, timeout_ms, &places),
@@ -101,7 +114,7 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
             add(stream, ops);
         }
     }
-    let reads = times(stream, &features, horizon);
+    let reads = times(stream, &features, horizon, 1);
     let reads = reads
         .into_iter()
         .map(|at| (at, read_or_write(stream, &features, &places)));
@@ -192,11 +205,11 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
 }
 
 /// Generates start times, either uniformly or in one burst.
-fn times(stream: &mut Stream, features: &Features, horizon: Nanos) -> Vec<Nanos> {
+fn times(stream: &mut Stream, features: &Features, horizon: Nanos, scale: u64) -> Vec<Nanos> {
     let begin = (horizon / 10).min(300 * MS);
     let end = horizon - horizon / 20;
     let start = stream.within(begin, end);
-    let many = stream.size(4, 60);
+    let many = stream.size(4 * scale, 60);
     let times = (0..many).map(|_| match features.bursts {
         true => (start + stream.below(SECOND)).min(end),
         false => stream.within(begin, end),
@@ -232,6 +245,12 @@ fn transact(
         pause: match pauses {
             true => stream.size(1, 2 * timeout_ms) * MS,
             false => 0,
+        },
+        // The next write often leaves while the response to the previous one is on its way.
+        linger: match stream.below(4) {
+            0 => 0,
+            1 if features.slow => stream.size(10 * MS, 300 * MS),
+            _ => stream.size(features.latency / 2, 4 * features.latency),
         },
         end: match stream.below(8) {
             0 if features.abandons => None,

@@ -36,19 +36,25 @@ impl World {
     /// Passes the traffic between nodes to the triggers and the oracles.
     pub(super) fn observe_rpcs(&mut self) {
         for rpc in self.around.net.take_rpcs() {
+            let towards = |target| Occasion {
+                source: rpc.from,
+                target,
+                link: Some(rpc.link),
+            };
             if let RpcEvent::Request(key) = rpc.event {
-                let occasion = Occasion {
-                    source: rpc.from,
-                    target: rpc.to,
-                    link: Some(rpc.link),
-                };
-                self.trigger(Trigger::Request(key.code()), occasion);
+                self.trigger(Trigger::Request(key.code()), towards(rpc.to));
                 self.lines.say(self.now, Lane::Node(rpc.from), || {
                     format!("sends {key} to node {}", rpc.to)
                 });
-            } else {
-                self.tell(Lane::Node(rpc.from), rpc.from, &Seen::Rpc(&rpc));
+                continue;
             }
+            if let RpcEvent::IsrProposed(basis, members) = &rpc.event
+                && let Some(current) = self.observer.assignment(basis.partition)
+                && let Some((new, _)) = members.iter().find(|(id, _)| !current.isr.contains(id))
+            {
+                self.trigger(Trigger::IsrProposal, towards(*new));
+            }
+            self.tell(Lane::Node(rpc.from), rpc.from, &Seen::Rpc(&rpc));
         }
     }
 
@@ -101,6 +107,7 @@ impl World {
             };
         let (candidates, nth) = match aim {
             Aim::All => return self.script.topology.ids().collect(),
+            Aim::Voters => return self.script.topology.controllers().collect(),
             Aim::Node(id) => (
                 self.script.topology.ids().filter(|it| it.0 == id).collect(),
                 0,

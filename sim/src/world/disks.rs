@@ -8,13 +8,15 @@
 use ottla_broker::clean_shutdown;
 use ottla_machine::NodeId;
 use ottla_media::Media;
+use ottla_metadata::Delta;
+use ottla_protocol::Uuid;
 
 use super::World;
 use super::process::Crash;
 use crate::agenda::Over;
 use crate::atlas::{Entry, Slow};
-use crate::history::{Death, Seen};
-use crate::observer::{Assignment, Guarantee, LogCursor, Loss, Requirement};
+use crate::history::{Death, Partition, Seen};
+use crate::observer::{Assignment, Guarantee, LogCursor, Loss, MetadataCommit, Requirement};
 use crate::script::{ConfigResource, Damage, Fault, Operation, SECOND, Script, Target};
 use crate::topology::index;
 use crate::trace::Lane;
@@ -39,6 +41,10 @@ impl World {
             Fault::DiskStall { lasts } => {
                 self.late(id, Slow::Disk, lasts);
                 self.around.node(id).stalled = self.end_of(lasts);
+            }
+            Fault::SlowReads { lasts } => {
+                self.late(id, Slow::Disk, lasts);
+                self.around.node(id).slow_reads = self.end_of(lasts);
             }
             Fault::DiskFull { lasts } => {
                 let until = self.end_of(lasts);
@@ -212,6 +218,30 @@ impl World {
         }
     }
 
+    /// Stops checking committed data if the ELR is cleared for a valid reason, and only replicas
+    /// that have lost data remain. The reasons are a change of `min.insync.replicas` (KIP-966), and
+    /// a broker that crashed before it had stored its new epoch.
+    pub(super) fn check_cleared_elr(&mut self, commit: &MetadataCommit) {
+        let has_lost = |id: &NodeId| self.observer.losses[index(*id)].is_some();
+        let is_exposed = |(partition, _, it): (Partition, _, &Assignment)| {
+            let before = commit
+                .before
+                .partition(Uuid(partition.topic), partition.index);
+            before.is_some_and(|it| !it.elr.is_empty())
+                && it.elr.is_empty()
+                && it.isr.iter().all(has_lost)
+        };
+        if self.observer.losses.iter().all(Option::is_none) {
+            return;
+        }
+        let delta = Delta::between(&commit.before, &commit.after);
+        let is_unclean = |id: &NodeId| !has_lost(id) && !self.claims_everything(*id);
+        let has_reason = !delta.configs.is_empty() || delta.brokers.iter().any(is_unclean);
+        if has_reason && self.observer.assignments().any(is_exposed) {
+            self.stop_observing();
+        }
+    }
+
     /// Crashes a node, unless the cluster cannot tolerate the possible loss of its unsynced data.
     pub(super) fn crash_if_tolerated(&mut self, id: NodeId, crash: Crash, effects: Option<u32>) {
         let has_lost_data = self
@@ -323,10 +353,12 @@ impl World {
                 continue;
             };
             let view = self.view(id);
-            let is_in_sync = self
-                .observer
-                .assignments()
-                .all(|(.., it)| !it.replicas.contains(&id) || it.isr.contains(&id));
+            // A leader may not have opened its log yet.
+            let is_in_sync = self.observer.assignments().all(|(partition, _, it)| {
+                let has_opened =
+                    it.leader != id || self.observer.has_led_since(id, partition, self.now);
+                !it.replicas.contains(&id) || it.isr.contains(&id) && has_opened
+            });
             let directory = on_disk::directory_id(view.media);
             let mut voters = self.observer.metadata.voters.iter();
             let is_voter =

@@ -199,6 +199,9 @@ impl World {
         }
         for event in &events {
             self.excuse_unclean_election(id, event);
+            if let ClusterEvent::MetadataCommitted(commit) = event {
+                self.check_cleared_elr(commit);
+            }
         }
         if events
             .iter()

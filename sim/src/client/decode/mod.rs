@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
     AlterPartitionReassignmentsResponse, ApiVersionsResponse, CreateTopicsResponse,
     DeleteRecordsResponse, DeleteTopicsResponse, DescribeConfigsResponse, ElectLeadersResponse,
     FetchResponse, IncrementalAlterConfigsResponse, InitProducerIdResponse, ListOffsetsResponse,
-    MetadataResponse, OffsetForLeaderEpochResponse, ProduceResponse,
+    MetadataResponse, OffsetForLeaderEpochResponse, ProduceResponse, UpdateFeaturesResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader};
 
@@ -410,6 +410,9 @@ fn admin(reader: &mut Reader<'_>, version: i16, operation: &Operation) -> Result
         Operation::AlterConfig { .. } => {
             let response = IncrementalAlterConfigsResponse::decode(reader, version)?;
             response.responses.iter().map(|it| it.error_code).collect()
+        }
+        Operation::Upgrade { .. } => {
+            vec![UpdateFeaturesResponse::decode(reader, version)?.error_code]
         }
         _ => vec![ElectLeadersResponse::decode(reader, version)?.error_code],
     };

@@ -80,6 +80,9 @@ impl Task {
         if outside.dice.fires(Chance::Stall, entity, n) {
             lasts += (1 + place.bits(48, 16) % 20) * SECOND;
         }
+        if matches!(what, DiskOp::Read { .. }) {
+            lasts += outside.read_delay(place.bits(48, 6));
+        }
         Task {
             op,
             what,

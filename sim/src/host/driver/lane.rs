@@ -69,6 +69,9 @@ impl Lane {
             0 => 0,
             _ => span.draw(outside.draw, Domain::DiskLatency, place.entity, place.n),
         };
+        if matches!(call, FileCall::Pread { .. }) {
+            lasts += outside.read_delay(place.bits(8, 6));
+        }
         if outside.dice.fires(Chance::Stall, place.entity, place.n) {
             lasts += (1 + place.bits(8, 16) % 20) * SECOND;
         }

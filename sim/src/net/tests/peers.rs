@@ -70,7 +70,7 @@ fn bytes_arrive_in_order_and_each_request_is_observed() {
     let rpcs: Vec<_> = rpcs.map(|rpc| (rpc.from, rpc.to, rpc.event)).collect();
     assert_eq!(
         rpcs,
-        [(NODE, PEER, RpcEvent::Request(ApiKey::Metadata)); 20]
+        vec![(NODE, PEER, RpcEvent::Request(ApiKey::Metadata)); 20]
     );
 }
 

@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_coordinator::partition_of;
 use ottla_protocol::ErrorCode;
 use ottla_record::sequence_after;
 
-use crate::history::{Ask, Batch, Named, Reply, Seen, SentRequest};
+use crate::history::{Ask, Batch, Named, Partition, Reply, Seen, SentRequest};
 use crate::ledger::same;
 use crate::oracle::{Scene, excuses};
 use crate::script::{Fault, MS, Nanos};
-use crate::transactions::{Epoch, TransactionRequest, TransactionResponse};
+use crate::transactions::{self, Epoch, TransactionRequest, TransactionResponse};
 
 /// The errors with which a producer is fenced or its transaction fails.
 const FENCING: [ErrorCode; 5] = [
@@ -41,19 +42,19 @@ struct Session {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Producers {
     sessions: BTreeMap<u32, Session>,
-    /// For each id, when each InitProducerId request was certainly over.
-    inits: BTreeMap<Arc<str>, BTreeMap<u64, Nanos>>,
+    /// For each id, when each InitProducerId request got its response, and whether it succeeded.
+    inits: BTreeMap<Arc<str>, BTreeMap<u64, (Nanos, bool)>>,
     /// The acknowledged batches of each producer and partition: first and next sequence.
     acked: BTreeMap<(Epoch, Arc<str>, i32), BTreeMap<i32, i32>>,
 }
 
 impl Producers {
-    pub(super) fn see(&mut self, seen: &Seen<'_>) {
+    pub(super) fn see(&mut self, now: Nanos, seen: &Seen<'_>) {
         let (Seen::SentRequest(asked) | Seen::Lost(asked) | Seen::Answered(asked, _)) = seen else {
             return;
         };
         if let Ask::Transaction(TransactionRequest::Init { id, timeout_ms, .. }) = &asked.ask {
-            return self.on_init(seen, asked, id, *timeout_ms);
+            return self.on_init(now, seen, asked, id, *timeout_ms);
         }
         let Some(session) = self
             .sessions
@@ -93,15 +94,21 @@ impl Producers {
         }
     }
 
-    fn on_init(&mut self, seen: &Seen<'_>, asked: &SentRequest, id: &Arc<str>, timeout_ms: i32) {
+    fn on_init(
+        &mut self,
+        now: Nanos,
+        seen: &Seen<'_>,
+        asked: &SentRequest,
+        id: &Arc<str>,
+        timeout_ms: i32,
+    ) {
         let inits = self.inits.entry(Arc::clone(id)).or_default();
         let Seen::Answered(_, Reply::Transaction(TransactionResponse::Init { error, .. })) = seen
         else {
-            inits.insert(asked.number, Nanos::MAX);
+            inits.insert(asked.number, (Nanos::MAX, false));
             return;
         };
-        // The client's own requests are sequential. Those of others may overlap with its next one.
-        inits.insert(asked.number, asked.at + 1);
+        inits.insert(asked.number, (now, *error == 0));
         if *error == 0 {
             let (id, init, timeout) = (
                 Arc::clone(id),
@@ -137,9 +144,11 @@ impl Producers {
         }
         let is_init = matches!(asked.ask, Ask::Transaction(TransactionRequest::Init { .. }));
         let mut inits = self.inits.get(&session.id).into_iter().flatten();
-        let is_replaced = inits.any(|(number, over)| {
+        let is_replaced = inits.any(|(number, (ended, succeeded))| {
             let is_own = (number >> 32) as u32 == asked.client;
-            ![session.init.0, asked.number].contains(number) && (*over > session.init.1 || !is_own)
+            // Another client's request may take effect after it has timed out.
+            let is_over = *ended <= session.init.1 && (*succeeded || is_own);
+            ![session.init.0, asked.number].contains(number) && !is_over
         });
         let jumps = scene
             .script
@@ -158,12 +167,15 @@ impl Producers {
             asked.ask,
             Ask::Transaction(TransactionRequest::End { commit: false, .. })
         ) && !session.is_registered;
+        // After a timeout, the coordinator remembers the last epoch until it is reloaded (KIP-360).
+        let may_resume = is_init && !excuses::tenure_ended_since(scene, session.init.1);
+        let has_timed_out = (age >= session.timeout || jumps) && !may_resume;
         let is_explained = is_replaced
             || session.has_lost
-            || age >= session.timeout
-            || jumps
+            || has_timed_out
             || may_expire
-            || aborts_nothing;
+            || aborts_nothing
+            || may_be_stale(scene, asked, &session.id);
         FENCING.contains(&error) && (is_init || is_transactional(&asked.ask)) && is_explained
     }
 
@@ -184,10 +196,33 @@ impl Producers {
         let next = std::iter::successors(Some(0), |sequence| acked?.get(sequence).copied()).last();
         next != Some(of.sequence)
             || session.has_lost
-            || scene.ledger.died_since(session.begun.unwrap_or(0))
-            || !scene.is_from_leader(asked, named)
+            || !scene.has_led_since(asked, named, session.begun.unwrap_or(0))
             || excuses::forgets(scene, &named.topic, named.index, of.id, scene.at)
     }
+}
+
+/// Whether a deposed coordinator may have validated the request. As in Kafka, it rejects requests
+/// from its outdated state until it learns of its successor.
+fn may_be_stale(scene: &Scene<'_>, asked: &SentRequest, id: &str) -> bool {
+    let Some(topic) = scene.observer.image().topic_named(transactions::TOPIC) else {
+        return false;
+    };
+    let index = partition_of(id, topic.partitions.len() as i32);
+    let (current, partition) = (
+        &topic.partitions[index as usize],
+        Partition {
+            topic: topic.id.0,
+            index,
+        },
+    );
+    let known = scene
+        .broker
+        .and_then(|it| it.image().partition(topic.id, index));
+    scene.script.is_cluster()
+        && (known.is_none_or(|it| it.leader != current.leader)
+            || !scene
+                .observer
+                .has_led_since(current.leader, partition, asked.at))
 }
 
 fn is_transactional(ask: &Ask) -> bool {

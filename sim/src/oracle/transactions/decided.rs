@@ -24,9 +24,6 @@ use crate::history::{Ask, Fetched, Named, Partition, Reply, Seen, SentRequest};
 use crate::script::{Fault, MS, Nanos, TimedFault};
 use crate::transactions::{Epoch, Name, TransactionRequest, TransactionResponse};
 
-/// The most last stable offsets to keep.
-const MAX_STABLE_OFFSETS: usize = 20_000;
-
 /// A group, a topic and a partition.
 type Key = (Arc<str>, Arc<str>, i32);
 
@@ -210,9 +207,7 @@ impl Decided {
         let Some(partition) = scene.ledger.sure(named) else {
             return Ok(());
         };
-        if !scene.ledger.is_written_in_transactions(named)
-            || self.stable.len() >= MAX_STABLE_OFFSETS
-        {
+        if !scene.ledger.is_written_in_transactions(named) {
             return Ok(());
         }
         // As in Kafka, a reopened log does not wait for the markers above its high watermark.

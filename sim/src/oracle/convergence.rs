@@ -1,0 +1,105 @@
+//! A replica of a compacted log joins the ISR without any record that was replaced or deleted.
+//!
+//! It would keep such a record forever if compaction had removed the tombstone while the replica
+//! was away. A node that has lost data is exempt, because it may have lost the tombstone itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_machine::NodeId;
+use ottla_media::Media;
+use ottla_record::Batch;
+
+use super::{Oracle, Scene, Verdict, fired};
+use crate::history::{Partition, Seen};
+use crate::observer::{ClusterEvent, LogCursor, StoredBatch};
+use crate::on_disk::{self, DECOMPRESSED_LIMIT};
+
+const NAME: &str = "convergence";
+
+/// The offset of each key's newest record and whether that has a value, by the key's hash.
+type Newest = BTreeMap<u64, (i64, bool)>;
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct Convergence {
+    /// The committed records outside transactions.
+    committed: BTreeMap<Partition, Newest>,
+    exempt: BTreeSet<NodeId>,
+}
+
+impl Oracle for Convergence {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        match seen {
+            Seen::DiskLost => _ = self.exempt.insert(scene.node),
+            Seen::Died { .. } if scene.script.is_lossy() => _ = self.exempt.insert(scene.node),
+            Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
+                let topic = &scene.observer.partitions[partition].topic;
+                if scene.script.is_cluster() && scene.ledger.compacted.contains(topic) {
+                    let plain = batches.iter().filter(|it| !it.header.is_transactional());
+                    let newest = self.committed.entry(*partition).or_default();
+                    plain.for_each(|batch| add(newest, scene.media, batch));
+                }
+            }
+            Seen::Cluster(ClusterEvent::PartitionChanged {
+                partition,
+                before: Some(before),
+                after,
+            }) => {
+                let is_admitted =
+                    |id: &&NodeId| !before.isr.contains(id) && !self.exempt.contains(id);
+                let mut admitted = after.isr.iter().filter(is_admitted);
+                return admitted.try_for_each(|id| self.check(scene, *id, *partition));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Convergence {
+    fn check(&self, scene: &Scene<'_>, node: NodeId, partition: Partition) -> Verdict {
+        let truth = scene
+            .observer
+            .partitions
+            .get(&partition)
+            .filter(|it| !it.unclean);
+        let (Some(truth), Some(committed)) = (truth, self.committed.get(&partition)) else {
+            return Ok(());
+        };
+        let (media, dir, mut own) = (scene.view(node).media, &truth.log.dir, Newest::new());
+        for batch in LogCursor::default().read(media, dir, truth.log.end()) {
+            add(&mut own, media, &batch);
+        }
+        for (key, (offset, has_value)) in own {
+            if let Some((newer, _)) = committed.get(&key)
+                && has_value
+                && (truth.highest_start..*newer).contains(&offset)
+            {
+                return fired(
+                    NAME,
+                    format!(
+                        "{dir}: node {node} has record {offset}, but not {newer}, which replaced it"
+                    ),
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+fn add(newest: &mut Newest, media: &Media, stored: &StoredBatch) {
+    let bytes = stored.bytes(media);
+    let records = Batch::parse(&bytes)
+        .ok()
+        .and_then(|it| it.records(DECOMPRESSED_LIMIT).ok());
+    for record in records.iter().flat_map(|it| it.iter().flatten()) {
+        if let Some(key) = record.key.filter(|_| !stored.header.is_control()) {
+            let entry = (stored.header.offset_of(&record), record.value.is_some());
+            newest.insert(on_disk::hash(key), entry);
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! An ISR grows only as its leader has proposed (KIP-497, KIP-903).
+//!
+//! - The controller admits a replica only for a proposal that is based on the current leader epoch
+//!   and partition epoch, and that names the replica's current broker epoch.
+//! - Until it gets a response, a leader repeats its proposal unchanged. A newer broker epoch would
+//!   vouch for a process that has not caught up.
+//!
+//! A leader on the active controller's node sends no request, so its proposals are not checked.
+
+use std::collections::BTreeMap;
+
+use ottla_machine::NodeId;
+use ottla_metadata::Image;
+
+use super::{Oracle, Scene, Verdict, fired};
+use crate::history::{Partition, Seen};
+use crate::net::{IsrBasis, RpcEvent};
+use crate::observer::{Assignment, ClusterEvent};
+
+const NAME: &str = "isr-changes";
+
+/// The members of a proposed ISR, with their broker epochs.
+type Members = Vec<(NodeId, i64)>;
+
+/// See the module documentation.
+#[derive(Clone, Default)]
+pub struct IsrChanges {
+    /// The members of all proposals.
+    proposed: BTreeMap<IsrBasis, Members>,
+    /// Each leader's proposals since its last response.
+    unanswered: BTreeMap<(NodeId, IsrBasis), Members>,
+    /// The active controller of each epoch.
+    controllers: BTreeMap<i32, NodeId>,
+    /// The batch that is being checked: its epoch, and the image after it.
+    batch: (i32, Image),
+}
+
+impl Oracle for IsrChanges {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        let node = scene.node;
+        match seen {
+            Seen::Rpc(rpc) => match &rpc.event {
+                RpcEvent::IsrProposed(basis, members) => {
+                    self.proposed.entry(*basis).or_default().extend(members);
+                    let earlier = self.unanswered.insert((node, *basis), members.clone());
+                    if let Some(earlier) = earlier.filter(|it| it != members) {
+                        let name = scene.name(basis.partition);
+                        return fired(
+                            NAME,
+                            format!("{name}: {earlier:?} was retried as {members:?}"),
+                        );
+                    }
+                }
+                RpcEvent::IsrDecided => self.forget(node),
+                _ => {}
+            },
+            Seen::Died { .. } => self.forget(node),
+            Seen::Cluster(ClusterEvent::Elected { epoch, .. }) => {
+                self.controllers.insert(*epoch, node);
+                self.forget(node);
+            }
+            Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) => {
+                self.batch = (commit.epoch, commit.after.clone());
+            }
+            Seen::Cluster(ClusterEvent::PartitionChanged {
+                partition,
+                before: Some(before),
+                after,
+            }) => return self.check_admissions(scene, *partition, before, after),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl IsrChanges {
+    fn forget(&mut self, node: NodeId) {
+        self.unanswered.retain(|(leader, _), _| *leader != node);
+    }
+
+    fn check_admissions(
+        &self,
+        scene: &Scene<'_>,
+        partition: Partition,
+        before: &Assignment,
+        after: &Assignment,
+    ) -> Verdict {
+        let (epoch, image) = &self.batch;
+        let is_remote = self
+            .controllers
+            .get(epoch)
+            .is_some_and(|it| *it != before.leader);
+        // A batch may change a partition twice, and the state in between is not observed.
+        if !is_remote || after.partition_epoch - 1 != before.partition_epoch {
+            return Ok(());
+        }
+        let basis = IsrBasis {
+            partition,
+            leader_epoch: before.leader_epoch.0,
+            partition_epoch: before.partition_epoch,
+        };
+        let proposed = self.proposed.get(&basis).map_or(&[][..], Vec::as_slice);
+        // An election from outside the ISR admits the new leader.
+        let is_admitted = |id: &&NodeId| !before.isr.contains(id) && **id != after.leader;
+        for id in after.isr.iter().filter(is_admitted) {
+            let member = (*id, image.broker(*id).map_or(-1, |it| it.epoch));
+            if !proposed.contains(&member) {
+                let name = scene.name(partition);
+                return fired(
+                    NAME,
+                    format!(
+                        "{name}: {member:?} joined the ISR, but its leader proposed {proposed:?}"
+                    ),
+                );
+            }
+        }
+        Ok(())
+    }
+}
