@@ -91,6 +91,9 @@ impl Quorum {
         let rejected = own + ballot.votes.len() - granted;
         let over = ballot.until <= now.mono;
         if granted >= majority {
+            // A won election cannot time out, and an expired deadline would cause a busy loop.
+            let timeout_ms = self.raft.settings.election_timeout_ms.max(1);
+            ballot.until = now.mono.after_ms(timeout_ms);
             if pre_vote {
                 self.become_candidate(now, fx);
                 return self.poll_role(now, fx, out);
