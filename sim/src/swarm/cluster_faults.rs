@@ -99,6 +99,9 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
     } else if script.topology.exceeds_tolerance {
         kinds.extend([Kind::Wipe, Kind::Unmount]);
     }
+    if focus == Focus::Metadata && kinds.contains(&Kind::Wipe) {
+        kinds.push(Kind::Wipe);
+    }
     if profile == Profile::Calm || kinds.is_empty() {
         return;
     }
@@ -111,7 +114,9 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
         nodes: script.topology.nodes.len() as u64,
         faults: Vec::new(),
     };
-    for _ in 0..generator.stream.size(2, 16) {
+    // A cluster that is down most of the time makes few decisions.
+    let most = (2 + 2 * script.horizon / longest).min(16);
+    for _ in 0..generator.stream.size(2, most) {
         let earliest = if generator.stream.one_in(16) {
             0
         } else {
@@ -120,7 +125,7 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
         let at = generator.stream.within(earliest, script.horizon);
         generator.episode(at);
     }
-    generator.background(script.horizon);
+    generator.background(script);
     if loses_quorum {
         generator.lose_quorum(script.horizon);
     }
@@ -136,7 +141,7 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
 
 /// Thins out the faults that were generated for one node, and aims them at all.
 fn spread(stream: &mut Stream, script: &mut Script) {
-    let (rate, nodes) = (stream.size(2, 16), script.topology.nodes.len() as u64);
+    let (rate, nodes) = (stream.size(4, 32), script.topology.nodes.len() as u64);
     script.faults.retain(|fault| match &fault.what {
         Fault::Visit { .. } | Fault::Wipe => false,
         // `LoseReplica` corrupts records, and expects the cluster to repair them.
@@ -211,7 +216,7 @@ impl Generator<'_> {
         let trigger = match (self.stream.below(12), self.focus) {
             (0, _) => Some(Trigger::LeaderChange),
             (1, _) => Some(Trigger::IsrChange),
-            (2, _) | (3, Focus::Metadata) => Some(Trigger::Election),
+            (2, _) | (4, Focus::Metadata) => Some(Trigger::Election),
             (3, _) | (4 | 5, Focus::Replication) => Some(Trigger::IsrProposal),
             (6, _) => Some(Trigger::Start),
             (4..=8, _) => Some(self.request()),
@@ -223,24 +228,32 @@ impl Generator<'_> {
             self.push(kind, at, None);
         }
         let has_link = matches!(trigger, Some(Trigger::Request(_) | Trigger::IsrProposal));
-        let mut delay = 0;
-        for nth in 0..self.stream.within(1 + u64::from(has_link), 4) {
+        // Some episodes hit the voters or the followers one after another.
+        let (mut delay, first) = (0, self.stream.below(1_000) as u32);
+        let rolls = trigger.is_none() && self.stream.coin();
+        for nth in 0..self.stream.within(1 + u64::from(has_link || rolls), 4) {
             let kind = match nth == 0 && has_link && !self.stream.one_in(3) {
                 true => *self
                     .stream
                     .pick(&[Kind::StallPeers, Kind::StallPeers, Kind::BreakPeers]),
                 false => *self.stream.pick(&self.kinds),
             };
+            let aim = match self.focus {
+                Focus::Metadata => Aim::Standby(first + nth as u32),
+                _ => Aim::Follower(first + nth as u32),
+            };
             match trigger {
-                Some(trigger) => self.push(kind, at, Some((trigger, delay))),
-                None => self.push(kind, at + delay, None),
+                Some(trigger) => _ = self.push(kind, at, Some((trigger, delay))),
+                None if rolls => self.push(kind, at + delay, None).aim = aim,
+                None => _ = self.push(kind, at + delay, None),
             }
             delay += self.stream.size(10_000, 2 * SECOND);
         }
     }
 
     /// Adds the faults that are not part of an episode.
-    fn background(&mut self, horizon: Nanos) {
+    fn background(&mut self, script: &Script) {
+        let horizon = script.horizon;
         if self.kinds.contains(&Kind::Restore) {
             for _ in 0..self.stream.within(1, 3) {
                 let at = self.stream.within(STARTUP / 2, horizon / 2);
@@ -248,11 +261,10 @@ impl Generator<'_> {
             }
         }
         // The other faults hit a cluster that is already degraded.
-        if self.stream.one_in(3) {
-            let (at, aim) = (
-                self.stream.within(STARTUP, horizon),
-                self.aim(Kind::Pause, false),
-            );
+        if self.nodes > 2 && self.stream.one_in(3) {
+            let first = 1 + u64::from(script.topology.controllers().count() == 1);
+            let aim = Aim::Node(self.stream.within(first, self.nodes) as i32);
+            let at = self.stream.within(STARTUP, horizon);
             self.add(at, aim, Fault::Kill { effects: None }).down =
                 self.stream.size(4 * SECOND, horizon);
         }
@@ -311,16 +323,20 @@ impl Generator<'_> {
         })
     }
 
-    fn push(&mut self, kind: Kind, at: Nanos, after: Option<(Trigger, Nanos)>) {
+    fn push(&mut self, kind: Kind, at: Nanos, after: Option<(Trigger, Nanos)>) -> &mut TimedFault {
         let (what, aim) = (self.fault(kind), self.aim(kind, after.is_some()));
-        let down = if self.stream.coin() { 0 } else { self.lasts() };
-        self.faults.push(TimedFault {
+        let down = match self.stream.below(3) {
+            0 => 0,
+            1 => self.stream.size(10 * MS, 500 * MS),
+            _ => self.lasts(),
+        };
+        self.faults.push_mut(TimedFault {
             at,
             after,
             aim,
             down,
             what,
-        });
+        })
     }
 
     /// A request between nodes, usually one of the subsystem in focus.
@@ -373,7 +389,7 @@ impl Generator<'_> {
 
     fn aim(&mut self, kind: Kind, is_triggered: bool) -> Aim {
         let nth = self.stream.below(1_000) as u32;
-        match self.stream.below(if is_triggered { 24 } else { 10 }) {
+        match self.stream.below(if is_triggered { 32 } else { 10 }) {
             0 if matches!(kind, Kind::Kill | Kind::PowerCut | Kind::Stop | Kind::Wipe) => Aim::All,
             0..=2 => Aim::Node(self.stream.within(1, self.nodes) as i32),
             3 => Aim::Controller,
@@ -382,7 +398,7 @@ impl Generator<'_> {
             7 => Aim::Follower(nth),
             8 => Aim::Coordinator(nth),
             9 | 10 => Aim::OutOfSync(nth),
-            11..=16 => Aim::Source,
+            11..=19 => Aim::Source,
             _ => Aim::Target,
         }
     }
@@ -418,7 +434,7 @@ impl Generator<'_> {
                 lasts,
             },
             Kind::StallPeers => Fault::StallPeers {
-                lasts: stream.size(200 * MS, 40 * SECOND),
+                lasts: stream.size(SECOND, 40 * SECOND),
             },
             Kind::BreakPeers => Fault::BreakPeers {
                 how: faults::break_how(stream),

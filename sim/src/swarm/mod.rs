@@ -103,6 +103,7 @@ pub fn script(seed: u64, profile: Profile) -> Script {
         // With the production limits, one read from memory loads all of a small log.
         script.limits = Some(seed);
     }
+    script.aged |= focus == Focus::Transactions && stream(23).one_in(4);
     add_clients(draw, focus, &mut script);
     add_faults(draw, profile, &mut script);
     if script.is_cluster() {

@@ -44,11 +44,17 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
         let count = stream.size(1, 10) * u64::from(elects);
         repeat(stream, count, &|_| Operation::ElectLeaders);
         let count = stream.size(1, 30) * u64::from(moves && !places.is_empty());
-        repeat(stream, count, &|stream| reassign(stream, script, &places));
+        repeat(stream, count, &|stream| {
+            reassign(stream, script, &places, 0)
+        });
     }
     if focus == Focus::Coordinators {
         let (count, hot) = (stream.size(16, 100), internal_partitions(stream, script));
-        repeat(stream, count, &|stream| reassign(stream, script, &hot));
+        // A coordinator whose broker stays a replica reloads in a new epoch each time.
+        let fixed = usize::from(!stream.one_in(3));
+        repeat(stream, count, &|stream| {
+            reassign(stream, script, &hot, fixed)
+        });
     }
     if script.is_cluster() && matches!(focus, Focus::Everything | Focus::Replication) {
         let load = steady_load(stream, script.horizon, &places);
@@ -106,12 +112,13 @@ fn alter_config(stream: &mut Stream, script: &Script, places: &[Place]) -> Opera
     }
 }
 
-fn reassign(stream: &mut Stream, script: &Script, places: &[Place]) -> Operation {
+/// Moves a partition to the first `fixed` brokers and some others, or cancels its move.
+fn reassign(stream: &mut Stream, script: &Script, places: &[Place], fixed: usize) -> Operation {
     let mut replicas: Vec<i32> = script.topology.brokers().map(|id| id.0).collect();
-    for last in (1..replicas.len()).rev() {
-        replicas.swap(last, stream.within(0, last as u64) as usize);
+    for last in (fixed..replicas.len()).rev() {
+        replicas.swap(last, stream.within(fixed as u64, last as u64) as usize);
     }
-    replicas.truncate(*stream.pick(&[0, 2, 2, 3, 3, 3]));
+    replicas.truncate(*stream.pick(&[0, 2, 2, 2, 3, 3, 3]));
     Operation::Reassign {
         place: *stream.pick(places),
         replicas,

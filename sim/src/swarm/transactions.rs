@@ -63,7 +63,8 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
         script.weather.latency.least + script.weather.latency.spread,
     );
     // A cluster costs more to start, so it gets more work.
-    let scale = 1 + u64::from(script.is_cluster());
+    let is_cluster = script.is_cluster();
+    let scale = 1 + u64::from(is_cluster);
     settings(stream, script);
     let topics: Vec<(u32, i32)> = (0..stream.within(1, 2) as u32)
         .map(|nth| (FIRST + nth, stream.within(1, 3) as i32))
@@ -103,6 +104,8 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
             // A short-lived producer changes its id, so partitions keep meeting new producer ids.
             let is_short_lived = stream.coin();
             let (mut id, mut times) = (id, times(stream, &features, horizon, scale));
+            // The internal topics are then created before the faults of a cluster start.
+            times.extend(is_cluster.then_some(0));
             times.sort_unstable();
             for at in times {
                 id += 10 * u32::from(is_short_lived && stream.coin());
