@@ -309,9 +309,14 @@ impl ClassicGroup {
             }
         }
         sometimes!(turn.fx, "a static member rejoined a stable group");
+        // The log has an older id for a static member if the record of its last rejoin was rejected.
         let assignment = |of: &str| {
-            let of = if *of == *id { &**old_id } else { of };
-            let member = stored.and_then(|it| it.member(of));
+            let instance = self.members.get(of).and_then(|it| it.instance.as_ref());
+            let mut members = stored.into_iter().flat_map(|it| &it.members);
+            let member = members.find(|it| match instance {
+                Some(_) => it.instance.as_ref() == instance,
+                None => *it.id == *of,
+            });
             member.map(|it| it.assignment.clone()).unwrap_or_default()
         };
         let metadata = self.metadata(assignment);
