@@ -131,7 +131,7 @@ fn retire(
         leave(draft, ctx, old.id, false);
         fence(draft, old.id, old.epoch);
     }
-    let clean = [old.epoch, old.served_epoch].contains(&new.previous_epoch);
+    let clean = (old.served_epoch..=old.epoch).contains(&new.previous_epoch);
     plant!(ctx.view.switch, "unclean-broker-stays-eligible" => let clean = true);
     if !clean {
         leave(draft, ctx, old.id, true);
