@@ -126,6 +126,10 @@ pub struct Ledger {
     is_cluster: bool,
     /// When a process last ended in a way that may have lost unsynced data.
     pub lossy: Option<Nanos>,
+    /// Whether a replica in a cluster may have gone back to an earlier state.
+    pub rolled_back: bool,
+    /// Whether the nodes acknowledge records that are not synced.
+    is_lossy: bool,
     /// All batches that were sent.
     pub sent: BTreeMap<BatchId, Sent>,
     /// The batches of open or aborted transactions.
@@ -174,6 +178,7 @@ impl Ledger {
     pub fn new(script: &Script) -> Ledger {
         let mut ledger = Ledger {
             is_cluster: script.is_cluster(),
+            is_lossy: script.is_lossy(),
             ..Ledger::default()
         };
         let setting = |name: &str| script.settings.get(name).map(String::as_str);
@@ -320,6 +325,7 @@ impl Ledger {
             Seen::Answered(asked, reply) => self.answered(at, asked, reply, atlas),
             Seen::Died { how, .. } => self.died(at, how, atlas, media),
             Seen::Cluster(event) if self.is_cluster => self.on_cluster(at, event),
+            Seen::DiskLost => self.rolled_back |= on_disk::directory_id(media).is_some(),
             Seen::Started { .. } => self.started(at, atlas, media),
             Seen::Visited { left } => left.iter().for_each(|left| self.visited(at, left)),
             _ => {}
@@ -607,6 +613,7 @@ impl Ledger {
             book.told.push((at, 0, book.high_watermark));
         }
         let lossy = *how == Death::PowerCut || atlas.failed_in_last_life();
+        self.rolled_back |= lossy && self.is_lossy && self.is_cluster;
         if !lossy || self.is_cluster {
             return;
         }

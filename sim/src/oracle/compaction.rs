@@ -110,7 +110,10 @@ impl Compaction {
                 let newest = scene.ledger.newest_of(&sent.topic, sent.index, hash);
                 let found = there.get(&hash).map(|(at, _)| *at);
                 let what = match found {
-                    Some(found) if found < offset => "an older record of its key remains",
+                    // A replica that went back may have missed a tombstone that has expired since.
+                    Some(found) if found < offset && !scene.ledger.rolled_back => {
+                        "an older record of its key remains"
+                    }
                     // If there is a later record, compaction may have removed that too.
                     None if newest == Some(offset) && !key.tombstone => {
                         "no record of its key remains"

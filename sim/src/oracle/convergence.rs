@@ -1,9 +1,9 @@
 //! A replica of a compacted log joins the ISR without any record that was replaced or deleted.
 //!
 //! It would keep such a record forever if compaction had removed the tombstone while the replica
-//! was away. A node that has lost data is exempt, because it may have lost the tombstone itself.
+//! was away. The rule ends once a replica is rolled back, because that may undo a tombstone too.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use ottla_machine::NodeId;
 use ottla_media::Media;
@@ -24,7 +24,6 @@ type Newest = BTreeMap<u64, (i64, bool)>;
 pub struct Convergence {
     /// The committed records outside transactions.
     committed: BTreeMap<Partition, Newest>,
-    exempt: BTreeSet<NodeId>,
 }
 
 impl Oracle for Convergence {
@@ -34,8 +33,7 @@ impl Oracle for Convergence {
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::DiskLost => _ = self.exempt.insert(scene.node),
-            Seen::Died { .. } if scene.script.is_lossy() => _ = self.exempt.insert(scene.node),
+            _ if scene.ledger.rolled_back => {}
             Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
                 let topic = &scene.observer.partitions[partition].topic;
                 if scene.script.is_cluster() && scene.ledger.compacted.contains(topic) {
@@ -49,9 +47,7 @@ impl Oracle for Convergence {
                 before: Some(before),
                 after,
             }) => {
-                let is_admitted =
-                    |id: &&NodeId| !before.isr.contains(id) && !self.exempt.contains(id);
-                let mut admitted = after.isr.iter().filter(is_admitted);
+                let mut admitted = after.isr.iter().filter(|id| !before.isr.contains(id));
                 return admitted.try_for_each(|id| self.check(scene, *id, *partition));
             }
             _ => {}

@@ -142,7 +142,8 @@ fn check_offset(
     let Some(book) = scene.ledger.books.get(&partition) else {
         return Ok(());
     };
-    if base < 0 {
+    // After an unclean election, the new leader assigns offsets again.
+    if base < 0 || scene.script.is_cluster() && scene.atlas.damaged_from(partition).is_some() {
         return Ok(());
     }
     if let Some(acked) = book.acked.get(&base)

@@ -191,9 +191,12 @@ pub(super) fn differs(held: &Image, replayed: &Image) -> Verdict {
     let configs = |image: &Image| format!("{:?}", image.configs().collect::<Vec<_>>());
     let (mine, theirs) = (topics(held), topics(replayed));
     if mine != theirs {
-        let odd = mine.iter().find(|topic| !theirs.contains(topic));
-        let odd = odd.or_else(|| theirs.iter().find(|topic| !mine.contains(topic)));
-        return fired(NAME, format!("memory and log differ in {odd:?}"));
+        let own = mine.iter().find(|topic| !theirs.contains(topic));
+        let other = theirs.iter().find(|topic| !mine.contains(topic));
+        return fired(
+            NAME,
+            format!("memory and log differ: {own:?} and {other:?}"),
+        );
     }
     if brokers(held) != brokers(replayed) {
         return fired(
@@ -311,7 +314,7 @@ mod tests {
         let other =
             on_disk::file(&bare, &path(other.expect("a snapshot"))).expect("the snapshot exists");
         put(&mut rig.media, &path(&snapshots[1]), &other);
-        fires(rig.sweep(Some(&broker)), "differ in");
+        fires(rig.sweep(Some(&broker)), "memory and log differ");
         put(
             &mut rig.media,
             &path(&snapshots[1]),

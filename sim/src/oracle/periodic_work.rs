@@ -61,6 +61,10 @@ impl Oracle for PeriodicWork {
         let Some(broker) = scene.broker else {
             return Ok(());
         };
+        // A cluster is idle only briefly, so a stalled disk operation may outlast that.
+        if scene.script.is_cluster() && scene.at - rest.lasted < super::excuses::stalled(scene) {
+            return Ok(());
+        }
         let statics = node_config::settings(scene.script, scene.node);
         let durable = scene.media.durable_image();
         let durable = scene.logs(&durable);

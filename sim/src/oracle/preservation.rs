@@ -43,7 +43,12 @@ impl Oracle for Preservation {
                 }
                 self.topics.retain(|(node, ..)| *node != scene.node);
                 let kept = self.kept.get_or_insert_with(|| inventory(scene));
-                kept.retain(|(node, _), _| *node != scene.node);
+                // If the loss is undetectable, the node may lead, and its followers must truncate.
+                let is_silent =
+                    scene.observer.losses[index(scene.node)].is_some_and(|it| it.is_silent);
+                kept.retain(|(node, partition), _| {
+                    *node != scene.node && !(is_silent && partition.is_some())
+                });
                 Ok(())
             }
             Seen::Died { .. } => self.sweep(scene),

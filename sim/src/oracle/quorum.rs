@@ -6,22 +6,26 @@
 //! - The voters change one at a time, and a removal leaves a live majority.
 //! - An epoch has one leader, which has the votes of a majority in that epoch and every record
 //!   committed in earlier epochs.
-//! - A committed batch is durable on a majority of the voters.
+//! - A committed batch is durable on a majority of the voters. A leader commits batches of earlier
+//!   epochs only together with one of its own.
+//! - A leader resigns if it cannot reach a majority.
 //! - Below its high watermark, every node's log consists of the committed batches.
 //! - No node sends an API version that its peer has not offered, or forwards an invalid config.
 
 use std::collections::BTreeMap;
 
 use ottla_machine::NodeId;
-use ottla_media::Media;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::atlas::Entry;
 use crate::history::Seen;
 use crate::net::{Rpc, RpcEvent, Vote};
-use crate::observer::{ClusterEvent, LogCursor, ReplicaState, Requirement, Voters, snapshot_end};
+use crate::observer::{
+    ClusterEvent, LogCursor, MetadataCommit, NodeView, ReplicaState, Requirement, StoredBatch,
+    Voters, snapshot_end,
+};
 use crate::on_disk::{self, METADATA_DIR};
-use crate::script::Nanos;
+use crate::script::{MS, Nanos, SECOND};
 use crate::topology::{MAX_NODES, index};
 
 const NAME: &str = "quorum";
@@ -56,6 +60,7 @@ impl Oracle for Quorum {
                 return self.on_elected(scene, *epoch);
             }
             Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) => {
+                check_commit_epoch(scene, commit)?;
                 return self.on_commit(scene, commit.end);
             }
             Seen::Started { .. } => self.matching[node] = LogCursor::default(),
@@ -67,8 +72,12 @@ impl Oracle for Quorum {
                 self.emptied[node] =
                     is_empty.then(|| (scene.at, scene.observer.metadata.log.end()));
             }
-            Seen::Tick if scene.script.topology.dynamic_quorum => {
-                return self.check_voter_change(scene);
+            Seen::Tick => {
+                self.check_voter_change(scene)?;
+                return scene
+                    .nodes
+                    .iter()
+                    .try_for_each(|it| check_resigned(scene, it));
             }
             _ => {}
         }
@@ -123,7 +132,13 @@ impl Quorum {
                     return Ok(());
                 }
                 self.vote(to, epoch, from)?;
-                check_candidate(scene, rpc, vote)?;
+                let mut rivals = self
+                    .received
+                    .keys()
+                    .filter(|(id, it)| *it == epoch && *id != from);
+                if rivals.next().is_none() && !self.leaders.contains_key(&epoch) {
+                    check_candidate(scene, rpc, vote)?;
+                }
                 match has_synced_vote(scene, to, epoch) {
                     true => Ok(()),
                     false => fired(
@@ -255,19 +270,18 @@ impl Quorum {
 /// Compares the candidate's log with the voter's, unless a leader may have changed that since.
 fn check_candidate(scene: &Scene<'_>, rpc: &Rpc, vote: Vote) -> Verdict {
     let (voter, candidate) = (scene.view(rpc.to), rpc.from);
-    let state = quorum_state(voter.media);
-    if state("leaderEpoch") != i64::from(vote.epoch) || state("leaderId") >= 0 {
+    let Some(view) = voter
+        .broker
+        .and_then(|it| it.metadata_log())
+        .filter(|it| it.epoch.0 == vote.epoch)
+    else {
         return Ok(());
-    }
+    };
     let mut cursor = LogCursor::default();
     cursor.offset = vote.log_end.1.min(scene.observer.metadata.log.end());
     let last = cursor.read(voter.media, METADATA_DIR, i64::MAX).pop();
     let own = last.map(|it| (it.header.partition_leader_epoch, it.header.next_offset()));
-    let end = voter
-        .broker
-        .and_then(|it| it.metadata_log())
-        .map(|it| it.assigned.0);
-    match own.filter(|own| Some(own.1) == end && *own > vote.log_end) {
+    match own.filter(|own| own.1 == view.assigned.0 && own.0 < vote.epoch && *own > vote.log_end) {
         Some(own) => fired(
             NAME,
             format!(
@@ -279,19 +293,67 @@ fn check_candidate(scene: &Scene<'_>, rpc: &Rpc, vote: Vote) -> Verdict {
     }
 }
 
-/// The integer fields of a disk's `quorum-state`.
-fn quorum_state(disk: &Media) -> impl Fn(&str) -> i64 + use<> {
-    let text = on_disk::file(disk, &format!("{METADATA_DIR}/quorum-state")).unwrap_or_default();
-    let state: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
-    move |name| state[name].as_i64().unwrap_or(-1)
+/// Checks that a leader that has started its epoch does not commit only earlier batches.
+fn check_commit_epoch(scene: &Scene<'_>, commit: &MetadataCommit) -> Verdict {
+    let epoch = scene
+        .broker
+        .and_then(|it| it.metadata_log())
+        .map_or(0, |it| it.epoch.0);
+    if commit.epoch >= epoch || commit.end < scene.observer.metadata.log.end() {
+        return Ok(());
+    }
+    match uncommitted(scene)
+        .iter()
+        .any(|it| it.header.partition_leader_epoch == epoch)
+    {
+        true => fired(
+            NAME,
+            format!(
+                "the leader of epoch {epoch} committed only batches up to epoch {}",
+                commit.epoch
+            ),
+        ),
+        false => Ok(()),
+    }
+}
+
+/// Checks that a node does not lead long after it has lost its majority.
+fn check_resigned(scene: &Scene<'_>, node: &NodeView<'_>) -> Verdict {
+    let leads = node
+        .broker
+        .and_then(|it| it.metadata_log())
+        .is_some_and(|it| it.leads);
+    let (since, away) = scene.atlas.stable_since(scene.at);
+    let timeout = scene
+        .script
+        .setting("controller.quorum.fetch.timeout.ms")
+        .unwrap_or(2_000)
+        * MS;
+    if !leads || !node.is_running || away.is_empty() || scene.at < since + 2 * timeout + SECOND {
+        return Ok(());
+    }
+    let is_reachable = |id| id == node.id || !away.contains(&id) && !away.contains(&node.id);
+    let sets = scene.observer.metadata.voter_sets(node.media);
+    match sets.iter().any(|voters| is_majority(voters, is_reachable)) {
+        true => Ok(()),
+        false => fired(
+            NAME,
+            format!("node {} still leads, but {away:?} are away", node.id),
+        ),
+    }
+}
+
+/// The batches on the node's disk that follow the committed ones.
+fn uncommitted(scene: &Scene<'_>) -> Vec<StoredBatch> {
+    let mut cursor = LogCursor::default();
+    cursor.offset = scene.observer.metadata.log.end();
+    cursor.read(scene.media, METADATA_DIR, i64::MAX)
 }
 
 fn has_unwritten_records(scene: &Scene<'_>) -> bool {
-    let mut cursor = LogCursor::default();
-    cursor.offset = scene.observer.metadata.log.end();
-    cursor.read(scene.media, METADATA_DIR, i64::MAX);
+    let written = uncommitted(scene).last().map(|it| it.header.next_offset());
     let view = scene.broker.and_then(|it| it.metadata_log());
-    view.is_some_and(|it| it.assigned.0 > cursor.offset)
+    view.is_some_and(|it| it.assigned.0 > written.unwrap_or(scene.observer.metadata.log.end()))
 }
 
 fn is_majority(voters: &Voters, mut counts: impl FnMut(NodeId) -> bool) -> bool {
@@ -326,7 +388,10 @@ fn has_committed(
 
 /// Whether `quorum-state` would keep the voter from voting again in this epoch after a power loss.
 fn has_synced_vote(scene: &Scene<'_>, voter: NodeId, epoch: i32) -> bool {
-    let field = quorum_state(&scene.view(voter).media.durable_image());
+    let disk = scene.view(voter).media.durable_image();
+    let text = on_disk::file(&disk, &format!("{METADATA_DIR}/quorum-state")).unwrap_or_default();
+    let state: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
+    let field = |name: &str| state[name].as_i64().unwrap_or(-1);
     let has_decided = field("votedId") >= 0 || field("leaderId") >= 0;
     (field("leaderEpoch"), has_decided) >= (epoch.into(), true)
 }

@@ -329,6 +329,8 @@ pub enum Fault {
         /// How.
         how: BreakHow,
     },
+    /// An operator removes the node from the voters of a dynamic quorum, or adds it again.
+    ChangeVoter,
     /// A proxy in front of the running node restarts: it resets and refuses other nodes'
     /// connections.
     Refuse {

@@ -31,6 +31,7 @@ enum Kind {
     Unmount,
     Restore,
     LoseReplica,
+    ChangeVoter,
 }
 
 const OF_MACHINES: [Kind; 9] = [
@@ -101,6 +102,9 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
     }
     if focus == Focus::Metadata && kinds.contains(&Kind::Wipe) {
         kinds.push(Kind::Wipe);
+    }
+    if script.topology.dynamic_quorum && stream.coin() {
+        kinds.extend([Kind::ChangeVoter; 2]);
     }
     if profile == Profile::Calm || kinds.is_empty() {
         return;
@@ -213,42 +217,55 @@ struct Generator<'a> {
 impl Generator<'_> {
     /// Adds up to four faults that occur together, or wait for the same event.
     fn episode(&mut self, at: Nanos) {
-        let trigger = match (self.stream.below(12), self.focus) {
-            (0, _) => Some(Trigger::LeaderChange),
-            (1, _) => Some(Trigger::IsrChange),
-            (2, _) | (4, Focus::Metadata) => Some(Trigger::Election),
-            (3, _) | (4 | 5, Focus::Replication) => Some(Trigger::IsrProposal),
-            (6, _) => Some(Trigger::Start),
-            (4..=8, _) => Some(self.request()),
-            _ => None,
+        let trigger = match (self.stream.below(13), self.focus) {
+            (0, _) => Trigger::LeaderChange,
+            (1, _) => Trigger::IsrChange,
+            (2, _) | (5, Focus::Metadata) => Trigger::Election,
+            (3 | 4, _) | (5 | 6, Focus::Replication) => Trigger::IsrProposal,
+            (7, _) => Trigger::Start,
+            (5..=9, _) => self.request(),
+            _ => return self.timed_episode(at),
         };
         // Most of these events occur only while the cluster recovers from another fault.
-        if trigger.is_some() && self.stream.coin() {
-            let kind = *self.stream.pick(&self.kinds);
+        if trigger == Trigger::IsrProposal || self.stream.coin() {
+            let kind = self.often_a_restart();
             self.push(kind, at, None);
         }
-        let has_link = matches!(trigger, Some(Trigger::Request(_) | Trigger::IsrProposal));
-        // Some episodes hit the voters or the followers one after another.
-        let (mut delay, first) = (0, self.stream.below(1_000) as u32);
-        let rolls = trigger.is_none() && self.stream.coin();
-        for nth in 0..self.stream.within(1 + u64::from(has_link || rolls), 4) {
-            let kind = match nth == 0 && has_link && !self.stream.one_in(3) {
-                true => *self
-                    .stream
-                    .pick(&[Kind::StallPeers, Kind::StallPeers, Kind::BreakPeers]),
-                false => *self.stream.pick(&self.kinds),
+        let has_link = matches!(trigger, Trigger::Request(_) | Trigger::IsrProposal);
+        let mut delay = 0;
+        for nth in 0..self.stream.within(1 + u64::from(has_link), 4) {
+            // A request is often held up while one of the nodes that it concerns restarts.
+            let kind = match (nth, has_link, self.stream.below(6)) {
+                (0, true, 0..=3) => Kind::StallPeers,
+                (0, true, 4) => Kind::BreakPeers,
+                (1, true, _) => self.often_a_restart(),
+                _ => *self.stream.pick(&self.kinds),
             };
-            let aim = match self.focus {
-                Focus::Metadata => Aim::Standby(first + nth as u32),
-                _ => Aim::Follower(first + nth as u32),
-            };
-            match trigger {
-                Some(trigger) => _ = self.push(kind, at, Some((trigger, delay))),
-                None if rolls => self.push(kind, at + delay, None).aim = aim,
-                None => _ = self.push(kind, at + delay, None),
-            }
+            self.push(kind, at, Some((trigger, delay)));
             delay += self.stream.size(10_000, 2 * SECOND);
         }
+    }
+
+    /// Adds an episode without a trigger. Half of them hit the voters or the followers in turn.
+    fn timed_episode(&mut self, mut at: Nanos) {
+        let (rolls, first) = (self.stream.coin(), self.stream.below(1_000) as u32);
+        for nth in 0..self.stream.within(1 + u64::from(rolls), 4) as u32 {
+            let (kind, focus) = (*self.stream.pick(&self.kinds), self.focus);
+            let fault = self.push(kind, at, None);
+            fault.aim = match (rolls, focus) {
+                (true, Focus::Metadata) => Aim::Standby(first + nth),
+                (true, _) => Aim::Follower(first + nth),
+                (false, _) => fault.aim,
+            };
+            at += self.stream.size(10_000, 2 * SECOND);
+        }
+    }
+
+    fn often_a_restart(&mut self) -> Kind {
+        let is_restart = |kind: &Kind| matches!(kind, Kind::Kill | Kind::PowerCut | Kind::Stop);
+        let restart = self.kinds.iter().copied().find(is_restart);
+        let any = *self.stream.pick(&self.kinds);
+        restart.filter(|_| self.stream.coin()).unwrap_or(any)
     }
 
     /// Adds the faults that are not part of an episode.
@@ -440,6 +457,7 @@ impl Generator<'_> {
                 how: faults::break_how(stream),
             },
             Kind::Refuse => Fault::Refuse { lasts },
+            Kind::ChangeVoter => Fault::ChangeVoter,
             Kind::Wipe => Fault::Wipe,
             Kind::Unmount => Fault::Unmount { lasts },
             Kind::Restore => Fault::Restore,

@@ -337,6 +337,7 @@ impl World {
         let others_know =
             own.is_some() && topology.controllers().all(|other| position(other) == own);
         observer.controller.is_some()
+            && self.voter_changes.is_empty()
             && observer.metadata.voters.len() == voters
             && self
                 .nodes

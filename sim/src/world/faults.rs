@@ -175,6 +175,10 @@ impl World {
                     self.break_links(LinkSelector::Link(link), how);
                 }
             }
+            Fault::ChangeVoter => {
+                self.late(id, Slow::Node, 0);
+                self.change_voter(id);
+            }
             Fault::Refuse { lasts } => {
                 let until = self.end_of(lasts);
                 self.atlas.note_for(id, self.now, Entry::Refuses { until });

@@ -44,6 +44,8 @@ pub(super) struct Node {
     pub crash_swapping: Option<(u32, Crash)>,
     /// Whether Apache Kafka uses the directory after the next clean shutdown.
     pub visitor: bool,
+    /// Whether the operator may have removed it from the voters, so that it does not join again.
+    pub was_removed: bool,
     /// The last backup of the disk.
     pub backup: Option<Media>,
     /// The volume, while it is unmounted.
@@ -65,6 +67,7 @@ impl Node {
             stop_opening: None,
             crash_swapping: None,
             visitor: false,
+            was_removed: false,
             backup: None,
             unmounted: None,
         }

@@ -13,11 +13,13 @@ mod phases;
 mod process;
 mod rehearsal;
 mod turns;
+mod voters;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_broker::Broker;
 use ottla_machine::NodeId;
 
@@ -30,7 +32,7 @@ use crate::export::Export;
 use crate::history::{Death, Seen};
 use crate::host::{Outside, Surroundings};
 pub use crate::liveness::Phase;
-use crate::net::{Net, NetContext, Notification};
+use crate::net::{Link, Net, NetContext, Notification};
 pub use crate::node_config::ROOT;
 use crate::observer::{Guarantee, NodeView, Observer};
 use crate::oracle::{Oracles, Stage, Verdict, Violation};
@@ -104,6 +106,8 @@ pub struct World {
     awake: Vec<Option<Nanos>>,
     /// The faults that wait for their triggers, by their position in the script.
     armed: Vec<usize>,
+    /// The operator's voter changes that have no response yet, by connection.
+    voter_changes: BTreeMap<Link, Bytes>,
     phase: Phase,
     /// When the phase must be over.
     patience: Nanos,
@@ -144,6 +148,7 @@ impl World {
             clients: Vec::new(),
             awake: Vec::new(),
             armed: Vec::new(),
+            voter_changes: BTreeMap::new(),
             phase: Phase::Faulty,
             patience: Nanos::MAX,
             rest: (0, 0),
@@ -321,6 +326,7 @@ impl World {
                             process.net(tell, &mut outside);
                         }
                     }
+                    Notification::Client(voters::OPERATOR, tell) => self.on_operator_net(&tell),
                     Notification::Client(id, tell) => self.on_client_net(id, tell),
                 }
             }

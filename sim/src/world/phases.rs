@@ -48,6 +48,7 @@ impl World {
             .at(self.now + crate::script::TICK, ScheduledEvent::Tick);
         if self.is_tolerated() {
             self.forget_repaired_losses();
+            self.restore_voters();
         }
         if self.phase < Phase::Stopping {
             self.tell(Lane::Oracle, NODE, &Seen::Tick);
@@ -142,6 +143,7 @@ impl World {
                     .is_some_and(|own| own.offset == image.offset)
             }) && image.brokers().all(|it| it.is_active())
                 && self.observer.metadata.voters.len() == self.script.topology.controllers().count()
+                && self.voter_changes.is_empty()
                 && self.observer.losses.iter().all(Option::is_none)
                 && self.observer.assignments().all(|(.., it)| is_healthy(it))
     }
