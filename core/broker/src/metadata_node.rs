@@ -126,6 +126,9 @@ pub(crate) struct MetadataNode {
     acls_reported: bool,
     /// The number of snapshot records replayed so far.
     snapshot_records_seen: i64,
+    /// Whether the builder has only part of a snapshot. The shard would take the topics that are
+    /// still missing for deleted.
+    is_partial: bool,
     /// The state behind the last published quorum view, and when it was published.
     published: Option<(ViewKey, Time)>,
     events: Vec<QuorumEvent>,
@@ -184,6 +187,7 @@ impl MetadataNode {
             offered: SnapshotCheck::default(),
             acls_reported: false,
             snapshot_records_seen: 0,
+            is_partial: false,
             settings,
             quorum,
             runtime: Runtime::new(Controller::new(), Offset(0)),
@@ -227,7 +231,8 @@ impl MetadataNode {
     pub(crate) fn next_event(&mut self) -> Option<MetadataNodeEvent> {
         // No image is published during replay, because the next change would have to copy the
         // shared parts.
-        if self.stale && self.events.is_empty() && self.membership.has_served() {
+        if self.stale && !self.is_partial && self.events.is_empty() && self.membership.has_served()
+        {
             self.stale = false;
             self.warn_of_acls();
             let image = Arc::new(self.builder.image().clone());

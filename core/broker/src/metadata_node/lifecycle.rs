@@ -127,7 +127,8 @@ impl MetadataNode {
             .image()
             .broker(self.settings.booted.meta.node_id);
         let is_listed = own.is_some_and(|it| it.epoch == self.broker_epoch() && !it.fenced);
-        if self.serving_deferred && (is_listed || self.settings.listeners.is_empty()) {
+        let may_serve = !self.is_partial && (is_listed || self.settings.listeners.is_empty());
+        if self.serving_deferred && may_serve {
             self.serving_deferred = false;
             self.stale = true;
             self.outbox.push_back(MetadataNodeEvent::Serving);

@@ -14,10 +14,12 @@ impl MetadataNode {
     pub(super) fn on_reset(&mut self) {
         self.builder = ImageBuilder::new();
         self.snapshot_records_seen = 0;
+        self.is_partial = true;
         self.snapshots.reset();
     }
 
     pub(super) fn on_snapshot_records(&mut self, values: &[Bytes]) -> Result<(), String> {
+        self.is_partial = true;
         for value in values {
             // The epoch comes from the snapshot's file name, after the records.
             let applied =
@@ -31,6 +33,7 @@ impl MetadataNode {
     }
 
     pub(super) fn on_snapshot(&mut self, id: SnapshotId) -> Result<(), String> {
+        self.is_partial = false;
         // The snapshot that formatting writes lists only the voters.
         if self.snapshot_records_seen > 0 {
             let last = id.end.plus(-1);

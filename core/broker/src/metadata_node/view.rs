@@ -26,6 +26,11 @@ impl MetadataNode {
     }
 
     /// The controller's metadata, which may include uncommitted records.
+    /// The committed image, unless a snapshot is being loaded.
+    pub(crate) fn complete(&self) -> Option<&Image> {
+        (!self.is_partial).then(|| self.committed())
+    }
+
     pub(crate) fn decided(&self) -> &Image {
         self.runtime.state().image()
     }

@@ -18,8 +18,9 @@ impl Broker {
     }
 
     /// The committed metadata as the metadata node has it: at least as new as [`Broker::image`].
+    /// `None` until the node has started, and while it loads a snapshot.
     pub fn committed_image(&self) -> Option<&Image> {
-        self.metadata_node.as_ref().map(MetadataNode::committed)
+        self.metadata_node.as_ref().and_then(MetadataNode::complete)
     }
 
     /// The controller's metadata, which may include uncommitted records.
