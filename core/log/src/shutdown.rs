@@ -128,10 +128,14 @@ impl Log {
         self.ops.issue(PendingOp::Shutdown, op, fx);
     }
 
-    /// The directory's name during deletion. It includes the topic ID, so it is unique even if the
-    /// topic is recreated.
+    /// The directory's name during deletion. The topic ID keeps it unique if the topic is
+    /// recreated. The owner does if the replica is assigned and removed again before the earlier
+    /// removal has finished.
     fn deleted_name(&self) -> Name {
-        aside_name(&self.directory.name, &self.directory.topic_id, "delete")
+        let owner = self.ops.owner();
+        let salt = u128::from(owner.generation) << 32 | u128::from(owner.slot);
+        let id = u128::from_be_bytes(self.directory.topic_id) ^ salt;
+        aside_name(&self.directory.name, &id.to_be_bytes(), "delete")
     }
 
     /// Abandons all work. The log emits nothing further except `Closed`.
