@@ -84,10 +84,19 @@ impl Client {
             Step::Offsets => spec.offsets.iter().flat_map(|of| of.1.clone()).collect(),
             _ => Vec::new(),
         };
+        // A write to a topic that AddPartitionsToTxn has left out would be invalid.
+        let is_complete = |found: &[Place]| {
+            let mut topics = places.iter().map(|it| it.topic);
+            step != Step::AddPartitions
+                || topics.all(|topic| found.iter().any(|it| it.topic == topic))
+        };
         let places = match self.resolve(false, &places) {
-            Places::At(places) => places,
+            Places::At(found) if is_complete(&found) => found,
             Places::Later => return false,
-            Places::NoTopic => {
+            Places::NoTopic | Places::At(_) => {
+                places
+                    .iter()
+                    .for_each(|it| self.topics.invalidate(it.topic, false));
                 let again = self.retry_at();
                 self.transactor.on_result(step, Outcome::Retry, again);
                 return true;

@@ -7,7 +7,7 @@
 //! - The producer resends a request after a loss or a retriable error, and aborts after a fatal
 //!   one.
 //! - After every other fatal EndTxn, the producer tries to resume with its last epoch (KIP-360).
-//!   Otherwise it starts over like a restarted client, as it does when its transactional id changes.
+//!   Otherwise it starts over like a restarted client, as it does with a new transactional id.
 //! - An older client keeps its epoch, so a late request could join its next transaction. It
 //!   therefore bumps the epoch after a transaction with a lost or rejected request.
 //! - Every other transaction aborts as soon as a batch is lost, while that batch may still arrive.

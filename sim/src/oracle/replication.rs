@@ -3,7 +3,8 @@
 //! This is checked against the files of each member of the ISR and the ELR whenever a leader
 //! advances its high watermark, the controller admits or elects a replica, a replica changes its
 //! log, or a node has restarted. With `log.flush.on.ack`, the batches must also be synced.
-//! Any other replica must match the committed batches up to its own high watermark.
+//! Any other replica must match the committed batches up to its own high watermark. No replica has
+//! a batch of a leader epoch that has not started.
 //!
 //! A node that has lost data is exempt until it has registered again.
 
@@ -22,6 +23,8 @@ const NAME: &str = "replication";
 pub struct Replication {
     /// How far each replica is known to match the committed log.
     matching: BTreeMap<(NodeId, Partition), LogCursor>,
+    /// The end of each replica when its leader epochs were last checked.
+    written: BTreeMap<(NodeId, Partition), i64>,
 }
 
 impl Oracle for Replication {
@@ -110,6 +113,16 @@ impl Replication {
         }
         let cursor = self.matching.entry((node, partition)).or_default();
         cursor.offset = cursor.offset.min(written).max(replica.log_start);
+        if self.written.insert((node, partition), written) != Some(written)
+            && let Some(assignment) = scene.observer.assignment(partition)
+        {
+            let tail = cursor.clone().read(scene.media, &truth.log.dir, written);
+            let newest = tail.iter().map(|it| it.header.partition_leader_epoch).max();
+            if let Some(epoch) = newest.filter(|it| *it > assignment.leader_epoch.0) {
+                let why = format!("this replica has a batch of leader epoch {epoch}");
+                return violation(scene, node, partition, &why);
+            }
+        }
         let to = replica.high_watermark.min(written);
         if to > truth.log.end().max(replica.log_start) {
             let why = format!(

@@ -241,7 +241,11 @@ impl Generator<'_> {
                 (1, true, _) => self.often_a_restart(),
                 _ => *self.stream.pick(&self.kinds),
             };
-            self.push(kind, at, Some((trigger, delay)));
+            let end = *self.stream.pick(&[Aim::Source, Aim::Target, Aim::Target]);
+            let fault = self.push(kind, at, Some((trigger, delay)));
+            if nth == 1 && has_link {
+                fault.aim = end;
+            }
             delay += self.stream.size(10_000, 2 * SECOND);
         }
     }
@@ -265,7 +269,7 @@ impl Generator<'_> {
         let is_restart = |kind: &Kind| matches!(kind, Kind::Kill | Kind::PowerCut | Kind::Stop);
         let restart = self.kinds.iter().copied().find(is_restart);
         let any = *self.stream.pick(&self.kinds);
-        restart.filter(|_| self.stream.coin()).unwrap_or(any)
+        restart.filter(|_| !self.stream.one_in(4)).unwrap_or(any)
     }
 
     /// Adds the faults that are not part of an episode.
@@ -451,7 +455,7 @@ impl Generator<'_> {
                 lasts,
             },
             Kind::StallPeers => Fault::StallPeers {
-                lasts: stream.size(SECOND, 40 * SECOND),
+                lasts: stream.size(3 * SECOND, 40 * SECOND),
             },
             Kind::BreakPeers => Fault::BreakPeers {
                 how: faults::break_how(stream),

@@ -218,18 +218,17 @@ impl World {
         }
     }
 
-    /// Stops checking committed data if the ELR is cleared for a valid reason, and only replicas
-    /// that have lost data remain. The reasons are a change of `min.insync.replicas` (KIP-966), and
-    /// a broker that crashed before it had stored its new epoch.
+    /// Stops checking committed data if, for a valid reason, only replicas that have lost data
+    /// remain eligible. A change of `min.insync.replicas` clears the ELR (KIP-966), and a broker
+    /// that crashes before it has stored its epoch counts as unclean.
     pub(super) fn check_cleared_elr(&mut self, commit: &MetadataCommit) {
         let has_lost = |id: &NodeId| self.observer.losses[index(*id)].is_some();
-        let is_exposed = |(partition, _, it): (Partition, _, &Assignment)| {
+        let became_exposed = |(partition, _, it): (Partition, _, &Assignment)| {
             let before = commit
                 .before
                 .partition(Uuid(partition.topic), partition.index);
-            before.is_some_and(|it| !it.elr.is_empty())
-                && it.elr.is_empty()
-                && it.isr.iter().all(has_lost)
+            let is_exposed = |it: &Assignment| it.isr.iter().chain(&it.elr).all(has_lost);
+            before.is_some_and(|it| !is_exposed(it)) && is_exposed(it)
         };
         if self.observer.losses.iter().all(Option::is_none) {
             return;
@@ -237,7 +236,7 @@ impl World {
         let delta = Delta::between(&commit.before, &commit.after);
         let is_unclean = |id: &NodeId| !has_lost(id) && !self.claims_everything(*id);
         let has_reason = !delta.configs.is_empty() || delta.brokers.iter().any(is_unclean);
-        if has_reason && self.observer.assignments().any(is_exposed) {
+        if has_reason && self.observer.assignments().any(became_exposed) {
             self.stop_observing();
         }
     }

@@ -194,6 +194,13 @@ impl World {
         if self.phase == Phase::Stopping {
             return self.stopped(id, &how, has_corrupt_log);
         }
+        // An outdated disk may share no topic or registration with the cluster's current metadata.
+        if self.observer.losses[index(id)].is_some()
+            && matches!(&how, Death::Offline(why) if why.contains("none of the topics and brokers"))
+            && self.is_tolerated()
+        {
+            self.stop_observing();
+        }
         if let Err(violation) = liveness::may_end(&how, &self.atlas.of(id))
             && (self.is_tolerated() || !self.script.is_cluster())
         {

@@ -179,7 +179,7 @@ impl Producers {
         FENCING.contains(&error) && (is_init || is_transactional(&asked.ask)) && is_explained
     }
 
-    /// A batch is out of order if an earlier one is missing, or a new leader took a later one first.
+    /// A batch is out of order if an earlier one is missing, or a new leader took a later one.
     fn may_be_out_of_order(
         &self,
         scene: &Scene<'_>,
