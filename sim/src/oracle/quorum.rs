@@ -1,9 +1,14 @@
 //! The rules of KRaft, checked at each vote, election and commit.
 //!
 //! - A voter grants one vote per epoch, and has synced it before the candidate receives it.
+//! - It votes only for a log that is as up to date as its own. After it has lost its disk, it votes
+//!   only once it has caught up.
+//! - The voters change one at a time, and a removal leaves a live majority.
 //! - An epoch has one leader, which has the votes of a majority in that epoch and every record
 //!   committed in earlier epochs.
-//! - A committed batch is durable on a majority of the voters.
+//! - A committed batch is durable on a majority of the voters. A leader commits batches of earlier
+//!   epochs only together with one of its own.
+//! - A leader resigns if it cannot reach a majority.
 //! - Below its high watermark, every node's log consists of the committed batches.
 //! - No node sends an API version that its peer has not offered, or forwards an invalid config.
 
@@ -12,10 +17,15 @@ use std::collections::BTreeMap;
 use ottla_machine::NodeId;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::atlas::Entry;
 use crate::history::Seen;
-use crate::net::{Rpc, RpcEvent};
-use crate::observer::{ClusterEvent, LogCursor, ReplicaState, Requirement, Voters, snapshot_end};
+use crate::net::{Rpc, RpcEvent, Vote};
+use crate::observer::{
+    ClusterEvent, LogCursor, MetadataCommit, NodeView, ReplicaState, Requirement, StoredBatch,
+    Voters, snapshot_end,
+};
 use crate::on_disk::{self, METADATA_DIR};
+use crate::script::{MS, Nanos, SECOND};
 use crate::topology::{MAX_NODES, index};
 
 const NAME: &str = "quorum";
@@ -33,6 +43,8 @@ pub struct Quorum {
     durable: [LogCursor; MAX_NODES],
     /// Whether a node has ever lost its disk, with the votes and batches on it.
     has_lost_disk: [bool; MAX_NODES],
+    /// When each node's disk was emptied, and the end of the committed log at that time.
+    emptied: [Option<(Nanos, i64)>; MAX_NODES],
 }
 
 impl Oracle for Quorum {
@@ -48,6 +60,7 @@ impl Oracle for Quorum {
                 return self.on_elected(scene, *epoch);
             }
             Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) => {
+                check_commit_epoch(scene, commit)?;
                 return self.on_commit(scene, commit.end);
             }
             Seen::Started { .. } => self.matching[node] = LogCursor::default(),
@@ -55,6 +68,16 @@ impl Oracle for Quorum {
                 self.votes.retain(|(voter, _), _| *voter != scene.node);
                 self.durable[node] = LogCursor::default();
                 self.has_lost_disk[node] = true;
+                let is_empty = on_disk::directory_id(scene.media).is_none();
+                self.emptied[node] =
+                    is_empty.then(|| (scene.at, scene.observer.metadata.log.end()));
+            }
+            Seen::Tick => {
+                self.check_voter_change(scene)?;
+                return scene
+                    .nodes
+                    .iter()
+                    .try_for_each(|it| check_resigned(scene, it));
             }
             _ => {}
         }
@@ -92,13 +115,30 @@ impl Quorum {
                 NAME,
                 format!("node {from} forwarded an invalid broker config"),
             ),
-            RpcEvent::VoteGranted(epoch) => {
+            RpcEvent::VoteGranted(vote) => {
+                let epoch = vote.epoch;
                 self.received.entry((from, epoch)).or_default().push(to);
+                if let Some((_, end)) = self.emptied[index(to)].filter(|(at, _)| *at < vote.sent)
+                    && let Err(why) =
+                        has_committed(scene, to, &mut LogCursor::default(), end, false)
+                {
+                    return fired(
+                        NAME,
+                        format!("node {to} lost its disk and voted, but its metadata log {why}"),
+                    );
+                }
                 if self.has_lost_disk[index(to)] && scene.observer.losses[index(to)].is_some() {
                     // The vote may be from before the loss.
                     return Ok(());
                 }
                 self.vote(to, epoch, from)?;
+                let mut rivals = self
+                    .received
+                    .keys()
+                    .filter(|(id, it)| *it == epoch && *id != from);
+                if rivals.next().is_none() && !self.leaders.contains_key(&epoch) {
+                    check_candidate(scene, rpc, vote)?;
+                }
                 match has_synced_vote(scene, to, epoch) {
                     true => Ok(()),
                     false => fired(
@@ -110,6 +150,47 @@ impl Quorum {
                 }
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Checks the uncommitted voter changes in the controller's log.
+    fn check_voter_change(&self, scene: &Scene<'_>) -> Verdict {
+        let Some((node, ..)) = scene.observer.controller else {
+            return Ok(());
+        };
+        let leads = scene
+            .view(node)
+            .broker
+            .and_then(|it| it.metadata_log())
+            .is_some_and(|it| it.leads);
+        let sets = scene.observer.metadata.voter_sets(scene.view(node).media);
+        let [old, new, rest @ ..] = &sets[..] else {
+            return Ok(());
+        };
+        let mut removed = old.iter().filter(|it| !new.contains(it));
+        let changes = removed.clone().count() + new.iter().filter(|it| !old.contains(it)).count();
+        if leads && (changes > 1 || !rest.is_empty()) {
+            return fired(
+                NAME,
+                format!("node {node} changes several voters at once: {sets:?}"),
+            );
+        }
+        // The removal follows the loss of the disk, so it cannot count on a node that left before.
+        let Some((since, _)) = removed.find_map(|(id, _)| self.emptied[index(*id)]) else {
+            return Ok(());
+        };
+        let may_be_live = |id| {
+            let is_away = |(at, entry): (Nanos, &Entry)| {
+                at <= since && matches!(entry, Entry::Away { until } if *until > scene.at)
+            };
+            !scene.atlas.of(id).entries().any(is_away)
+        };
+        match is_majority(new, may_be_live) {
+            true => Ok(()),
+            false => fired(
+                NAME,
+                format!("node {node} removed a voter, and {new:?} have no live majority"),
+            ),
         }
     }
 
@@ -169,6 +250,13 @@ impl Quorum {
         {
             return Ok(());
         }
+        // A voter change takes effect before it is written. With an even number of voters, half of
+        // them then suffice.
+        let half = metadata.voters.iter().filter(|(id, _)| has_it(*id)).count() * 2
+            == metadata.voters.len();
+        if half && scene.script.topology.dynamic_quorum && has_unwritten_records(scene) {
+            return Ok(());
+        }
         let node = scene.node;
         fired(
             NAME,
@@ -177,6 +265,95 @@ impl Quorum {
             ),
         )
     }
+}
+
+/// Compares the candidate's log with the voter's, unless a leader may have changed that since.
+fn check_candidate(scene: &Scene<'_>, rpc: &Rpc, vote: Vote) -> Verdict {
+    let (voter, candidate) = (scene.view(rpc.to), rpc.from);
+    let Some(view) = voter
+        .broker
+        .and_then(|it| it.metadata_log())
+        .filter(|it| it.epoch.0 == vote.epoch)
+    else {
+        return Ok(());
+    };
+    let mut cursor = LogCursor::default();
+    cursor.offset = vote.log_end.1.min(scene.observer.metadata.log.end());
+    let last = cursor.read(voter.media, METADATA_DIR, i64::MAX).pop();
+    let own = last.map(|it| (it.header.partition_leader_epoch, it.header.next_offset()));
+    match own.filter(|own| own.1 == view.assigned.0 && own.0 < vote.epoch && *own > vote.log_end) {
+        Some(own) => fired(
+            NAME,
+            format!(
+                "node {} ends at {own:?}, but granted {vote:?} of node {candidate}",
+                voter.id
+            ),
+        ),
+        None => Ok(()),
+    }
+}
+
+/// Checks that a leader that has started its epoch does not commit only earlier batches.
+fn check_commit_epoch(scene: &Scene<'_>, commit: &MetadataCommit) -> Verdict {
+    let epoch = scene
+        .broker
+        .and_then(|it| it.metadata_log())
+        .map_or(0, |it| it.epoch.0);
+    if commit.epoch >= epoch || commit.end < scene.observer.metadata.log.end() {
+        return Ok(());
+    }
+    match uncommitted(scene)
+        .iter()
+        .any(|it| it.header.partition_leader_epoch == epoch)
+    {
+        true => fired(
+            NAME,
+            format!(
+                "the leader of epoch {epoch} committed only batches up to epoch {}",
+                commit.epoch
+            ),
+        ),
+        false => Ok(()),
+    }
+}
+
+/// Checks that a node does not lead long after it has lost its majority.
+fn check_resigned(scene: &Scene<'_>, node: &NodeView<'_>) -> Verdict {
+    let leads = node
+        .broker
+        .and_then(|it| it.metadata_log())
+        .is_some_and(|it| it.leads);
+    let (since, away) = scene.atlas.stable_since(scene.at);
+    let timeout = scene
+        .script
+        .setting("controller.quorum.fetch.timeout.ms")
+        .unwrap_or(2_000)
+        * MS;
+    if !leads || !node.is_running || away.is_empty() || scene.at < since + 2 * timeout + SECOND {
+        return Ok(());
+    }
+    let is_reachable = |id| id == node.id || !away.contains(&id) && !away.contains(&node.id);
+    let sets = scene.observer.metadata.voter_sets(node.media);
+    match sets.iter().any(|voters| is_majority(voters, is_reachable)) {
+        true => Ok(()),
+        false => fired(
+            NAME,
+            format!("node {} still leads, but {away:?} are away", node.id),
+        ),
+    }
+}
+
+/// The batches on the node's disk that follow the committed ones.
+fn uncommitted(scene: &Scene<'_>) -> Vec<StoredBatch> {
+    let mut cursor = LogCursor::default();
+    cursor.offset = scene.observer.metadata.log.end();
+    cursor.read(scene.media, METADATA_DIR, i64::MAX)
+}
+
+fn has_unwritten_records(scene: &Scene<'_>) -> bool {
+    let written = uncommitted(scene).last().map(|it| it.header.next_offset());
+    let view = scene.broker.and_then(|it| it.metadata_log());
+    view.is_some_and(|it| it.assigned.0 > written.unwrap_or(scene.observer.metadata.log.end()))
 }
 
 fn is_majority(voters: &Voters, mut counts: impl FnMut(NodeId) -> bool) -> bool {

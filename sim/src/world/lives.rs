@@ -44,6 +44,8 @@ pub(super) struct Node {
     pub crash_swapping: Option<(u32, Crash)>,
     /// Whether Apache Kafka uses the directory after the next clean shutdown.
     pub visitor: bool,
+    /// Whether the operator may have removed it from the voters, so that it does not join again.
+    pub was_removed: bool,
     /// The last backup of the disk.
     pub backup: Option<Media>,
     /// The volume, while it is unmounted.
@@ -65,6 +67,7 @@ impl Node {
             stop_opening: None,
             crash_swapping: None,
             visitor: false,
+            was_removed: false,
             backup: None,
             unmounted: None,
         }
@@ -190,6 +193,13 @@ impl World {
         }
         if self.phase == Phase::Stopping {
             return self.stopped(id, &how, has_corrupt_log);
+        }
+        // An outdated disk may share no topic or registration with the cluster's current metadata.
+        if self.observer.losses[index(id)].is_some()
+            && matches!(&how, Death::Offline(why) if why.contains("none of the topics and brokers"))
+            && self.is_tolerated()
+        {
+            self.stop_observing();
         }
         if let Err(violation) = liveness::may_end(&how, &self.atlas.of(id))
             && (self.is_tolerated() || !self.script.is_cluster())
