@@ -156,6 +156,27 @@ impl Consumer {
         })
     }
 
+    /// Makes the next poll return the records of the last one again, except those that a commit or
+    /// a transaction has covered since. Call it before a loop that retries after a failure. With
+    /// `only`, as returned by [`Batch::after`], the earlier records count as finished.
+    pub fn repeat_unfinished(&self, only: Option<&Batch>) -> Result<(), Error> {
+        self.with(|it| {
+            it.repeat_unfinished(only);
+            Ok(())
+        })
+    }
+
+    /// Checks that a poll was empty for `waited` only because there are no records. Fails with a
+    /// timeout if the consumer is not ready, or cannot reach a broker that it needs.
+    pub fn check_idle(&self, waited: Duration) -> Result<(), Error> {
+        let cause =
+            |state: &mut State| Ok(state.client.why_stalled().filter(|_| !state.is_stopping));
+        self.0.with(cause)?.map_or(Ok(()), |cause| {
+            let what = format!("cannot read records within {} ms", waited.as_millis());
+            Err(Error::timed_out(&what, Some(&cause)))
+        })
+    }
+
     /// Makes the current and all later polls return `None`. The application can then finish its
     /// records and close the consumer, which is how to shut down without duplicates.
     pub fn stop(&self) -> Result<(), Error> {

@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
+mod backlog;
 mod blocking;
 mod builder;
 mod consumer;
@@ -22,6 +23,7 @@ mod state;
 mod transaction;
 
 pub use admin::Admin;
+pub use backlog::QueuedSend;
 pub use blocking::Blocking;
 pub use builder::Builder;
 pub use consumer::Consumer;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use ottla_client_core::{Batch, Error, ErrorKind, Outgoing, Role, Status};
+use ottla_client_core::{Batch, Error, ErrorKind, Outgoing, Recovery, Role, Status};
 
+use crate::backlog::QueuedSend;
 use crate::builder::Builder;
 use crate::consumer::Consumer;
 use crate::delivery::Delivery;
@@ -67,18 +68,16 @@ impl Producer {
             .await
     }
 
-    /// Like `send_outgoing`, for a record that has already `waited` in a queue of the caller. That
-    /// time counts toward `max.block.ms`.
-    pub async fn send_queued(
+    /// Copies a record that [`Producer::offer`] did not accept. From now on, a commit, a flush and a
+    /// close wait for it, and fail if it fails meanwhile. `is_detached` means that the caller may
+    /// never look at the result, so any failure or cancellation aborts the open transaction.
+    pub fn queue(
         &self,
         topic: &str,
         record: &Outgoing<'_>,
-        waited: Duration,
-    ) -> Result<Delivery, Error> {
-        let timeout = Duration::from_millis(self.0.config.max_block_ms as u64);
-        let append = |state: &mut State| self.append(state, topic, record);
-        let accepted = self.0.until(timeout.saturating_sub(waited), append).await?;
-        accepted.ok_or_else(|| self.0.timed_out(&format!("send to topic {topic}"), timeout))
+        is_detached: bool,
+    ) -> Result<QueuedSend, Error> {
+        QueuedSend::new(self.0.clone(), topic, record, is_detached)
     }
 
     /// Like `send`, but fails with [`ErrorKind::Full`] instead of waiting.
@@ -167,6 +166,9 @@ impl Producer {
     /// Waits until every record sent so far has its result. Fails if any record has failed whose
     /// [`Delivery`] has not reported that, or if the open transaction can no longer commit.
     pub async fn flush(&self, timeout: Duration) -> Result<(), Error> {
+        self.end_linger()?;
+        let drained = self.0.drain(timeout, "deliver all records").await;
+        let timeout = drained.map_err(|it| it.unknown_if(true))?;
         let batch = self.0.with(|state| Ok(state.client.producer().hurry()))?;
         let is_flushed =
             |state: &mut State| Ok(state.client.producer().is_flushed(batch).then_some(()));
@@ -175,11 +177,9 @@ impl Producer {
             .await
             .map_err(|it| it.unknown_if(true))?;
         self.0.with(|state| {
-            state
-                .client
-                .producer()
-                .check_transaction()
-                .and_then(|()| state.failures.take())
+            state.client.producer().check_transaction()?;
+            state.failures.take()?;
+            state.backlog.failure.take().map_or(Ok(()), Err)
         })
     }
 
@@ -240,6 +240,11 @@ impl Producer {
     /// Delivers the remaining records, aborts an open transaction and closes the connections. It
     /// returns by the timeout, and reports failures as [`Producer::flush`] does.
     pub async fn close(&self, timeout: Duration) -> Result<(), Error> {
-        self.0.close(timeout).await
+        let drained = self.0.drain(timeout, "deliver all records").await;
+        let left = drained.clone().unwrap_or_default();
+        let closed = self.0.close(left).await;
+        let rejected = self.0.with(|state| Ok(state.backlog.failure.take()))?;
+        drained.map_err(|it| it.with_recovery(Recovery::Fatal).unknown_if(true))?;
+        closed.and(rejected.map_or(Ok(()), Err))
     }
 }

@@ -10,6 +10,8 @@ use std::time::Instant;
 
 use ottla_client_core::{Client, Delivered, Error, ErrorKind, Outcome, Reply, Ticket};
 
+use crate::backlog::Backlog;
+
 /// Locks a mutex that is only held to move values, so that poisoning means nothing.
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -89,6 +91,7 @@ pub(crate) struct State {
     /// The batches that lack a result, by number.
     completions: BTreeMap<u64, Arc<Completion>>,
     pub(crate) failures: Failures,
+    pub(crate) backlog: Backlog,
     /// Whether a commit or the caller reports delivery failures, so that `flush` and `close` need
     /// not.
     pub(crate) skips_failures: bool,
@@ -113,6 +116,7 @@ impl State {
             client,
             completions: BTreeMap::new(),
             failures: Failures::default(),
+            backlog: Backlog::default(),
             skips_failures: false,
             calls: BTreeMap::new(),
             waiters: BTreeMap::new(),

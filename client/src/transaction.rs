@@ -105,15 +105,16 @@ impl Transaction {
     }
 
     async fn try_commit(&self) -> Result<(), Error> {
-        let (offsets, producer) = (self.input.offsets()?, &self.producer);
+        let (producer, what) = (&self.producer, "commit the transaction");
+        let timeout = producer.drain(producer.api_timeout(), what).await?;
+        let offsets = self.input.offsets()?;
         producer.broadcast(|state| {
             state.is_ending = true;
+            state.discard_waiting();
             state.client.producer().commit_transaction(offsets)
         })?;
         let result = |state: &mut State| Ok(state.client.producer().transaction_result());
-        producer
-            .within(producer.api_timeout(), "commit the transaction", result)
-            .await?
+        producer.within(timeout, what, result).await?
     }
 
     /// Aborts, and waits until the coordinator has confirmed that. Even after an error, the
@@ -140,6 +141,7 @@ impl Transaction {
         self.is_ended = true;
         let is_aborted = self.producer.broadcast(|state| {
             state.is_ending = true;
+            state.discard_waiting();
             state.client.producer().abort_transaction()
         }) == Ok(true);
         if !is_aborted {

@@ -4,7 +4,7 @@ const check = require('../arguments.js')
 const { KafkaError } = require('../errors.js')
 const native = require('../native.js')
 const { Link, camelCase, disposeWith } = require('./link.js')
-const { clientOptions, list, signalOptions, start, topicPartition } = require('./options.js')
+const { clientOptions, list, signalOptions, start, topicPartition, withGivenNames } = require('./options.js')
 
 const OPERATIONS = [
   'abort_transaction',
@@ -71,7 +71,7 @@ class Admin {
 
   constructor(...given) {
     const { logger, servers, settings } = clientOptions('Admin', given)
-    this.#link = new Link(logger, (wakeup) => new native.Admin(wakeup, servers, settings))
+    this.#link = new Link(logger, (wakeup) => withGivenNames(settings, () => new native.Admin(wakeup, servers, settings)))
   }
 
   static {

@@ -58,8 +58,9 @@ export interface PollOptions extends BatchOptions {
 
 /**
  * Reads records, as a member of a group or from assigned partitions. A record is finished when the
- * application asks for more, and only finished records are committed automatically. Only one loop may
- * read at a time. The consumer keeps the process alive only while a call is waiting.
+ * application asks for more, and only finished records are committed automatically. A new loop starts
+ * with the unfinished records. Only one loop may read at a time. The consumer keeps the process
+ * alive only while a call is waiting.
  */
 export class Consumer implements AsyncIterable<ConsumerRecord> {
   /** Returns immediately and connects in the background. */

@@ -107,7 +107,7 @@ class Consumer {
     if (group !== undefined) settings.push({ name: 'group.id', value: group })
     const listens = Object.values(callbacks).some(Boolean)
     this.#link = new Link(logger, (wakeup) => {
-      const consumer = new native.Consumer(wakeup, servers, settings, listens)
+      const consumer = options.withGivenNames(settings, () => new native.Consumer(wakeup, servers, settings, listens))
       try {
         if (topics) consumer.subscribe(topics)
         if (assign) consumer.assign(assign)
@@ -132,7 +132,13 @@ class Consumer {
       this.#isIterating = false
       this.#reader.putBack()
     }
-    return new Iteration(signal, { tryNext, next, onEnd })
+    let hasStarted = false
+    const startOrContinue = (signal) => {
+      if (!hasStarted) this.#reader.startLoop()
+      hasStarted = true
+      return next(signal)
+    }
+    return new Iteration(signal, { tryNext, next: startOrContinue, onEnd })
   }
 
   async #batch(most, timeout, signal) {

@@ -3,6 +3,7 @@
 const { inspect, types } = require('node:util')
 
 const check = require('../arguments.js')
+const { invalid } = require('../errors.js')
 
 const { count, integerIn, isObject, object, optional, reject, string, timeout } = check
 
@@ -58,11 +59,24 @@ function clientOptions(role, given, checks = {}) {
   const [address, options] = check.parameters(`new ${role}`, given, { servers, options: anyObject })
   const own = { logger, ...checks }
   const rest = Object.entries(options).filter(([name, value]) => !Object.hasOwn(own, name) && value !== undefined)
-  const settings = check.settings('options', Object.fromEntries(rest)).map(({ name, value }) => ({ name: kafkaName(name), value }))
+  const security = rest.find(([name]) => name === 'ssl' || name === 'sasl')
+  if (security) throw invalid(`unknown setting "${security[0]}": this client does not support TLS or SASL yet`)
+  const settings = check.settings('options', Object.fromEntries(rest)).map(({ name, value }) => ({ name: kafkaName(name), value, given: name }))
   const repeated = settings.find(({ name }, index) => settings.findIndex((it) => it.name === name) < index)
   if (repeated) throw new TypeError(`options sets ${inspect(repeated.name)} twice: remove one of its names`)
   const values = Object.entries(own).map(([name, it]) => [name, it(`options.${name}`, options[name])])
   return { ...Object.fromEntries(values), servers: address, settings }
+}
+
+/** Calls a native constructor. Its error, which is JSON, names an unknown setting as the application wrote it. */
+function withGivenNames(settings, construct) {
+  try {
+    return construct()
+  } catch (error) {
+    const unknown = (name) => JSON.stringify(`unknown setting "${name}"`).slice(1, -1)
+    for (const { name, given = name } of settings) error.message = error.message.replace(unknown(name), () => unknown(given))
+    throw error
+  }
 }
 
 const signalOptions = object({ signal })
@@ -84,4 +98,5 @@ module.exports = {
   timestamp,
   topicPartition,
   waitOptions: orTimeout(waitOptions),
+  withGivenNames,
 }

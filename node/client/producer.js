@@ -5,7 +5,7 @@ const { KafkaError, closed, invalid } = require('../errors.js')
 const native = require('../native.js')
 const { consumerOf } = require('./consumer.js')
 const { Link, disposeWith } = require('./link.js')
-const { callback, clientOptions, closeOptions, signalOptions, waitOptions } = require('./options.js')
+const { callback, clientOptions, closeOptions, signalOptions, waitOptions, withGivenNames } = require('./options.js')
 const { Outbox } = require('./outbox.js')
 
 const DEFAULT_MAX_QUEUED_BYTES = 32 * 1024 * 1024
@@ -91,7 +91,7 @@ class Producer {
 
   constructor(...given) {
     const { logger, servers, settings, maxQueuedBytes } = clientOptions('Producer', given, { maxQueuedBytes: optional(positive) })
-    this.#link = new Link(logger, (wakeup) => new native.Producer(wakeup, servers, settings))
+    this.#link = new Link(logger, (wakeup) => withGivenNames(settings, () => new native.Producer(wakeup, servers, settings)))
     this.#outbox = new Outbox(this.#link, maxQueuedBytes ?? DEFAULT_MAX_QUEUED_BYTES)
   }
 

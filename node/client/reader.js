@@ -61,6 +61,13 @@ class Reader {
     this.#finish()
   }
 
+  /** Makes the next poll return the unfinished record or batch again. */
+  startLoop() {
+    if (this.#link.isClosed || this.#isPolling) return
+    const first = this.batch === undefined ? Math.max(0, this.#next - 1) : 0
+    this.#link.call((consumer) => consumer.repeatUnfinished(first))
+  }
+
   #finish() {
     this.#current = -1
     this.#link.call((consumer) => consumer.finish())

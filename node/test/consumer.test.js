@@ -28,11 +28,34 @@ test('a loop that throws commits only the records before the failed one', async 
   assert.deepEqual(await committed(), [7])
 })
 
-test('a second loop continues after the last record of the first', async (t) => {
+test('a new loop repeats the unfinished record, unless it is committed', async (t) => {
   const { consumer, fill } = await setup(t)
   await fill(3000)
   const c = consumer()
-  assert.deepEqual([...(await read(c, 3)), ...(await read(c, 2997))], numbers(3000))
+  assert.deepEqual(await read(c, 3), ['0', '1', '2'])
+  await assert.rejects(read(c, 1, ({ offset }) => assert.notEqual(offset, 2)))
+  assert.deepEqual(await read(c.records(), 2), ['2', '3'])
+  await c.commit()
+  assert.deepEqual(await read(c, 2996), numbers(3000).slice(4))
+})
+
+test('a new loop repeats the unfinished batch, unless a transaction has it', async (t) => {
+  const { consumer, producer, fill } = await setup(t, ['t', 'out'])
+  await fill(6)
+  const c = consumer()
+  const first = async () => {
+    for await (const batch of c.batches({ maxRecords: 2 })) return batch
+  }
+  assert.deepEqual(values(await first()), ['0', '1'])
+  const batch = await first()
+  assert.deepEqual(values(batch), ['0', '1'])
+  let sent
+  await producer({ transactionalId: 'x' }).transaction(batch, (tx) => {
+    sent = tx.send('out', 'not awaited')
+  })
+  assert.equal((await sent).offset, 0)
+  assert.deepEqual(values(await first()), ['2', '3'])
+  assert.deepEqual(values(await c.poll()), ['4', '5'])
 })
 
 test('commit includes the current record and none after it', async (t) => {
@@ -64,6 +87,7 @@ test('seek, pause and position take effect at the current record', async (t) => 
   const c = consumer()
   assert.deepEqual(await read(c, 4, (record) => record.offset === 1 && c.seek(record, 50)), ['0', '1', '50', '51'])
   const records = c.records()
+  await records.next()
   await records.next()
   assert.equal(await c.position(T0), 53)
   await records.next()
@@ -161,9 +185,10 @@ test('a transaction rewinds after an abort and continues after a rebalance', asy
       await troubles.shift()?.()
     }
     results.push(await p.transaction(batch, work).catch(({ message }) => message))
-    if (troubles.length === 0 && results.length === 3) break
+    if (results.at(-1) === 'committed') break
   }
-  assert.deepEqual(results, ['once', 'rebalanced', 'committed'])
+  // The consumer may read the batch again before a heartbeat reveals the loss.
+  assert.deepEqual([...new Set(results)], ['once', 'rebalanced', 'committed'])
   assert.deepEqual(await lost, [T0])
   assert.deepEqual(values(await kafka.records('out', { count: 3, state: 'committed' })), numbers(3))
   assert.deepEqual(await committed(), [3])
@@ -192,7 +217,8 @@ test('wrong arguments get clear errors', async (t) => {
   const { consumer } = await setup(t)
   assert.throws(() => consumer({ topics: 't' }), { message: /^options\.topics must be an array/ })
   assert.throws(() => consumer({ assign: [T0] }), { message: /both topics and assign/ })
-  assert.throws(() => consumer({ fromBeginning: true }), { kind: 'invalid', message: /unknown setting/ })
+  assert.throws(() => consumer({ fromBeginning: true }), { kind: 'invalid', message: /unknown setting "fromBeginning"/ })
+  assert.throws(() => consumer({ ssl: { ca: [] } }), { kind: 'invalid', message: /"ssl".*TLS/ })
   const c = consumer()
   assert.throws(() => c.seek(T0, '7'), { message: /^to must be/ })
   assert.throws(() => c.pause([{ topic: 't' }]), { message: /^partitions\[0\]\.partition must be/ })

@@ -158,6 +158,22 @@ def integers(name: str, value: object) -> list[int]:
     return [integer(f"each item in {name}", it) for it in items(name, value, "a list of integers")]
 
 
+_CALLBACK_ADVICE = {
+    "on_assign": "did you mean the consumer's argument on_assigned?",
+    "on_revoke": "did you mean the consumer's argument on_revoked?",
+    "on_delivery": "check the Delivery that send returns, or let flush raise",
+    "error_cb": "calls raise their errors, and the logger ottla.client gets the transient ones",
+}
+
+
+def _client_setting(name: str, value: object) -> str:
+    """Reports the callbacks of other clients as unknown, instead of as values of the wrong type."""
+    if name.startswith("on_") or name.endswith("_cb"):
+        advice = _CALLBACK_ADVICE.get(name, "the only callbacks are the consumer's arguments on_assigned, on_revoked and on_lost")
+        raise TypeError(f"unknown setting {name!r}: {advice}")
+    return _setting(name, value)
+
+
 def client_settings(servers: object, named: object, keywords: Mapping[str, object]) -> Pairs:
     """The settings in the order of their precedence. The last value of each applies."""
     if named is not None and not isinstance(named, Mapping):
@@ -167,7 +183,7 @@ def client_settings(servers: object, named: object, keywords: Mapping[str, objec
         reject("servers", "a str, a list of addresses, a Broker or a Cluster", servers)
     sources = [servers if isinstance(servers, Mapping) else {"bootstrap.servers": servers}, named or {}, keywords]
     return [
-        (string("the name of a setting", key), ",".join(strings(key, it)) if isinstance(it, list | tuple) else _setting(key, it))
+        (string("the name of a setting", key), ",".join(strings(key, it)) if isinstance(it, list | tuple) else _client_setting(key, it))
         for source in sources
         for key, it in source.items()
         if it is not None

@@ -72,8 +72,13 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
         with _runtime.Cleanup("close the producer", error) as timeout:
             await self.close(timeout)
 
+    async def _after_yield(self, delivery: Delivery) -> Delivery:
+        """The native `send` continues here to let other tasks run."""
+        await asyncio.sleep(0)
+        return delivery
+
     async def _send_queued(self, send: _ottla.Call[Delivery]) -> Delivery:
-        """The native `send` continues here to wait, or to let other tasks run. The lock keeps the order of the calls."""
+        """The native `send` continues here to wait. The lock keeps the order of the calls."""
         loop = asyncio.get_running_loop()
         if self._queue is None or self._queue[0] is not loop:
             self._queue = loop, asyncio.Lock()
@@ -125,8 +130,10 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
 
     async def batches(self, *, max_records: int | None = None, idle_timeout: Duration | None = None) -> AsyncIterator[Batch[K, V]]:
         """See `ottla.Consumer.batches`."""
+        self._start_loop()
         while batch := await self.poll(idle_timeout, max_records=max_records):
             yield batch
+        self._check_idle(check.optional_timeout(idle_timeout))
 
     async def commit(self, offsets: Offsets | None = None) -> None:
         """See `ottla.Consumer.commit`."""

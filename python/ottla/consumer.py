@@ -114,7 +114,7 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
     """Reads records, as a member of a group or from assigned partitions. Iterate over it, or over `batches`.
 
     A record is finished when the application asks for more, and only finished records are committed
-    automatically. Only one thread may poll at a time.
+    automatically. A new loop starts with the unfinished records. Only one thread may poll at a time.
 
     :param servers: ``"HOST:PORT,HOST:PORT"``, a list of addresses, a `Broker` or a `Cluster`.
     :param settings: settings with Kafka's names, such as ``{"auto.offset.reset": "latest"}``.
@@ -134,9 +134,14 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
         return self._wait_for(self._batch_taker(max_records), check.optional_timeout(timeout)) or self._concatenate([])
 
     def batches(self, *, max_records: int | None = None, idle_timeout: Duration | None = None) -> Iterator[Batch[K, V]]:
-        """Yields batches until `stop`, or until no record has arrived for `idle_timeout`."""
+        """Yields batches until `stop`, or until no record has arrived for `idle_timeout`.
+
+        The idle timeout raises a `KafkaError` if the consumer is not ready or cannot reach the cluster.
+        """
+        self._start_loop()
         while batch := self.poll(idle_timeout, max_records=max_records):
             yield batch
+        self._check_idle(check.optional_timeout(idle_timeout))
 
     def commit(self, offsets: Offsets | None = None) -> None:
         """Commits all records returned so far, or the given offsets of the next records to read."""

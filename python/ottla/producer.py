@@ -128,7 +128,7 @@ class BaseTransaction:
 
     def _begun(self) -> _ottla.Transaction:
         if self._native is None:
-            raise RuntimeError("the transaction has not begun: use it in a with block, or call begin()")
+            raise RuntimeError("the transaction has not begun: use it in a with block, or call producer.transaction().begin()")
         return self._native
 
     def _remains_open(self, error: BaseException | None) -> bool:

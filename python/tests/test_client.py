@@ -1,5 +1,6 @@
 """The blocking client's behavior that is specific to Python."""
 
+import itertools
 import json
 import logging
 import queue
@@ -77,6 +78,8 @@ def test_consumer_names_a_bad_argument(kafka: ottla.Broker) -> None:
         ottla.Consumer(kafka, assign=T0)
     with pytest.raises(TypeError, match="on_lost must be a function"):
         ottla.Consumer(kafka, on_lost=1)
+    with pytest.raises(TypeError, match="unknown setting 'on_assign'.*on_assigned"):
+        ottla.Consumer(kafka, on_assign=print)
     with ottla.Consumer(kafka, assign=[T0]) as consumer:
         with pytest.raises(ValueError, match="to must be 'committed'"):
             consumer.seek(T0, "end")
@@ -159,7 +162,7 @@ def test_batches_are_sequences_and_end_when_idle(kafka: ottla.Broker) -> None:
         for index in 2, -3:
             with pytest.raises(IndexError):
                 batch[index]
-        assert list(consumer.batches(idle_timeout=0.01)) == []
+        assert [values(it) for it in consumer.batches(idle_timeout=0.01)] == [[b"b", b"c"]]
         assert consumer.status().partitions[0][4:6] == (3, 0)
         consumer.seek(T0, datetime(2000, 1, 1, tzinfo=UTC))
         assert next(consumer).value == b"a"
@@ -174,6 +177,60 @@ def test_record_whose_handler_raises_is_not_committed(kafka: ottla.Broker) -> No
         assert next(consumer).offset == 1
         consumer.commit({T0: 3})
     assert kafka.groups()["g"].offsets[0].offset == 3
+
+
+def test_new_loop_repeats_the_unfinished_record(kafka: ottla.Broker) -> None:
+    fill(kafka, *"abcdefg")
+    with ottla.Consumer(kafka, group="g", topics=["t"]) as consumer:
+        for _ in range(2):
+            with pytest.raises(OSError, match="a"):
+                for record in consumer:
+                    raise OSError(record.value.decode())
+        loop = iter(consumer)
+        assert [values(itertools.islice(loop, 2)) for _ in range(2)] == [[b"a", b"b"], [b"c", b"d"]]
+        assert next(consumer).value == b"e"
+        consumer.commit()
+        assert next(iter(consumer)).value == b"f"
+        consumer.stop()
+        assert list(consumer) == []
+    assert kafka.groups()["g"].offsets[0].offset == 5
+
+
+def test_new_loop_repeats_what_no_commit_or_transaction_covers(kafka: ottla.Broker) -> None:
+    fill(kafka, *"abcd")
+    with ottla.Consumer(kafka, group="g", topics=["t"]) as consumer, ottla.Producer(kafka, transactional_id="x") as producer:
+        assert [values(next(consumer.batches(max_records=2))) for _ in range(2)] == [[b"a", b"b"]] * 2
+        consumer.commit({T0: 1})
+        with producer.transaction(batch := next(consumer.batches(max_records=2))):
+            assert values(batch) == [b"b", b"c"]
+        assert values(next(consumer.batches())) == [b"d"]
+
+
+def test_idle_timeout_raises_if_the_broker_is_silent(kafka: ottla.Broker) -> None:
+    fill(kafka, "a")
+    with ottla.Consumer(kafka, assign={T0: 0}, fetch_max_wait_ms=10) as consumer:
+        next(consumer)
+        kafka.pause()
+        with pytest.raises(ottla.KafkaError, match="is not responding") as silent:
+            list(consumer.batches(idle_timeout=2))
+        with ottla.Consumer(kafka, assign={T0: 0}) as new, pytest.raises(ottla.KafkaError, match="bootstrap.servers"):
+            list(new.batches(idle_timeout=0.01))
+        kafka.resume()
+    assert silent.value.kind == "timed-out"
+
+
+def test_flush_waits_for_the_send_of_another_thread(kafka: ottla.Broker) -> None:
+    with ottla.Producer(kafka, buffer_memory=2000) as producer, ThreadPoolExecutor(1) as pool:
+        producer.send("t", b"first").result()
+        kafka.pause()
+        send = pool.submit(producer.send, "out", b"v")
+        while "topic out" not in (producer.status().waiting or ""):
+            assert not send.done()
+        with pytest.raises(ottla.KafkaError, match="cannot deliver all records"):
+            producer.flush(0.05)
+        kafka.resume()
+        producer.flush()
+        assert send.result().done()
 
 
 def test_second_poller_raises_and_stop_ends_the_first(kafka: ottla.Broker) -> None:

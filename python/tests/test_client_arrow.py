@@ -65,7 +65,7 @@ def test_unusable_tables_get_clear_errors(kafka: ottla.Broker) -> None:
             ([1], TypeError, "table must be a table with __arrow_c_stream__"),
             (pa.chunked_array([["a"]]), TypeError, "not a single column"),
             (pa.table({"v": ["a"]}), ValueError, r'no column "value": set value= to one of \["v"\]'),
-            (pa.table({"value": [1.5]}), TypeError, "cast it to string or binary"),
+            (pa.table({"value": [1.5]}), TypeError, "has the type float64: cast it to string or binary"),
             (pa.table({"value": pa.array(["a"]).dictionary_encode()}), TypeError, "dictionary"),
             (pa.RecordBatchReader.from_batches(pa.schema({"value": pa.string()}), failing()), ValueError, "the source has failed"),
         ):

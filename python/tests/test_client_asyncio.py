@@ -141,6 +141,51 @@ async def test_cancelled_transaction_aborts_and_rewinds(kafka: ottla.Broker) -> 
     assert [it.value for it in kafka.records("out", count=1, state="committed")] == [b"a"]
 
 
+@in_loop
+async def test_flush_and_close_wait_for_queued_sends(kafka: ottla.Broker) -> None:
+    async with aio.Producer(kafka) as producer:
+        sends = [producer.send("t", "v") for _ in range(3)]
+        await producer.flush()
+        assert len(kafka.records("t")) == 3
+        tasks = [asyncio.create_task(producer.send("out", "v")) for _ in range(3)]
+    assert len(kafka.records("out")) == 3
+    assert all(it.done() for it in await asyncio.gather(*sends, *tasks))
+
+
+@in_loop
+async def test_transaction_waits_for_queued_sends_and_aborts_if_one_fails(kafka: ottla.Broker) -> None:
+    kafka.produce("t", "a")
+    async with (
+        aio.Consumer(kafka, group="g", topics=["t"]) as consumer,
+        aio.Producer(kafka, transactional_id="x", topic_metadata_propagation_max_ms=0) as producer,
+    ):
+        with pytest.raises(ottla.KafkaError, match="aborted.*missing"):
+            async with producer.transaction(await consumer.poll()):
+                task = asyncio.create_task(producer.send("missing", "v"))
+        with pytest.raises(ottla.KafkaError, match="missing"):
+            await task
+        async with producer.transaction() as transaction:
+            aborted = producer.send("t", "aborted")
+            await transaction.abort()
+        async with producer.transaction(batch := await consumer.poll()) as transaction:
+            task = asyncio.create_task(producer.send("out", batch[0].value))
+        assert transaction.committed and (await task).done()
+        with pytest.raises(ottla.KafkaError, match="transaction ended"):
+            await aborted
+    assert [it.value for it in kafka.records("out", count=1, state="committed")] == [b"a"]
+
+
+@in_loop
+async def test_new_loop_repeats_the_unfinished_records(kafka: ottla.Broker) -> None:
+    for value in "ab":
+        kafka.produce("t", value)
+    async with aio.Consumer(kafka, assign=[T0]) as consumer:
+        loop = aiter(consumer)
+        assert [(await anext(aiter(loop))).value for _ in range(2)] == [b"a", b"b"]
+        assert (await anext(consumer.batches()))[0].value == b"b"
+        assert (await anext(aiter(consumer))).value == b"b"
+
+
 def test_client_outlives_event_loops_without_leaking_descriptors(kafka: ottla.Broker) -> None:
     producer = aio.Producer(kafka)
 

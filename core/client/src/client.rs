@@ -152,6 +152,12 @@ impl Client {
         status
     }
 
+    /// The reason a consumer may be missing records: it is not ready, or cannot reach a broker.
+    pub fn why_stalled(&self) -> Option<String> {
+        let consumer = || self.parts.consumer.as_ref()?.why_stalled(&self.cluster);
+        self.cluster.why_unreachable().or_else(consumer)
+    }
+
     /// Starts an orderly shutdown. A producer sends its records and aborts an open transaction. A
     /// consumer commits its finished records and leaves its group.
     pub fn close(&mut self) {

@@ -168,6 +168,14 @@ impl Consumer {
         self.handle.client()?.put_back(&unread).map_err(js)
     }
 
+    /// Takes back the records of the last batch from `index` on, unless they are finished or a
+    /// commit or a transaction has covered them.
+    #[napi]
+    pub fn repeat_unfinished(&self, index: u32) -> napi::Result<()> {
+        let (consumer, only) = (self.handle.client()?, self.batch.after(index as usize));
+        consumer.repeat_unfinished(Some(&only)).map_err(js)
+    }
+
     /// Ends the current and all later polls.
     #[napi]
     pub fn stop(&self) -> napi::Result<()> {

@@ -8,6 +8,7 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
+use super::call::Call;
 use super::values::locked;
 
 /// After this many records without waiting, a client lets the event loop run other tasks.
@@ -22,6 +23,9 @@ pub enum Step {
     Start(fn(&Bound<'_, PyAny>) -> PyResult<Step>, Py<PyAny>),
     /// Continues this Python coroutine.
     Delegate(Py<PyAny>),
+    /// Starts this Python coroutine, which runs the call. A coroutine that is cancelled before it
+    /// starts cannot cancel the call itself.
+    Run(Py<PyAny>, Py<Call>),
 }
 
 /// It has the methods of a coroutine, which `asyncio.create_task` requires.
@@ -39,6 +43,18 @@ impl Awaitable {
     #[inline]
     fn take(&self) -> Option<Step> {
         locked(&self.0).take()
+    }
+
+    /// Takes the coroutine, if there is one, in order to interrupt it.
+    fn interrupt(&self) -> Option<Py<PyAny>> {
+        match self.take()? {
+            Step::Delegate(coroutine) => Some(coroutine),
+            Step::Run(coroutine, call) => {
+                call.get().cancel();
+                Some(coroutine)
+            }
+            Step::Return(_) | Step::Start(..) => None,
+        }
     }
 
     /// Keeps the coroutine if it has yielded.
@@ -67,7 +83,7 @@ impl Awaitable {
             match step {
                 Step::Return(value) => return Err(PyStopIteration::new_err((value,))),
                 Step::Start(start, object) => step = start(object.bind(py))?,
-                Step::Delegate(coroutine) => {
+                Step::Delegate(coroutine) | Step::Run(coroutine, _) => {
                     let result = coroutine.call_method1(py, intern!(py, "send"), (py.None(),));
                     return self.resumed(coroutine, result);
                 }
@@ -82,7 +98,7 @@ impl Awaitable {
 
     #[pyo3(signature = (*arguments))]
     fn throw(&self, py: Python<'_>, arguments: &Bound<'_, PyTuple>) -> PyResult<Py<PyAny>> {
-        let Some(Step::Delegate(coroutine)) = self.take() else {
+        let Some(coroutine) = self.interrupt() else {
             let value = arguments.get_item(1).ok().filter(|it| !it.is_none());
             return Err(PyErr::from_value(
                 value.map_or_else(|| arguments.get_item(0), Ok)?,
@@ -93,7 +109,7 @@ impl Awaitable {
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<()> {
-        if let Some(Step::Delegate(coroutine)) = self.take() {
+        if let Some(coroutine) = self.interrupt() {
             coroutine.call_method0(py, "close")?;
         }
         Ok(())

@@ -73,7 +73,7 @@ impl Call {
         }
     }
 
-    fn cancel(&self) {
+    pub fn cancel(&self) {
         let future = locked(&self.0).take();
         drop(future);
     }

@@ -138,6 +138,15 @@ impl Consumer {
         Polling(self.is_polling.clone())
     }
 
+    fn _start_loop(&self) -> PyResult<()> {
+        self.check_not_polling()?;
+        self.with(|it| it.client.repeat_unfinished(None))
+    }
+
+    fn _check_idle(&self, seconds: f64) -> PyResult<()> {
+        self.with(|it| it.client.check_idle(duration(seconds)))
+    }
+
     fn _take_record(&self) -> PyResult<Option<ConsumerRecord>> {
         self.with(Started::take_record)
     }
@@ -265,8 +274,8 @@ impl BlockingConsumer {
         PyClassInitializer::from(Consumer::default()).add_subclass(BlockingConsumer)
     }
 
-    fn __iter__(slf: Py<Self>) -> Py<Self> {
-        slf
+    fn __iter__(slf: Py<Self>) -> Loop {
+        Loop(slf, AtomicBool::new(false))
     }
 
     fn __next__(slf: &Bound<'_, Self>) -> PyResult<Py<PyAny>> {
@@ -295,13 +304,56 @@ impl AsyncConsumer {
         PyClassInitializer::from(Consumer::default()).add_subclass(AsyncConsumer)
     }
 
-    fn __aiter__(slf: Py<Self>) -> Py<Self> {
-        slf
+    fn __aiter__(slf: Py<Self>) -> AsyncLoop {
+        AsyncLoop(slf, AtomicBool::new(false))
     }
 
     fn __anext__(slf: Py<Self>) -> Awaitable {
         Step::Start(next_record, slf.into_any()).into()
     }
+}
+
+/// One loop over a consumer, and whether it has started. It is separate from the consumer so that
+/// calling `iter` on it, as `islice` does, continues the loop.
+#[pyclass(frozen, module = "ottla._ottla")]
+pub struct Loop(Py<BlockingConsumer>, AtomicBool);
+
+#[pymethods]
+impl Loop {
+    fn __iter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __next__(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        let consumer = self.0.bind(py);
+        start_once(consumer.as_super().get(), &self.1)?;
+        BlockingConsumer::__next__(consumer)
+    }
+}
+
+/// The same for asyncio.
+#[pyclass(frozen, module = "ottla._ottla")]
+pub struct AsyncLoop(Py<AsyncConsumer>, AtomicBool);
+
+#[pymethods]
+impl AsyncLoop {
+    fn __aiter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __anext__(&self, py: Python<'_>) -> PyResult<Awaitable> {
+        start_once(self.0.bind(py).as_super().get(), &self.1)?;
+        Ok(AsyncConsumer::__anext__(self.0.clone_ref(py)))
+    }
+}
+
+#[inline]
+fn start_once(consumer: &Consumer, has_started: &AtomicBool) -> PyResult<()> {
+    if !has_started.load(Ordering::Relaxed) {
+        consumer._start_loop()?;
+        has_started.store(true, Ordering::Relaxed);
+    }
+    Ok(())
 }
 
 fn next_record(object: &Bound<'_, PyAny>) -> PyResult<Step> {

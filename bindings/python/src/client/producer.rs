@@ -3,7 +3,6 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
 
 use ottla::client::{self, Error};
 use pyo3::prelude::*;
@@ -34,7 +33,7 @@ pub struct Producer {
 struct Started {
     client: client::Producer,
     runtime: Py<Runtime>,
-    /// Each asyncio `send` that waits holds a clone. Later ones must not overtake it.
+    /// Each `send` that waits holds a clone. In asyncio, later ones must not overtake it.
     queued: Arc<()>,
     /// The records that asyncio has sent since it last yielded to the event loop.
     streak: u32,
@@ -56,15 +55,19 @@ impl Started {
         }))
     }
 
-    /// A call that sends the record when Python runs it.
-    fn queue(&self, py: Python<'_>, topic: &str, record: Record<'_>) -> Call {
-        let (client, runtime) = (self.client.clone(), self.runtime.clone_ref(py));
-        let (topic, record) = (topic.to_owned(), record.into_owned());
-        let (queued, since) = (self.queued.clone(), Instant::now());
-        Call::new(async move {
-            let (_queued, headers) = (queued, record.headers());
-            let record = record.outgoing(&headers);
-            let delivery = client.send_queued(&topic, &record, since.elapsed()).await?;
+    /// Queues a record that has to wait. The future returns its delivery.
+    fn queue(
+        &self,
+        py: Python<'_>,
+        topic: &str,
+        record: &Record<'_>,
+        is_detached: bool,
+    ) -> Result<impl Future<Output = Result<Delivery, Error>> + Send + use<>, Error> {
+        let headers = record.headers();
+        let send = (self.client).queue(topic, &record.outgoing(&headers), is_detached)?;
+        let (queued, runtime) = (self.queued.clone(), self.runtime.clone_ref(py));
+        Ok(async move {
+            let (_queued, delivery) = (queued, send.accepted().await?);
             Ok(Delivery { delivery, runtime })
         })
     }
@@ -237,11 +240,10 @@ impl BlockingProducer {
             if let Some(delivery) = with_started(slf, |it| it.offer(py, topic, &record))? {
                 return Ok(delivery);
             }
-            let (client, runtime) =
-                with_started(slf, |it| Ok((it.client.clone(), it.runtime.clone_ref(py))))?;
-            let headers = record.headers();
-            let delivery = block(py, client.send_outgoing(topic, &record.outgoing(&headers)))?;
-            Ok(Delivery { delivery, runtime })
+            block(
+                py,
+                with_started(slf, |it| it.queue(py, topic, &record, false))?,
+            )
         })
     }
 }
@@ -284,19 +286,27 @@ impl AsyncProducer {
             partition,
         };
         with_record(slf, arguments, |topic, record| {
-            let accepted = with_started(slf, |it| {
+            let (accepted, yields) = with_started(slf, |it| {
                 it.streak = (it.streak + 1) % RECORDS_PER_YIELD;
-                match it.streak == 0 || 1 < Arc::strong_count(&it.queued) {
-                    true => Ok(None),
-                    false => it.offer(py, topic, &record),
+                match 1 < Arc::strong_count(&it.queued) {
+                    true => Ok((None, false)),
+                    false => Ok((it.offer(py, topic, &record)?, it.streak == 0)),
                 }
             })?;
-            if let Some(delivery) = accepted {
-                return Awaitable::from(Step::Return(delivery.into_py_any(py)?)).into_py_any(py);
-            }
-            let call = with_started(slf, |it| Ok(it.queue(py, topic, record)))?;
-            let coroutine = slf.call_method1(intern!(py, "_send_queued"), (call,))?;
-            Ok(coroutine.unbind())
+            let step = match accepted {
+                Some(delivery) if yields => {
+                    let name = intern!(py, "_after_yield");
+                    Step::Delegate(slf.call_method1(name, (delivery,))?.unbind())
+                }
+                Some(delivery) => Step::Return(delivery.into_py_any(py)?),
+                None => {
+                    let send = with_started(slf, |it| it.queue(py, topic, &record, true))?;
+                    let call = Py::new(py, Call::new(send))?;
+                    let coroutine = slf.call_method1(intern!(py, "_send_queued"), (&call,))?;
+                    Step::Run(coroutine.unbind(), call)
+                }
+            };
+            Awaitable::from(step).into_py_any(py)
         })
     }
 }

@@ -97,7 +97,7 @@ pub(super) fn find(given: &str) -> Result<&'static Setting, Error> {
         .iter()
         .map(|it| (strsim::levenshtein(it.name, &start), it.name));
     let advice = match distances.min() {
-        _ if name.starts_with("ssl.") || name.starts_with("sasl.") => {
+        _ if matches!(name.split('.').next(), Some("ssl" | "sasl")) => {
             "this client does not support TLS or SASL yet".to_owned()
         }
         Some((..=3, closest)) => format!("did you mean {closest}?"),

@@ -92,6 +92,9 @@ pub(super) struct Assignment {
     ready: VecDeque<(usize, Result<Slice, Error>)>,
     /// The records that the application has taken and not finished.
     pub(super) in_hand: Vec<(usize, Slice)>,
+    /// The offsets that the application has committed, or given to a transaction, since it took
+    /// the records in hand.
+    pub(super) claimed: BTreeMap<TopicPartition, i64>,
     /// Whether a partition was lost while the application held some of its records.
     pub(super) has_lost_records: bool,
     /// Whether the application has taken a record. Until then it may turn out to use transactions,
@@ -266,6 +269,9 @@ impl Assignment {
     /// Marks the records in hand as processed.
     #[inline]
     pub(super) fn finish(&mut self) {
+        if !self.claimed.is_empty() {
+            self.claimed.clear();
+        }
         while let Some((slot, slice)) = self.in_hand.pop() {
             let partition = &mut self.partitions[slot];
             if partition.stamps.seek == slice.chunk.stamps.seek {
@@ -342,6 +348,24 @@ impl Assignment {
                 return;
             }
         }
+    }
+
+    /// Returns the records in hand that are not claimed, and finishes the others. `first` gives the
+    /// offset of a partition's first record that the application may not have processed.
+    pub(super) fn repeat(&mut self, first: impl Fn(&TopicPartition) -> i64) {
+        for (slot, mut slice) in std::mem::take(&mut self.in_hand).into_iter().rev() {
+            let id = &slice.chunk.partition;
+            let from = first(id).max(self.claimed.get(id).copied().unwrap_or(0));
+            let done = slice.entries().partition_point(|it| it.offset < from);
+            if 0 < done {
+                self.in_hand.push((slot, slice.clone()));
+            }
+            slice.range.start += done;
+            if done == 0 || !slice.range.is_empty() {
+                self.unread(slot, slice);
+            }
+        }
+        self.finish();
     }
 
     fn holds(&self, slice: &Slice) -> bool {

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::plant;
+use ottla_machine::{Time, plant};
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use ottla_protocol::{ErrorCode, Uuid};
@@ -27,6 +27,9 @@ use crate::error::Error;
 use crate::limits::ERROR_BACKOFF_MS;
 use crate::offsets::{Start, TopicPartition, by_topic};
 
+/// How long after `fetch.max.wait.ms` a broker that has not responded counts as silent.
+const SILENCE_MS: i64 = 1000;
+
 #[derive(Debug, Default)]
 enum State {
     #[default]
@@ -36,6 +39,7 @@ enum State {
         wanted: Vec<Wanted>,
         /// Whether no partition was known to have records, so that the broker may be waiting.
         may_wait: bool,
+        silent_at: Time,
     },
     Decoding,
 }
@@ -60,6 +64,8 @@ pub(super) struct Fetcher {
     jobs: Vec<Decode>,
     /// Whether fetching has stopped until the application takes records.
     pub(super) is_starved: bool,
+    /// The time of the last turn.
+    now: Time,
 }
 
 impl Fetcher {
@@ -68,11 +74,19 @@ impl Fetcher {
         self.sessions.get(&node)?.backoff.reason()
     }
 
+    /// Says so if the response to a fetch is overdue, long before the request times out.
+    pub(super) fn silence(&self, node: i32) -> Option<String> {
+        let state = &self.sessions.get(&node)?.state;
+        matches!(state, State::Fetching { silent_at, .. } if *silent_at <= self.now)
+            .then(|| format!("broker {node} is not responding to a fetch"))
+    }
+
     pub(super) fn poll(
         &mut self,
         cx: &mut Context<'_>,
         assignment: &mut Assignment,
     ) -> Vec<Decode> {
+        self.now = cx.now;
         self.is_starved = cx.config.buffer_memory / 2 <= assignment.buffered_bytes;
         let mut plans: BTreeMap<i32, Vec<(usize, Leader)>> = BTreeMap::new();
         for (slot, partition) in assignment
@@ -214,6 +228,9 @@ impl Session {
             call,
             wanted,
             may_wait,
+            silent_at: cx
+                .now
+                .after_ms(cx.config.consumer.fetch_max_wait_ms + SILENCE_MS),
         };
         self.fetches = self.fetches.wrapping_add(1);
     }

@@ -314,6 +314,18 @@ impl Consumer {
         self.wants_turn |= self.awaits_poll;
     }
 
+    /// Makes the next poll return the records of the last one again, except those that a commit or
+    /// a transaction has covered since. With `only`, the records before it count as finished.
+    pub fn repeat_unfinished(&mut self, only: Option<&Batch>) {
+        self.assignment.repeat(|id| {
+            let Some(only) = only else { return 0 };
+            let slices = only.slices.iter().filter(|it| it.chunk.partition == *id);
+            let first = slices.flat_map(Slice::entries).next();
+            first.map_or(i64::MAX, |it| it.offset)
+        });
+        self.wants_turn |= self.awaits_poll;
+    }
+
     /// Commits the positions, which includes the records of the last poll.
     pub fn commit(&mut self) -> Result<Ticket, Error> {
         let positions = self.assignment.partitions.iter().map(|(_, it)| it);
@@ -360,6 +372,7 @@ impl Consumer {
             // A later automatic commit must not go back to before this one.
             let partition = &mut self.assignment.partitions[self.assignment.slots[id]];
             partition.finished = partition.finished.map(|_| *at);
+            self.assignment.claimed.insert(id.clone(), at.offset);
         }
         Ok(Ticket::Commit(self.committer.push(commit)))
     }
@@ -384,6 +397,8 @@ impl Consumer {
             }
             offsets.insert(chunk.partition.clone(), chunk.position_at(range.end));
         }
+        let claimed = offsets.iter().map(|(id, at)| (id.clone(), at.offset));
+        self.assignment.claimed.extend(claimed);
         Ok(group.offsets(self.instance_id.as_deref(), offsets.into_iter().collect()))
     }
 

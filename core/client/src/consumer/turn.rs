@@ -262,6 +262,25 @@ impl Consumer {
         }
     }
 
+    /// The reason the consumer may be missing records that the brokers have.
+    pub(crate) fn why_stalled(&self, cluster: &Cluster) -> Option<String> {
+        let group = self.group.as_ref().filter(|it| it.is_subscribed());
+        if let Some(group) = group.filter(|it| !it.is_stable()) {
+            return group.waiting(cluster);
+        }
+        let partitions = self.assignment.partitions.iter().map(|(_, it)| it);
+        partitions.filter(|it| !it.is_paused).find_map(|it| {
+            let leader = cluster.topics.leader(&it.id).map(|leader| leader.node);
+            let source = it.replica.map(|(node, _)| node).or(leader);
+            match source.filter(|_| it.start.is_none()) {
+                None => self.waiting(cluster, it, false),
+                Some(node) => (it.backoff.reason())
+                    .or_else(|| self.fetcher.failure(node))
+                    .or_else(|| self.fetcher.silence(node)),
+            }
+        })
+    }
+
     /// Explains why a partition returns no records.
     fn waiting(&self, cluster: &Cluster, it: &Partition, has_records: bool) -> Option<String> {
         let leader = cluster

@@ -114,6 +114,14 @@ impl Producer {
         Ok(self.transactions()?.abort())
     }
 
+    /// Keeps an open transaction from committing, because one of its records was never accepted.
+    pub fn fail_transaction(&mut self, cause: &Error) {
+        if let Session::Transactional(transactions) = &mut self.session {
+            transactions.fail(cause);
+            self.wants_turn = true;
+        }
+    }
+
     /// The result of the last transaction, once it is final: success if it has committed.
     pub fn transaction_result(&mut self) -> Option<Result<(), Error>> {
         self.transactions().ok()?.result()
@@ -246,13 +254,13 @@ impl Producer {
 
     fn on_failed(&mut self, cx: &mut Context<'_>, slot: usize, (batch, mut result): Ended) {
         if let Err(error) = &mut result {
-            cx.warn(format!(
-                "{} records were not delivered: {error}",
-                batch.count
-            ));
+            cx.warn(match batch.count {
+                1 => format!("1 record was not delivered: {error}"),
+                count => format!("{count} records were not delivered: {error}"),
+            });
             if let Session::Transactional(transactions) = &mut self.session {
                 transactions.fail(error);
-                *error = error.clone().with_recovery(Recovery::Abort);
+                *error = transaction::explain(error).with_recovery(Recovery::Abort);
             }
         }
         self.records.deliver(slot, (batch, result), cx.out);

@@ -81,6 +81,15 @@ struct Transaction {
     result: Option<Result<(), Error>>,
 }
 
+/// Names the usual cause of the errors that follow an abort by the coordinator.
+pub(super) fn explain(error: &Error) -> Error {
+    let what = "the transaction may have taken longer than transaction.timeout.ms";
+    match error.is_any(&[ErrorCode::InvalidTxnState, ErrorCode::InvalidProducerEpoch]) {
+        true => error.clone().within(what),
+        false => error.clone(),
+    }
+}
+
 impl Transactions {
     pub(super) fn new(id: Arc<str>) -> Transactions {
         Transactions {
@@ -228,7 +237,7 @@ impl Transactions {
     }
 
     fn doom(&mut self, cause: &Error) {
-        let error = cause.clone().within("the transaction was aborted");
+        let error = explain(cause).within("the transaction was aborted");
         let error = error
             .with_recovery(Recovery::Abort)
             .with_outcome(Outcome::NotWritten);
@@ -419,7 +428,7 @@ impl Transactions {
             {
                 self.give_up(error.within(&format!(
                     "a newer producer with transactional.id {id} has fenced this one, or its \
-                     transaction timed out; close this producer"
+                     transaction timed out (transaction.timeout.ms); close this producer"
                 )));
             }
             Step::Init => self.give_up(error),

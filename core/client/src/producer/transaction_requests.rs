@@ -127,7 +127,12 @@ pub(super) fn result(response: &Response, step: &Step) -> Result<Option<Identity
     match step {
         Step::Init => {
             let it = body.decode(InitProducerIdResponse::decode)?;
-            check(it.error_code, "cannot initialize transactions")?;
+            let advice = (it.error_code == ErrorCode::InvalidTransactionTimeout.code()).then_some(
+                "lower transaction.timeout.ms to the broker's transaction.max.timeout.ms",
+            );
+            Error::check(it.error_code, advice, || {
+                "cannot initialize transactions".into()
+            })?;
             identity(it.producer_id, it.producer_epoch)
                 .map(Some)
                 .ok_or_else(|| body.incomplete())

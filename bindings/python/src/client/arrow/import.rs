@@ -51,6 +51,48 @@ fn is_headers(schema: &Schema) -> bool {
     ["+l", "+L", "+m"].contains(&&*schema.format()) && schema.children().all(is_pair)
 }
 
+/// The name of a type, as Arrow's libraries print it.
+fn type_name(schema: &Schema) -> String {
+    let format = schema.format();
+    let name = match format.get(..2).unwrap_or(&format) {
+        "b" => "bool",
+        "c" => "int8",
+        "C" => "uint8",
+        "s" => "int16",
+        "S" => "uint16",
+        "i" => "int32",
+        "I" => "uint32",
+        "l" => "int64",
+        "L" => "uint64",
+        "e" => "float16",
+        "f" => "float32",
+        "g" => "float64",
+        "n" => "null",
+        "z" | "Z" | "vz" => "binary",
+        "u" | "U" | "vu" => "string",
+        "w:" => "fixed_size_binary",
+        "d:" => "decimal",
+        "td" => "date",
+        "tt" => "time",
+        "ts" => "timestamp",
+        "tD" => "duration",
+        "ti" => "interval",
+        "+l" | "+L" => "list",
+        "+v" => "list_view",
+        "+w" => "fixed_size_list",
+        "+s" => "struct",
+        "+m" => "map",
+        "+u" => "union",
+        "+r" => "run_end_encoded",
+        _ => &format,
+    };
+    let children: Vec<_> = schema.children().map(type_name).collect();
+    match children.is_empty() {
+        true => name.to_owned(),
+        false => format!("{name}<{}>", children.join(", ")),
+    }
+}
+
 /// The index of the column that the argument `role` names, after checking its type.
 fn column(
     table: &Schema,
@@ -62,8 +104,8 @@ fn column(
     match columns.find(|(_, it)| it.name() == name) {
         Some((index, it)) if fits(it) => Ok(Some(index)),
         Some((_, it)) => Err(PyTypeError::new_err(format!(
-            "the {role} column {name:?} has the Arrow format {:?}: cast it to {expected}",
-            it.format()
+            "the {role} column {name:?} has the type {}: cast it to {expected}",
+            type_name(it)
         ))),
         None => Err(PyValueError::new_err(format!(
             "the table has no column {name:?}: set {role}= to one of {:?}",
