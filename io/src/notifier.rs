@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Wake, Waker};
 
 /// Locks a mutex and ignores poisoning. This is safe because lock holders only move values in and
@@ -73,7 +73,7 @@ impl Ready {
         Waker::from(Arc::new(ReadyWaker {
             source,
             queued: AtomicBool::new(false),
-            ready: self.clone(),
+            ready: Arc::downgrade(self),
         }))
     }
 
@@ -93,15 +93,32 @@ impl Ready {
 pub(crate) struct ReadyWaker {
     source: Source,
     queued: AtomicBool,
-    ready: Arc<Ready>,
+    /// Weak, because the queue holds the waker. A cycle would keep the event loop's descriptors open.
+    ready: Weak<Ready>,
 }
 
 impl Wake for ReadyWaker {
     fn wake(self: Arc<Self>) {
-        if !self.queued.swap(true, Ordering::AcqRel) {
-            let ready = self.ready.clone();
+        if !self.queued.swap(true, Ordering::AcqRel)
+            && let Some(ready) = self.ready.upgrade()
+        {
             locked(&ready.list).push_back(self);
             ready.notifier.notify();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queue_with_a_ready_source_releases_its_notifier() {
+        let notifier = Arc::new(Notifier::default());
+        let ready = Ready::new(notifier.clone());
+        ready.waker(Source::Listener(0)).wake();
+        assert!(!ready.is_empty());
+        drop(ready);
+        assert_eq!(Arc::strong_count(&notifier), 1);
     }
 }
