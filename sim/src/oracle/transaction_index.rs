@@ -14,7 +14,7 @@ use ottla_machine::Offset;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
-use crate::observer::{ClusterEvent, ReplicaState};
+use crate::observer::{ClusterEvent, LogCursor, ReplicaState};
 use crate::topology::MAX_NODES;
 
 const NAME: &str = "transaction-index";
@@ -112,11 +112,20 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
         expected
     };
     if !(expected..=highest).contains(&replica.last_stable) {
+        let mut cursor = LogCursor::default();
+        cursor.offset = expected;
+        let batches = cursor
+            .read(scene.media, dir, end)
+            .into_iter()
+            .map(|it| it.header);
+        let batches: Vec<_> = batches
+            .map(|it| (it.base_offset, it.producer_id, it.is_control()))
+            .collect();
         let actual = replica.last_stable;
         return fired(
             NAME,
             format!(
-                "{dir}: at high watermark {end}, the last stable offset is {actual}, not {expected}"
+                "{dir}: the last stable offset is {actual}, not in {expected}..={highest}; up to the high watermark {end}, the offsets, producers and markers are {batches:?}"
             ),
         );
     }

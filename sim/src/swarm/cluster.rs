@@ -265,7 +265,7 @@ pub(super) fn add_idle_topic(script: &mut Script) {
 
 /// Gives some topics their own replication settings.
 fn vary_topics(stream: &mut Stream, focus: Focus, script: &mut Script, usual: u64) {
-    let compacts = focus == Focus::Replication && stream.one_in(3);
+    let compacts = focus == Focus::Replication && stream.coin();
     let most_partitions = if focus == Focus::Everything { 12 } else { 3 };
     let (varies, allows_unclean) = (stream.one_in(3), stream.one_in(10));
     for op in script.clients.iter_mut().flat_map(|client| &mut client.ops) {

@@ -282,7 +282,7 @@ impl Generator<'_> {
             }
         }
         // The other faults hit a cluster that is already degraded.
-        if self.nodes > 2 && self.stream.one_in(3) {
+        if self.nodes > 2 && self.stream.below(3) <= u64::from(self.focus == Focus::Replication) {
             let first = 1 + u64::from(script.topology.controllers().count() == 1);
             let aim = Aim::Node(self.stream.within(first, self.nodes) as i32);
             let at = self.stream.within(STARTUP, horizon);

@@ -143,7 +143,7 @@ fn steady_load(stream: &mut Stream, horizon: Nanos, places: &[Place]) -> Vec<(Na
             Operation::Produce {
                 places,
                 acks: -1,
-                records: 2,
+                records: 5,
                 bytes,
                 codec: 0,
                 skew: 0,
