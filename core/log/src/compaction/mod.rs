@@ -18,8 +18,8 @@
 //! offset, is durably removed. Recovery completes a swap that a crash interrupts after that point.
 //!
 //! Invariants:
-//! - Stable input: only records below the recovery point, the high watermark and the first open
-//!   transaction are compacted.
+//! - Stable input: only records below the recovery point, the high watermark and the last stable
+//!   offset are compacted.
 //! - Atomic swap: a crash leaves the old segments of a group or the new one. If both exist, the
 //!   file names show which one is in effect.
 //! - Bounded memory: a compaction holds only the offset map, one chunk and that chunk's output.

@@ -60,7 +60,7 @@ impl Log {
         if !self.config.compact || !able {
             return None;
         }
-        let open = self.producers.first_unstable(self.start);
+        let open = self.first_unstable_offset();
         let bound = open.unwrap_or(self.high_watermark);
         let bound = bound.min(self.high_watermark).min(self.recovery_point());
         let active = self.active().map(|active| active.base)?;
