@@ -20,6 +20,8 @@ fn product_code() -> Vec<(String, String)> {
         .into_iter()
         .flat_map(|folder| sources(folder, ".rs"))
         .filter(|source| !source.is_test() && !source.is_generated() && !is_table(source))
+        // The client has settings of its own, some with the same names.
+        .filter(|source| !source.path.starts_with("core/client/"))
         .map(code)
         .collect()
 }
