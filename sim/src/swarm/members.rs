@@ -416,7 +416,7 @@ mod tests {
                 *count += usize::from(ops.iter().any(|op| op.starts_with(name)));
             }
         }
-        assert!((150..250).contains(&counts[0]), "{counts:?}");
+        assert!((100..200).contains(&counts[0]), "{counts:?}");
         for (name, count) in names.iter().zip(&counts) {
             assert!(*count > 20, "{name}: {count} of 600 seeds");
         }
