@@ -9,7 +9,6 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
-mod backlog;
 mod blocking;
 mod builder;
 mod consumer;
@@ -18,12 +17,12 @@ mod hosted;
 mod link;
 mod message;
 mod producer;
+mod queued_send;
 mod runtime;
 mod state;
 mod transaction;
 
 pub use admin::Admin;
-pub use backlog::QueuedSend;
 pub use blocking::Blocking;
 pub use builder::Builder;
 pub use consumer::Consumer;
@@ -36,5 +35,6 @@ pub use ottla_client_core::{
 };
 pub use ottla_machine::Level;
 pub use producer::Producer;
+pub use queued_send::QueuedSend;
 pub use runtime::Runtime;
 pub use transaction::{Ended, Transaction};

@@ -5,12 +5,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ottla_client_core::{Batch, Error, ErrorKind, Outgoing, Recovery, Role, Status};
 
-use crate::backlog::QueuedSend;
 use crate::builder::Builder;
 use crate::consumer::Consumer;
 use crate::delivery::Delivery;
 use crate::link::Owner;
 use crate::message::Message;
+use crate::queued_send::QueuedSend;
 use crate::state::State;
 use crate::transaction::Transaction;
 

@@ -1,6 +1,8 @@
 //! The state that the application's threads share with the client's thread: the state machine, the
 //! results that it has returned, and the futures that wait for it.
 
+mod backlog;
+
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,7 +12,8 @@ use std::time::Instant;
 
 use ottla_client_core::{Client, Delivered, Error, ErrorKind, Outcome, Reply, Ticket};
 
-use crate::backlog::Backlog;
+use backlog::Backlog;
+pub(crate) use backlog::Waiting;
 
 /// Locks a mutex that is only held to move values, so that poisoning means nothing.
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
