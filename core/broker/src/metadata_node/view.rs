@@ -25,12 +25,12 @@ impl MetadataNode {
         self.builder.image()
     }
 
-    /// The controller's metadata, which may include uncommitted records.
     /// The committed image, unless a snapshot is being loaded.
     pub(crate) fn complete(&self) -> Option<&Image> {
         (!self.is_partial).then(|| self.committed())
     }
 
+    /// The controller's metadata, which may include uncommitted records.
     pub(crate) fn decided(&self) -> &Image {
         self.runtime.state().image()
     }

@@ -223,7 +223,7 @@ impl Transactions {
     pub(super) fn result(&self) -> Option<Result<(), Error>> {
         match &self.current.result {
             Some(Ok(())) => Some(Ok(())),
-            // Only the next InitProducerId shows whether the producer has been fenced.
+            // Only the end of the abort shows whether the producer has been fenced.
             result if matches!(self.phase, Phase::Ready | Phase::Failed) => result.clone(),
             _ => None,
         }
