@@ -1,0 +1,204 @@
+"""Drives the load generator, `bench/Load.java`, and samples the brokers while it runs.
+
+In: running brokers and a topic. Out: the measurements of one run, by name.
+
+CPU time per GB counts the record values that were acknowledged between the generator's two marks.
+"Machine" CPU time is all busy time of the machine, minus the generator, this script and any
+brokers that are not being measured. It adds the kernel's writeback and journal threads to the
+brokers' own time, and is only meaningful on a quiet machine.
+"""
+
+import contextlib
+import json
+import os
+import re
+import shlex
+import signal
+import subprocess
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import jvm
+from measuring import RECORD
+
+# The young generation is large, so that the generator's own pauses are rare.
+JVM_FLAGS = ("-Xms1g", "-Xmx1g", "-Xmn800m", "-XX:+UseParallelGC", "-XX:+AlwaysPreTouch")
+CORE_THREAD = "ottla"
+# Linux truncates thread names to 15 bytes.
+JIT_THREADS = ("C1 CompilerThre", "C2 CompilerThre")
+PRODUCER_THREADS = ("producer", "kafka-producer-")
+# A thread or a machine is saturated if it is busy for this share of the time.
+SATURATED = 0.9
+
+
+@dataclass(frozen=True)
+class Topic:
+    servers: str
+    topic: str
+    partitions: int
+    # The brokers' process ids and log directories.
+    pids: Sequence[int]
+    directories: Sequence[Path]
+
+
+@dataclass(frozen=True)
+class Shape:
+    """The parameters of a run. `Run` in Load.java describes them."""
+
+    rate: int = 0
+    streak: int = 1
+    linger_ms: int = 5
+    catch_up: bool = False
+    lead_in: float = 1
+
+
+class Thread(NamedTuple):
+    pid: int
+    name: str
+    running: float
+    # Includes the time spent waiting for a CPU.
+    runnable: float
+
+
+def cpu_seconds(pid: int) -> float:
+    """Reads the clock that clock_getcpuclockid(3) returns. It includes threads that have exited."""
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+def threads_of(pids: Sequence[int]) -> dict[str, Thread]:
+    threads = {}
+    for pid in pids:
+        for task in Path(f"/proc/{pid}/task").iterdir():
+            # A thread may exit at any time.
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                running, waiting, _ = map(int, (task / "schedstat").read_text().split())
+                threads[task.name] = Thread(pid, (task / "comm").read_text().strip(), running / 1e9, (running + waiting) / 1e9)
+    return threads
+
+
+def total(pids: Sequence[int], file: str, field: str) -> int:
+    """The sum of a field of /proc/PID/`file`."""
+    return sum(int(re.findall(rf"^{field}:\s+(\d+)", Path(f"/proc/{pid}/{file}").read_text(), re.M)[0]) for pid in pids)
+
+
+class Sample:
+    """The counters of the brokers, the generator and the machine at one of the generator's marks."""
+
+    def __init__(self, mark: dict[str, float], brokers: Sequence[int], generator: int, bystanders: Sequence[int]) -> None:
+        self.mark = mark
+        self.time = time.monotonic()
+        self.brokers = {pid: cpu_seconds(pid) for pid in brokers}
+        self.others = sum(map(cpu_seconds, (generator, os.getpid(), *bystanders)))
+        # The kernel measures idle time exactly, but only samples busy time.
+        ticks = Path("/proc/stat").read_text().split(maxsplit=9)
+        self.idle, self.stolen = (int(ticks[4]) + int(ticks[5])) / os.sysconf("SC_CLK_TCK"), int(ticks[8]) / os.sysconf("SC_CLK_TCK")
+        self.threads = threads_of((*brokers, generator))
+        self.disk_read = total(brokers, "io", "read_bytes")
+        self.resident = total(brokers, "status", "VmRSS") * 1024
+
+    def threads_since(self, before: "Sample") -> list[Thread]:
+        new = Thread(0, "", 0, 0)
+        return [now._replace(running=now.running - before.threads.get(tid, new).running,
+                             runnable=now.runnable - before.threads.get(tid, new).runnable) for tid, now in self.threads.items()]
+
+
+def between(before: Sample, after: Sample) -> dict[str, Any]:
+    """The measurements of the interval between two samples."""
+    marked = {key: after.mark[key] - before.mark[key] for key in after.mark}
+    gigabytes = marked["acknowledged"] * RECORD / 1e9
+    assert gigabytes, "the brokers acknowledged no record during the run: raise --seconds"
+    by_broker = {pid: after.brokers[pid] - before.brokers[pid] for pid in after.brokers}
+    cpu = sum(by_broker.values())
+    elapsed = after.time - before.time
+    capacity = elapsed * (os.cpu_count() or 1) - (after.stolen - before.stolen)
+    busy = capacity - (after.idle - before.idle)
+    threads = after.threads_since(before)
+    of_brokers = [thread for thread in threads if thread.pid in by_broker]
+    busiest = max(of_brokers, key=lambda thread: thread.running)
+    producer_busy = max(thread.runnable for thread in threads if thread.pid not in by_broker and thread.name in PRODUCER_THREADS) / elapsed
+    if producer_busy >= SATURATED:
+        limit = "generator"
+    elif busy / capacity >= SATURATED:
+        limit = "CPU, mostly generator" if marked["cpu_seconds"] > cpu else "CPU, mostly broker"
+    else:
+        limit = "broker"
+    return {
+        "seconds": marked["seconds"],
+        "records_per_second": marked["acknowledged"] / marked["seconds"],
+        "consumed_per_second": marked["consumed"] / marked["seconds"],
+        "cpu_per_gb": cpu / gigabytes,
+        "machine_cpu_per_gb": (busy - (after.others - before.others)) / gigabytes,
+        "generator_cpu_per_gb": marked["cpu_seconds"] / gigabytes,
+        "machine_busy": busy / capacity,
+        "producer_busy": producer_busy,
+        "limit": limit,
+        "resident_mb": after.resident / 1e6,
+        "disk_read_mb": (after.disk_read - before.disk_read) / 1e6,
+        "busiest_thread": busiest.name,
+        "busiest_share": busiest.running / by_broker[busiest.pid],
+        "core_share": sum(thread.running for thread in of_brokers if thread.name == CORE_THREAD) / cpu,
+        "jit_share": sum(thread.running for thread in of_brokers if thread.name in JIT_THREADS) / cpu,
+    }
+
+
+@contextlib.contextmanager
+def profiling(command: str, pids: Sequence[int]) -> Iterator[None]:
+    """Runs `command`, if there is one, with "{pids}" replaced, and interrupts it at the end."""
+    if not command:
+        yield
+        return
+    with subprocess.Popen(shlex.split(command.replace("{pids}", ",".join(map(str, pids))))) as profiler:
+        try:
+            yield
+        finally:
+            profiler.send_signal(signal.SIGINT)
+
+
+class Generator:
+    """The JVM that runs `bench/Load.java`."""
+
+    def __init__(self, directory: Path) -> None:
+        self.log = directory / "generator.log"
+        with self.log.open("w") as log:
+            self.process = subprocess.Popen(jvm.java(jvm.ROOT / "bench" / "Load.java", flags=JVM_FLAGS),
+                                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+
+    def close(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def run(self, topic: Topic, shape: Shape, seconds: float, bystanders: Sequence[int] = (), profiler: str = "") -> dict[str, Any]:
+        """Produces and consumes. `bystanders` are the process ids of brokers that are idle meanwhile."""
+        self._send("run", topic, seconds=seconds, **asdict(shape))
+        before = Sample(self._receive(), topic.pids, self.process.pid, bystanders)
+        with profiling(profiler, topic.pids):
+            after = Sample(self._receive(), topic.pids, self.process.pid, bystanders)
+        measured = between(before, after) | self._receive()
+        if shape.rate and measured["records_per_second"] >= 0.98 * shape.rate:
+            measured["limit"] = "rate"
+        return measured
+
+    def touch(self, topic: Topic) -> float:
+        """The seconds that a new producer takes to write one record to each partition."""
+        self._send("touch", topic)
+        return self._receive()["seconds"]
+
+    def count(self, topic: Topic) -> int:
+        """The number of records that a consumer reads from the topic."""
+        self._send("count", topic)
+        return self._receive()["records"]
+
+    def _send(self, command: str, topic: Topic, **fields: Any) -> None:
+        message = {"command": command, "servers": topic.servers, "topic": topic.topic, "partitions": topic.partitions, **fields}
+        print(json.dumps(message), file=self.process.stdin, flush=True)
+
+    def _receive(self) -> dict[str, Any]:
+        assert self.process.stdout
+        while line := self.process.stdout.readline():
+            # The JVM writes its own warnings to standard output.
+            if line.startswith("{"):
+                return json.loads(line)
+        raise RuntimeError(f"the load generator failed:\n{self.log.read_text()[-3000:]}")
