@@ -112,6 +112,14 @@ pub fn directory_id(media: &Media) -> Option<Uuid> {
         .ok()
 }
 
+/// Whether a controller may not vote with this disk, because it has not caught up since the disk
+/// was empty. A cluster can be founded before all of its voters have.
+pub fn is_catching_up(media: &Media) -> bool {
+    let text = file(media, &format!("{METADATA_DIR}/quorum-state"));
+    let state = text.and_then(|text| serde_json::from_slice::<serde_json::Value>(&text).ok());
+    state.is_none_or(|state| state["catchingUp"] == true)
+}
+
 /// The offsets in a checkpoint file, by partition directory.
 pub fn checkpoint(media: &Media, name: &str) -> BTreeMap<String, i64> {
     let bytes = file(media, name).unwrap_or_default();

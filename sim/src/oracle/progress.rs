@@ -8,6 +8,8 @@
 //! - a healthy replica outside the ISR catches up;
 //! - a node that cannot reach the quorum does not report that it is ready.
 //!
+//! A voter counts toward the majority only once it has caught up from an empty disk.
+//!
 //! After the faults, an admin request reaches the controller through any broker.
 
 use std::collections::BTreeMap;
@@ -21,7 +23,7 @@ use crate::node_config;
 use crate::observer::{Assignment, describe_assignment};
 use crate::script::{Chance, Nanos, SECOND};
 use crate::topology::index;
-use crate::{group_log, transactions};
+use crate::{group_log, on_disk, transactions};
 
 const NAME: &str = "progress";
 
@@ -124,6 +126,7 @@ fn healthy_majority(scene: &Scene<'_>) -> Option<Vec<NodeId>> {
     let can_vote = |id: &NodeId| {
         healthy.contains(id)
             && observer.losses[index(*id)].is_none_or(|it| it.of_metadata.is_none())
+            && (observer.controller.is_none() || !on_disk::is_catching_up(scene.view(*id).media))
     };
     let is_majority = |voters: &crate::observer::Voters| {
         2 * voters.iter().filter(|(id, _)| can_vote(id)).count() > voters.len()

@@ -1,9 +1,10 @@
 //! Injects disk faults, and decides whether the cluster can tolerate the resulting data loss.
 //!
 //! A cluster tolerates fewer affected nodes than its smallest `min.insync.replicas` (KIP-966), and
-//! a minority of affected voters. A node counts as affected until it has caught up. Further losses
-//! are skipped unless the script requests them; then only the `preservation` oracle applies. On a
-//! single node no loss is skipped, and the oracles accept the losses that the atlas records.
+//! a minority of affected voters. A node counts as affected until it has caught up, which a voter
+//! must also do after its first start. Further losses are skipped unless the script requests them;
+//! then only the `preservation` oracle applies. On a single node no loss is skipped, and the
+//! oracles accept the losses that the atlas records.
 
 use ottla_broker::clean_shutdown;
 use ottla_machine::NodeId;
@@ -320,6 +321,7 @@ impl World {
         let voters = topology.controllers().count();
         let has_lost = |other: &NodeId| {
             observer.losses[index(*other)].is_some_and(|it| it.of_metadata.is_some())
+                || on_disk::is_catching_up(&self.view(*other).media.durable_image())
         };
         let affected = topology
             .controllers()
