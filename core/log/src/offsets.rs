@@ -49,6 +49,12 @@ impl Log {
         self.start
     }
 
+    /// The base offset of the segment that contains `offset`, or of the last one before it.
+    pub fn segment_base(&self, offset: Offset) -> Option<Offset> {
+        let (base, _) = self.segments.range(..=offset.0).next_back()?;
+        Some(Offset(*base))
+    }
+
     /// Whether a read may start at `from`, which must be between the log start offset and the log
     /// end offset, inclusive.
     pub fn reaches(&self, from: Offset) -> bool {

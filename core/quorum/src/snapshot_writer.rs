@@ -366,7 +366,8 @@ impl Quorum {
         out.push(QuorumEvent::SnapshotTaken(id));
     }
 
-    /// Advances the log start offset to the end of `to`, and deletes the segments below it.
+    /// Deletes the segments below the end of `to`. The rest stays readable, so that other nodes can
+    /// compare their history with it (see `raft::continuity`).
     fn trim_log(
         &mut self,
         now: Now,
@@ -375,7 +376,7 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         let Some(log) = &mut self.log else { return };
-        log.advance_start(to.end);
+        log.advance_start(log.segment_base(to.end).unwrap_or(to.end));
         self.raft.base = self.raft.base.max(to);
         self.retain(now, fx, out);
     }

@@ -3,6 +3,10 @@
 //! At that moment the oracle notes the committed batches on each intact disk: those of the metadata
 //! log, and those of every replica that no client or setting may shorten. They must stay there.
 //! The node must also keep the topics that it knows, even if it is offered a snapshot without them.
+//!
+//! The exception is the gap that `docs/controllers.md` describes. After a controller was restored
+//! from a backup, a node may accept a snapshot of the rolled-back history if it cannot compare its
+//! last committed batch, because that batch's segment is gone from the leader's disk or its own.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +16,10 @@ use ottla_protocol::Uuid;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
-use crate::observer::{CommittedLog, Guarantee, LogCursor, NodeView, Requirement, snapshot_end};
+use crate::observer::{
+    CommittedLog, Guarantee, LogCursor, NodeView, ReplicaState, Requirement, snapshot_end,
+};
+use crate::on_disk::{self, METADATA_DIR};
 use crate::script::Operation;
 use crate::topology::index;
 
@@ -25,6 +32,8 @@ pub struct Preservation {
     kept: Option<BTreeMap<(NodeId, Option<Partition>), i64>>,
     /// The topics that no client deletes, with each intact node that knew them and its offset.
     topics: Vec<(NodeId, Offset, Uuid)>,
+    /// Once a controller was restored from a backup: the highest log start of a leader since then.
+    trimmed_to: Option<i64>,
 }
 
 impl Oracle for Preservation {
@@ -33,6 +42,12 @@ impl Oracle for Preservation {
     }
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        if matches!(seen, Seen::DiskLost)
+            && scene.observer.losses[index(scene.node)].is_some_and(|it| it.of_metadata.is_some())
+            && on_disk::directory_id(scene.media).is_some()
+        {
+            self.trimmed_to.get_or_insert(0);
+        }
         if scene.observer.guarantee != Guarantee::Preservation {
             return Ok(());
         }
@@ -58,6 +73,33 @@ impl Oracle for Preservation {
                 .try_for_each(|node| self.check_topics(node)),
             _ => Ok(()),
         }
+    }
+
+    fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
+        if scene.observer.guarantee == Guarantee::Preservation
+            && let Some(trimmed_to) = &mut self.trimmed_to
+            && let Some(log) = scene.broker.and_then(Broker::metadata_log)
+        {
+            let segments = on_disk::segments(scene.media, METADATA_DIR);
+            let start = segments.into_keys().next().unwrap_or(0);
+            if log.leads {
+                *trimmed_to = start.max(*trimmed_to);
+            }
+            // The high watermark is zero while the snapshot replaces the log.
+            let cannot_compare = (1..=start.max(*trimmed_to)).contains(&log.high_watermark.0);
+            let is_received = |name: &String| name.ends_with(".checkpoint.received");
+            if cannot_compare
+                && on_disk::names(scene.media, METADATA_DIR)
+                    .iter()
+                    .any(is_received)
+            {
+                self.topics.retain(|(node, ..)| *node != scene.node);
+                if let Some(kept) = &mut self.kept {
+                    kept.retain(|(node, _), _| *node != scene.node);
+                }
+            }
+        }
+        Ok(())
     }
 
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {

@@ -5,7 +5,8 @@
 //! - The high watermark is stored in `quorum-state`, so committed records are not truncated after a
 //!   restart either.
 //! - Before it fetches from a leader, and after every interruption, a follower reads its last
-//!   committed batch from that leader and compares the checksums.
+//!   committed batch from that leader and compares the checksums. The leader serves that batch as
+//!   long as it has the segment, even if a snapshot covers it.
 //! - If the leader has only a snapshot, the owner checks its records ([`QuorumEvent::Offered`]).
 //!
 //! A follower that finds another history goes offline, and leaves its log unchanged.

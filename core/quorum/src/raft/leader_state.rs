@@ -296,6 +296,10 @@ impl Quorum {
     ) -> (Option<(LeaderEpoch, Offset)>, Option<SnapshotId>) {
         let base = self.raft.base;
         let (offset, epoch) = (params.offset, params.last_epoch);
+        if params.is_comparison() && self.log().reaches(offset) && offset < self.log().written() {
+            // The sender compares the batch itself. A snapshot would give it less evidence.
+            return (None, None);
+        }
         let begins = offset == Offset(0) && base.end == Offset(0);
         let newest = self.snapshots.newest.filter(|id| id.end > Offset(0));
         let below = offset < base.end || epoch < base.epoch;

@@ -86,6 +86,13 @@ pub(crate) struct FetchParams {
     pub(crate) max_bytes: i32,
 }
 
+impl FetchParams {
+    /// Whether the sender only reads one batch, and does not append it (see `continuity`).
+    pub(crate) fn is_comparison(&self) -> bool {
+        self.replica.is_anonymous() && self.max_bytes == 1
+    }
+}
+
 /// A fetch that waits for new records or a new high watermark.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WaitingFetch {
