@@ -209,8 +209,9 @@ public class Load {
             Map<String, Object> result = new HashMap<>(Map.of("verified", consumed, "batch_bytes", metric("batch-size-avg")));
             for (String percentile : List.of("50", "99", "99.9")) {
                 double rank = Double.parseDouble(percentile);
-                result.put("ack_p" + percentile + "_ms", acknowledgement.getValueAtPercentile(rank) / 1e3);
-                result.put("end_to_end_p" + percentile + "_ms", endToEnd.getValueAtPercentile(rank) / 1e3);
+                String suffix = "_p" + percentile.replace(".", "") + "_ms";
+                result.put("ack" + suffix, acknowledgement.getValueAtPercentile(rank) / 1e3);
+                result.put("end_to_end" + suffix, endToEnd.getValueAtPercentile(rank) / 1e3);
             }
             if (catchUp != null) {
                 catchUp.join();

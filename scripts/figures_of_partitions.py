@@ -16,15 +16,17 @@ import json
 import os
 import shutil
 import statistics
+import subprocess
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 from brokers import Broker, Ottla, wait_until
 from figures_of_clusters import IDLE, SETTINGS, Cluster
 from load import Generator, Shape, Topic
-from measuring import RECORD, Shipped, settled
+from measuring import RECORD, Shipped, compiled, settled
+from partitions_report import KAFKA
 from wire import Connection
 
 RATE = 10_000
@@ -41,19 +43,18 @@ WARM_UP_RUN_SECONDS = 5
 GENERATOR_WARM_UP_SECONDS = 9
 # By default, Kafka removes a deleted topic's files a minute later, which would disturb another run.
 PROMPT_DELETION = {"log.segment.delete.delay.ms": "500", "log.initial.task.delay.ms": "500"}
-KAFKA = "Kafka"
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    group = parser.add_argument_group("options of --partitions")
+    group = parser.add_argument_group("options of --partitions", "--counts and --seconds also apply to --syncs.")
     group.add_argument("--nodes", type=int, nargs="+", choices=(1, 3), default=[1, 3], help="cluster sizes (default: both)")
     group.add_argument("--counts", type=int, nargs="+", default=[6, 100, 1000], metavar="N", help="partition counts (default: 6 100 1000)")
     group.add_argument("--cells", nargs="+", choices=CELLS, default=CELLS, help=(
         "fixed: at --rate; full: at full speed; batches: at full speed with full 16 KiB batches; cold: catch-up reads from disk beside "
         "--rate; wide: one record to each of --wide partitions on three nodes, before and after a kill (default: all)"))
-    group.add_argument("--seconds", type=float, default=10, help="measured time of each run (default 10)")
+    group.add_argument("--seconds", type=float, help="measured time of each run (default 10; 2 with --syncs)")
     group.add_argument("--rate", type=int, default=RATE, help=f"records per second of the fixed rate (default {RATE})")
-    group.add_argument("--warm-up", type=float, default=60, metavar="SECONDS", help="Kafka's warm-up; three nodes get 1.5 times as much (default 60)")
+    group.add_argument("--warm-up", type=float, default=75, metavar="SECONDS", help="load on Kafka before the first measured run (default 75)")
     group.add_argument("--wide", type=int, default=10_000, metavar="N", help="partitions of the wide cell (default 10000)")
     group.add_argument("--wide-kafka", action="store_true", help="run the wide cell on Kafka too (takes minutes)")
     group.add_argument("--set", type=setting, action="append", default=[], metavar="KEY=VALUE", help="a setting for Ottla; may be repeated")
@@ -132,7 +133,6 @@ class Matrix:
         self.directory, self.generator, self.nodes, self.options = directory, generator, nodes, options
         self.label = options.label or " ".join(["Ottla", *map("=".join, options.set)])
         self.kafka: Cluster | None = None
-        self.kafka_warm_up = options.warm_up * (1 if nodes == 1 else 1.5)
 
     def measure(self) -> None:
         options = self.options
@@ -140,7 +140,7 @@ class Matrix:
             with contextlib.ExitStack() as stack:
                 if options.beside_kafka:
                     self.kafka = stack.enter_context(self.start(KAFKA))
-                    self.warm_up(KAFKA, self.kafka_warm_up)
+                    self.warm_up(KAFKA, options.warm_up)
                 self.warm_up(self.label, min(options.warm_up, GENERATOR_WARM_UP_SECONDS))
                 for _, partitions in itertools.product(range(options.rounds), options.counts):
                     for broker in [self.label, KAFKA] if self.kafka else [self.label]:
@@ -169,10 +169,12 @@ class Matrix:
     def warm_up(self, broker: str, seconds: float) -> None:
         if not seconds:
             return
-        runs = len(WARM_UP) * max(1, round(seconds / WARM_UP_RUN_SECONDS / len(WARM_UP)))
         with self.topic(broker, min(TYPICAL_PARTITIONS, max(self.options.counts))) as topic:
-            for shape in itertools.islice(itertools.cycle(WARM_UP), runs):
-                self.report(broker, "warm-up", topic.partitions, self.generator.run(topic, shape, seconds / runs))
+            start, shapes = time.monotonic(), itertools.cycle(WARM_UP)
+            while (left := start + seconds - time.monotonic()) > 0:
+                run_seconds = max(1, min(left, seconds / len(WARM_UP), WARM_UP_RUN_SECONDS))
+                measured = self.generator.run(topic, next(shapes), run_seconds)
+                self.report(broker, "warm-up", topic.partitions, {"warm_up_seconds": seconds, **measured})
 
     def turn(self, broker: str, partitions: int) -> None:
         options = self.options
@@ -215,7 +217,8 @@ class Matrix:
 PROGRESS = {
     "records_per_second": "{:,.0f} records/s", "cpu_per_gb": "{:.1f} CPU-s/GB", "machine_cpu_per_gb": "machine {:.1f}",
     "ack_p99_ms": "p99: ack {:.1f} ms", "end_to_end_p99_ms": "end to end {:.1f} ms", "resident_mb": "{:.0f} MB", "batch_bytes": "batch {:,.0f} B",
-    "busiest_thread": "busiest: {}", "busiest_share": "{:.0%}", "core_share": "core {:.0%}", "jit_share": "JIT {:.0%}", "limit": "limit: {}",
+    "busiest_thread": "busiest: {}", "busiest_share": "{:.0%}", "core_share": "core {:.0%}", "jit_share": "JIT {:.0%}",
+    "generator_cpu_per_gb": "generator {:.1f} CPU-s/GB", "generator_jit_share": "its JIT {:.0%}", "limit": "limit: {}",
     "catch_up_mb_per_second": "catch-up {:.0f} MB/s", "first_seconds": "first {:.2f} s", "again_seconds": "again {:.2f} s",
     "after_kill_seconds": "after kill {:.2f} s", "sync_p50_ms": "p50 {:.2f} ms", "sync_p99_ms": "p99 {:.2f} ms",
 }
@@ -223,12 +226,17 @@ PROGRESS = {
 
 def record(results: Path | None, key: Mapping[str, Any], measured: Mapping[str, Any]) -> None:
     now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    values: Sequence[str] = [form.format(measured[name]) for name, form in PROGRESS.items() if measured.get(name)]
+    values = [form.format(measured[name]) for name, form in PROGRESS.items() if measured.get(name)]
     print(now[11:19], *(f"{name}={value}" for name, value in key.items()), "|", ", ".join(values), flush=True)
     if results:
         rounded = {name: round(value, 4) if isinstance(value, float) else value for name, value in sorted(measured.items())}
         with results.open("a") as file:
             print(json.dumps({"time": now, **key, **rounded}), file=file)
+
+
+def measure_syncs(directory: Path, options: argparse.Namespace) -> None:
+    """Runs `bench/syncs.c`, which needs no broker."""
+    subprocess.run([compiled("syncs", directory), directory, str(options.seconds), *map(str, options.counts)], check=True)
 
 
 def measure(directory: Path, options: argparse.Namespace) -> None:

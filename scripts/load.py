@@ -5,7 +5,9 @@ In: running brokers and a topic. Out: the measurements of one run, by name.
 CPU time per GB counts the record values that were acknowledged between the generator's two marks.
 "Machine" CPU time is all busy time of the machine, minus the generator, this script and any
 brokers that are not being measured. It adds the kernel's writeback and journal threads to the
-brokers' own time, and is only meaningful on a quiet machine.
+brokers' own time, and is only meaningful on a quiet machine. Writeback after the second mark is
+not counted, which favors a broker that does not sync. Both CPU times exclude Kafka's JIT compiler
+threads, because a broker that has run for hours no longer compiles.
 """
 
 import contextlib
@@ -117,8 +119,11 @@ def between(before: Sample, after: Sample) -> dict[str, Any]:
     busy = capacity - (after.idle - before.idle)
     threads = after.threads_since(before)
     of_brokers = [thread for thread in threads if thread.pid in by_broker]
-    busiest = max(of_brokers, key=lambda thread: thread.running)
-    producer_busy = max(thread.runnable for thread in threads if thread.pid not in by_broker and thread.name in PRODUCER_THREADS) / elapsed
+    busiest = max((thread for thread in of_brokers if thread.name not in JIT_THREADS), key=lambda thread: thread.running)
+    jit = sum(thread.running for thread in of_brokers if thread.name in JIT_THREADS)
+    of_generator = [thread for thread in threads if thread.pid not in by_broker]
+    # A producer thread that never waits for the brokers limits the rate itself.
+    producer_busy = max(thread.runnable for thread in of_generator if thread.name in PRODUCER_THREADS) / elapsed
     if producer_busy >= SATURATED:
         limit = "generator"
     elif busy / capacity >= SATURATED:
@@ -129,8 +134,8 @@ def between(before: Sample, after: Sample) -> dict[str, Any]:
         "seconds": marked["seconds"],
         "records_per_second": marked["acknowledged"] / marked["seconds"],
         "consumed_per_second": marked["consumed"] / marked["seconds"],
-        "cpu_per_gb": cpu / gigabytes,
-        "machine_cpu_per_gb": (busy - (after.others - before.others)) / gigabytes,
+        "cpu_per_gb": (cpu - jit) / gigabytes,
+        "machine_cpu_per_gb": (busy - jit - (after.others - before.others)) / gigabytes,
         "generator_cpu_per_gb": marked["cpu_seconds"] / gigabytes,
         "machine_busy": busy / capacity,
         "producer_busy": producer_busy,
@@ -140,7 +145,8 @@ def between(before: Sample, after: Sample) -> dict[str, Any]:
         "busiest_thread": busiest.name,
         "busiest_share": busiest.running / by_broker[busiest.pid],
         "core_share": sum(thread.running for thread in of_brokers if thread.name == CORE_THREAD) / cpu,
-        "jit_share": sum(thread.running for thread in of_brokers if thread.name in JIT_THREADS) / cpu,
+        "jit_share": jit / cpu,
+        "generator_jit_share": sum(thread.running for thread in of_generator if thread.name in JIT_THREADS) / marked["cpu_seconds"],
     }
 
 

@@ -72,12 +72,17 @@ def memory(gigabytes: float) -> Iterator[None]:
         fetching.join()
 
 
+def compiled(name: str, directory: Path) -> Path:
+    """Compiles a C program of bench/ into `directory`."""
+    subprocess.run(["cc", "-O2", "-pthread", "-o", directory / name, ROOT / "bench" / f"{name}.c"], check=True)
+    return directory / name
+
+
 @contextlib.contextmanager
 def answering(*arguments: str) -> Iterator[tuple[int, str]]:
     """The process id and the address of a server that only answers: `bench/answers.c`."""
     with tempfile.TemporaryDirectory() as made:
-        subprocess.run(["cc", "-O2", "-o", f"{made}/answers", str(ROOT / "bench" / "answers.c")], check=True)
-        with subprocess.Popen([f"{made}/answers", *arguments], stdout=subprocess.PIPE, text=True) as server:
+        with subprocess.Popen([compiled("answers", Path(made)), *arguments], stdout=subprocess.PIPE, text=True) as server:
             try:
                 assert server.stdout
                 yield server.pid, f"127.0.0.1:{server.stdout.readline().strip()}"

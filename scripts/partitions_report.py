@@ -1,0 +1,136 @@
+"""Summarizes a results file of `scripts/figures --partitions` as Markdown tables and an SVG chart.
+
+In: the file, with one JSON object per run. Out: the tables on standard output, and the chart. A
+value is the median of all runs that have the same broker, cluster size, cell and partition count.
+"""
+
+import json
+import statistics
+from collections.abc import Iterator, Mapping, Sequence
+from html import escape
+from pathlib import Path
+from typing import Any
+
+KAFKA = "Kafka"
+Row = Mapping[str, Any]
+
+# A column is a heading and a format.
+RATE = ("Records/s", "{records_per_second:,.0f}")
+CPU = (("CPU s/GB", "{cpu_per_gb:.1f}"), ("Machine CPU s/GB", "{machine_cpu_per_gb:.1f}"))
+MEMORY = ("Memory, MB", "{resident_mb:,.0f}")
+THREADS = (("Busiest thread", "{busiest_share:.0%} `{busiest_thread}`"), ("Core thread", "{core_share:.0%}"), ("JIT", "{jit_share:.0%}"))
+LATENCIES = (("Ack p50 / p99 / p99.9, ms", "{ack_p50_ms:.1f} / {ack_p99_ms:.1f} / {ack_p999_ms:.1f}"),
+             ("End to end p50 / p99 / p99.9, ms", "{end_to_end_p50_ms:.1f} / {end_to_end_p99_ms:.1f} / {end_to_end_p999_ms:.1f}"))
+FULL_SPEED = (RATE, ("Consumed/s", "{consumed_per_second:,.0f}"), ("Limit", "{limit}"), ("Batch, bytes", "{batch_bytes:,.0f}"), *CPU,
+              ("Generator CPU s/GB", "{generator_cpu_per_gb:.1f}"), MEMORY, *THREADS)
+TABLES = {
+    "full": ("full speed", FULL_SPEED),
+    "fixed": ("{rate:,.0f} records/s", (RATE, *CPU, *LATENCIES, MEMORY, *THREADS)),
+    "batches": ("full speed with full batches", FULL_SPEED),
+    "cold": ("catch-up reads from disk beside {rate:,.0f} records/s", (
+        ("Catch-up MB/s", "{catch_up_mb_per_second:,.0f}"), ("Catch-up MB", "{catch_up_mb:,.0f}"), ("Read from disk, MB", "{disk_read_mb:,.0f}"),
+        RATE, *LATENCIES)),
+    "wide": ("one record to each partition", (
+        ("First time, s", "{first_seconds:.1f}"), ("Second time, s", "{again_seconds:.1f}"),
+        ("After kill -9 of the active controller, s", "{after_kill_seconds:.1f}"), MEMORY)),
+}
+TEXT_COLUMNS = ("Broker", "Limit", "Busiest thread")
+CLUSTERS = {1: "One node", 3: "Three nodes"}
+
+# A panel of the chart: the cell, the measurement, the title, the subtitle and the format of a value.
+PANELS = (
+    ("full", "records_per_second", "Throughput", "Records/s at full speed. Higher is better.", "{:,.0f}"),
+    ("fixed", "cpu_per_gb", "CPU time per GB", "At {rate:,.0f} records/s. Lower is better.", "{:.1f} s"),
+    ("fixed", "end_to_end_p99_ms", "End-to-end p99 latency", "At {rate:,.0f} records/s. Lower is better.", "{:,.0f} ms"),
+)
+# The chart has its own white background, like docs/benchmarks.svg, so it is readable on any page.
+INK, MUTED, KAFKA_COLOR, OTTLA_COLORS = "#1f2328", "#59636e", "#9aa4af", ("#0969da", "#bc4c00", "#8250df", "#1a7f37")
+MARGIN, LABELS_WIDTH, PANEL_WIDTH, BAR_WIDTH, BAR_HEIGHT = 20, 110, 255, 175, 16
+
+
+def read(results: Path) -> list[Row]:
+    """One row for each kind of run, with the medians of its numbers and the most common of its strings."""
+    runs: dict[tuple[Any, ...], list[Row]] = {}
+    for run in map(json.loads, results.read_text().splitlines()):
+        runs.setdefault(tuple(run.get(key) for key in ("cell", "nodes", "partitions", "broker", "rate")), []).append(run)
+    rows = [{name: (statistics.mode if isinstance(value, str) else statistics.median)([run[name] for run in same]) for name, value in same[0].items()}
+            for same in runs.values()]
+    return sorted(rows, key=lambda row: (row.get("partitions", 0), row.get("broker") == KAFKA))
+
+
+def select(rows: Sequence[Row], **wanted: Any) -> list[Row]:
+    return [row for row in rows if all(row.get(name) == value for name, value in wanted.items())]
+
+
+def tables(rows: Sequence[Row]) -> Iterator[str]:
+    for row in select(rows, cell="fdatasync"):
+        yield "One fdatasync after a 1 KiB append takes {sync_p50_ms:.2f} ms (p50) and {sync_p99_ms:.2f} ms (p99).".format_map(row)
+    for nodes, cluster in CLUSTERS.items():
+        for row in select(rows, nodes=nodes, cell="warm-up", broker=KAFKA):
+            yield (f"\n{cluster}: Kafka was warmed up for {row['warm_up_seconds']:.0f} s. \"JIT\" is the share of its CPU time that its "
+                   "compiler threads still took. CPU s/GB excludes that time.")
+        for cell, (title, measured) in TABLES.items():
+            if not (selected := select(rows, nodes=nodes, cell=cell)):
+                continue
+            columns = (("Partitions", "{partitions:,.0f}"), ("Broker", "{broker}"), *measured)
+            yield f"\n### {cluster}, {title.format_map(selected[0])}\n"
+            yield f"| {' | '.join(heading for heading, _ in columns)} |"
+            yield f"|{'|'.join('---' if heading in TEXT_COLUMNS else '---:' for heading, _ in columns)}|"
+            for row in selected:
+                absent = "Core thread" if row["broker"] == KAFKA else "JIT"
+                yield f"| {' | '.join('' if heading == absent else form.format_map(row) for heading, form in columns)} |"
+
+
+def text(x: float, y: float, content: str, style: str = "") -> str:
+    return f'<text x="{x:g}" y="{y:g}"{style and " "}{style}>{escape(content)}</text>'
+
+
+def bar(x: float, y: float, width: float, color: str) -> str:
+    return f'<rect x="{x:g}" y="{y:g}" width="{width:.1f}" height="{BAR_HEIGHT}" fill="{color}"/>'
+
+
+def section(rows: Sequence[Row], title: str, top: float, colors: Mapping[str, str]) -> tuple[list[str], float]:
+    """The panels of one cluster size side by side, and their bottom edge. Each panel has its own scale."""
+    bold, muted = 'font-size="15" font-weight="bold"', f'font-size="12" fill="{MUTED}"'
+    counts = sorted({row["partitions"] for row in rows})
+    group_height = len(colors) * (BAR_HEIGHT + 2) + 10
+    tops = {count: top + 32 + index * group_height for index, count in enumerate(counts)}
+    elements = [text(MARGIN, top, title, bold)]
+    elements += [text(MARGIN, y + group_height / 2 - 1, f"{count:,.0f} partitions") for count, y in tops.items()]
+    for index, (cell, name, heading, subtitle, form) in enumerate(PANELS):
+        if not (selected := select(rows, cell=cell)):
+            continue
+        x, longest = MARGIN + LABELS_WIDTH + index * PANEL_WIDTH, max(row[name] for row in selected)
+        elements += [text(x, top, heading, bold), text(x, top + 19, subtitle.format_map(selected[0]), muted)]
+        for row in selected:
+            y = tops[row["partitions"]] + list(colors).index(row["broker"]) * (BAR_HEIGHT + 2)
+            width = BAR_WIDTH * row[name] / longest
+            elements += [bar(x, y, width, colors[row["broker"]]), text(round(x + width + 6), y + 13, form.format(row[name]))]
+    return elements, top + 32 + len(counts) * group_height
+
+
+def chart(rows: Sequence[Row]) -> str:
+    rows = [row for row in rows if row["cell"] in {cell for cell, *_ in PANELS}]
+    brokers = sorted({row["broker"] for row in rows}, key=lambda broker: (broker == KAFKA, broker))
+    colors = {broker: KAFKA_COLOR if broker == KAFKA else OTTLA_COLORS[index % len(OTTLA_COLORS)] for index, broker in enumerate(brokers)}
+    elements, x, bottom = [], MARGIN, 38.0
+    for broker, color in colors.items():
+        elements += [bar(x, 16, BAR_HEIGHT, color), text(x + 22, 29, broker)]
+        x += 45 + 7 * len(broker)
+    for nodes, title in CLUSTERS.items():
+        if selected := select(rows, nodes=nodes):
+            drawn, bottom = section(selected, title, bottom + 26, colors)
+            elements += drawn
+    width, height = MARGIN + LABELS_WIDTH + len(PANELS) * PANEL_WIDTH, round(bottom) + 8
+    return "\n  ".join([
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}" role="img" '
+        f'font-family="Helvetica, Arial, sans-serif" font-size="13" fill="{INK}">',
+        f"<title>Throughput, CPU time and latency of {escape(' and '.join(brokers))} by partition count</title>",
+        f'<rect width="{width}" height="{height}" rx="6" fill="#ffffff"/>', *elements]) + "\n</svg>\n"
+
+
+def report(results: Path, svg: Path | None) -> None:
+    rows = read(results)
+    print(*tables(rows), sep="\n")
+    if svg:
+        svg.write_text(chart(rows))
