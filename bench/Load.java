@@ -25,6 +25,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Random;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.BooleanSupplier;
 import java.util.stream.IntStream;
 import org.HdrHistogram.Histogram;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -119,7 +120,7 @@ public class Load {
         final Map<TopicPartition, Long> ends;
         final long backlog;
         volatile boolean cancelled;
-        volatile long records;
+        long records;
         double megabytesPerSecond;
 
         CatchUp(Topic topic) {
@@ -179,7 +180,9 @@ public class Load {
         volatile long measuredFrom = Long.MAX_VALUE, measuredUntil = Long.MAX_VALUE;
         volatile long acknowledged, consumed;
         volatile boolean finished;
-        long sent;
+        long sent, scheduled;
+        /** The start of the schedule, the time when its latest record was due, and the time when it was sent. */
+        long start, due, now;
 
         Run(Topic topic, JsonNode command) {
             this.topic = topic;
@@ -223,27 +226,27 @@ public class Load {
         }
 
         void produce() throws IOException {
-            long start = System.nanoTime();
-            for (long n = 0; ; n++) {
+            start = System.nanoTime();
+            sendWhile(() -> now - start < leadIn);
+            mark();
+            if (catchUp != null) catchUp.start();
+            long from = now + MARGIN;
+            measuredFrom = due + MARGIN;
+            sendWhile(() -> due <= measuredFrom || now - from < duration && (catchUp == null || catchUp.isAlive()));
+            long until = now;
+            measuredUntil = due;
+            sendWhile(() -> now - until < MARGIN);
+            mark();
+        }
+
+        void sendWhile(BooleanSupplier condition) {
+            do {
+                now = System.nanoTime();
                 // Records are due on whole milliseconds, because a wake-up per record costs much CPU time.
-                long due = rate == 0 ? System.nanoTime() : start + n * 1000 / rate * MILLISECOND;
-                long now = System.nanoTime();
+                due = rate == 0 ? now : start + scheduled * 1000 / rate * MILLISECOND;
                 for (; now < due; now = System.nanoTime()) LockSupport.parkNanos(due - now);
-                if (measuredFrom == Long.MAX_VALUE) {
-                    if (due - start >= leadIn) {
-                        mark();
-                        measuredFrom = due + MARGIN;
-                        if (catchUp != null) catchUp.start();
-                    }
-                } else if (measuredUntil == Long.MAX_VALUE) {
-                    boolean caughtUp = catchUp != null && catchUp.records == catchUp.backlog;
-                    if (due - measuredFrom >= duration || caughtUp) measuredUntil = due;
-                } else if (due - measuredUntil >= MARGIN) {
-                    mark();
-                    return;
-                }
-                send((int) (n / streak % topic.partitions), due);
-            }
+                send((int) (scheduled++ / streak % topic.partitions), due);
+            } while (condition.getAsBoolean());
         }
 
         void send(int partition, long due) {
