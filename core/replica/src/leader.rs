@@ -8,7 +8,7 @@
 //! | leader term | the image: same epoch, another ISR or `min.insync.replicas` | leader term |
 //! | leader term | a promise | leader term, the high watermark may advance |
 //! | leader term | a member lags, or another replica has caught up | leader term, another ISR is proposed to the controller |
-//! | leader term | the controller's response | leader term with that ISR, or with the old one |
+//! | leader term | the controller's response | leader term; an accepted ISR takes effect when the image shows it |
 //! | leader term | the image: another epoch, another leader, or no such partition | (no leader term), waiters are rejected |
 //!
 //! Invariants
@@ -23,6 +23,10 @@
 //! rejected, because other nodes may already see them as members (KIP-497). A proposal with an
 //! unknown outcome still counts. It is resent until the controller responds or the image shows that
 //! the partition has changed.
+//!
+//! Unlike Kafka, the leader takes the committed ISR only from the image, together with
+//! `min.insync.replicas`. A response alone could pair a new ISR with an outdated, lower minimum.
+//! The leader would then commit records that the eligible leader replicas lack (KIP-966).
 
 use std::collections::BTreeMap;
 
@@ -55,8 +59,8 @@ pub struct LeaderTerm {
 /// The outcome of an ISR proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IsrOutcome {
-    /// Accepted, with the new ISR and partition epoch.
-    Granted(Vec<NodeId>, i32),
+    /// Accepted, with the new partition epoch.
+    Granted(i32),
     /// Rejected: the ISR is certainly unchanged.
     Refused,
     /// The response was lost, or refers to a change that this node has not seen.
@@ -80,6 +84,8 @@ pub struct Leader {
     proposed: Option<Vec<Follower>>,
     /// Whether the proposal waits for the controller's response.
     in_flight: bool,
+    /// Whether the controller has accepted the proposal, and the image does not show that yet.
+    accepted: bool,
     /// Selects the planted bug in simulations.
     pub(crate) switch: Switch,
 }
@@ -97,6 +103,7 @@ impl Leader {
             start: end,
             proposed: None,
             in_flight: false,
+            accepted: false,
             switch: Switch::default(),
         };
         leader.update_maximal_isr();
@@ -109,12 +116,8 @@ impl Leader {
             term.epoch == self.term.epoch,
             "an update keeps the leader epoch"
         );
-        // The AlterPartition response may arrive before its metadata record.
-        if term.partition_epoch < self.term.partition_epoch {
-            return;
-        }
         if term.partition_epoch > self.term.partition_epoch {
-            self.proposed = None;
+            (self.proposed, self.accepted) = (None, false);
             // A removed member may be dead, and a proposal that includes it would be rejected and
             // keep others out. Or its replica was lost, and the replacement has promised nothing.
             self.followers.retain(&term.isr);
@@ -215,9 +218,9 @@ impl Leader {
 
     /// Computes the ISR to propose. Removes members that have not caught up since `since`, and adds
     /// replicas that have all committed records and none of the deleted ones below `start`. Returns
-    /// `None` if the ISR is correct or a proposal is in flight.
+    /// `None` if the ISR is correct or the last proposal is in progress.
     pub fn propose(&mut self, since: Time, start: Offset) -> Option<Vec<Follower>> {
-        if self.in_flight {
+        if self.in_flight || self.accepted {
             return None;
         }
         if let Some(proposed) = &self.proposed {
@@ -258,13 +261,8 @@ impl Leader {
     pub fn on_outcome(&mut self, outcome: IsrOutcome) {
         self.in_flight = false;
         match outcome {
-            IsrOutcome::Granted(isr, partition_epoch) => {
-                self.proposed = None;
-                if partition_epoch >= self.term.partition_epoch {
-                    (self.term.isr, self.term.partition_epoch) = (isr, partition_epoch);
-                }
-            }
-            IsrOutcome::Refused => self.proposed = None,
+            IsrOutcome::Granted(epoch) if epoch > self.term.partition_epoch => self.accepted = true,
+            IsrOutcome::Granted(_) | IsrOutcome::Refused => self.proposed = None,
             IsrOutcome::Unknown => {
                 // The controller may have accepted the proposal, so its members still count.
                 plant!(self.switch, "lost-alter-partition-treated-as-rejected" => self.proposed = None);
@@ -384,6 +382,29 @@ mod tests {
         }
     }
 
+    fn next_term(isr: &[i32], min: usize) -> LeaderTerm {
+        LeaderTerm {
+            partition_epoch: 1,
+            ..term(isr, min)
+        }
+    }
+
+    #[test]
+    fn accepted_isr_is_not_used_with_an_outdated_min_isr() {
+        let mut leader = Leader::begin(Time::ZERO, term(&[1, 2], 1), Offset(4), Offset(4));
+        assert_eq!(
+            leader.propose(Time(50), Offset(-1)),
+            Some(vec![follower(1, -1)])
+        );
+        leader.on_outcome(IsrOutcome::Granted(1));
+        assert_eq!(leader.propose(Time(50), Offset(-1)), None);
+        // The controller already requires two replicas, so it has put node 2 in the ELR.
+        assert!(!leader.on_promise(NodeId(1), Offset(10)));
+        leader.update(next_term(&[1], 2));
+        assert!(!leader.on_promise(NodeId(1), Offset(10)));
+        assert!(!leader.has_proposal());
+    }
+
     #[test]
     fn the_slowest_member_sets_the_high_watermark() {
         let mut leader = Leader::begin(Time::ZERO, term(&[1, 2, 3], 2), Offset(4), Offset(0));
@@ -431,7 +452,7 @@ mod tests {
         assert!(!leader.on_fetch(Time(6), two, Offset(100), Offset(100)));
         assert!(!leader.has_enough_replicas());
         assert_eq!(leader.high_watermark(), Offset(4));
-        leader.on_outcome(IsrOutcome::Granted(vec![NodeId(1), NodeId(2)], 1));
+        leader.update(next_term(&[1, 2], 2));
         assert!(leader.on_promise(NodeId(1), Offset(100)));
         assert_eq!(leader.high_watermark(), Offset(100));
         leader.check();
@@ -465,10 +486,10 @@ mod tests {
         // Until the controller responds, the high watermark waits for the maximal ISR.
         leader.on_fetch(Time(7), two, Offset(30), Offset(30));
         assert_eq!(leader.high_watermark(), Offset(20));
-        let all = vec![NodeId(1), NodeId(2), NodeId(3)];
-        leader.on_outcome(IsrOutcome::Granted(all, 1));
+        leader.on_outcome(IsrOutcome::Granted(1));
         leader.update(term(&[1, 2], 1));
-        assert_eq!(leader.isr().count(), 3, "an older image is ignored");
+        assert_eq!(leader.isr().count(), 3, "the image is older");
+        leader.update(next_term(&[1, 2, 3], 1));
         leader.on_fetch(Time(9), three, Offset(30), Offset(30));
         assert_eq!(leader.high_watermark(), Offset(30));
         // Node 2 stops fetching.
@@ -503,10 +524,7 @@ mod tests {
         );
         assert_eq!(leader.propose(Time::ZERO, Offset(-1)), None);
         // The image shows that it is not a member, for example because it was fenced.
-        leader.update(LeaderTerm {
-            partition_epoch: 1,
-            ..term(&[1], 1)
-        });
+        leader.update(next_term(&[1], 1));
         assert!(leader.on_promise(NodeId(1), Offset(30)));
         leader.check();
     }

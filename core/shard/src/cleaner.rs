@@ -231,10 +231,6 @@ pub(crate) fn issue_job(
 /// Whether every assigned replica has all records below the high watermark. A follower needs this
 /// as much as the leader does: it may be the leader when the absent replica returns.
 fn is_fully_replicated(partition: &Partition) -> bool {
-    // The leader acts on a smaller ISR before the metadata image shows it.
-    let leader = partition.replica().and_then(Replica::leader);
-    partition.metadata.replicas.iter().all(|node| {
-        partition.metadata.isr.contains(node)
-            && leader.is_none_or(|leader| leader.isr().any(|member| member == *node))
-    })
+    let metadata = &partition.metadata;
+    metadata.replicas.iter().all(|it| metadata.isr.contains(it))
 }

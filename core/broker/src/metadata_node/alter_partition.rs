@@ -107,7 +107,7 @@ impl MetadataNode {
 /// rejection.
 fn classify(state: &IsrState) -> IsrOutcome {
     match state.error {
-        None => IsrOutcome::Granted(state.isr.clone(), state.partition_epoch),
+        None => IsrOutcome::Granted(state.partition_epoch),
         Some(ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted) => {
             IsrOutcome::Refused
         }

@@ -190,12 +190,11 @@ impl Relocator<'_> {
             return self.abandon(it, None, fx);
         }
         let partition = &mut self.partitions[slot];
-        let image_epoch = partition.metadata.partition_epoch;
         let replica = partition
             .replica_mut()
             .expect("an open partition has a log");
         // The reopened leader takes its ISR from the image, so the image must be current.
-        let is_current = |it: &Leader| !it.has_proposal() && it.partition_epoch() <= image_epoch;
+        let is_current = |it: &Leader| !it.has_proposal();
         let action = if replica.awaited().is_none() && replica.leader().is_none_or(is_current) {
             it.stage = RelocationStage::Closing;
             replica.log_mut().stop(now, fx);

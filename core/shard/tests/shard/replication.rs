@@ -76,9 +76,11 @@ fn isr_shrinks_on_lag_and_expands_on_catch_up() {
         None,
         "the controller has not said so yet"
     );
-    let granted = IsrOutcome::Granted(vec![NodeId(1)], 1);
+    let granted = IsrOutcome::Granted(1);
     let altered = ShardCommand::Altered(partition(1, 0), wish.leader_epoch, granted);
     world.ask(altered);
+    world.cluster.isr(1, 0, &[1]);
+    world.follow();
     world.run();
     assert_eq!(world.produce_result(ticket), Some(Ok(0)));
     // The follower returns and catches up.
