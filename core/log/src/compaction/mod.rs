@@ -144,6 +144,9 @@ pub(crate) struct Compaction {
 pub(crate) struct CompactionState {
     /// The offset below which the log has been compacted.
     pub(crate) cleaned: Offset,
+    /// The log end offset at opening. Opening counts every transaction marker as committed, so the
+    /// last stable offset may be too high until the high watermark has reached this offset.
+    pub(crate) opened_end: Offset,
     pub(crate) running: Option<Box<Compaction>>,
     /// The base offset of an abandoned output segment, which must be removed before the next swap.
     pub(crate) abandoned: Option<i64>,

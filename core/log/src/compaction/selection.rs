@@ -55,6 +55,7 @@ impl Log {
     fn dirty_range(&mut self, now: Now, fx: &mut impl Emit) -> Option<(i64, i64)> {
         let able = self.compaction.running.is_none()
             && !self.compaction.uncleanable
+            && self.compaction.opened_end <= self.high_watermark
             && self.phase == LogPhase::Open;
         let able = able && !self.ops.any(|waiting| *waiting == REMOVE_ABANDONED);
         if !self.config.compact || !able {

@@ -272,6 +272,7 @@ impl Opening {
         self.log.written = self.log.queue.tail.offset;
         self.log.flushed = self.log.written;
         self.log.high_watermark = self.log.start;
+        self.log.compaction.opened_end = self.log.written;
         if self.log.compaction.cleaned > self.log.written {
             // The cleaner checkpoint predates a truncation.
             self.log.compaction.cleaned = Offset(0);

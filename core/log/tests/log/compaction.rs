@@ -451,8 +451,8 @@ fn recent_unflushed_and_uncommitted_records_are_not_compacted() {
         None,
         "no high watermark"
     );
-    restarted.log.set_high_watermark(Offset(50));
-    let upto = clean(&mut restarted, 1 << 20);
+    world.log.set_high_watermark(Offset(50));
+    let upto = clean(world, 1 << 20);
     assert!(upto > 0 && upto <= 50);
 
     // A low dirty ratio delays compaction, but only up to the maximum lag.
@@ -613,7 +613,7 @@ fn aborted_records_are_removed_first_and_their_markers_later() {
         let mut disk = world.disk.killed();
         put(&mut disk, "t-0/00000000000000000009.txnindex", &[]);
         let mut world = recovered(disk, 0, 1);
-        world.log.set_high_watermark(Offset(9));
+        world.log.set_high_watermark(Offset(11));
         world
     };
     let mut world = again(world);
@@ -646,6 +646,26 @@ fn with_an_abort() -> Disk {
     let second = transactional(1, 1, 5, &["b"]);
     put(&mut disk, "t-0/00000000000000000005.log", &second);
     disk
+}
+
+#[test]
+fn reopened_log_is_not_compacted_below_an_uncommitted_marker() {
+    let records = [
+        transactional(1, 0, 0, &["a"]),
+        transactional(1, 1, 1, &["a"]),
+    ];
+    let mut disk = empty();
+    put(&mut disk, "t-0/00000000000000000000.log", &records.concat());
+    put(
+        &mut disk,
+        "t-0/00000000000000000002.log",
+        &marker(1, 2, COMMIT),
+    );
+    let mut world = recovered(disk, 0, 1);
+    world.log.set_high_watermark(Offset(2));
+    assert_eq!(world.log.cleanable(world.now, &mut world.fx), None);
+    world.log.set_high_watermark(Offset(3));
+    assert_eq!(clean(&mut world, 1 << 20), 2);
 }
 
 #[test]
