@@ -98,7 +98,7 @@ fn add(
     };
     *remaining -= placed.len();
     for (index, replicas) in (first..).zip(&placed) {
-        let record = new_partition(draft.image(), topic.id, index, replicas);
+        let record = new_partition(draft.image(), ctx.view, topic.id, index, replicas);
         draft.push(MetadataRecord::Partition(record));
     }
     Ok(())

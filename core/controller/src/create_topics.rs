@@ -99,7 +99,7 @@ fn create(
         draft.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
     }
     for (index, replicas) in placed.iter().enumerate() {
-        let record = new_partition(draft.image(), created.id, index as i32, replicas);
+        let record = new_partition(draft.image(), view, created.id, index as i32, replicas);
         age!(ctx.view.switch => let record = aged(record));
         draft.push(MetadataRecord::Partition(record));
     }

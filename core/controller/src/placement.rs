@@ -18,6 +18,8 @@ use ottla_protocol::messages::PartitionRecord;
 use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::ApiError;
+use crate::features::ELR_VERSION;
+use crate::view::ControllerView;
 
 /// Places `count` partitions that follow the topic's `existing` ones. Each list of replicas starts
 /// with the preferred leader.
@@ -226,22 +228,29 @@ pub(crate) fn directory(image: &Image, node: NodeId) -> Uuid {
 }
 
 /// The record of a new partition. `replicas` starts with the preferred leader.
+///
+/// If the ISR starts below min ISR, nothing is committed until it grows, so the other replicas are
+/// eligible to lead. Kafka leaves the ELR empty, and one lost disk then forces an unclean election.
 pub(crate) fn new_partition(
     image: &Image,
+    view: &ControllerView,
     topic_id: Uuid,
     index: i32,
     replicas: &[NodeId],
 ) -> PartitionRecord {
-    let isr: Vec<i32> = replicas
-        .iter()
-        .filter(|node| is_active(image, **node))
-        .map(|node| node.0)
-        .collect();
+    let ids = replicas.iter().map(|node| node.0);
+    let (isr, inactive): (Vec<i32>, Vec<i32>) = ids.partition(|id| is_active(image, NodeId(*id)));
+    let name = image.topic(topic_id).map(|topic| &*topic.name);
+    let layers = image.layers(name, view.node, &view.statics);
+    let has_elr = image.feature(ELR_VERSION) > 0
+        && !inactive.is_empty()
+        && (isr.len() as i64) < layers.integer("min.insync.replicas");
     PartitionRecord {
         partition_id: index,
         topic_id,
         leader: isr.first().copied().unwrap_or(-1),
         isr,
+        eligible_leader_replicas: has_elr.then_some(inactive),
         replicas: replicas.iter().map(|node| node.0).collect(),
         leader_epoch: 0,
         partition_epoch: 0,

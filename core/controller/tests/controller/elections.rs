@@ -198,3 +198,21 @@ fn leaderless_partition_keeps_its_elr_when_min_isr_changes() {
     assert_eq!(world.partition(id, 0).elr, [TWO]);
     assert_eq!(world.partition(id, 0).last_known_elr, [TWO]);
 }
+
+#[test]
+fn partition_created_below_min_isr_survives_the_loss_of_its_leader() {
+    let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
+    let three = NodeId(3);
+    let absent = world.register(three, 3, -1).unwrap();
+    let epoch = world.join(TWO, 2, -1);
+    let id = world.topic("t", &[&[2, 3], &[2, 1]]);
+    assert_eq!(world.partition(id, 0).elr, [three]);
+    assert_eq!(world.partition(id, 1).elr, []);
+    let fence = ottla_controller::Heartbeat {
+        want_fence: true,
+        ..alive(TWO, epoch, Offset(999))
+    };
+    world.beat(fence).unwrap();
+    world.beat(alive(three, absent, Offset(999))).unwrap();
+    assert_eq!(world.partition(id, 0).leader, three);
+}
