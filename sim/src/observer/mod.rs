@@ -141,6 +141,10 @@ pub struct PartitionTruth {
     pub highest_start: i64,
     /// Whether an unclean election, which its settings allow, may have replaced committed data.
     pub unclean: bool,
+    /// The committed end when the ISR last had all replicas. No later tombstone has expired.
+    pub expirable_below: i64,
+    /// The offset below which a new replica may have missed expired tombstones and markers.
+    pub missed_below: i64,
 }
 
 /// The ground truth of a run.
@@ -290,6 +294,8 @@ impl Observer {
                     current_since: None,
                     highest_start: 0,
                     unclean: false,
+                    expirable_below: 0,
+                    missed_below: 0,
                 });
             if before.is_some_and(|before| before.leader_epoch != after.leader_epoch) {
                 truth.established = None;

@@ -110,8 +110,7 @@ impl Compaction {
                 let newest = scene.ledger.newest_of(&sent.topic, sent.index, hash);
                 let found = there.get(&hash).map(|(at, _)| *at);
                 let what = match found {
-                    // A replica that went back may have missed a tombstone that has expired since.
-                    Some(found) if found < offset && !scene.ledger.rolled_back => {
+                    Some(found) if found < offset && !scene.may_have_missed(partition, offset) => {
                         "an older record of its key remains"
                     }
                     // If there is a later record, compaction may have removed that too.

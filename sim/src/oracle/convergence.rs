@@ -2,6 +2,8 @@
 //!
 //! It would keep such a record forever if compaction had removed the tombstone while the replica
 //! was away. The rule ends once a replica is rolled back, because that may undo a tombstone too.
+//! It exempts tombstones that may have expired before a new replica started to copy the log, if
+//! that replica had an older directory or the leader changed meanwhile.
 
 use std::collections::BTreeMap;
 
@@ -73,6 +75,7 @@ impl Convergence {
         for (key, (offset, has_value)) in own {
             if let Some((newer, _)) = committed.get(&key)
                 && has_value
+                && *newer >= truth.missed_below
                 && (truth.highest_start..*newer).contains(&offset)
             {
                 return fired(

@@ -132,6 +132,13 @@ pub struct Scene<'a> {
 }
 
 impl Scene<'_> {
+    /// Whether a replica of a compacted log may have missed an expired tombstone or marker at this
+    /// offset, because it was rolled back or is new.
+    pub fn may_have_missed(&self, partition: Partition, offset: i64) -> bool {
+        let truth = self.observer.partitions.get(&partition);
+        self.ledger.rolled_back || truth.is_some_and(|it| offset < it.missed_below)
+    }
+
     /// Another node.
     pub fn view(&self, node: NodeId) -> &NodeView<'_> {
         &self.nodes[index(node)]

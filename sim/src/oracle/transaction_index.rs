@@ -2,7 +2,8 @@
 //! `read_committed` consumers.
 //!
 //! - Its last stable offset is the first offset of the oldest transaction that is open at its high
-//!   watermark.
+//!   watermark. In a compacted log, a transaction may stay open if the replica may have missed its
+//!   expired marker ([`Scene::may_have_missed`]).
 //! - It lists exactly the aborted transactions. Compacted logs are exempt, because compaction
 //!   removes entries.
 //!
@@ -111,7 +112,12 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
     } else {
         expected
     };
-    if !(expected..=highest).contains(&replica.last_stable) {
+    let is_missed =
+        |it: &&Span| is_compacted && it.end < end && scene.may_have_missed(partition, it.end);
+    let mut missed = spans.clone().filter(is_missed);
+    if !missed.any(|it| (it.first..it.end).contains(&replica.last_stable))
+        && !(expected..=highest).contains(&replica.last_stable)
+    {
         let mut cursor = LogCursor::default();
         cursor.offset = expected;
         let batches = cursor

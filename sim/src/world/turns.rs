@@ -9,12 +9,12 @@ use crate::agenda::ScheduledEvent;
 use crate::atlas::Entry;
 use crate::draw::Domain;
 use crate::history::{Death, Seen};
-use crate::node_config;
 use crate::observer::{ClusterEvent, Guarantee, ReplicaState};
 use crate::oracle::{Verdict, Violation, step_budget};
 use crate::script::Nanos;
 use crate::topology::{index, node_of};
 use crate::trace::{Hash, Lane, Lines};
+use crate::{node_config, on_disk};
 
 /// The number of turns between full checks of a node's state.
 const SWEEP: u64 = 1_500;
@@ -199,6 +199,7 @@ impl World {
         }
         for event in &events {
             self.excuse_unclean_election(id, event);
+            self.excuse_missed_deletions(event);
             if let ClusterEvent::MetadataCommitted(commit) = event {
                 self.check_cleared_elr(commit);
             }
@@ -253,6 +254,35 @@ impl World {
             self.atlas
                 .note(self.now, Entry::ElectedUncleanly(*partition));
             self.reached("an unclean election");
+        }
+    }
+
+    /// Records that a new replica continues from records that the current leader did not send: it
+    /// has the directory of an earlier assignment, or the leader changed while it was copying. As
+    /// in Kafka, it may then miss expired tombstones and markers (`docs/cluster.md`, "Limits").
+    fn excuse_missed_deletions(&mut self, event: &ClusterEvent) {
+        let ClusterEvent::PartitionChanged {
+            partition,
+            before: Some(before),
+            after,
+        } = event
+        else {
+            return;
+        };
+        let Some(truth) = self.observer.partitions.get_mut(partition) else {
+            return;
+        };
+        if before.isr.len() == before.replicas.len() {
+            truth.expirable_below = truth.log.end();
+        }
+        let mut outside = after.replicas.iter().filter(|id| !after.isr.contains(id));
+        if outside.any(|id| {
+            let is_new = after.adding.contains(id) || self.observer.losses[index(*id)].is_some();
+            (!before.replicas.contains(id) || is_new && before.leader != after.leader)
+                && !on_disk::segments(&self.around.nodes[index(*id)].media, &truth.log.dir)
+                    .is_empty()
+        }) {
+            truth.missed_below = truth.expirable_below;
         }
     }
 
