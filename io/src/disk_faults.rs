@@ -130,7 +130,7 @@ impl FaultyFiles {
 
     /// The time until which a call is delayed, if it is.
     fn waits(&self, lane: Lane, root: Dir, call: &FileCall) -> Option<Instant> {
-        if lane == Lane::Inline {
+        if matches!(lane, Lane::Inline | Lane::Write) {
             return None;
         }
         let behind = self.held.iter().rev();
@@ -184,6 +184,10 @@ impl Files for FaultyFiles {
         None
     }
 
+    fn dispatch(&mut self, into: &mut Vec<Finished>) {
+        self.files.dispatch(into);
+    }
+
     fn reap(&mut self, into: &mut Vec<Finished>) {
         if !self.held.is_empty() {
             let now = Instant::now();
@@ -209,7 +213,7 @@ impl Files for FaultyFiles {
         self.files.lacks_descriptors()
     }
 
-    fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range<'_>, Errno> {
+    fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range, Errno> {
         self.files.range(file, at, len)
     }
 

@@ -4,31 +4,39 @@
 //! - Bounded turns: a turn handles at most `TURN_EVENTS` events or `TURN_BYTES` received bytes, in
 //!   at most `TURN_ROUNDS` rounds.
 //! - One clock reading: the clock is read once per turn.
+//! - One handover: the network calls and jobs of a turn go to their threads together.
+//! - Timers after input: after a gap between turns, such as a paused process, no timer runs until
+//!   every thread has polled its sockets.
 //! - Panic isolation: a panic in the machine or its driver core ends only this loop. The effects of
 //!   the step that panicked are discarded.
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::task::{Context, Poll};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use ottla_driver::{DriverCore, Syscall};
 use ottla_machine::limits::{TURN_BYTES, TURN_EVENTS, TURN_ROUNDS};
-use ottla_machine::{Effect, Effects, Event, Job, Machine, Note, Now, Output, Switch, Time};
+use ottla_machine::{Effect, Effects, Event, Job, Machine, Note, Now, Op, Output, Switch, Time};
+use tokio::task::yield_now;
 use tokio::time::{Sleep, sleep_until};
 
 use crate::clock::Clock;
 use crate::descriptors::held_files;
 use crate::files::{Files, Finished, Threads};
 use crate::handle::{FromMachine, Gone, Inspection, Product, Shared};
-use crate::notifier::locked;
+use crate::notifier::{CatchUp, locked};
+use crate::panics::panic_message;
+use crate::pool::Pool;
 use crate::sockets::Sockets;
-use crate::worker::Worker;
+
+/// A longer time between two turns may be a pause of the process.
+const GAP: Duration = Duration::from_millis(100);
 
 /// The sink for a machine's log messages.
 pub(crate) type Notes = Box<dyn FnMut(Note) + Send>;
@@ -38,7 +46,7 @@ pub(crate) struct Resources<M: Machine> {
     pub(crate) files: Box<dyn Files>,
     pub(crate) sockets: Box<dyn Sockets>,
     pub(crate) notes: Notes,
-    pub(crate) worker: Rc<RefCell<Worker>>,
+    pub(crate) job_threads: Rc<Pool>,
     pub(crate) clock: Clock,
     pub(crate) shared: Arc<Shared<M>>,
     pub(crate) replies: Sender<FromMachine<M::Reply>>,
@@ -52,9 +60,11 @@ struct Running<M: Machine> {
     files: Box<dyn Files>,
     sockets: Box<dyn Sockets>,
     notes: Notes,
-    worker: Rc<RefCell<Worker>>,
+    job_threads: Rc<Pool>,
     commands: VecDeque<M::Command>,
     products: VecDeque<Product<M::Job>>,
+    /// The jobs of this turn.
+    new_jobs: Vec<(Op, M::Job)>,
     /// The number of outstanding jobs.
     jobs: usize,
     inspections: Vec<Inspection<M>>,
@@ -64,6 +74,11 @@ struct Running<M: Machine> {
     /// Whether to skip the wait for the next deadline.
     skips_wait: bool,
     finished: Vec<Finished>,
+    /// When the loop last ran.
+    polled: Time,
+    /// Whether there has been a gap since the last catch-up began.
+    had_gap: bool,
+    catching_up: Weak<CatchUp>,
 }
 
 /// The event loop, as a future that completes when the machine has stopped.
@@ -87,15 +102,19 @@ impl<M: Machine> Driver<M> {
             files: resources.files,
             sockets: resources.sockets,
             notes: resources.notes,
-            worker: resources.worker,
+            job_threads: resources.job_threads,
             commands: VecDeque::new(),
             products: VecDeque::new(),
+            new_jobs: Vec::new(),
             jobs: 0,
             inspections: Vec::new(),
             idle_inspections: Vec::new(),
             polls_network: true,
             skips_wait: false,
             finished: Vec::new(),
+            polled: Time::ZERO,
+            had_gap: false,
+            catching_up: Weak::new(),
         };
         Driver {
             running: Some(running),
@@ -239,6 +258,9 @@ impl<M: Machine> Running<M> {
         shared: &Arc<Shared<M>>,
         replies: &Sender<FromMachine<M::Reply>>,
     ) -> Next {
+        if self.waits_for_input(now.mono, shared) {
+            return Next::Sleep(None);
+        }
         self.core.turn();
         self.gather();
         let (mut events, mut bytes) = (0, 0);
@@ -256,8 +278,10 @@ impl<M: Machine> Running<M> {
                 break;
             }
             self.machine.settle(now, &mut self.fx);
-            self.perform(shared, replies);
+            self.perform(replies);
         }
+        self.sockets.dispatch();
+        self.dispatch_jobs(shared);
         for look in self.inspections.drain(..) {
             look(&self.machine);
         }
@@ -286,14 +310,28 @@ impl<M: Machine> Running<M> {
         }
     }
 
+    /// Whether the turn must wait, because a timer is due and the input that arrived during a gap
+    /// may still be in socket buffers. The end of the catch-up wakes the loop.
+    fn waits_for_input(&mut self, now: Time, shared: &Shared<M>) -> bool {
+        self.had_gap |= now.since(self.polled) > GAP;
+        self.polled = now;
+        if self.had_gap && self.machine.deadline().is_some_and(|at| at <= now) {
+            self.had_gap = false;
+            let pending = Arc::new(CatchUp(shared.notifier.clone()));
+            self.catching_up = Arc::downgrade(&pending);
+            self.sockets.catch_up(&pending);
+            // The runtime keeps the waker of a yield until it has polled this thread's sockets.
+            let waker = Waker::from(pending);
+            let _ = pin!(yield_now()).poll(&mut Context::from_waker(&waker));
+        }
+        self.catching_up.strong_count() > 0
+    }
+
     /// Collects completed file and network calls.
     fn gather(&mut self) {
         self.files.reap(&mut self.finished);
         if self.polls_network {
             self.gather_network();
-        }
-        for (id, done) in self.finished.drain(..) {
-            self.core.back(id, done);
         }
         self.make_calls();
     }
@@ -323,7 +361,7 @@ impl<M: Machine> Running<M> {
         self.commands.pop_front().map(Event::Command)
     }
 
-    fn perform(&mut self, shared: &Arc<Shared<M>>, replies: &Sender<FromMachine<M::Reply>>) {
+    fn perform(&mut self, replies: &Sender<FromMachine<M::Reply>>) {
         for effect in self.fx.drain() {
             match self.core.take(effect) {
                 None => {}
@@ -332,20 +370,29 @@ impl<M: Machine> Running<M> {
                     let _ = replies.send(FromMachine::Reply(reply));
                 }
                 Some(Effect::Note(note)) => (self.notes)(note),
-                Some(Effect::Work(op, job)) => {
-                    self.jobs += 1;
-                    let products = shared.products.clone();
-                    self.worker.borrow_mut().submit(Box::new(move || {
-                        let result = catch_unwind(AssertUnwindSafe(|| job.run()))
-                            .map_err(|payload| panic_message(&*payload));
-                        products.leave((op, result));
-                    }));
-                }
+                Some(Effect::Work(op, job)) => self.new_jobs.push((op, job)),
                 Some(_) => unreachable!("the driver core takes every other effect"),
             }
         }
         self.fx.reset_spent();
         self.make_calls();
+    }
+
+    fn dispatch_jobs(&mut self, shared: &Shared<M>) {
+        if self.new_jobs.is_empty() {
+            return;
+        }
+        let jobs = std::mem::take(&mut self.new_jobs);
+        self.jobs += jobs.len();
+        let run = |(op, job): (Op, M::Job)| {
+            let result = catch_unwind(AssertUnwindSafe(|| job.run()));
+            (op, result.map_err(|payload| panic_message(&*payload)))
+        };
+        let cost = |(_, job): &(Op, M::Job)| job.cost();
+        self.job_threads.submit(jobs, cost, |chunk| {
+            let products = shared.products.clone();
+            Box::new(move || products.leave(chunk.into_iter().map(run).collect()))
+        });
     }
 
     fn make_calls(&mut self) {
@@ -359,26 +406,25 @@ impl<M: Machine> Running<M> {
         }
     }
 
+    /// Passes the collected results to the driver core, and makes calls until it has no more.
     fn make_ready_calls(&mut self) {
-        while let Some((id, call)) = self.core.next_call() {
-            let done = match call {
-                Syscall::File(lane, root, call) => self.files.submit(id, lane, root, call),
-                Syscall::Net(call) => self.sockets.submit(id, call, &mut *self.files),
-            };
-            if let Some(done) = done {
+        loop {
+            for (id, done) in self.finished.drain(..) {
                 self.core.back(id, done);
             }
+            while let Some((id, call)) = self.core.next_call() {
+                let done = match call {
+                    Syscall::File(lane, root, call) => self.files.submit(id, lane, root, call),
+                    Syscall::Net(call) => self.sockets.submit(id, call, &mut *self.files),
+                };
+                if let Some(done) = done {
+                    self.core.back(id, done);
+                }
+            }
+            self.files.dispatch(&mut self.finished);
+            if self.finished.is_empty() {
+                return;
+            }
         }
-    }
-}
-
-/// Extracts the message from a panic payload.
-fn panic_message(payload: &(dyn std::any::Any + Send)) -> String {
-    if let Some(text) = payload.downcast_ref::<&str>() {
-        (*text).into()
-    } else if let Some(text) = payload.downcast_ref::<String>() {
-        text.clone()
-    } else {
-        "(the panic has no message)".into()
     }
 }

@@ -1,7 +1,7 @@
 //! The driver's interface to files. A call is submitted with its buffers, and completes either
 //! immediately or later, identified by its ID.
 
-use std::os::fd::BorrowedFd;
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::thread::JoinHandle;
@@ -17,9 +17,9 @@ pub type Finished = (CallId, CallDone);
 
 /// A range of a file, in a form that a socket can send.
 #[derive(Debug)]
-pub enum Range<'a> {
+pub enum Range {
     /// A descriptor from which the kernel can send directly.
-    Descriptor(BorrowedFd<'a>),
+    Descriptor(Arc<OwnedFd>),
     /// The bytes in memory. Empty if the range is beyond the end of the file.
     Bytes(Bytes),
 }
@@ -35,9 +35,12 @@ pub trait Files {
     /// Submits a call. Returns its result if it completes immediately; otherwise [`Files::reap`]
     /// returns it later.
     ///
-    /// Calls in the same lane of a log directory run in order, except that a read that would not
-    /// block may run ahead.
+    /// Each [`Lane`] defines the order of its calls.
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone>;
+
+    /// Starts the submitted calls that the backend has collected, and appends those that complete
+    /// immediately to `into`. The driver calls this after each series of submissions.
+    fn dispatch(&mut self, _into: &mut Vec<Finished>) {}
 
     /// Appends the calls that have completed since the last reap to `into`.
     fn reap(&mut self, into: &mut Vec<Finished>);
@@ -55,7 +58,7 @@ pub trait Files {
     }
 
     /// Resolves a file range for sending.
-    fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range<'_>, Errno>;
+    fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range, Errno>;
 
     /// Releases all resources. Returns the threads that are still finishing their last calls.
     fn close(self: Box<Self>) -> Threads;
@@ -78,7 +81,7 @@ impl Files for NoFiles {
 
     fn reap(&mut self, _: &mut Vec<Finished>) {}
 
-    fn range(&mut self, _: Fd, _: u64, _: u32) -> Result<Range<'_>, Errno> {
+    fn range(&mut self, _: Fd, _: u64, _: u32) -> Result<Range, Errno> {
         unreachable!("a machine without directories sends no file ranges")
     }
 

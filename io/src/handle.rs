@@ -42,15 +42,15 @@ pub(crate) type Inspection<M> = Box<dyn FnOnce(&M) + Send>;
 /// A job's result, or its panic message.
 pub(crate) type Product<J> = (Op, Result<<J as Job>::Product, String>);
 
-/// The queue through which the worker returns job results.
+/// The queue through which job threads return job results.
 pub(crate) struct Products<J: Job> {
     list: Mutex<Vec<Product<J>>>,
     notifier: Arc<Notifier>,
 }
 
 impl<J: Job> Products<J> {
-    pub(crate) fn leave(&self, product: Product<J>) {
-        locked(&self.list).push(product);
+    pub(crate) fn leave(&self, mut products: Vec<Product<J>>) {
+        locked(&self.list).append(&mut products);
         self.notifier.notify();
     }
 

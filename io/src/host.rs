@@ -1,6 +1,5 @@
 //! A host is a thread with an event loop that runs any number of machines, each as one future.
 
-use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
@@ -19,14 +18,14 @@ use crate::driver::{Driver, Resources};
 use crate::files::{Files, Threads};
 use crate::handle::{FromMachine, Gone, Handle, Shared};
 use crate::notifier::{Notifier, locked};
+use crate::pool::Pool;
 use crate::signals;
 use crate::sockets::OpenSockets;
-use crate::worker::Worker;
 
 /// How long a host's shutdown waits for a DNS lookup in progress.
 const RESOLVER_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Launch = Box<dyn FnOnce(&Rc<RefCell<Worker>>, Clock) + Send>;
+type Launch = Box<dyn FnOnce(&Rc<Pool>, Clock) + Send>;
 
 #[derive(Default)]
 struct Launches {
@@ -57,8 +56,13 @@ pub struct Host {
 }
 
 impl Host {
-    /// Starts a host thread called `name`. Its worker thread is called `<name>-work`.
+    /// Starts a host thread called `name`. Jobs run on one thread called `<name>-work0`.
     pub fn start(name: &str) -> io::Result<Host> {
+        Host::with_job_threads(name, 1)
+    }
+
+    /// Like [`Host::start`], with up to `threads` threads for jobs, which start when needed.
+    pub fn with_job_threads(name: &str, threads: usize) -> io::Result<Host> {
         let runtime = Builder::new_current_thread()
             .enable_io()
             .enable_time()
@@ -67,7 +71,7 @@ impl Host {
             .thread_name(format!("{name}-names"))
             .build()?;
         let queue = Arc::new(LaunchQueue::default());
-        let (launches, work) = (queue.clone(), format!("{name}-work"));
+        let (launches, work) = (queue.clone(), Pool::new(format!("{name}-work"), threads));
         let thread = thread::Builder::new()
             .name(name.into())
             .spawn(move || run(runtime, &launches, work))?;
@@ -88,8 +92,14 @@ impl Host {
         let (replies, receiver) = channel();
         let (remains, remaining) = channel();
         let handle = Handle::new(shared.clone(), receiver, remaining);
-        let launch: Launch = Box::new(move |worker, clock| {
-            begin(machine, setup, (shared, replies, remains), worker, clock);
+        let launch: Launch = Box::new(move |job_threads, clock| {
+            begin(
+                machine,
+                setup,
+                (shared, replies, remains),
+                job_threads,
+                clock,
+            );
         });
         locked(&self.queue.launches).list.push(launch);
         self.queue.notifier.notify();
@@ -119,7 +129,7 @@ fn begin<M>(
     machine: M,
     setup: Setup,
     (shared, replies, remains): Ends<M>,
-    worker: &Rc<RefCell<Worker>>,
+    job_threads: &Rc<Pool>,
     clock: Clock,
 ) where
     M: Machine + 'static,
@@ -141,7 +151,7 @@ fn begin<M>(
         files,
         sockets,
         notes: setup.notes,
-        worker: worker.clone(),
+        job_threads: job_threads.clone(),
         clock,
         shared,
         replies,
@@ -151,9 +161,9 @@ fn begin<M>(
     spawn_local(unconstrained(Driver::new(machine, resources)));
 }
 
-fn run(runtime: Runtime, queue: &LaunchQueue, work: String) {
+fn run(runtime: Runtime, queue: &LaunchQueue, work: Pool) {
     signals::block_pipe().expect("SIGPIPE can be blocked");
-    let worker = Rc::new(RefCell::new(Worker::new(work)));
+    let job_threads = Rc::new(work);
     let clock = Clock::start();
     let machines = LocalSet::new();
     machines.block_on(
@@ -165,7 +175,7 @@ fn run(runtime: Runtime, queue: &LaunchQueue, work: String) {
                 (std::mem::take(&mut launches.list), launches.end)
             };
             for launch in list {
-                launch(&worker, clock);
+                launch(&job_threads, clock);
             }
             if end { Poll::Ready(()) } else { Poll::Pending }
         }),
@@ -175,6 +185,6 @@ fn run(runtime: Runtime, queue: &LaunchQueue, work: String) {
         let _entered = runtime.enter();
         drop(machines);
     }
-    drop(worker);
+    drop(job_threads);
     runtime.shutdown_timeout(RESOLVER_TIMEOUT);
 }

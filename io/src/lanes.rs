@@ -69,7 +69,7 @@ impl Completions {
         into.append(&mut locked(&self.made));
     }
 
-    fn put(&self, made: impl IntoIterator<Item = Completion>) {
+    pub(crate) fn put(&self, made: impl IntoIterator<Item = Completion>) {
         locked(&self.made).extend(made);
         let notifier = locked(&self.notifier).clone();
         if let Some(notifier) = notifier {

@@ -7,6 +7,9 @@
 //! listeners and files, and is controlled through a [`Handle`]. The [`Files`] and [`Sockets`]
 //! traits abstract the I/O: calls own their buffers, and completions are matched to calls by ID.
 //!
+//! A machine always runs on its host's thread. Under load, network threads ([`threaded_tcp`]) and
+//! write threads ([`RealFiles::with_write_threads`]) can take over the copying of bytes.
+//!
 //! Platform-specific code is in `linux.rs` and `portable.rs`, one of which is compiled as the
 //! `system` module. The `portable` feature selects the latter on Linux too, so that it can be
 //! tested there.
@@ -23,22 +26,29 @@
 
 mod arena;
 mod clock;
+mod connections;
 mod descriptors;
 mod dial;
 mod disk_faults;
 mod driver;
 mod error_log;
+mod event_thread;
 mod files;
 mod handle;
 mod host;
 mod lanes;
 mod listen;
+mod load;
 mod lock;
 mod log_dir;
 mod memory;
 mod network_faults;
+mod network_thread;
+mod network_threads;
 mod notifier;
+mod panics;
 mod perform;
+mod pool;
 mod real;
 mod recording;
 mod signals;
@@ -52,18 +62,19 @@ mod sync_combiner;
 )]
 mod system;
 mod tcp;
-mod worker;
+mod writes;
 
 pub use disk_faults::DiskFaults;
 pub use files::{Files, Finished, NoFiles, Range, Threads};
 pub use handle::{CommandSender, FromMachine, Gone, Handle};
 pub use host::{Host, Setup};
 pub use listen::{Listener, Port, bind, reserve};
+pub use load::Offload;
 pub use lock::{HeldBy, Lock, LockError, held, lock};
 pub use memory::{Memory, MemoryFiles};
 pub use network_faults::NetworkFaults;
-pub use notifier::Notifier;
+pub use notifier::{CatchUp, Notifier};
 pub use real::RealFiles;
 pub use recording::{Recording, RecordingFiles};
 pub use sockets::{Accepted, OpenSockets, Sockets};
-pub use tcp::tcp;
+pub use tcp::{tcp, threaded_tcp};

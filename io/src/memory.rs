@@ -89,7 +89,7 @@ impl Files for MemoryFiles {
 
     fn reap(&mut self, _into: &mut Vec<Finished>) {}
 
-    fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range<'_>, Errno> {
+    fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range, Errno> {
         let place = self.slots.get(file.0 as usize).copied().flatten();
         let held = place.ok_or(Errno::NotFound)?;
         let bytes = self.memory.media().read(held.node, at, len as usize);

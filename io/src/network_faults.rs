@@ -17,7 +17,7 @@ use ottla_driver::{CallDone, CallId, NetCall};
 use ottla_machine::{Conn, Note};
 
 use crate::files::{Files, Finished};
-use crate::notifier::{Notifier, locked};
+use crate::notifier::{CatchUp, Notifier, locked};
 use crate::sockets::{Accepted, OpenSockets, Sockets};
 
 /// The remote end of a connection.
@@ -164,9 +164,7 @@ impl FaultySockets {
 impl Sockets for FaultySockets {
     fn submit(&mut self, id: CallId, call: NetCall, files: &mut dyn Files) -> Option<CallDone> {
         let conn = match &call {
-            NetCall::Recv { conn, .. }
-            | NetCall::Sendmsg { conn, .. }
-            | NetCall::Sendfile { conn, .. } => *conn,
+            NetCall::Recv { conn, .. } | NetCall::Send { conn, .. } => *conn,
             NetCall::Connect { conn, to } => {
                 let machine = locked(&self.faults.links).ports.get(&to.port).copied();
                 let peer = machine.map(Peer::Machine);
@@ -187,6 +185,14 @@ impl Sockets for FaultySockets {
             self.in_flight.insert(id, conn);
         }
         done
+    }
+
+    fn dispatch(&mut self) {
+        self.sockets.dispatch();
+    }
+
+    fn catch_up(&mut self, pending: &Arc<CatchUp>) {
+        self.sockets.catch_up(pending);
     }
 
     fn reap(&mut self, files: &mut dyn Files, bytes: usize, into: &mut Vec<Finished>) {
@@ -234,7 +240,7 @@ impl Sockets for FaultySockets {
 #[cfg(test)]
 mod tests {
     use bytes::{Bytes, BytesMut};
-    use ottla_driver::Errno;
+    use ottla_driver::{Errno, SendPart};
     use ottla_machine::{Dir, Endpoint};
     use ottla_media::Media;
 
@@ -337,15 +343,15 @@ mod tests {
         NetCall::Recv {
             conn: Conn(conn),
             buf: BytesMut::new(),
+            least: 1,
             room: 1,
         }
     }
 
     fn send(conn: u64) -> NetCall {
-        let bufs = vec![Bytes::from_static(b"a word")];
-        NetCall::Sendmsg {
+        NetCall::Send {
             conn: Conn(conn),
-            bufs,
+            parts: vec![SendPart::Bytes(Bytes::from_static(b"a word"))],
             more: false,
         }
     }

@@ -46,30 +46,38 @@ impl Notifier {
     }
 }
 
-/// A source of readiness events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
-    Conn(ottla_machine::Conn),
-    Connect(ottla_machine::Conn),
-    Listener(usize),
+/// A pending poll of all sockets. Each thread that has sockets holds a reference until it has
+/// polled them, and dropping the last reference wakes the machine's loop.
+#[derive(Debug)]
+pub struct CatchUp(pub(crate) Arc<Notifier>);
+
+impl Drop for CatchUp {
+    fn drop(&mut self) {
+        self.0.notify();
+    }
 }
 
-/// A queue of ready sources, in which each appears at most once.
+/// As a waker, it lets the runtime hold a reference.
+impl Wake for CatchUp {
+    fn wake(self: Arc<Self>) {}
+}
+
+/// A queue of the sources of readiness events, in which each appears at most once.
 #[derive(Debug)]
-pub(crate) struct Ready {
-    list: Mutex<VecDeque<Arc<ReadyWaker>>>,
+pub(crate) struct Ready<S> {
+    list: Mutex<VecDeque<Arc<ReadyWaker<S>>>>,
     notifier: Arc<Notifier>,
 }
 
-impl Ready {
-    pub(crate) fn new(notifier: Arc<Notifier>) -> Arc<Ready> {
+impl<S: Copy + Send + Sync + 'static> Ready<S> {
+    pub(crate) fn new(notifier: Arc<Notifier>) -> Arc<Ready<S>> {
         Arc::new(Ready {
             list: Mutex::new(VecDeque::new()),
             notifier,
         })
     }
 
-    pub(crate) fn waker(self: &Arc<Ready>, source: Source) -> Waker {
+    pub(crate) fn waker(self: &Arc<Ready<S>>, source: S) -> Waker {
         Waker::from(Arc::new(ReadyWaker {
             source,
             queued: AtomicBool::new(false),
@@ -77,7 +85,7 @@ impl Ready {
         }))
     }
 
-    pub(crate) fn pop(&self) -> Option<Source> {
+    pub(crate) fn pop(&self) -> Option<S> {
         let waker = locked(&self.list).pop_front()?;
         waker.queued.store(false, Ordering::Release);
         Some(waker.source)
@@ -90,14 +98,14 @@ impl Ready {
 
 /// The waker of one source.
 #[derive(Debug)]
-pub(crate) struct ReadyWaker {
-    source: Source,
+pub(crate) struct ReadyWaker<S> {
+    source: S,
     queued: AtomicBool,
     /// Weak, because the queue holds the waker. A cycle would keep the event loop's descriptors open.
-    ready: Weak<Ready>,
+    ready: Weak<Ready<S>>,
 }
 
-impl Wake for ReadyWaker {
+impl<S> Wake for ReadyWaker<S> {
     fn wake(self: Arc<Self>) {
         if !self.queued.swap(true, Ordering::AcqRel)
             && let Some(ready) = self.ready.upgrade()
@@ -116,7 +124,7 @@ mod tests {
     fn queue_with_a_ready_source_releases_its_notifier() {
         let notifier = Arc::new(Notifier::default());
         let ready = Ready::new(notifier.clone());
-        ready.waker(Source::Listener(0)).wake();
+        ready.waker(0).wake();
         assert!(!ready.is_empty());
         drop(ready);
         assert_eq!(Arc::strong_count(&notifier), 1);

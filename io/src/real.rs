@@ -1,9 +1,9 @@
 //! The file backend for the real file system. Short calls run on the machine's thread, and the rest
-//! run on the flush and bulk lanes of their log directory.
+//! run on the flush and bulk lanes of their log directory, or on the write threads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -15,9 +15,11 @@ use crate::descriptors::{Want, are_scarce, may_have};
 use crate::error_log::ErrorLog;
 use crate::files::{Files, Finished, Range, Threads};
 use crate::lanes::{Completion, Completions, LaneThread, Submission, is_open};
+use crate::load::Offload;
 use crate::log_dir::LogDir;
 use crate::notifier::Notifier;
 use crate::perform::{CallTarget, perform, read_now};
+use crate::writes::{Write, Writes};
 
 /// A read up to this size runs inline if the data is cached, which is cheaper than waking a lane.
 const SHORT_READ: usize = 64 << 10;
@@ -37,6 +39,8 @@ pub struct RealFiles {
     roots: BTreeMap<Dir, Root>,
     slots: Vec<Option<Arc<OwnedFd>>>,
     completions: Arc<Completions>,
+    /// `None` if there are no write threads.
+    writes: Option<Writes>,
     made: Vec<Completion>,
     error_log: ErrorLog,
     /// Whether a file was opened while descriptors were scarce.
@@ -76,11 +80,33 @@ impl RealFiles {
             roots,
             slots: Vec::new(),
             completions,
+            writes: None,
             made: Vec::new(),
             error_log: ErrorLog::default(),
             are_scarce: false,
             waiting: BTreeSet::new(),
         })
+    }
+
+    /// Lets threads named `<name>-io<n>` make the writes.
+    pub fn with_write_threads(mut self, name: &str, offload: Offload) -> RealFiles {
+        let writes = || Writes::new(format!("{name}-io"), offload, self.completions.clone());
+        self.writes = (offload.threads > 0).then(writes);
+        self
+    }
+
+    /// Moves the results in `made` to `into`.
+    fn finish(&mut self, into: &mut Vec<Finished>) {
+        let mut made = std::mem::take(&mut self.made);
+        for made in made.drain(..) {
+            self.error_log.add(made.call_error);
+            if let Some((file, descriptor)) = made.opened {
+                self.put(file, descriptor);
+            }
+            self.waiting.remove(&made.id);
+            into.push((made.id, made.done));
+        }
+        self.made = made;
     }
 
     fn put(&mut self, file: Fd, descriptor: OwnedFd) {
@@ -126,7 +152,17 @@ impl Files for RealFiles {
                 return refused;
             }
         }
-        if lane == Lane::Inline {
+        if let (Lane::Write, Some(writes), Some(file)) = (lane, &mut self.writes, &file) {
+            let (file, root) = (file.clone(), at.dir.clone());
+            writes.submit(Write {
+                id,
+                call,
+                file,
+                root,
+            });
+            return None;
+        }
+        if matches!(lane, Lane::Inline | Lane::Write) {
             let other = match &call {
                 FileCall::Renameat { to, .. } => to.root,
                 _ => root,
@@ -161,24 +197,16 @@ impl Files for RealFiles {
         }
     }
 
-    fn reap(&mut self, into: &mut Vec<Finished>) {
-        let mut made = std::mem::take(&mut self.made);
-        self.completions.take(&mut made);
-        for made in made.drain(..) {
-            let Completion {
-                id,
-                done,
-                opened,
-                call_error,
-            } = made;
-            self.error_log.add(call_error);
-            if let Some((file, descriptor)) = opened {
-                self.put(file, descriptor);
-            }
-            self.waiting.remove(&id);
-            into.push((id, done));
+    fn dispatch(&mut self, into: &mut Vec<Finished>) {
+        if let Some(writes) = &mut self.writes {
+            writes.dispatch(&mut self.made);
+            self.finish(into);
         }
-        self.made = made;
+    }
+
+    fn reap(&mut self, into: &mut Vec<Finished>) {
+        self.completions.take(&mut self.made);
+        self.finish(into);
     }
 
     fn note(&mut self) -> Option<Note> {
@@ -189,9 +217,9 @@ impl Files for RealFiles {
         std::mem::take(&mut self.are_scarce) || !self.waiting.is_empty()
     }
 
-    fn range(&mut self, file: Fd, _at: u64, _len: u32) -> Result<Range<'_>, Errno> {
+    fn range(&mut self, file: Fd, _at: u64, _len: u32) -> Result<Range, Errno> {
         match self.slots.get(file.0 as usize) {
-            Some(Some(descriptor)) => Ok(Range::Descriptor(descriptor.as_fd())),
+            Some(Some(descriptor)) => Ok(Range::Descriptor(descriptor.clone())),
             _ => Err(Errno::NotFound),
         }
     }

@@ -190,7 +190,7 @@ impl Files for RecordingFiles {
         }
     }
 
-    fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range<'_>, Errno> {
+    fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range, Errno> {
         self.real.range(file, at, len)
     }
 

@@ -8,7 +8,7 @@ use ottla_driver::{CallDone, CallId, NetCall};
 use ottla_machine::{Conn, Note};
 
 use crate::files::{Files, Finished};
-use crate::notifier::Notifier;
+use crate::notifier::{CatchUp, Notifier};
 
 /// Creates a machine's sockets on the thread that will use them. The sockets call the notifier when
 /// they become ready.
@@ -31,7 +31,14 @@ pub trait Sockets {
     /// returns it later. The outstanding calls of a closed connection never complete.
     fn submit(&mut self, id: CallId, call: NetCall, files: &mut dyn Files) -> Option<CallDone>;
 
-    /// Appends completed calls to `into`, until `bytes` bytes have been received or no more are
+    /// Hands the submitted calls to other threads. The driver calls this at the end of each turn.
+    fn dispatch(&mut self) {}
+
+    /// Polls all sockets, and keeps `pending` until [`Sockets::reap`] can return everything that is
+    /// ready now.
+    fn catch_up(&mut self, _pending: &Arc<CatchUp>) {}
+
+    /// Appends completed calls to `into`, until `bytes` bytes have been transferred or no more are
     /// ready.
     fn reap(&mut self, files: &mut dyn Files, bytes: usize, into: &mut Vec<Finished>);
 

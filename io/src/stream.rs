@@ -2,18 +2,16 @@
 //! their simulated networks, and test the rest of the driver unchanged.
 
 use std::io::{self, IoSlice};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 
-use bytes::{Buf, Bytes};
 use ottla_driver::limits::SLICES;
-use ottla_driver::{Errno, Fd, SendfileErrno, SentFile};
+use ottla_driver::{SendError, SendPart};
 use rustix::io::Errno as Os;
 use rustix::net::{SendAncillaryBuffer, Shutdown};
 use tokio::io::Interest;
 pub(crate) use tokio::net::{TcpListener, TcpStream};
 
 pub(crate) use crate::dial::Dialer;
-use crate::files::{Files, Range};
 use crate::perform::{errno, of_io};
 use crate::system;
 pub(crate) use crate::system::quiet;
@@ -43,41 +41,49 @@ pub(crate) fn keep_alive(stream: &TcpStream) {
     let _ = rustix::net::sockopt::set_socket_keepalive(stream, true);
 }
 
-/// Sends the buffers. Returns `None` if the socket accepts no bytes.
-pub(crate) fn send(stream: &TcpStream, bufs: &[Bytes], more: bool) -> Option<Result<usize, Errno>> {
+/// A connection that is not registered with a runtime, so that it can move to another thread.
+pub(crate) type Detached = std::net::TcpStream;
+
+pub(crate) fn detach(stream: TcpStream) -> io::Result<Detached> {
+    stream.into_std()
+}
+
+/// Registers a connection with this thread's runtime.
+pub(crate) fn attach(stream: Detached) -> io::Result<TcpStream> {
+    TcpStream::from_std(stream)
+}
+
+/// Sends parts that are all in memory and have `total` bytes. Returns `None` if the socket accepts
+/// no bytes.
+pub(crate) fn send(
+    stream: &TcpStream,
+    (parts, total): (&[SendPart], usize),
+    more: bool,
+) -> Option<Result<usize, SendError>> {
     let flags = system::send_flags(more);
-    let total: usize = bufs.iter().take(SLICES.most()).map(Buf::remaining).sum();
     let result = stream.try_io(Interest::WRITABLE, || {
-        let sent = if let [one] = bufs {
+        let sent = if let [SendPart::Bytes(one)] = parts {
             rustix::net::send(stream, one, flags)
         } else {
             let mut slices = [IoSlice::new(&[]); SLICES.most()];
-            let count = bufs.len().min(SLICES.most());
+            let bufs = parts.iter().filter_map(SendPart::bytes);
             for (slice, buf) in slices.iter_mut().zip(bufs) {
                 *slice = IoSlice::new(buf);
             }
             let mut control = SendAncillaryBuffer::default();
-            rustix::net::sendmsg(stream, &slices[..count], &mut control, flags)
+            rustix::net::sendmsg(stream, &slices[..parts.len()], &mut control, flags)
         };
         sent.map_err(io::Error::from)
     });
-    taken(stream, result, total)
-}
-
-fn taken(
-    stream: &TcpStream,
-    result: io::Result<usize>,
-    asked: usize,
-) -> Option<Result<usize, Errno>> {
     match result {
         Ok(count) => {
-            if count < asked {
+            if count < total {
                 clear_readiness(stream, Interest::WRITABLE);
             }
             Some(Ok(count))
         }
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
-        Err(error) => Some(Err(of_io(&error))),
+        Err(error) => Some(Err(SendError::Conn(of_io(&error)))),
     }
 }
 
@@ -92,21 +98,11 @@ pub(crate) fn clear_readiness(stream: &TcpStream, interest: Interest) {
 /// Sends a range of a file. Returns `None` if the socket accepts no bytes.
 pub(crate) fn send_range(
     stream: &TcpStream,
-    files: &mut dyn Files,
-    (file, at, len): (Fd, u64, u32),
+    (descriptor, at, len): (BorrowedFd<'_>, u64, u32),
     warm: bool,
-) -> Option<Result<SentFile, SendfileErrno>> {
-    let descriptor = match files.range(file, at, len) {
-        Err(errno) => return Some(Err(SendfileErrno::File(errno))),
-        Ok(Range::Bytes(bytes)) if bytes.is_empty() => return Some(Ok(SentFile::Count(0))),
-        Ok(Range::Bytes(bytes)) => {
-            let sent = send(stream, &[bytes], false)?;
-            return Some(sent.map(SentFile::Count).map_err(SendfileErrno::Conn));
-        }
-        Ok(Range::Descriptor(descriptor)) => descriptor,
-    };
+) -> Option<Result<usize, SendError>> {
     if !warm && is_cold(descriptor, at, len) {
-        return Some(Ok(SentFile::Cold));
+        return Some(Err(SendError::Cold));
     }
     let result = stream.try_io(Interest::WRITABLE, || {
         system::send_file(stream, descriptor, at, len as usize).map_err(io::Error::from)
@@ -114,17 +110,17 @@ pub(crate) fn send_range(
     match result {
         // A short send may mean the end of the file rather than a full socket, so the readiness
         // stays set. Only `WouldBlock` guarantees a later wakeup.
-        Ok(count) => Some(Ok(SentFile::Count(count))),
+        Ok(count) => Some(Ok(count)),
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
         Err(error) => Some(Err(match Os::from_io_error(&error) {
-            Some(os @ (Os::IO | Os::INVAL | Os::OVERFLOW)) => SendfileErrno::File(errno(os)),
-            _ => SendfileErrno::Conn(of_io(&error)),
+            Some(os @ (Os::IO | Os::INVAL | Os::OVERFLOW)) => SendError::File(errno(os)),
+            _ => SendError::Conn(of_io(&error)),
         })),
     }
 }
 
 /// Whether the range's first or last byte would have to be read from the disk.
-fn is_cold(file: std::os::fd::BorrowedFd<'_>, at: u64, len: u32) -> bool {
+fn is_cold(file: BorrowedFd<'_>, at: u64, len: u32) -> bool {
     let last = at + u64::from(len.saturating_sub(1));
     let probe = |at: u64| system::read_cached(file, at, &mut [0]) == Err(Os::AGAIN);
     probe(at) || (last - at >= 4096 && probe(last))

@@ -1,17 +1,12 @@
-//! The TCP backend, built on tokio's readiness events without a task per connection. A socket with
-//! a pending call has a waker, which puts it on the ready list and wakes the loop.
+//! The TCP backend. The machine's thread accepts and opens all connections. It also reads and writes
+//! them, until their traffic makes it busy and they move to network threads.
 //!
-//! - Readiness is cleared after a short read or write, to avoid a call that would block. It is
-//!   never cleared for another reason, because no wakeup would follow.
-//! - A listener pauses instead of spinning if it has no descriptor, or would use one that is
-//!   reserved for files. If the shortage lasts, it accepts and closes the waiting connections, so
-//!   that their clients retry or try another server.
-//! - Sockets are shut down before they are closed, because a forked child may share them. Only the
-//!   machine's thread drops them, and a child does not inherit that thread.
+//! A listener pauses instead of spinning if it has no descriptor, or would use one that is reserved
+//! for files. If the shortage lasts, it accepts and closes the waiting connections, so that their
+//! clients retry or try another server.
 
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;
-use std::hash::{BuildHasherDefault, Hasher};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -19,22 +14,21 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
-use ottla_driver::{CallDone, CallId, Errno, Fd, NetCall};
+use ottla_driver::{CallDone, CallId, NetCall};
 use ottla_machine::{Conn, Note};
-use tokio::io::Interest;
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep};
 
-use crate::arena::Arena;
-use crate::descriptors::{AcceptBacklog, Want, may_have};
+use crate::connections::{ByConn, Connections, Receiving, Sending, Transfer, transferred};
+use crate::descriptors::{AcceptBacklog, Want, are_scarce, may_have};
 use crate::files::{Files, Finished};
 use crate::listen::Listener;
-use crate::notifier::{Notifier, Ready, Source};
+use crate::load::{Load, Offload};
+use crate::network_threads::NetworkThreads;
+use crate::notifier::{CatchUp, Notifier, Ready};
 use crate::perform::of_io;
 use crate::sockets::{Accepted, OpenSockets, Sockets};
 use crate::stream::{
-    Dialer, TcpListener, TcpStream, clear_readiness, disconnect, keep_alive, quiet, send,
-    send_range, stop_listening,
+    Dialer, TcpListener, TcpStream, disconnect, keep_alive, quiet, stop_listening,
 };
 
 /// How long a listener pauses when there are no descriptors.
@@ -43,67 +37,19 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of connections accepted before other sockets are served.
 const ACCEPTS: usize = 64;
 
-/// The maximum size of one read, so that one connection does not use up a turn.
-const READ_BYTES: usize = 256 << 10;
+/// A busy thread hands over a connection that transfers this many bytes in one call. Heartbeats and
+/// other small messages stay, because a handover would cost more than their calls.
+const BULK_BYTES: usize = 4 << 10;
 
-/// A fast hasher for connection IDs. Peers cannot choose the IDs, so it needs no key.
-#[derive(Default)]
-struct NumberHasher(u64);
+/// If more connections than this complete calls in one turn, the rest move to network threads. One
+/// wakeup then saves many system calls, however small they are.
+const MANY_CALLS: usize = 32;
 
-impl Hasher for NumberHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = self.0.rotate_left(8) ^ u64::from(*byte);
-        }
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        // Fibonacci hashing spreads out consecutive IDs.
-        self.0 = number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    }
-}
-
-type ByConn<T> = HashMap<Conn, T, BuildHasherDefault<NumberHasher>>;
-
-#[derive(Debug)]
-struct Receiving {
-    id: CallId,
-    buf: BytesMut,
-    room: usize,
-}
-
-#[derive(Debug)]
-enum Sending {
-    Bytes {
-        id: CallId,
-        bufs: Vec<Bytes>,
-        more: bool,
-    },
-    Range {
-        id: CallId,
-        file: Fd,
-        at: u64,
-        len: u32,
-        warm: bool,
-    },
-}
-
-#[derive(Debug)]
-struct Socket {
-    stream: TcpStream,
-    waker: Waker,
-    receiving: Option<Receiving>,
-    sending: Option<Sending>,
-}
-
-impl Drop for Socket {
-    fn drop(&mut self) {
-        disconnect(&self.stream);
-    }
+/// A source of readiness events.
+#[derive(Clone, Copy, Debug)]
+enum Source {
+    Connect(Conn),
+    Listener(usize),
 }
 
 #[derive(Debug)]
@@ -130,14 +76,26 @@ struct Connecting {
 /// A TCP backend that accepts connections on `listeners` and opens those that the machine requests.
 /// An accepted connection reports the index of its listener.
 pub fn tcp(listeners: Vec<Listener>) -> OpenSockets {
-    Box::new(|notifier| Ok(Box::new(TcpSockets::start(listeners, notifier)?)))
+    threaded_tcp(listeners, "", Offload::to(0))
+}
+
+/// Like [`tcp`], with network threads named `<name>-net<n>`.
+pub fn threaded_tcp(listeners: Vec<Listener>, name: &str, offload: Offload) -> OpenSockets {
+    let name = format!("{name}-net");
+    Box::new(move |notifier| {
+        let sockets = TcpSockets::start(listeners, (name, offload), notifier)?;
+        Ok(Box::new(sockets))
+    })
 }
 
 /// TCP connections of one machine.
 struct TcpSockets {
-    ready: Arc<Ready>,
-    arena: Arena,
-    sockets: ByConn<Socket>,
+    ready: Arc<Ready<Source>>,
+    /// The connections on the machine's thread.
+    local: Connections,
+    /// The traffic of those connections. `None` if there are no network threads.
+    load: Option<Load>,
+    threads: NetworkThreads,
     connecting: ByConn<Connecting>,
     dialer: Dialer,
     listeners: Vec<Listening>,
@@ -155,8 +113,12 @@ impl Drop for TcpSockets {
 }
 
 impl TcpSockets {
-    fn start(listeners: Vec<Listener>, notifier: Arc<Notifier>) -> io::Result<TcpSockets> {
-        let ready = Ready::new(notifier);
+    fn start(
+        listeners: Vec<Listener>,
+        (name, offload): (String, Offload),
+        notifier: Arc<Notifier>,
+    ) -> io::Result<TcpSockets> {
+        let ready = Ready::new(notifier.clone());
         let mut listening = Vec::with_capacity(listeners.len());
         for (index, listener) in listeners.into_iter().enumerate() {
             let waker = ready.waker(Source::Listener(index));
@@ -170,8 +132,9 @@ impl TcpSockets {
         }
         Ok(TcpSockets {
             ready,
-            arena: Arena::default(),
-            sockets: ByConn::default(),
+            local: Connections::new(notifier.clone()),
+            load: (offload.threads > 0).then(|| Load::new(offload)),
+            threads: NetworkThreads::new(name, offload.threads, notifier),
             connecting: ByConn::default(),
             dialer: Dialer::default(),
             listeners: listening,
@@ -186,14 +149,27 @@ impl TcpSockets {
     fn keep(&mut self, conn: Conn, stream: TcpStream) {
         quiet(&stream);
         keep_alive(&stream);
-        let waker = self.ready.waker(Source::Conn(conn));
-        let socket = Socket {
-            stream,
-            waker,
-            receiving: None,
-            sending: None,
+        self.local.insert(conn, stream, None);
+        self.record(conn, 0, false);
+    }
+
+    /// Records the traffic of a local connection, and moves it to a network thread if that pays.
+    fn record(&mut self, conn: Conn, bytes: usize, is_one_of_many: bool) {
+        let Some(load) = &mut self.load else {
+            return;
         };
-        self.sockets.insert(conn, socket);
+        if load.record(Instant::now(), bytes, BULK_BYTES) || is_one_of_many {
+            let any = self.listeners.first();
+            let may_start = || any.is_none_or(|it| !are_scarce(&it.listener));
+            self.threads.take(conn, &mut self.local, may_start);
+        }
+    }
+
+    fn transfer(&mut self, conn: Conn, id: CallId, call: Transfer) -> Option<CallDone> {
+        let call = self.threads.submit(conn, id, call)?;
+        let (_, done) = self.local.submit(conn, id, call)?;
+        self.record(conn, transferred(&done), false);
+        Some(done)
     }
 
     fn accept(&mut self, index: usize) {
@@ -209,7 +185,7 @@ impl TcpSockets {
             listening.pause = None;
         }
         for _ in 0..ACCEPTS {
-            let others = self.sockets.len() + self.unnamed.len();
+            let others = self.local.count() + self.threads.connections() + self.unnamed.len();
             let refuses = !may_have(Want::Connection(others), &listening.listener);
             if refuses {
                 self.lacks_descriptors = true;
@@ -268,69 +244,29 @@ impl TcpSockets {
         };
         Some((id, CallDone::Connected(done)))
     }
-
-    fn receive(&mut self, conn: Conn) -> Option<Finished> {
-        let socket = self.sockets.get_mut(&conn)?;
-        let mut receiving = socket.receiving.take()?;
-        match receive(&socket.stream, &mut self.arena, &mut receiving) {
-            Some(result) => {
-                let Receiving { id, buf, .. } = receiving;
-                Some((id, CallDone::Received { buf, result }))
-            }
-            None => {
-                let mut context = Context::from_waker(&socket.waker);
-                if socket.stream.poll_read_ready(&mut context).is_ready() {
-                    socket.waker.wake_by_ref();
-                }
-                socket.receiving = Some(receiving);
-                None
-            }
-        }
-    }
-
-    fn send(&mut self, conn: Conn, files: &mut dyn Files) -> Option<Finished> {
-        let socket = self.sockets.get_mut(&conn)?;
-        match try_send(&socket.stream, files, socket.sending.take()?) {
-            Ok(finished) => Some(finished),
-            Err(sending) => {
-                let mut context = Context::from_waker(&socket.waker);
-                if socket.stream.poll_write_ready(&mut context).is_ready() {
-                    socket.waker.wake_by_ref();
-                }
-                socket.sending = Some(sending);
-                None
-            }
-        }
-    }
 }
 
 impl Sockets for TcpSockets {
     fn submit(&mut self, id: CallId, call: NetCall, files: &mut dyn Files) -> Option<CallDone> {
-        let finished = match call {
-            NetCall::Recv { conn, buf, room } => {
-                self.sockets.get_mut(&conn)?.receiving = Some(Receiving { id, buf, room });
-                self.receive(conn)
-            }
-            NetCall::Sendmsg { conn, bufs, more } => {
-                self.sockets.get_mut(&conn)?.sending = Some(Sending::Bytes { id, bufs, more });
-                self.send(conn, files)
-            }
-            NetCall::Sendfile {
+        match call {
+            NetCall::Recv {
                 conn,
-                file,
-                at,
-                len,
-                warm,
+                buf,
+                least,
+                room,
             } => {
-                self.sockets.get_mut(&conn)?.sending = Some(Sending::Range {
-                    id,
-                    file,
-                    at,
-                    len,
-                    warm,
-                });
-                self.send(conn, files)
+                let receiving = Receiving {
+                    buf,
+                    least,
+                    room,
+                    got: 0,
+                };
+                self.transfer(conn, id, Transfer::Receive(receiving))
             }
+            NetCall::Send { conn, parts, more } => match Sending::new(parts, more, files) {
+                Ok(sending) => self.transfer(conn, id, Transfer::Send(sending)),
+                Err(done) => Some(done),
+            },
             NetCall::Connect { conn, to } => {
                 let connecting = Connecting {
                     id,
@@ -338,39 +274,43 @@ impl Sockets for TcpSockets {
                     work: Box::pin(self.dialer.clone().connect(to)),
                 };
                 self.connecting.insert(conn, connecting);
-                self.connect(conn)
+                self.connect(conn).map(|(_, done)| done)
             }
             NetCall::CloseConn { conn } => {
                 self.connecting.remove(&conn);
-                self.sockets.remove(&conn);
-                return Some(CallDone::Plain(Ok(())));
+                self.local.close(conn);
+                self.threads.close(conn);
+                Some(CallDone::Plain(Ok(())))
             }
-        };
-        finished.map(|(_, done)| done)
+        }
     }
 
-    fn reap(&mut self, files: &mut dyn Files, bytes: usize, into: &mut Vec<Finished>) {
-        let mut left = bytes;
-        while left > 0
-            && let Some(source) = self.ready.pop()
-        {
+    fn dispatch(&mut self) {
+        self.threads.dispatch();
+    }
+
+    fn catch_up(&mut self, pending: &Arc<CatchUp>) {
+        self.threads.catch_up(pending);
+    }
+
+    fn reap(&mut self, _: &mut dyn Files, bytes: usize, into: &mut Vec<Finished>) {
+        while let Some(source) = self.ready.pop() {
             match source {
                 Source::Listener(index) => self.accept(index),
                 Source::Connect(conn) => into.extend(self.connect(conn)),
-                Source::Conn(conn) => {
-                    if let Some(finished) = self.receive(conn) {
-                        if let CallDone::Received {
-                            result: Ok(got), ..
-                        } = &finished.1
-                        {
-                            left = left.saturating_sub(*got);
-                        }
-                        into.push(finished);
-                    }
-                    into.extend(self.send(conn, files));
-                }
             }
         }
+        let (mut left, mut active) = (bytes, 0);
+        while left > 0
+            && let Some((conn, count)) = self.local.poll_next(into)
+        {
+            if count > 0 {
+                left = left.saturating_sub(count);
+                active += 1;
+                self.record(conn, count, active > MANY_CALLS);
+            }
+        }
+        self.threads.reap(into);
     }
 
     fn note(&mut self) -> Option<Note> {
@@ -392,7 +332,7 @@ impl Sockets for TcpSockets {
     }
 
     fn is_ready(&self) -> bool {
-        !self.ready.is_empty()
+        !self.ready.is_empty() || self.local.is_ready()
     }
 }
 
@@ -410,70 +350,6 @@ fn peer_gave_up(error: &io::Error) -> bool {
             | io::ErrorKind::ConnectionReset
             | io::ErrorKind::Interrupted
     )
-}
-
-/// Reads from the socket. Returns `None` if no data is available.
-fn receive(
-    stream: &TcpStream,
-    arena: &mut Arena,
-    receiving: &mut Receiving,
-) -> Option<Result<usize, Errno>> {
-    let room = receiving.room.min(READ_BYTES);
-    let own = receiving.buf.capacity() > receiving.buf.len();
-    let had = receiving.buf.len();
-    let into = if own {
-        &mut receiving.buf
-    } else {
-        let chunk = arena.chunk(had);
-        chunk.extend_from_slice(&receiving.buf);
-        chunk
-    };
-    let asked = room.min(into.capacity() - into.len());
-    let result = stream.try_read_buf(&mut into.limit(asked));
-    match result {
-        Ok(got) => {
-            if got < asked && got > 0 {
-                clear_readiness(stream, Interest::READABLE);
-            }
-            if !own {
-                receiving.buf = into.split();
-            }
-            Some(Ok(got))
-        }
-        Err(error) => {
-            if !own {
-                into.clear();
-            }
-            if error.kind() == io::ErrorKind::WouldBlock {
-                return None;
-            }
-            Some(Err(of_io(&error)))
-        }
-    }
-}
-
-/// Attempts a send. Returns the call in `Err` if the socket accepts no bytes.
-fn try_send(
-    stream: &TcpStream,
-    files: &mut dyn Files,
-    sending: Sending,
-) -> Result<Finished, Sending> {
-    match sending {
-        Sending::Bytes { id, bufs, more } => match send(stream, &bufs, more) {
-            Some(result) => Ok((id, CallDone::Sent { bufs, result })),
-            None => Err(Sending::Bytes { id, bufs, more }),
-        },
-        Sending::Range {
-            id,
-            file,
-            at,
-            len,
-            warm,
-        } => match send_range(stream, files, (file, at, len), warm) {
-            Some(result) => Ok((id, CallDone::SentFile(result))),
-            None => Err(sending),
-        },
-    }
 }
 
 #[cfg(test)]

@@ -9,5 +9,6 @@ mod io {
     mod machine;
     mod pipe;
     mod recording;
+    mod suspension;
     mod wire;
 }

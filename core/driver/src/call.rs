@@ -54,6 +54,8 @@ impl Path {
 pub enum Lane {
     /// The machine's own thread, for calls that are short or must be ordered with later calls.
     Inline,
+    /// Any thread, for writes to the page cache. Calls run in any order, and possibly concurrently.
+    Write,
     /// The log directory's flush lane, for calls on the path to durability. Calls run in order.
     Flush,
     /// The log directory's bulk lane, for potentially slow calls that must not delay a flush. Calls
@@ -253,32 +255,24 @@ pub enum NetCall {
         conn: Conn,
         /// The buffer to append to.
         buf: BytesMut,
+        /// The length that `buf` must reach to be useful. The driver may keep reading until then
+        /// instead of returning each piece, but it may also return fewer bytes.
+        least: usize,
         /// The maximum number of bytes.
         room: usize,
     },
-    /// Sends the buffers consecutively, waiting until the socket accepts at least one byte. Returns
+    /// Sends the parts consecutively, waiting until the socket accepts at least one byte. Returns
     /// [`CallDone::Sent`].
-    Sendmsg {
+    ///
+    /// The send may stop anywhere. As with write(2), it fails only if nothing was sent, so an error
+    /// always concerns the first part.
+    Send {
         /// The connection to send on.
         conn: Conn,
-        /// The data to send.
-        bufs: Vec<Bytes>,
+        /// The data to send. No part is empty.
+        parts: Vec<SendPart>,
         /// Whether more data follows immediately.
         more: bool,
-    },
-    /// Sends a range of a file, waiting until the socket accepts at least one byte. Returns
-    /// [`CallDone::SentFile`].
-    Sendfile {
-        /// The connection to send on.
-        conn: Conn,
-        /// The file to send from.
-        file: Fd,
-        /// The starting byte position.
-        at: u64,
-        /// The maximum number of bytes.
-        len: u32,
-        /// Whether the range was just warmed. If so, the driver skips the page cache check.
-        warm: bool,
     },
     /// Opens an outbound connection. Returns [`CallDone::Connected`].
     Connect {
@@ -292,6 +286,34 @@ pub enum NetCall {
         /// The connection to close.
         conn: Conn,
     },
+}
+
+/// One part of a [`NetCall::Send`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum SendPart {
+    /// Bytes in memory.
+    Bytes(Bytes),
+    /// A range of a file.
+    Range {
+        /// The file to send from.
+        file: Fd,
+        /// The starting byte position.
+        at: u64,
+        /// The number of bytes.
+        len: u32,
+        /// Whether the range was just warmed. If so, the driver skips the page cache check.
+        warm: bool,
+    },
+}
+
+impl SendPart {
+    /// The part's bytes, if they are in memory.
+    pub fn bytes(&self) -> Option<&Bytes> {
+        match self {
+            SendPart::Bytes(bytes) => Some(bytes),
+            SendPart::Range { .. } => None,
+        }
+    }
 }
 
 /// The result of opening a file.
@@ -314,15 +336,6 @@ pub struct Stat {
     pub node: u64,
     /// The number of hard links.
     pub links: u64,
-}
-
-/// The result of sending a file range.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SentFile {
-    /// The number of bytes sent. 0 means that the file ends before the range.
-    Count(usize),
-    /// Nothing was sent: the range is not in the page cache, and reading it would block the driver.
-    Cold,
 }
 
 /// The result of a call.
@@ -359,15 +372,13 @@ pub enum CallDone {
         /// Bytes appended.
         result: Result<usize, Errno>,
     },
-    /// The result of `Sendmsg`.
+    /// The result of `Send`.
     Sent {
-        /// The call's buffers, unchanged.
-        bufs: Vec<Bytes>,
-        /// Bytes accepted by the kernel.
-        result: Result<usize, Errno>,
+        /// The call's list of parts, for reuse. Its contents are unspecified.
+        parts: Vec<SendPart>,
+        /// Bytes accepted by the kernel. 0 means that a range starts beyond the end of its file.
+        result: Result<usize, SendError>,
     },
-    /// The result of `Sendfile`.
-    SentFile(Result<SentFile, SendfileErrno>),
     /// The result of `Connect`: the remote address.
     Connected(Result<Box<str>, Errno>),
 }
@@ -392,13 +403,15 @@ impl CallDone {
     }
 }
 
-/// A `Sendfile` error, classified by the side that failed.
+/// The reason why a `Send` sent nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SendfileErrno {
-    /// The connection.
+pub enum SendError {
+    /// The connection failed.
     Conn(Errno),
-    /// The file.
+    /// The range cannot be read.
     File(Errno),
+    /// The range is not in the page cache, and reading it would block the driver.
+    Cold,
 }
 
 /// The error of a failed call, reduced to the cases that the driver core distinguishes.

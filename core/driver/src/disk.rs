@@ -326,11 +326,13 @@ impl Disk {
             }
             Waiting::Change { slot } => {
                 let file = self.table.open(slot);
-                let again = match done {
-                    CallDone::Written { bufs, result } => file.wrote(bufs, result, out),
-                    done => file.truncated(plain(done), out),
+                let (lane, again) = match done {
+                    CallDone::Written { bufs, result } => {
+                        (Lane::Write, file.wrote(bufs, result, out))
+                    }
+                    done => (Lane::Inline, file.truncated(plain(done), out)),
                 };
-                self.resume(slot, Lane::Inline, waiting, again);
+                self.resume(slot, lane, waiting, again);
             }
             Waiting::Sync { slot, lane } => {
                 let again = self.table.open(slot).synced(plain(done), out);

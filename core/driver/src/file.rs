@@ -445,7 +445,7 @@ impl OpenFile {
                 self.flight = Flight::Write { ops, at };
                 let file = self.fd();
                 let call = FileCall::Pwritev { file, at, bufs };
-                (Waiting::Change { slot }, Lane::Inline, call)
+                (Waiting::Change { slot }, Lane::Write, call)
             }
         }
     }

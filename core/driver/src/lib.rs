@@ -38,8 +38,8 @@ use ottla_machine::{
 };
 
 pub use call::{
-    CallDone, CallId, Errno, Fd, FileCall, Lane, NetCall, Opened, Path, SendfileErrno, SentFile,
-    Stat, Syscall,
+    CallDone, CallId, Errno, Fd, FileCall, Lane, NetCall, Opened, Path, SendError, SendPart, Stat,
+    Syscall,
 };
 pub use net::NO_LISTENER;
 

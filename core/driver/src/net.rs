@@ -17,13 +17,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use ottla_machine::{
     CloseMode, CloseReason, Conn, Endpoint, Fault, File, Part, Parts, Peer, Switch, Want,
 };
 
 use crate::Outcome;
-use crate::call::{CallDone, Errno, Fd, NetCall, SendfileErrno, SentFile};
+use crate::call::{CallDone, Errno, Fd, NetCall, SendError, SendPart};
 use crate::disk::Disk;
 use crate::limits::{CHUNK_BYTES, FRAME_PREALLOCATION, KEEP_BYTES, SEND_BYTES, SLICES};
 
@@ -94,6 +94,60 @@ impl Socket {
     fn may_send(&self) -> bool {
         matches!(self.phase, SocketPhase::Open | SocketPhase::Draining) && !self.sending
     }
+
+    /// Collects up to `most` parts for one call, and returns whether more output follows at once.
+    /// A call covers many parts, because each call may cost a round trip to another thread.
+    fn next_parts(&self, parts: &mut Vec<SendPart>, most: usize, disk: &mut Disk) -> bool {
+        let mut budget = self.budget.0;
+        for out in &self.queue {
+            match *out {
+                _ if parts.len() == most => return true,
+                Out::Bytes(ref bytes) => {
+                    budget = budget.saturating_sub(bytes.len());
+                    parts.push(SendPart::Bytes(bytes.clone()));
+                }
+                Out::Range { fd, .. } if budget == 0 || !disk.has_descriptor(fd) => return true,
+                Out::Range {
+                    fd, at, end, warm, ..
+                } => {
+                    let len = (end - at).min(budget as u64) as u32;
+                    budget -= len as usize;
+                    parts.push(SendPart::Range {
+                        file: fd,
+                        at,
+                        len,
+                        warm,
+                    });
+                    if at + u64::from(len) < end {
+                        return false;
+                    }
+                }
+            }
+        }
+        false
+    }
+
+    /// Removes `count` sent bytes from the queue.
+    fn advance(&mut self, mut count: usize, disk: &mut Disk) {
+        while count > 0 {
+            match self.queue.front_mut() {
+                Some(Out::Bytes(bytes)) if bytes.len() > count => return bytes.advance(count),
+                Some(Out::Bytes(bytes)) => count -= bytes.len(),
+                Some(Out::Range { at, end, warm, .. }) if *end - *at > count as u64 => {
+                    *at += count as u64;
+                    *warm = false;
+                    return;
+                }
+                Some(Out::Range { fd, at, end, .. }) => {
+                    count -= (*end - *at) as usize;
+                    disk.unpin(*fd, *end);
+                }
+                // The connection is closing.
+                None => return,
+            }
+            self.queue.pop_front();
+        }
+    }
 }
 
 /// The kind of an outstanding network call, and its connection.
@@ -120,7 +174,7 @@ pub(crate) struct Net {
     later: Vec<Conn>,
     /// Connections that need a `Sent` event.
     counted: Vec<Conn>,
-    spare: Vec<Vec<Bytes>>,
+    spare: Vec<Vec<SendPart>>,
 }
 
 impl Net {
@@ -338,35 +392,11 @@ impl Net {
                 disk.warm(*fd, *at, warmed_at_once(*at, *end, self.switch), conn);
                 None
             }
-            Out::Range {
-                fd, at, end, warm, ..
-            } => {
-                let len = (*end - *at).min(state.budget.0 as u64) as u32;
+            _ => {
+                let mut parts = self.spare.pop().unwrap_or_default();
+                let more = state.next_parts(&mut parts, SLICES.of(self.switch), disk);
                 state.sending = true;
-                Some(NetCall::Sendfile {
-                    conn,
-                    file: *fd,
-                    at: *at,
-                    len,
-                    warm: *warm,
-                })
-            }
-            Out::Bytes(_) => {
-                let mut bufs = self.spare.pop().unwrap_or_default();
-                let mut more = false;
-                for out in &state.queue {
-                    match out {
-                        Out::Bytes(bytes) if bufs.len() < SLICES.of(self.switch) => {
-                            bufs.push(bytes.clone())
-                        }
-                        _ => {
-                            more = true;
-                            break;
-                        }
-                    }
-                }
-                state.sending = true;
-                Some(NetCall::Sendmsg { conn, bufs, more })
+                Some(NetCall::Send { conn, parts, more })
             }
         }
     }
@@ -391,8 +421,12 @@ impl Net {
             // Leave no spare capacity, so that the driver moves the bytes into a shared chunk.
             buf = BytesMut::from(&carry[..]);
         }
-        let room = want.most - have;
-        Some(NetCall::Recv { conn, buf, room })
+        Some(NetCall::Recv {
+            conn,
+            buf,
+            least: want.least,
+            room: want.most - have,
+        })
     }
 
     /// Handles the completion of a call.
@@ -407,13 +441,10 @@ impl Net {
             (NetWaiting::Recv(conn), CallDone::Received { buf, result }) => {
                 self.received(conn, buf, result, disk, out);
             }
-            (NetWaiting::Send(conn), CallDone::Sent { mut bufs, result }) => {
-                bufs.clear();
-                self.spare.push(bufs);
+            (NetWaiting::Send(conn), CallDone::Sent { mut parts, result }) => {
+                parts.clear();
+                self.spare.push(parts);
                 self.sent(conn, result, disk);
-            }
-            (NetWaiting::Send(conn), CallDone::SentFile(result)) => {
-                self.sent_file(conn, result, disk);
             }
             (NetWaiting::Connect(conn), CallDone::Connected(result)) => {
                 self.connected(conn, result, disk, out);
@@ -466,81 +497,41 @@ impl Net {
         }
     }
 
-    fn sent(&mut self, conn: Conn, result: Result<usize, Errno>, disk: &mut Disk) {
+    fn sent(&mut self, conn: Conn, result: Result<usize, SendError>, disk: &mut Disk) {
         let Some(state) = self.conns.get_mut(&conn) else {
             return;
         };
         state.sending = false;
         state.call = None;
-        match result {
-            Ok(count) => {
-                state.budget.0 = state.budget.0.saturating_sub(count);
-                count_sent(state, conn, count, &mut self.counted);
-                let mut rest = count;
-                while let Some(Out::Bytes(bytes)) = state.queue.front_mut() {
-                    if bytes.len() > rest {
-                        let _ = bytes.split_to(rest);
-                        break;
-                    }
-                    rest -= bytes.len();
-                    state.queue.pop_front();
-                }
-                self.resume(conn, disk);
-            }
-            Err(Errno::Interrupted) => self.senders.push_back(conn),
-            Err(errno) => self.end(conn, why(errno), disk),
-        }
-    }
-
-    fn sent_file(&mut self, conn: Conn, result: Result<SentFile, SendfileErrno>, disk: &mut Disk) {
-        let Some(state) = self.conns.get_mut(&conn) else {
-            return;
-        };
-        state.sending = false;
-        state.call = None;
-        let Some(Out::Range {
-            file,
-            fd,
-            at,
-            end,
-            warm,
-        }) = state.queue.front_mut()
-        else {
-            return;
-        };
-        match result {
+        match (result, state.queue.front_mut()) {
             // The file ends before the range does, so data promised to the peer is missing.
-            Ok(SentFile::Count(0)) => {
-                let file = *file;
+            (Ok(0), Some(&mut Out::Range { file, .. })) => {
                 self.end(conn, CloseReason::Disk(file, Fault::Broken), disk);
             }
-            Ok(SentFile::Count(count)) => {
-                *at += count as u64;
-                *warm = false;
-                if *at == *end {
-                    let (fd, end) = (*fd, *end);
-                    state.queue.pop_front();
-                    disk.unpin(fd, end);
-                }
+            (Ok(count), _) => {
                 state.budget.0 = state.budget.0.saturating_sub(count);
                 count_sent(state, conn, count, &mut self.counted);
+                state.advance(count, disk);
                 self.resume(conn, disk);
             }
-            Ok(SentFile::Cold) => {
+            (Err(SendError::Conn(Errno::Interrupted) | SendError::File(Errno::Interrupted)), _) => {
+                self.senders.push_back(conn);
+            }
+            (Err(SendError::Conn(errno)), _) => self.end(conn, why(errno), disk),
+            (Err(SendError::File(errno)), Some(&mut Out::Range { file, .. })) => {
+                self.end(conn, CloseReason::Disk(file, errno.fault()), disk);
+            }
+            (
+                Err(SendError::Cold),
+                Some(Out::Range {
+                    fd, at, end, warm, ..
+                }),
+            ) => {
                 *warm = true;
                 state.sending = true;
                 disk.warm(*fd, *at, warmed_at_once(*at, *end, self.switch), conn);
             }
-            Err(
-                SendfileErrno::Conn(Errno::Interrupted) | SendfileErrno::File(Errno::Interrupted),
-            ) => {
-                self.senders.push_back(conn);
-            }
-            Err(SendfileErrno::Conn(errno)) => self.end(conn, why(errno), disk),
-            Err(SendfileErrno::File(errno)) => {
-                let file = *file;
-                self.end(conn, CloseReason::Disk(file, errno.fault()), disk);
-            }
+            (Err(error), front) => assert!(front.is_none(), "sending bytes returned {error:?}"),
         }
     }
 

@@ -5,11 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_machine::{Job, WallMs};
-use ottla_record::{Batch, Malformed};
+use ottla_record::{Batch, Compression, Header, Malformed};
 
 use crate::compaction::filter::{Filtered, Filtering, Mapped, Mapping};
 use crate::read::time_lookup::times;
 use crate::{AppendRejection, LogConfig, Origin, Ready};
+
+/// Decompressing a byte takes about as long as copying this many.
+const DECOMPRESSION_COST: usize = 16;
 
 /// A CPU-bound job that owns its inputs.
 #[derive(Clone, Debug)]
@@ -52,6 +55,16 @@ pub enum LogProduct {
 
 impl Job for LogJob {
     type Product = LogProduct;
+
+    fn cost(&self) -> usize {
+        let LogJob::Validate { records, .. } = self else {
+            return usize::MAX;
+        };
+        match Header::parse(records).and_then(|header| header.compression()) {
+            Ok(Compression::None) => records.len(),
+            _ => records.len().saturating_mul(DECOMPRESSION_COST),
+        }
+    }
 
     fn run(self) -> LogProduct {
         match self {

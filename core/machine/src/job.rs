@@ -8,6 +8,12 @@ pub trait Job: Send + 'static {
 
     /// Runs the job. The result must depend only on `self`.
     fn run(self) -> Self::Product;
+
+    /// The estimated running time, as the number of bytes that take as long to copy. The driver
+    /// hands cheap jobs to a thread together. By default, a job runs on its own.
+    fn cost(&self) -> usize {
+        usize::MAX
+    }
 }
 
 /// The job type of machines that offload no work.

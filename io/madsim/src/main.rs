@@ -1,5 +1,5 @@
 //! Tests the `io` driver under madsim, which runs ready tasks in random order, while nodes pause,
-//! crash and lose their links.
+//! crash and lose their links. Network threads run as tasks, so their order is random too.
 //!
 //! `cargo run` tries a few seeds, and `cargo run -- 1..5000` tries a range. A failure panics and
 //! prints its seed. The clients and the replacement for `io/src/stream.rs` come from `io/turmoil`,
@@ -18,6 +18,8 @@ mod clock;
 #[path = "../../src/notifier.rs"]
 mod notifier;
 
+#[path = "../../src/connections.rs"]
+mod connections;
 #[path = "../../src/descriptors.rs"]
 mod descriptors;
 #[path = "../../src/driver.rs"]
@@ -26,20 +28,32 @@ mod driver;
 mod echo;
 #[path = "../../src/error_log.rs"]
 mod error_log;
+#[path = "../../turmoil/src/event_thread.rs"]
+mod event_thread;
 #[path = "../../src/files.rs"]
 mod files;
 #[path = "../../src/handle.rs"]
 mod handle;
 #[path = "../../turmoil/src/listen.rs"]
 mod listen;
+#[path = "../../src/load.rs"]
+mod load;
 #[path = "../../src/log_dir.rs"]
 mod log_dir;
 #[path = "../../src/memory.rs"]
 mod memory;
 mod network;
+#[path = "../../src/network_thread.rs"]
+mod network_thread;
+#[path = "../../src/network_threads.rs"]
+mod network_threads;
 mod order;
+#[path = "../../src/panics.rs"]
+mod panics;
 #[path = "../../src/perform.rs"]
 mod perform;
+#[path = "../../src/pool.rs"]
+mod pool;
 #[path = "../../turmoil/src/seeds.rs"]
 mod seeds;
 #[path = "../../src/sockets.rs"]
@@ -50,8 +64,6 @@ mod stream;
 mod system;
 #[path = "../../src/tcp.rs"]
 mod tcp;
-#[path = "../../src/worker.rs"]
-mod worker;
 
 fn main() {
     seeds::run_each(order::run);

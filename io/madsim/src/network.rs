@@ -5,6 +5,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 pub(crate) use madsim::net::{TcpListener as Listener, TcpStream as Stream};
+pub(crate) use madsim::task::spawn_local;
 
 /// Always ready, because madsim's streams have unbounded buffers.
 pub(crate) fn poll_writable(_: &Stream, _: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -53,7 +53,7 @@ async fn play(seed: u64, disks: [Memory; 2]) {
                     let listener = crate::network::Listener::bind((address, 9)).await;
                     let listener = Listener(listener.expect("a free port"));
                     // The machine and its loop stay on one thread, as in a host.
-                    let _ = spawn_local(async move { serve(&disk, listener).0.await }).await;
+                    let _ = spawn_local(async move { serve(&disk, listener, seed).0.await }).await;
                 }
             })
             .build()

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use ottla_conformance::{Disk, DiskResult, ROOT};
 use ottla_driver::{CallDone, CallId, DriverCore, Errno, Fd, FileCall, Lane, Outcome, Syscall};
 use ottla_io::{
-    Files, Finished, Memory, MemoryFiles, Notifier, Range, RealFiles, Recording, RecordingFiles,
-    Threads,
+    Files, Finished, Memory, MemoryFiles, Notifier, Offload, Range, RealFiles, Recording,
+    RecordingFiles, Threads,
 };
 use ottla_machine::{Dir, DiskOp, Effect, Owner, Rng, Switch};
 use ottla_media::Media;
@@ -35,12 +35,25 @@ pub struct Kind {
     pub rest: Rest,
 }
 
+/// Hands all work to up to `threads` threads.
+pub fn always(threads: usize) -> Offload {
+    Offload {
+        threads,
+        busy_bytes: 0,
+    }
+}
+
 pub fn real() -> Kind {
+    real_with(Offload::to(0))
+}
+
+/// Real files with write threads.
+pub fn real_with(offload: Offload) -> Kind {
     let dir = TempDir::new().expect("a directory");
     let files = RealFiles::open("arm", vec![(ROOT, dir.path().into())]);
     Kind {
         name: "real",
-        files: Box::new(files.expect("files")),
+        files: Box::new(files.expect("files").with_write_threads("arm", offload)),
         dir: Some(dir),
         rest: Rest::Unknown,
     }
@@ -147,6 +160,7 @@ impl Disk for Arm {
                 let number = op.seq.checked_sub(first).expect("one Done per Op");
                 told.push((number as usize, answer));
             }
+            files.dispatch(&mut finished);
             files.reap(&mut finished);
             for (id, done) in finished.drain(..) {
                 self.core.back(id, done);
@@ -250,7 +264,7 @@ impl Files for Late {
             // A read that would not block may run ahead.
             Lane::Bulk if !matches!(call, FileCall::Pread { .. }) => (2, root.0),
             // These calls have no ordering among themselves.
-            Lane::Inline | Lane::Bulk => (0, self.rng.next_u64()),
+            Lane::Inline | Lane::Write | Lane::Bulk => (0, self.rng.next_u64()),
         };
         let lane_calls = self.lanes.entry(order).or_default();
         lane_calls.push_back((id, lane, root, call));
@@ -274,7 +288,7 @@ impl Files for Late {
         self.notify();
     }
 
-    fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range<'_>, Errno> {
+    fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range, Errno> {
         self.inner.range(file, at, len)
     }
 

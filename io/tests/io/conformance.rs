@@ -5,8 +5,9 @@ use ottla_conformance::{
     DISK_CHECKS, DriverDisk, FULL_DISK_CHECKS, NETWORK_CHECKS, OUTBOUND_CHECKS, POWER_LOSS_CHECKS,
     SMALL_DISK_BYTES, run_disk_checks, run_network_checks,
 };
+use ottla_io::Offload;
 
-use super::backends::{self, Arm, Kind};
+use super::backends::{self, Arm, Kind, always};
 use super::wire::Wire;
 
 const ROOM: u64 = 64 << 20;
@@ -30,16 +31,30 @@ fn cores(mut kinds: Vec<Kind>, capacity: u64) -> Vec<(String, Arm)> {
         .collect()
 }
 
-/// The whole driver over each kind of files.
+/// The whole driver over each kind of files, with and without threads.
 fn wires() -> Vec<(String, Wire)> {
-    let kinds = [
-        backends::real(),
-        backends::recording(),
-        backends::memory(ROOM),
-        backends::late(ROOM, 1),
+    let inline = Offload::to(0);
+    // Connections move to the thread in the middle of their transfers.
+    let under_load = Offload {
+        threads: 1,
+        busy_bytes: 100_000,
+    };
+    let variants = [
+        (backends::real(), inline),
+        (backends::recording(), inline),
+        (backends::memory(ROOM), inline),
+        (backends::late(ROOM, 1), inline),
+        (backends::real_with(always(3)), always(3)),
+        (backends::real_with(under_load), under_load),
+        (backends::late(ROOM, 2), always(1)),
     ];
-    kinds
-        .map(|kind| (kind.name.to_owned(), Wire::new(kind)))
+    variants
+        .map(|(kind, offload)| {
+            (
+                format!("{} {offload:?}", kind.name),
+                Wire::new(kind, offload),
+            )
+        })
         .into()
 }
 
@@ -51,6 +66,8 @@ fn every_backend_follows_the_disk_contract() {
                 backends::recording(),
                 backends::real(),
                 backends::memory(ROOM),
+                backends::real_with(always(3)),
+                backends::real_with(Offload::to(1)),
             ],
             ROOM,
         )

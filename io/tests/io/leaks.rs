@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_conformance::{Disk, ROOT};
-use ottla_io::Host;
+use ottla_io::{Host, Offload};
 use ottla_machine::{DiskOp, DiskOutput, File, Mode, Name};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 
-use super::backends::{self, Arm};
+use super::backends::{self, Arm, always};
 use super::echo::frame;
-use super::machine::{answer, client, range, serve};
+use super::machine::{answer, client, range, serve, serve_with};
 
 const ALONE: &str = "OTTLA_IO_ALONE";
 
@@ -40,22 +40,24 @@ fn disconnecting_peer_raises_no_signal() {
     if !alone("io::leaks::disconnecting_peer_raises_no_signal") {
         return;
     }
-    // SAFETY: the default disposition installs no handler.
-    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
-    let dir = TempDir::new().expect("a directory");
-    std::fs::write(dir.path().join("echo"), vec![7; 8 << 20]).expect("written");
-    let host = Host::start("test").expect("a host");
-    let served = serve(&host, "m0", &dir);
-    for _ in 0..50 {
-        let mut stream = client(served.address);
-        for _ in 0..4 {
-            stream.write_all(&range(0, 8 << 20)).expect("sent");
+    for offload in [Offload::to(0), always(2)] {
+        // SAFETY: the default disposition installs no handler.
+        unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
+        let dir = TempDir::new().expect("a directory");
+        std::fs::write(dir.path().join("echo"), vec![7; 8 << 20]).expect("written");
+        let host = Host::start("test").expect("a host");
+        let served = serve_with(&host, "m0", &dir, offload);
+        for _ in 0..50 {
+            let mut stream = client(served.address);
+            for _ in 0..4 {
+                stream.write_all(&range(0, 8 << 20)).expect("sent");
+            }
+            stream.read_exact(&mut [0; 1000]).expect("a beginning");
         }
-        stream.read_exact(&mut [0; 1000]).expect("a beginning");
+        let mut stream = client(served.address);
+        stream.write_all(&range(0, 100)).expect("sent");
+        assert_eq!(answer(&mut stream), [7; 100]);
     }
-    let mut stream = client(served.address);
-    stream.write_all(&range(0, 100)).expect("sent");
-    assert_eq!(answer(&mut stream), [7; 100]);
 }
 
 fn count(what: &str) -> usize {
@@ -68,32 +70,65 @@ fn twenty_machines_start_and_stop_without_leaks() {
     if !alone("io::leaks::twenty_machines_start_and_stop_without_leaks") {
         return;
     }
-    let dirs: Vec<TempDir> = (0..20)
-        .map(|_| TempDir::new().expect("a directory"))
-        .collect();
-    // If any crate in the build enables its signal feature, tokio creates a process-wide pipe with
-    // the first host. Only resources that every host leaves behind count as a leak.
-    drop(Host::start("first").expect("a host"));
-    let before = (count("task"), count("fd"));
+    for offload in [Offload::to(0), always(2)] {
+        let dirs: Vec<TempDir> = (0..20)
+            .map(|_| TempDir::new().expect("a directory"))
+            .collect();
+        // If any crate in the build enables its signal feature, tokio creates a process-wide pipe with
+        // the first host. Only resources that every host leaves behind count as a leak.
+        drop(Host::start("first").expect("a host"));
+        let before = (count("task"), count("fd"));
+        let host = Host::start("test").expect("a host");
+        let with_host = (count("task"), count("fd"));
+        let machines: Vec<_> = dirs
+            .iter()
+            .enumerate()
+            .map(|(n, dir)| serve_with(&host, &format!("m{n}"), dir, offload))
+            .collect();
+        for served in &machines {
+            let mut stream = client(served.address);
+            stream.write_all(&frame(b"Wtrace")).expect("sent");
+            assert_eq!(answer(&mut stream), b"Wtrace");
+        }
+        assert!(count("task") > with_host.0);
+        for served in machines {
+            served.handle.abandon();
+        }
+        assert_eq!((count("task"), count("fd")), with_host);
+        drop(host);
+        assert_eq!((count("task"), count("fd")), before);
+    }
+}
+
+/// Whether this process has a thread with this name.
+fn has_thread(name: &str) -> bool {
+    let mut tasks = std::fs::read_dir("/proc/self/task").expect("/proc");
+    tasks.any(|task| {
+        let comm = std::fs::read_to_string(task.expect("a thread").path().join("comm"));
+        comm.is_ok_and(|comm| comm.trim_end() == name)
+    })
+}
+
+#[test]
+fn threads_start_only_under_load() {
+    if !alone("io::leaks::threads_start_only_under_load") {
+        return;
+    }
+    let dir = TempDir::new().expect("a directory");
     let host = Host::start("test").expect("a host");
-    let with_host = (count("task"), count("fd"));
-    let machines: Vec<_> = dirs
-        .iter()
-        .enumerate()
-        .map(|(n, dir)| serve(&host, &format!("m{n}"), dir))
-        .collect();
-    for served in &machines {
-        let mut stream = client(served.address);
-        stream.write_all(&frame(b"Wtrace")).expect("sent");
-        assert_eq!(answer(&mut stream), b"Wtrace");
-    }
-    assert!(count("task") > with_host.0);
-    for served in machines {
-        served.handle.abandon();
-    }
-    assert_eq!((count("task"), count("fd")), with_host);
-    drop(host);
-    assert_eq!((count("task"), count("fd")), before);
+    let offload = Offload {
+        threads: 3,
+        busy_bytes: 50_000,
+    };
+    let served = serve_with(&host, "m0", &dir, offload);
+    let mut stream = client(served.address);
+    let mut threads_after = |len| {
+        stream.write_all(&frame(&vec![b'W'; len])).expect("sent");
+        assert_eq!(answer(&mut stream).len(), len);
+        ["test-net0", "m0-io0", "test-net1", "m0-io1"].map(has_thread)
+    };
+    assert_eq!(threads_after(10_000), [false; 4]);
+    assert_eq!(threads_after(1 << 20), [true, true, false, false]);
 }
 
 /// Sets the descriptor limit so that this process can open this many more files.

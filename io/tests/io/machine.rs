@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_io::{
-    Files, FromMachine, Gone, Handle, Host, Memory, MemoryFiles, RealFiles, Setup, bind, tcp,
+    Files, FromMachine, Gone, Handle, Host, Memory, MemoryFiles, Offload, RealFiles, Setup, bind,
+    threaded_tcp,
 };
 use ottla_machine::Dir;
 use ottla_media::Media;
 use rustix::fs::{Advice, fadvise};
 use tempfile::TempDir;
 
+use super::backends::always;
 use super::echo::{Ask, Echo, Tell, frame};
 
 /// A timeout that only a hanging test reaches.
@@ -28,15 +30,24 @@ pub fn told(handle: &Handle<Echo>) -> FromMachine<Tell> {
 }
 
 pub fn serve(host: &Host, name: &str, dir: &TempDir) -> Served {
-    let files = RealFiles::open(name, vec![(Dir(0), dir.path().into())]).expect("a directory");
-    serve_on(host, Box::new(files))
+    serve_with(host, name, dir, Offload::to(0))
 }
 
-pub fn serve_on(host: &Host, files: Box<dyn Files + Send>) -> Served {
+/// Like [`serve`], with network threads and write threads.
+pub fn serve_with(host: &Host, name: &str, dir: &TempDir, offload: Offload) -> Served {
+    let files = RealFiles::open(name, vec![(Dir(0), dir.path().into())]).expect("a directory");
+    serve_on(
+        host,
+        Box::new(files.with_write_threads(name, offload)),
+        offload,
+    )
+}
+
+fn serve_on(host: &Host, files: Box<dyn Files + Send>, offload: Offload) -> Served {
     let listener = bind("127.0.0.1:0").expect("a port");
     let address = listener.address();
     let setup = Setup {
-        sockets: tcp(vec![listener]),
+        sockets: threaded_tcp(vec![listener], "test", offload),
         files,
         notes: Box::new(|_| {}),
     };
@@ -83,23 +94,25 @@ fn pattern(len: usize) -> Vec<u8> {
 
 #[test]
 fn frames_are_written_synced_echoed_and_sent_back_from_the_file() {
-    let dir = TempDir::new().expect("a directory");
-    let host = Host::start("test").expect("a host");
-    let served = serve(&host, "m0", &dir);
-    let mut stream = client(served.address);
-    let bodies: Vec<Vec<u8>> = (0..500).map(|n| pattern(n * 7)).collect();
-    let mut all = Vec::new();
-    for body in &bodies {
-        all.extend_from_slice(&frame(body));
+    for offload in [Offload::to(0), always(2)] {
+        let dir = TempDir::new().expect("a directory");
+        let host = Host::start("test").expect("a host");
+        let served = serve_with(&host, "m0", &dir, offload);
+        let mut stream = client(served.address);
+        let bodies: Vec<Vec<u8>> = (0..500).map(|n| pattern(n * 7)).collect();
+        let mut all = Vec::new();
+        for body in &bodies {
+            all.extend_from_slice(&frame(body));
+        }
+        stream.write_all(&all).expect("sent");
+        for body in &bodies {
+            assert_eq!(&answer(&mut stream), body);
+        }
+        let path = dir.path().join("echo");
+        assert_eq!(std::fs::read(path).expect("the file"), all);
+        stream.write_all(&range(100, 5000)).expect("sent");
+        assert_eq!(answer(&mut stream), all[100..5100]);
     }
-    stream.write_all(&all).expect("sent");
-    for body in &bodies {
-        assert_eq!(&answer(&mut stream), body);
-    }
-    let path = dir.path().join("echo");
-    assert_eq!(std::fs::read(path).expect("the file"), all);
-    stream.write_all(&range(100, 5000)).expect("sent");
-    assert_eq!(answer(&mut stream), all[100..5100]);
 }
 
 #[test]
@@ -111,12 +124,12 @@ fn in_memory_data_survives_a_restart() {
     };
     let host = Host::start("test").expect("a host");
     let body = pattern(3 << 20);
-    let first = serve_on(&host, files());
+    let first = serve_on(&host, files(), Offload::to(0));
     let mut stream = client(first.address);
     stream.write_all(&frame(&body)).expect("sent");
     assert!(answer(&mut stream) == body);
     first.handle.join();
-    let second = serve_on(&host, files());
+    let second = serve_on(&host, files(), Offload::to(0));
     let mut stream = client(second.address);
     stream.write_all(&range(4, 3 << 20)).expect("sent");
     assert!(answer(&mut stream) == body[..3 << 20]);
@@ -124,19 +137,21 @@ fn in_memory_data_survives_a_restart() {
 
 #[test]
 fn uncached_ranges_are_sent() {
-    let dir = TempDir::new().expect("a directory");
-    let path = dir.path().join("echo");
-    let bytes: Vec<u8> = (0..5 << 20).map(|n| (n % 253) as u8).collect();
-    std::fs::write(&path, &bytes).expect("written");
-    let host = Host::start("test").expect("a host");
-    let served = serve(&host, "m0", &dir);
-    let file = std::fs::File::open(&path).expect("opened");
-    file.sync_all().expect("synced");
-    // The kernel may ignore the advice, in which case the range is cached.
-    fadvise(&file, 0, None, Advice::DontNeed).expect("advised");
-    let mut stream = client(served.address);
-    stream.write_all(&range(1, (5 << 20) - 1)).expect("sent");
-    assert!(answer(&mut stream) == bytes[1..]);
+    for offload in [Offload::to(0), always(2)] {
+        let dir = TempDir::new().expect("a directory");
+        let path = dir.path().join("echo");
+        let bytes: Vec<u8> = (0..5 << 20).map(|n| (n % 253) as u8).collect();
+        std::fs::write(&path, &bytes).expect("written");
+        let host = Host::start("test").expect("a host");
+        let served = serve_with(&host, "m0", &dir, offload);
+        let file = std::fs::File::open(&path).expect("opened");
+        file.sync_all().expect("synced");
+        // The kernel may ignore the advice, in which case the range is cached.
+        fadvise(&file, 0, None, Advice::DontNeed).expect("advised");
+        let mut stream = client(served.address);
+        stream.write_all(&range(1, (5 << 20) - 1)).expect("sent");
+        assert!(answer(&mut stream) == bytes[1..]);
+    }
 }
 
 #[test]
@@ -151,20 +166,25 @@ fn job_results_are_delivered() {
 
 #[test]
 fn panic_stops_only_its_machine_and_notifies_the_owner() {
-    let (one, two) = (TempDir::new().expect("one"), TempDir::new().expect("two"));
-    let host = Host::start("test").expect("a host");
-    let (bad, good) = (serve(&host, "m0", &one), serve(&host, "m1", &two));
-    let (mut to_bad, mut to_good) = (client(bad.address), client(good.address));
-    to_bad.write_all(&frame(b"P")).expect("sent");
-    let gone = FromMachine::Gone(Gone::Panicked("an invalid frame".into()));
-    assert_eq!(told(&bad.handle), gone);
-    assert_ended(&mut to_bad);
-    assert!(!bad.handle.send(Ask::Start));
-    assert_eq!(bad.handle.inspect(|machine| machine.open), None);
-    to_good.write_all(&frame(b"Wstill here")).expect("sent");
-    assert_eq!(answer(&mut to_good), b"Wstill here");
-    // The port is free again.
-    bind(&bad.address.to_string()).expect("the port");
+    for offload in [Offload::to(0), always(2)] {
+        let (one, two) = (TempDir::new().expect("one"), TempDir::new().expect("two"));
+        let host = Host::start("test").expect("a host");
+        let (bad, good) = (
+            serve_with(&host, "m0", &one, offload),
+            serve_with(&host, "m1", &two, offload),
+        );
+        let (mut to_bad, mut to_good) = (client(bad.address), client(good.address));
+        to_bad.write_all(&frame(b"P")).expect("sent");
+        let gone = FromMachine::Gone(Gone::Panicked("an invalid frame".into()));
+        assert_eq!(told(&bad.handle), gone);
+        assert_ended(&mut to_bad);
+        assert!(!bad.handle.send(Ask::Start));
+        assert_eq!(bad.handle.inspect(|machine| machine.open), None);
+        to_good.write_all(&frame(b"Wstill here")).expect("sent");
+        assert_eq!(answer(&mut to_good), b"Wstill here");
+        // The port is free again.
+        bind(&bad.address.to_string()).expect("the port");
+    }
 }
 
 #[test]
@@ -179,6 +199,20 @@ fn panic_in_a_job_stops_its_machine() {
         told(&served.handle),
         FromMachine::Gone(Gone::Panicked(words))
     );
+}
+
+#[test]
+fn paused_machine_with_threads_responds_when_it_resumes() {
+    let dir = TempDir::new().expect("a directory");
+    let host = Host::start("test").expect("a host");
+    let served = serve_with(&host, "m0", &dir, always(1));
+    let mut stream = client(served.address);
+    stream.write_all(&frame(b"Wbefore")).expect("sent");
+    assert_eq!(answer(&mut stream), b"Wbefore");
+    served.handle.commands().pause(true);
+    stream.write_all(&frame(b"Wduring")).expect("sent");
+    served.handle.commands().pause(false);
+    assert_eq!(answer(&mut stream), b"Wduring");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use ottla_driver::{CallDone, CallId, NetCall, SendfileErrno, SentFile};
+use ottla_driver::{CallDone, CallId, NetCall, SendPart};
 use ottla_io::{
     Accepted, Files, Finished, FromMachine, Host, Memory, MemoryFiles, OpenSockets, Range, Setup,
     Sockets,
@@ -66,20 +66,16 @@ impl Sockets for Pipe {
                     result: Ok(len),
                 })
             }
-            NetCall::Sendmsg { bufs, .. } => {
-                let taken = bufs.iter().map(|bytes| self.hear(bytes.clone())).sum();
-                Some(CallDone::Sent {
-                    bufs,
-                    result: Ok(taken),
-                })
-            }
-            NetCall::Sendfile { file, at, len, .. } => {
-                let sent = match files.range(file, at, len) {
-                    Ok(Range::Bytes(bytes)) => Ok(SentFile::Count(self.hear(bytes))),
-                    Ok(Range::Descriptor(_)) => panic!("the files are in memory"),
-                    Err(errno) => Err(SendfileErrno::File(errno)),
+            NetCall::Send { parts, .. } => {
+                let bytes = match parts[0] {
+                    SendPart::Bytes(ref bytes) => bytes.clone(),
+                    SendPart::Range { file, at, len, .. } => match files.range(file, at, len) {
+                        Ok(Range::Bytes(bytes)) => bytes,
+                        other => panic!("the files are in memory: {other:?}"),
+                    },
                 };
-                Some(CallDone::SentFile(sent))
+                let result = Ok(self.hear(bytes));
+                Some(CallDone::Sent { parts, result })
             }
             NetCall::Connect { .. } => panic!("no outbound connection is expected"),
             NetCall::CloseConn { .. } => Some(CallDone::Plain(Ok(()))),

@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use ottla_conformance::{Network, Observation, PeerAction, TestEffect, TestEvent};
-use ottla_io::{FromMachine, Handle, Host, Setup, bind, tcp};
+use ottla_io::{
+    DiskFaults, FromMachine, Handle, Host, NetworkFaults, Offload, Setup, bind, threaded_tcp,
+};
 use ottla_machine::{Effects, Endpoint, Event, Inspect, Machine, NoJob, Now, Time};
 use rustix::net::{AddressFamily, SocketType, connect, getsockname, socket, sockopt};
 use tempfile::TempDir;
@@ -155,12 +157,19 @@ pub struct Wire {
 }
 
 impl Wire {
-    pub fn new(kind: Kind) -> Wire {
+    pub fn new(kind: Kind, offload: Offload) -> Wire {
         let listeners = [(); 2].map(|()| bind("127.0.0.1:0").expect("a port"));
         let addresses = [listeners[0].address(), listeners[1].address()];
+        let mut sockets = threaded_tcp(listeners.into(), "wire", offload);
+        let mut files = kind.files;
+        if offload.threads > 1 {
+            // An embedded broker wraps its backends, and the wrappers must pass everything on.
+            sockets = NetworkFaults::default().on(1, 0..2, sockets);
+            files = DiskFaults::new("").on(files);
+        }
         let setup = Setup {
-            sockets: tcp(listeners.into()),
-            files: kind.files,
+            sockets,
+            files,
             notes: Box::new(|_| {}),
         };
         let host = Host::start("wire").expect("a host");

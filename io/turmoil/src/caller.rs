@@ -1,7 +1,6 @@
 //! An echo client that resends unacknowledged requests on a new connection after a timeout, and an
 //! echo server whose disk survives a crash.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;
 use std::rc::Rc;
@@ -21,10 +20,11 @@ use crate::echo::{Ask, Echo, frame};
 use crate::files::Files;
 use crate::handle::{Handle, Shared};
 use crate::listen::Listener;
+use crate::load::Offload;
 use crate::memory::{Memory, MemoryFiles};
 use crate::network::{Stream, half_close};
-use crate::tcp::tcp;
-use crate::worker::Worker;
+use crate::pool::Pool;
+use crate::tcp::threaded_tcp;
 
 /// How long a client waits for a connection or a response.
 const TIMEOUT: Duration = Duration::from_millis(300);
@@ -68,20 +68,32 @@ async fn talk(who: u64, count: u64, server: &str, acked: &mut u64) -> io::Result
     half_close(stream, TIMEOUT).await
 }
 
+/// The network threads of a seed: none, or some that take connections at once or under load.
+fn offload(seed: u64) -> Offload {
+    Offload {
+        threads: (seed % 4) as usize,
+        busy_bytes: [0, 0, 600][(seed % 3) as usize],
+    }
+}
+
 /// Starts the echo machine and its driver.
-pub(crate) fn serve(memory: &Memory, listener: Listener) -> (Driver<Echo>, Handle<Echo>) {
+pub(crate) fn serve(
+    memory: &Memory,
+    listener: Listener,
+    seed: u64,
+) -> (Driver<Echo>, Handle<Echo>) {
     let shared = Arc::new(Shared::new());
     let (replies, receiver) = channel();
     let (remains, remaining) = channel();
     let files = MemoryFiles::open(memory, vec![(Dir(0), String::new())]);
     let mut files = Box::new(files.expect("a directory"));
     files.wake_by(shared.notifier.clone());
-    let sockets = tcp(vec![listener])(shared.notifier.clone());
+    let sockets = threaded_tcp(vec![listener], "server", offload(seed))(shared.notifier.clone());
     let resources = Resources {
         files,
         sockets: sockets.expect("a listener"),
         notes: Box::new(|_| {}),
-        worker: Rc::new(RefCell::new(Worker::new("work".into()))),
+        job_threads: Rc::new(Pool::new("work".into(), 1)),
         clock: Clock::start(),
         shared: shared.clone(),
         replies,

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+pub(crate) use tokio::task::spawn_local;
 use tokio::time::timeout;
 pub(crate) use turmoil::net::{TcpListener as Listener, TcpStream as Stream};
 

@@ -50,7 +50,7 @@ fn play(seed: u64, memory: &Memory) {
         let memory = memory.clone();
         async move {
             let listener = crate::network::Listener::bind("0.0.0.0:9").await?;
-            let (driver, _handle) = serve(&memory, Listener(listener));
+            let (driver, _handle) = serve(&memory, Listener(listener), seed);
             unconstrained(driver).await;
             Ok(())
         }

@@ -12,12 +12,11 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use ottla_driver::{Errno, Fd, SendfileErrno, SentFile};
+use bytes::{BufMut, BytesMut};
+use ottla_driver::{SendError, SendPart};
 use ottla_machine::Endpoint;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
-use crate::files::{Files, Range};
 use crate::network::{Listener, Stream, poll_writable};
 use crate::perform::of_io;
 
@@ -160,9 +159,24 @@ pub(crate) fn keep_alive(_: &TcpStream) {}
 /// Does nothing, because there is no readiness to clear.
 pub(crate) fn clear_readiness(_: &TcpStream, _: Interest) {}
 
-/// Sends the buffers. Returns `None` if the socket accepts no bytes.
-pub(crate) fn send(stream: &TcpStream, bufs: &[Bytes], _: bool) -> Option<Result<usize, Errno>> {
-    let first = bufs.iter().find(|buf| buf.has_remaining())?;
+/// A simulated stream belongs to no runtime.
+pub(crate) type Detached = TcpStream;
+
+pub(crate) fn detach(stream: TcpStream) -> io::Result<Detached> {
+    Ok(stream)
+}
+
+pub(crate) fn attach(stream: Detached) -> io::Result<TcpStream> {
+    Ok(stream)
+}
+
+/// Sends the start of the parts. Returns `None` if the socket accepts no bytes.
+pub(crate) fn send(
+    stream: &TcpStream,
+    (parts, _): (&[SendPart], usize),
+    _: bool,
+) -> Option<Result<usize, SendError>> {
+    let first = parts[0].bytes().expect("the parts are in memory");
     let part = &first[..first.len().min(PART)];
     let mut context = Context::from_waker(Waker::noop());
     let mut to = stream.stream.borrow_mut();
@@ -175,25 +189,15 @@ pub(crate) fn send(stream: &TcpStream, bufs: &[Bytes], _: bool) -> Option<Result
         Poll::Ready(Err(error)) => Err(error),
         _ => result,
     };
-    Some(result.map_err(|error| of_io(&error)))
+    Some(result.map_err(|error| SendError::Conn(of_io(&error))))
 }
 
-/// Sends a range of a file. Returns `None` if the socket accepts no bytes.
 pub(crate) fn send_range(
-    stream: &TcpStream,
-    files: &mut dyn Files,
-    (file, at, len): (Fd, u64, u32),
+    _: &TcpStream,
+    _: (BorrowedFd<'_>, u64, u32),
     _: bool,
-) -> Option<Result<SentFile, SendfileErrno>> {
-    match files.range(file, at, len) {
-        Err(errno) => Some(Err(SendfileErrno::File(errno))),
-        Ok(Range::Bytes(bytes)) if bytes.is_empty() => Some(Ok(SentFile::Count(0))),
-        Ok(Range::Bytes(bytes)) => {
-            let sent = send(stream, &[bytes], false)?;
-            Some(sent.map(SentFile::Count).map_err(SendfileErrno::Conn))
-        }
-        Ok(Range::Descriptor(_)) => unreachable!("the files are in memory"),
-    }
+) -> Option<Result<usize, SendError>> {
+    unreachable!("the files are in memory")
 }
 
 /// Simulated sockets have no copies in other processes, so dropping one is enough.

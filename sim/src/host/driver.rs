@@ -4,6 +4,7 @@
 //! | The driver allows | This host |
 //! |---|---|
 //! | completion inline, on a thread or through a ring | lane calls take time; some incarnations delay some inline results |
+//! | writes on any thread | some incarnations spread writes over several lanes |
 //! | results in any order, though a lane runs in order | sometimes shuffles the results between two turns |
 //! | effects performed singly or together | in some turns, makes calls after each effect, so the process can die between them |
 //! | short, interrupted, failed and cold calls | chooses them by path or peer, in `files` and `sockets` |
@@ -36,6 +37,9 @@ type Finished = (CallId, CallDone);
 
 const FLUSH: u64 = 0;
 const BULK: u64 = 1;
+/// The stages of the lanes that stand for write threads.
+const FIRST_WRITER: u64 = 2;
+const LAST_WRITER: u64 = 4;
 
 /// The driver host of one incarnation.
 #[derive(Clone, Debug)]
@@ -44,6 +48,9 @@ pub struct DriverHost {
     files: Files,
     flush: Lane,
     bulk: Lane,
+    writers: Vec<Lane>,
+    /// Whether this incarnation has write threads.
+    has_writers: bool,
     sockets: Sockets,
     /// Results to return when the next turn starts.
     finished: Vec<Finished>,
@@ -67,10 +74,12 @@ impl DriverHost {
             files: Files::new(root),
             flush: Lane::new(FLUSH),
             bulk: Lane::new(BULK),
+            writers: (FIRST_WRITER..=LAST_WRITER).map(Lane::new).collect(),
+            has_writers: false,
             sockets: Sockets::default(),
             finished: Vec::new(),
             late: BTreeMap::new(),
-            stages: BULK,
+            stages: LAST_WRITER,
             late_one_in: 0,
             turns: 0,
             eager: false,
@@ -85,6 +94,7 @@ impl DriverHost {
         if self.turns == 0 {
             let bits = outside.draw.at(Domain::DiskOrder, own, life);
             self.late_one_in = [0, 0, 64, 4][(bits % 4) as usize];
+            self.has_writers = bits & 4 == 0;
         }
         self.turns += 1;
         outside.draw.at(Domain::DiskOrder, own, life + self.turns)
@@ -94,7 +104,12 @@ impl DriverHost {
         self.may_have_calls = false;
         while let Some((id, call)) = self.core.next_call() {
             let made = match call {
-                Syscall::File(LaneOf::Inline, _, call) => {
+                Syscall::File(LaneOf::Write, _, call) if self.has_writers => {
+                    let writer = crate::draw::mix(id.0) % self.writers.len() as u64;
+                    self.writers[writer as usize].push(id, call, &mut self.files, outside);
+                    None
+                }
+                Syscall::File(LaneOf::Inline | LaneOf::Write, _, call) => {
                     let place = self.files.place(&call, outside);
                     let done = self.files.perform(call, place, outside);
                     Some((done, place.bits))
@@ -160,6 +175,9 @@ impl Host for DriverHost {
         let came = match event {
             HostEvent::Stage(FLUSH) => self.flush.on_stage(&mut self.files, outside),
             HostEvent::Stage(BULK) => self.bulk.on_stage(&mut self.files, outside),
+            HostEvent::Stage(stage @ FIRST_WRITER..=LAST_WRITER) => {
+                self.writers[(stage - FIRST_WRITER) as usize].on_stage(&mut self.files, outside)
+            }
             HostEvent::Stage(late) => self.late.remove(&late),
             HostEvent::Poll(_) => {
                 self.sockets.accepts_again();

@@ -78,17 +78,17 @@ fn output_is_counted_once_per_turn() {
         "
         > send c2 ab cd +
         > send c2 ef
-        < 1 sendmsg c2 ab cd ef
+        < 1 send c2 ab cd ef
         = 1 took 3
-        < 2 sendmsg c2 d ef
+        < 2 send c2 d ef
         = 2 eintr
-        < 3 sendmsg c2 d ef
+        < 3 send c2 d ef
         = 3 took 3
         turn
         ! sent c2 6
         turn
         > send c2 gh
-        < 4 sendmsg c2 gh
+        < 4 send c2 gh
         = 4 took 2
         turn
         ! sent c2 8
@@ -101,20 +101,32 @@ fn ranges_are_sent_in_order_between_bytes_and_resumed() {
     play_with_file(
         "
         > send c2 head f1@10+20 tail
-        < 2 sendmsg c2 head more
-        = 2 took 4
-        < 3 sendfile c2 p0 @10 20
-        = 3 sent 5
-        < 4 sendfile c2 p0 @15 15
-        = 4 cold
-        < 5 bulk warm p0 @15 15
-        = 5 ok
-        < 6 sendfile c2 p0 @15 15 warm
-        = 6 sent 15
-        < 7 sendmsg c2 tail
-        = 7 took 4
+        < 2 send c2 head p0@10+20 tail
+        = 2 took 9
+        < 3 send c2 p0@15+15 tail
+        = 3 cold
+        < 4 bulk warm p0 @15 15
+        = 4 ok
+        < 5 send c2 p0@15+15 warm tail
+        = 5 took 16
+        < 6 send c2 ail
+        = 6 took 3
         turn
         ! sent c2 28
+        ",
+    );
+}
+
+#[test]
+fn nothing_follows_a_range_that_exceeds_the_send_budget() {
+    play_with_file(
+        "
+        > send c2 ab f1@0+1048576 tail
+        < 2 send c2 ab p0@0+1048574
+        = 2 took 1048576
+        turn
+        < 3 send c2 p0@1048574+2 tail
+        ! sent c2 1048576
         ",
     );
 }
@@ -124,10 +136,10 @@ fn a_range_beyond_the_end_closes_the_connection() {
     play_with_file(
         "
         > send c2 f1@90+20
-        < 2 sendfile c2 p0 @90 20
-        = 2 sent 10
-        < 3 sendfile c2 p0 @100 10
-        = 3 sent 0
+        < 2 send c2 p0@90+20
+        = 2 took 10
+        < 3 send c2 p0@100+10
+        = 3 took 0
         < 4 closeconn c2
         = 4 ok
         ! closed c2 Disk(File(1), Broken)
@@ -141,7 +153,7 @@ fn a_range_that_cannot_be_read_closes_the_connection() {
     play_with_file(
         "
         > send c2 f1@0+20
-        < 2 sendfile c2 p0 @0 20
+        < 2 send c2 p0@0+20
         = 2 file eio
         < 3 closeconn c2
         = 3 ok
@@ -161,7 +173,7 @@ fn queued_range_stays_readable_after_close_and_removal() {
     play_with_file(
         "
         > send c2 f1@0+20
-        < 2 sendfile c2 p0 @0 20
+        < 2 send c2 p0@0+20
         > remove d0/a #2
         < 3 bulk lookup /a
         = 3 file 100 77
@@ -170,9 +182,9 @@ fn queued_range_stays_readable_after_close_and_removal() {
         ! #2 done
         > close f1 #3
         ! #3 done
-        = 2 sent 8
-        < 5 sendfile c2 p0 @8 12
-        = 5 sent 12
+        = 2 took 8
+        < 5 send c2 p0@8+12
+        = 5 took 12
         < 6 close p0
         = 6 ok
         ",
@@ -184,7 +196,7 @@ fn immediate_close_drops_queued_output_first() {
     play_with_file(
         "
         > send c2 ab f1@0+20
-        < 2 sendmsg c2 ab more
+        < 2 send c2 ab p0@0+20
         > receive c2 1 9
         < 3 recv c2 [] room 9
         > end c2 now +
@@ -213,7 +225,7 @@ fn draining_sends_queued_output_and_stops_reading() {
         > receive c2 1 9
         < 1 recv c2 [] room 9
         > send c2 bye
-        < 2 sendmsg c2 bye
+        < 2 send c2 bye
         > end c2 drained
         > send c2 never
         = 1 got abc
@@ -238,7 +250,7 @@ fn a_broken_connection_is_closed_once() {
         > receive c2 1 9
         < 1 recv c2 [] room 9
         > send c2 ab
-        < 2 sendmsg c2 ab
+        < 2 send c2 ab
         = 2 econnreset
         < 3 closeconn c2
         = 1 econnreset
@@ -259,7 +271,7 @@ fn outbound_connection_opens_or_reports_its_error() {
         > receive c1 1 9
         > send c1 hello
         = 1 ok
-        < 2 sendmsg c1 hello
+        < 2 send c1 hello
         < 3 recv c1 [] room 9
         ! opened c1 by there
         > connect c3 host
@@ -290,7 +302,7 @@ fn output_queued_while_connecting_is_drained_after_connect() {
         > end c1 drained
         > send c1 never
         = 1 ok
-        < 2 sendmsg c1 hello
+        < 2 send c1 hello
         ! opened c1 by there
         = 2 took 5
         < 3 closeconn c1

@@ -168,7 +168,7 @@ fn range_is_sent_from_file_without_descriptor() {
         < 6 bulk warm p0 @0 9
         < 7 close p1
         = 6 ok
-        < 8 sendfile c2 p0 @0 9 warm
+        < 8 send c2 p0@0+9 warm
         = 7 ok
         -- While it is queued the file keeps its descriptor.
         > open f3 d7/c create #4
@@ -176,7 +176,7 @@ fn range_is_sent_from_file_without_descriptor() {
         = 9 opened 0 79
         < 10 close p2
         ! #4 opened 0
-        = 8 sent 9
+        = 8 took 9
         ",
     );
 }

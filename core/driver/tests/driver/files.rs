@@ -259,7 +259,7 @@ fn a_queued_range_is_not_overwritten() {
         accept
         ! opened c2 by peer
         > send c2 f1@10+20
-        < 2 sendfile c2 p0 @10 20
+        < 2 send c2 p0@10+20
         > write f1 @30 fine #2
         < 3 pwritev p0 @30 fine
         > write f1 @29 x #3
@@ -275,7 +275,7 @@ fn queued_range_is_not_truncated() {
         accept
         ! opened c2 by peer
         > send c2 f1@10+20
-        < 2 sendfile c2 p0 @10 20
+        < 2 send c2 p0@10+20
         > truncate f1 29 #2
         ",
     );

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use ottla_driver::{
-    CallDone, CallId, DriverCore, Errno, FileCall, Lane, NetCall, Opened, Outcome, Path,
-    SendfileErrno, SentFile, Stat, Syscall,
+    CallDone, CallId, DriverCore, Errno, FileCall, Lane, NetCall, Opened, Outcome, Path, SendError,
+    SendPart, Stat, Syscall,
 };
 use ottla_machine::{
     CloseMode, Conn, Dir, DirEntry, DiskOp, DiskOutput, Effect, Endpoint, File, Kind, Machine,
@@ -307,16 +307,14 @@ fn done_of(call: Syscall, what: &str) -> CallDone {
             let result = failed.map_or(Ok(bytes.len()), Err);
             CallDone::Received { buf, result }
         }
-        Syscall::Net(NetCall::Sendmsg { bufs, .. }) => CallDone::Sent {
-            bufs,
-            result: count(words.last().expect("a count")),
+        Syscall::Net(NetCall::Send { parts, .. }) => CallDone::Sent {
+            parts,
+            result: match words[..] {
+                ["cold"] => Err(SendError::Cold),
+                ["file", errno] => Err(SendError::File(errno_of(errno).expect("an errno"))),
+                _ => count(words.last().expect("a count")).map_err(SendError::Conn),
+            },
         },
-        Syscall::Net(NetCall::Sendfile { .. }) => CallDone::SentFile(match words[..] {
-            ["cold"] => Ok(SentFile::Cold),
-            ["sent", bytes] => Ok(SentFile::Count(number(bytes))),
-            ["file", errno] => Err(SendfileErrno::File(errno_of(errno).expect("an errno"))),
-            _ => Err(SendfileErrno::Conn(failed.expect("an errno"))),
-        }),
         Syscall::Net(NetCall::Connect { .. }) => {
             CallDone::Connected(failed.map_or_else(|| Ok("there".into()), Err))
         }
@@ -356,13 +354,15 @@ fn call_text(call: &Syscall) -> String {
     match call {
         Syscall::File(lane, _, call) => {
             let lane = match lane {
-                Lane::Inline => "",
+                Lane::Inline | Lane::Write => "",
                 Lane::Flush => "flush ",
                 Lane::Bulk => "bulk ",
             };
             format!("{lane}{}", file_call_text(call))
         }
-        Syscall::Net(NetCall::Recv { conn, buf, room }) => {
+        Syscall::Net(NetCall::Recv {
+            conn, buf, room, ..
+        }) => {
             let have = text(&Bytes::copy_from_slice(buf)).to_owned();
             let own = if buf.capacity() > buf.len() {
                 "own "
@@ -371,22 +371,28 @@ fn call_text(call: &Syscall) -> String {
             };
             format!("recv c{} {own}[{have}] room {room}", conn.0)
         }
-        Syscall::Net(NetCall::Sendmsg { conn, bufs, more }) => {
+        Syscall::Net(NetCall::Send { conn, parts, more }) => {
+            let parts: Vec<String> = parts.iter().map(part_text).collect();
             let more = if *more { " more" } else { "" };
-            format!("sendmsg c{} {}{more}", conn.0, texts(bufs))
+            format!("send c{} {}{more}", conn.0, parts.join(" "))
         }
-        Syscall::Net(NetCall::Sendfile {
-            conn,
+        Syscall::Net(NetCall::Connect { conn, to }) => format!("connect c{} {}", conn.0, to.host),
+        Syscall::Net(NetCall::CloseConn { conn }) => format!("closeconn c{}", conn.0),
+    }
+}
+
+fn part_text(part: &SendPart) -> String {
+    match part {
+        SendPart::Bytes(bytes) => text(bytes).to_owned(),
+        SendPart::Range {
             file,
             at,
             len,
             warm,
-        }) => {
+        } => {
             let warm = if *warm { " warm" } else { "" };
-            format!("sendfile c{} p{} @{at} {len}{warm}", conn.0, file.0)
+            format!("p{}@{at}+{len}{warm}", file.0)
         }
-        Syscall::Net(NetCall::Connect { conn, to }) => format!("connect c{} {}", conn.0, to.host),
-        Syscall::Net(NetCall::CloseConn { conn }) => format!("closeconn c{}", conn.0),
     }
 }
 

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use ottla_driver::{CallDone, CallId, Errno, Fd, NetCall, SendfileErrno, SentFile};
+use ottla_driver::{CallDone, CallId, Errno, Fd, NetCall, SendError, SendPart};
 use ottla_machine::{CloseReason, Conn};
 
 use super::Finished;
@@ -28,16 +28,9 @@ struct Receiving {
 }
 
 #[derive(Clone, Debug)]
-enum Sending {
-    Bytes {
-        id: CallId,
-        bufs: Vec<Bytes>,
-    },
-    Range {
-        id: CallId,
-        range: (Fd, u64, usize),
-        warm: bool,
-    },
+struct Sending {
+    id: CallId,
+    parts: Vec<SendPart>,
 }
 
 #[derive(Clone, Debug)]
@@ -145,40 +138,41 @@ impl Socket {
         Some((id, CallDone::Received { buf, result }, place.bits))
     }
 
-    /// Completes the pending send, unless it would block.
+    /// Completes the pending send, unless it would block. It sends the first range or the bytes
+    /// before it.
     fn send(
         &mut self,
         files: &mut Files,
         scratch: &mut Vec<Bytes>,
         outside: &mut Outside<'_>,
     ) -> Option<(CallId, CallDone, u64)> {
-        let sending = self.sending.take()?;
+        let Sending { id, parts } = self.sending.take()?;
         let place = self.place(outside);
-        match sending {
-            Sending::Bytes { id, bufs } => match self.send_bytes(&bufs, place, scratch, outside) {
-                Some(result) => Some((id, CallDone::Sent { bufs, result }, place.bits)),
-                None => {
-                    self.sending = Some(Sending::Bytes { id, bufs });
-                    None
-                }
-            },
-            Sending::Range { id, range, warm } => {
-                match self.send_range(range, warm, place, files, outside) {
-                    Some(result) => Some((id, CallDone::SentFile(result), place.bits)),
-                    None => {
-                        self.sending = Some(Sending::Range { id, range, warm });
-                        None
-                    }
-                }
+        let result = match parts[0] {
+            SendPart::Range {
+                file,
+                at,
+                len,
+                warm,
+            } => self.send_range((file, at, len as usize), warm, place, files, outside),
+            SendPart::Bytes(_) => {
+                scratch.extend(parts.iter().map_while(SendPart::bytes).cloned());
+                let result = self.send_bytes(scratch, place, outside);
+                scratch.clear();
+                result.map(|result| result.map_err(SendError::Conn))
             }
-        }
+        };
+        let Some(result) = result else {
+            self.sending = Some(Sending { id, parts });
+            return None;
+        };
+        Some((id, CallDone::Sent { parts, result }, place.bits))
     }
 
     fn send_bytes(
         &mut self,
-        bufs: &[Bytes],
+        bufs: &mut Vec<Bytes>,
         place: Place,
-        scratch: &mut Vec<Bytes>,
         outside: &mut Outside<'_>,
     ) -> Option<Result<usize, Errno>> {
         if interrupted(place, outside) {
@@ -188,23 +182,16 @@ impl Socket {
             .dice
             .fires(Chance::ShortWrite, place.entity, place.n);
         let all = bufs.iter().map(Bytes::len).sum::<usize>();
-        if !is_short || all < 2 {
-            let (net, mut air) = outside.air();
-            return self.took(net.send(self.link, bufs, &mut air));
-        }
-        let mut left = short(all, place, outside);
-        for buf in bufs {
-            let len = buf.len().min(left);
-            left -= len;
-            scratch.push(buf.slice(..len));
-            if left == 0 {
-                break;
-            }
+        if is_short && all > 1 {
+            let mut left = short(all, place, outside);
+            bufs.retain_mut(|buf| {
+                buf.truncate(left);
+                left -= buf.len();
+                !buf.is_empty()
+            });
         }
         let (net, mut air) = outside.air();
-        let took = net.send(self.link, scratch, &mut air);
-        scratch.clear();
-        self.took(took)
+        self.took(net.send(self.link, bufs, &mut air))
     }
 
     fn took(&self, took: Took) -> Option<Result<usize, Errno>> {
@@ -222,9 +209,9 @@ impl Socket {
         place: Place,
         files: &mut Files,
         outside: &mut Outside<'_>,
-    ) -> Option<Result<SentFile, SendfileErrno>> {
+    ) -> Option<Result<usize, SendError>> {
         if interrupted(place, outside) {
-            return Some(Err(SendfileErrno::Conn(Errno::Interrupted)));
+            return Some(Err(SendError::Conn(Errno::Interrupted)));
         }
         let (net, air) = outside.air();
         // Read only what the socket accepts, but at least one byte, so that `Writable` follows.
@@ -237,14 +224,14 @@ impl Socket {
             most = short(most, place, outside);
         }
         let bytes = match files.range((file, at, most), warm, outside) {
-            Ok(Some(bytes)) if bytes.is_empty() => return Some(Ok(SentFile::Count(0))),
+            Ok(Some(bytes)) if bytes.is_empty() => return Some(Ok(0)),
             Ok(Some(bytes)) => bytes,
-            Ok(None) => return Some(Ok(SentFile::Cold)),
-            Err(errno) => return Some(Err(SendfileErrno::File(errno))),
+            Ok(None) => return Some(Err(SendError::Cold)),
+            Err(errno) => return Some(Err(SendError::File(errno))),
         };
         let (net, mut air) = outside.air();
         let took = self.took(net.send(self.link, &[bytes], &mut air))?;
-        Some(took.map(SentFile::Count).map_err(SendfileErrno::Conn))
+        Some(took.map_err(SendError::Conn))
     }
 }
 
@@ -361,26 +348,16 @@ impl Sockets {
         outside: &mut Outside<'_>,
     ) -> Option<(CallDone, u64)> {
         let made = match call {
-            NetCall::Recv { conn, buf, room } => {
+            NetCall::Recv {
+                conn, buf, room, ..
+            } => {
                 let socket = self.sockets.get_mut(&conn)?;
                 socket.receiving = Some(Receiving { id, buf, room });
                 socket.receive(outside)
             }
-            NetCall::Sendmsg { conn, bufs, .. } => {
+            NetCall::Send { conn, parts, .. } => {
                 let socket = self.sockets.get_mut(&conn)?;
-                socket.sending = Some(Sending::Bytes { id, bufs });
-                socket.send(files, &mut self.scratch, outside)
-            }
-            NetCall::Sendfile {
-                conn,
-                file,
-                at,
-                len,
-                warm,
-            } => {
-                let socket = self.sockets.get_mut(&conn)?;
-                let range = (file, at, len as usize);
-                socket.sending = Some(Sending::Range { id, range, warm });
+                socket.sending = Some(Sending { id, parts });
                 socket.send(files, &mut self.scratch, outside)
             }
             NetCall::Connect { conn, to } => {
