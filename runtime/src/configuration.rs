@@ -16,6 +16,7 @@ use crate::paths;
 use crate::quorum::{self, Quorum};
 use crate::security;
 use crate::settings::{Asker, Misuse, OWN, Setting, Settings, Source};
+use crate::threads::Threads;
 
 /// The metadata log's directory within a data directory.
 const METADATA_DIR: &str = "__cluster_metadata-0";
@@ -48,6 +49,8 @@ pub struct Configuration {
     pub asker: Asker,
     /// Where it listens.
     pub listeners: Listeners,
+    /// How many threads may help the broker's own.
+    pub threads: Threads,
     /// The metrics address, and the setting that it came from.
     pub metrics: Option<(Address, String)>,
     /// The log level, not yet parsed.
@@ -96,6 +99,7 @@ impl Configuration {
             data,
             asker: settings.asker,
             listeners,
+            threads: Threads::read(settings)?,
             metrics: metrics(settings)?,
             log: settings.find("log").cloned(),
             statics,
@@ -121,6 +125,11 @@ impl Configuration {
             self.keep("controller.quorum.auto.join.enable", "true");
         }
         self.keep("controller.listener.names", &controller);
+        for (key, count) in self.threads.settings() {
+            if self.statics.explicit(key).is_none() {
+                self.keep(key, &count.to_string());
+            }
+        }
         if let Data::Directories(dirs) = &self.data {
             let dirs = dirs.iter().map(|dir| dir.display().to_string());
             self.keep("log.dirs", &dirs.collect::<Vec<_>>().join(","));

@@ -4,7 +4,7 @@
 //! | Step | Modules |
 //! |---|---|
 //! | Collect raw settings | [`settings`] |
-//! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`] |
+//! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`] |
 //! | Acquire resources | [`binding`], [`directory`] |
 //! | Start and stop the broker | [`node`] |
 //!
@@ -22,3 +22,4 @@ pub mod quorum;
 mod roles;
 pub mod security;
 pub mod settings;
+pub mod threads;

@@ -19,7 +19,7 @@ use ottla_broker::limits::END_OFFSETS_WAIT_MS;
 use ottla_broker::{Broker, BrokerCommand, BrokerReply, StartBroker, StopReason};
 use ottla_io::{
     CommandSender, DiskFaults, Files, FromMachine, Gone, Handle, Host, Memory, MemoryFiles,
-    NetworkFaults, RealFiles, Setup, tcp,
+    NetworkFaults, Offload, RealFiles, Setup, threaded_tcp,
 };
 use ottla_machine::{Dir, Level, Note, Time};
 use ottla_media::Media;
@@ -285,12 +285,14 @@ impl Node {
         let broken = |what: &str, error: &dyn std::fmt::Display| {
             Failure::Broken(format!("cannot {what}: {error}"))
         };
-        let files = files(&storage).map_err(|error| broken("open the data directory", &error))?;
+        let threads = configuration.threads;
+        let sockets = threaded_tcp(listeners, "ottla", Offload::to(threads.network));
+        let files = files(&storage, threads.io)
+            .map_err(|error| broken("open the data directory", &error))?;
         let (sockets, files) = match faults {
-            None => (tcp(listeners), files),
+            None => (sockets, files),
             Some(faults) => {
                 let (node, clients) = (configuration.node, 1..told.len() as u16);
-                let sockets = tcp(listeners);
                 let sockets = match faults.network {
                     Some(network) => network.on(node, clients, sockets),
                     None => sockets,
@@ -299,8 +301,8 @@ impl Node {
             }
         };
         let started = Instant::now();
-        let host =
-            Host::start("ottla").map_err(|error| broken("start the broker thread", &error))?;
+        let host = Host::with_job_threads("ottla", threads.io.max(1))
+            .map_err(|error| broken("start the broker thread", &error))?;
         let handle = host.add(
             Broker::new(),
             Setup {
@@ -486,12 +488,13 @@ fn start_command(
     }
 }
 
-fn files(storage: &Storage) -> io::Result<Box<dyn Files + Send>> {
+fn files(storage: &Storage, write_threads: usize) -> io::Result<Box<dyn Files + Send>> {
     Ok(match storage {
         Storage::Directories(claims, _) => {
             let paths = claims.iter().map(|claim| claim.path.clone());
             let dirs = paths.enumerate().map(|(at, path)| (dir(at), path));
-            Box::new(RealFiles::open("ottla", dirs.collect())?)
+            let files = RealFiles::open("ottla", dirs.collect())?;
+            Box::new(files.with_write_threads("ottla", Offload::to(write_threads)))
         }
         Storage::Memory(memory) => {
             let files = MemoryFiles::open(memory, vec![(dir(0), String::new())]);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::node::{Failure, Node, Stopped};
 use ottla_runtime::settings::Misuse;
+use ottla_runtime::threads::Threads;
 
 use crate::arguments::Serve;
 use crate::environment;
@@ -24,6 +25,8 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     for warning in &configuration.warnings {
         tracing::warn!("{warning}");
     }
+    let Threads { network, io } = configuration.threads;
+    tracing::info!("threads that start under load: up to {network} for the network, {io} for I/O");
     raise_open_files();
     let setup =
         SupervisorSetup::prepare(configuration.metrics.as_ref()).map_err(Failure::Misuse)?;

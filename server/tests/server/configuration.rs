@@ -98,7 +98,7 @@ fn kafkas_single_node_file_starts_with_one_warning() {
     assert_eq!(found.listeners.controller.to_string(), "localhost:9093");
     assert_eq!(found.warnings.len(), 1, "{:?}", found.warnings);
     assert!(
-        found.warnings[0].contains("num.io.threads"),
+        found.warnings[0].contains("num.recovery.threads.per.data.dir"),
         "{:?}",
         found.warnings
     );
@@ -288,9 +288,23 @@ fn unknown_environment_variable_only_warns() {
 }
 
 #[test]
+fn thread_counts_are_honored_reported_and_limited() {
+    let found = properties(KAFKAS, &["num.io.threads=5"]).unwrap();
+    assert_eq!((found.threads.network, found.threads.io), (3, 5));
+    let found = properties("", &[]).unwrap();
+    let reported = found.statics.integer("num.io.threads");
+    assert_eq!(reported, found.threads.io.max(1) as i64);
+    let error = properties("num.network.threads=100000", &[]).unwrap_err();
+    assert!(
+        error.contains("line 1): expected an integer from 1 to 256"),
+        "{error}"
+    );
+}
+
+#[test]
 fn settings_without_effect_share_one_warning() {
     let found = properties(
-        "metric.reporters=x\nlistener.name.plaintext.max.connections=5\nnum.io.threads=2",
+        "metric.reporters=x\nlistener.name.plaintext.max.connections=5\nbackground.threads=2",
         &[],
     )
     .unwrap();
@@ -298,7 +312,7 @@ fn settings_without_effect_share_one_warning() {
     for key in [
         "metric.reporters",
         "listener.name.plaintext.max.connections",
-        "num.io.threads",
+        "background.threads",
     ] {
         assert!(found.warnings[0].contains(key), "{:?}", found.warnings);
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use ottla_metadata::config::{Definition, Scope, StaticConfig, UpdateMode, definitions};
+use ottla_metadata::config::{Definition, Scope, StaticConfig, definitions};
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::settings::{Settings, Source};
 use ottla_server::metrics_help::HELP;
@@ -62,16 +62,17 @@ fn row(setting: &Definition, defaults: &StaticConfig) -> String {
         Some(value) => format!("`{value}`"),
     };
     let default = match (default_with(1), default_with(3)) {
+        // The default depends on the machine.
+        _ if matches!(setting.name, "num.io.threads" | "num.network.threads") => String::new(),
         (single, cluster) if single == cluster => single,
         (single, cluster) => format!("{cluster} ({single} on a single node)"),
     };
-    let dynamic = setting.mode != UpdateMode::ReadOnly && !setting.name.starts_with("listener");
     let allowed = setting.allowed().replace('*', "\\*");
     let allowed = allowed.trim_start_matches("a ").trim_start_matches("an ");
     let row = format!(
         "| `{}` | {allowed} | {default} | {} | {} |\n",
         setting.name,
-        if dynamic { "yes" } else { "" },
+        if setting.is_dynamic() { "yes" } else { "" },
         setting.documentation(),
     );
     row.replace(&i64::MAX.to_string(), "2^63-1")

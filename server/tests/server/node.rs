@@ -240,11 +240,11 @@ fn log_level_controls_warnings() {
         "--listen",
         "127.0.0.1:0",
         "--override",
-        "num.io.threads=3",
+        "background.threads=3",
     ];
     let (code, _, errors) = Node::start(ottla(dir.path(), &arguments), 1).stop(Signal::TERM);
     assert_eq!(
-        (code, errors.matches("num.io.threads").count()),
+        (code, errors.matches("background.threads").count()),
         (0, 1),
         "{errors}"
     );

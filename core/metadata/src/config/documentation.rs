@@ -1,6 +1,6 @@
 //! Describes what a setting does in Ottla, for DescribeConfigs and the manual.
 
-use super::{Definition, Scope, Unit, definitions, topic_synonyms};
+use super::{Definition, Scope, Unit, UpdateMode, definitions, topic_synonyms};
 
 /// Kafka features that Ottla lacks, each with the name prefixes of its settings.
 const UNSUPPORTED_FEATURES: [(&str, &[&str]); 4] = [
@@ -20,6 +20,14 @@ impl Definition {
     /// Whether Ottla acts on this setting.
     pub fn has_effect(&self) -> bool {
         self.description.is_some() || self.topic_setting().is_some_and(Definition::has_effect)
+    }
+
+    /// Whether a dynamic config can change this broker setting. Unlike Kafka, Ottla sets up its
+    /// listeners and threads before it reads the metadata.
+    pub fn is_dynamic(&self) -> bool {
+        self.mode != UpdateMode::ReadOnly
+            && !self.name.starts_with("listener")
+            && !matches!(self.name, "num.io.threads" | "num.network.threads")
     }
 
     /// The topic setting whose default this broker setting supplies.

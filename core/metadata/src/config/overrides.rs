@@ -6,9 +6,7 @@
 use ottla_machine::NodeId;
 
 use super::statics::converted;
-use super::{
-    ConfigSource, Definition, Layers, Scope, UpdateMode, broker_names, definitions, topic_synonyms,
-};
+use super::{ConfigSource, Definition, Layers, Scope, broker_names, definitions, topic_synonyms};
 
 /// A static setting whose value differs from the dynamic config that replaces it.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,10 +20,7 @@ pub struct Override {
 
 /// The settings that the operator configured and that dynamic configs override.
 pub fn overrides(layers: &Layers<'_>) -> Vec<Override> {
-    // Listeners are bound before the metadata is read, so their dynamic values never apply.
-    let is_dynamic = |key: &&Definition| {
-        key.mode != UpdateMode::ReadOnly && !key.security && !key.name.starts_with("listener")
-    };
+    let is_dynamic = |key: &&Definition| key.is_dynamic() && !key.security;
     let keys = definitions(Scope::Broker).iter().filter(is_dynamic);
     keys.filter_map(|key| override_by(key, layers)).collect()
 }

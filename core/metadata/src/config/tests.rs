@@ -223,6 +223,8 @@ fn dynamic_broker_configs_are_validated() {
         ("num.partitions", "5", true, "refused"),
         ("listeners", "PLAINTEXT://:1", true, "refused"),
         ("listeners", "PLAINTEXT://:1", false, "refused"),
+        ("num.io.threads", "2", true, "refused"),
+        ("num.network.threads", "2", false, "refused"),
         ("cordoned.log.dirs", "*", true, "refused"),
         ("ssl.keystore.location", "/x", false, "refused"),
         (
@@ -394,7 +396,7 @@ fn shipped_values_are_shown_as_configured() {
 #[test]
 fn settings_without_effect_are_listed_except_security_settings() {
     let statics = statics(&[
-        ("num.io.threads", "8"),
+        ("background.threads", "8"),
         ("num.partitions", "4"),
         ("unclean.leader.election.enable", "true"),
         ("inter.broker.listener.name", "INTERNAL"),
@@ -403,7 +405,10 @@ fn settings_without_effect_are_listed_except_security_settings() {
         ("ssl.keystore.location", "/somewhere"),
         ("share.coordinator.state.topic.min.isr", "2"),
     ]);
-    let ignored = ["num.io.threads", "share.coordinator.state.topic.min.isr"];
+    let ignored = [
+        "background.threads",
+        "share.coordinator.state.topic.min.isr",
+    ];
     assert_eq!(statics.without_effect(), ignored);
 }
 

@@ -130,7 +130,7 @@ pub fn check_broker(name: &str, value: &str, for_all: bool) -> Result<(), BadCon
             "Cannot update these configs at default cluster level, broker id must be specified: [{name}]"
         ));
     }
-    if key.mode == UpdateMode::PerBroker && name.starts_with("listener") {
+    if !key.is_dynamic() || key.mode == UpdateMode::PerBroker && for_listener {
         return conflict(format!(
             "Cannot update {name} dynamically: change the broker's configuration and restart it"
         ));

@@ -275,8 +275,12 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "min.insync.replicas" Int "1" [1..] High cluster;
     "node.id" Int required [0..] High readonly
         => "This node's id, unique in the cluster.";
-    "num.io.threads" Int "8" [1..] High cluster;
-    "num.network.threads" Int "3" [1..] High cluster;
+    "num.io.threads" Int "8" [1..] High cluster
+        => "The maximum number of threads that write segments, up to 256. As many again validate \
+            and compact batches. Defaults to half of the CPUs, up to 8.";
+    "num.network.threads" Int "3" [1..] High cluster
+        => "The maximum number of threads that read and write busy connections, up to 256. \
+            Defaults to half of the CPUs, up to 4.";
     "num.partitions" Int "1" [1..] Medium readonly
         => "The partition count of topics that are created without one.";
     "num.recovery.threads.per.data.dir" Int "2" [1..] High cluster;
