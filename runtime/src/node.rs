@@ -466,6 +466,10 @@ fn start_command(
         configuration.keep("listeners", &list(|told| &told.bound));
         configuration.keep("advertised.listeners", &list(|told| &told.address));
     }
+    if let Storage::Memory(_) = storage {
+        // Syncs are free there, and a journal would only take memory.
+        configuration.keep("log.flush.journal.enable", "false");
+    }
     let address = |name: &str, at: &Address| ListenerAddress {
         name: name.to_owned(),
         host: at.host.clone(),

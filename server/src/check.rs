@@ -7,6 +7,7 @@
 
 mod findings;
 mod indexes;
+mod journal;
 mod metadata;
 mod offset_order;
 mod partition;
@@ -130,6 +131,7 @@ fn check_dir(
         }
         match DirectoryName::of(name) {
             DirectoryName::Metadata | DirectoryName::Deleted => {}
+            DirectoryName::Journal => journal::check(dir, &mut findings),
             DirectoryName::Stray => findings.note(name, None, "stray partition; it is not served"),
             DirectoryName::Future => findings.note(name, None, FUTURE_REPLICA),
             DirectoryName::Unknown => findings.error(

@@ -216,6 +216,7 @@ pub fn start_at(media: &mut Media, dir: &str, offset: i64) {
 /// segment. Startup reads only that segment; corruption in an older one waits for a reader.
 pub fn lose_replica(media: &Media, place: u64, corrupt: bool, draw: Draw) -> Media {
     let mut media = media.durable_image();
+    crate::journal::settle(&mut media);
     let mut stream = draw.stream(Domain::Damage, place);
     let mut dirs = on_disk::names(&media, "");
     dirs.retain(|dir| dir != on_disk::METADATA_DIR && has_segments(&media, dir));

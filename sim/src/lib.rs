@@ -18,6 +18,7 @@ pub mod groups;
 pub mod history;
 pub mod host;
 pub mod hunt;
+mod journal;
 pub mod ledger;
 pub mod liveness;
 mod messages;

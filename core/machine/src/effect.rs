@@ -169,6 +169,11 @@ impl<M: Machine> Effects<M> {
         self.list.drain(..)
     }
 
+    /// Moves all effects after the first `kept` to the end of `into`.
+    pub fn move_tail(&mut self, kept: usize, into: &mut Vec<Effect<M>>) {
+        into.extend(self.list.drain(kept..));
+    }
+
     /// The buffered effects, in order.
     pub fn list(&self) -> &[Effect<M>] {
         &self.list

@@ -6,7 +6,7 @@
 //! | level | modules | access |
 //! |---|---|---|
 //! | routing | this file, `routing` | [`Shard`] passes each event to the subsystems that it concerns, in order |
-//! | subsystems | `coordinators`, `fetchers`, `isr`, `checkpointer`, `relocation`, `cleaner`, `retention`, `opener`, `shutdown`, ... | their own state, and the shared state that they borrow for one call |
+//! | subsystems | `coordinators`, `fetchers`, `isr`, `journals`, `checkpointer`, `relocation`, `cleaner`, `retention`, `opener`, `shutdown`, ... | their own state, and the shared state that they borrow for one call |
 //! | shared state | `partition`, `log_dir`, `metadata_cache`, `tickets`, `operations`, `timers` | their own state |
 //!
 //! A subsystem never calls the shard. If another subsystem has to act, it returns a value that the
@@ -47,6 +47,7 @@ mod disk_space;
 mod fetchers;
 mod files_to_close;
 mod isr;
+mod journals;
 pub mod limits;
 mod log_dir;
 mod messages;
@@ -86,6 +87,7 @@ use fetchers::Fetchers;
 pub use fetchers::is_out_of_range;
 use files_to_close::FilesToClose;
 use isr::IsrTracker;
+use journals::Journals;
 pub use log_dir::DirectoryName;
 use log_dir::LogDirs;
 pub use messages::*;
@@ -147,6 +149,7 @@ pub struct Shard {
     fetchers: Fetchers,
     files_to_close: FilesToClose,
     isr: IsrTracker,
+    journals: Journals,
     opener: Opener,
     relocations: Relocations,
     retention: RetentionCheck,
@@ -178,6 +181,7 @@ impl Default for Shard {
             fetchers: Fetchers::default(),
             files_to_close: FilesToClose::default(),
             isr: IsrTracker::default(),
+            journals: Journals::default(),
             opener: Opener::default(),
             relocations: Relocations::default(),
             retention: RetentionCheck::default(),
@@ -265,6 +269,36 @@ impl Shard {
         }
     }
 
+    /// Handles a completion from the disk. The journals' own effects must not be filtered again.
+    fn on_done(
+        &mut self,
+        now: Now,
+        op: Op,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut ShardEffects,
+    ) {
+        let kind = (op.owner.part == OWN).then(|| OpKind::of(op.owner));
+        let Some(OpKind::Journal(dir)) = kind else {
+            self.journals.observe(op, &result);
+            return self.filtered(now, fx, |shard, fx| shard.on_disk(now, op, result, fx));
+        };
+        if let Err(why) = self.journals.on_done(now, (dir, op.seq), result, fx) {
+            self.filtered(now, fx, |shard, fx| shard.take_offline(dir, why, fx));
+        }
+    }
+
+    /// Runs `work`, and passes the disk operations that it emits through the journals.
+    fn filtered(
+        &mut self,
+        now: Now,
+        fx: &mut ShardEffects,
+        work: impl FnOnce(&mut Shard, &mut ShardEffects),
+    ) {
+        let known = fx.list().len();
+        work(self, fx);
+        self.journals.filter(now, known, fx);
+    }
+
     fn on_disk(
         &mut self,
         now: Now,
@@ -276,7 +310,7 @@ impl Shard {
             return self.on_log_done(now, op, result, fx);
         }
         match OpKind::of(op.owner) {
-            OpKind::DirectoryRead(dir) => self.on_dir_read(dir, result, fx),
+            OpKind::DirectoryRead(dir) => self.on_dir_read(dir, op.seq, result, fx),
             OpKind::Sync => {
                 let sync = self.operations.complete(op.seq);
                 if let Err(why) = self.partitions.on_synced(sync, result, &self.dirs, fx) {
@@ -314,6 +348,7 @@ impl Shard {
                 let action = self.relocator().on_done(now, result, running, fx);
                 self.on_relocation_action(now, action, fx);
             }
+            OpKind::Journal(_) => unreachable!("`on_done` handles the journals' operations"),
             OpKind::Validation | OpKind::Compaction => panic!("a job completes with a product"),
         }
     }
@@ -343,23 +378,30 @@ impl Machine for Shard {
 
     fn step(&mut self, now: Now, event: Event<Shard>, fx: &mut Effects<Shard>) {
         match event {
-            Event::Command(command) => self.on_command(now, command, fx),
-            Event::Done(op, Ok(Output::Disk(output))) => self.on_disk(now, op, Ok(output), fx),
-            Event::Done(op, Err(fault)) => self.on_disk(now, op, Err(fault), fx),
-            Event::Done(op, Ok(Output::Product(product))) => self.on_product(now, op, product, fx),
+            Event::Command(command) => {
+                self.filtered(now, fx, |shard, fx| shard.on_command(now, command, fx));
+            }
+            Event::Done(op, Ok(Output::Disk(output))) => self.on_done(now, op, Ok(output), fx),
+            Event::Done(op, Err(fault)) => self.on_done(now, op, Err(fault), fx),
+            Event::Done(op, Ok(Output::Product(product))) => {
+                self.filtered(now, fx, |shard, fx| shard.on_product(now, op, product, fx));
+            }
             // A shard has no connections.
             Event::Opened(..) | Event::Received(..) | Event::Sent(..) | Event::Closed(..) => {}
         }
     }
 
     fn settle(&mut self, now: Now, fx: &mut Effects<Shard>) {
-        self.settle_turn(now, fx);
+        self.filtered(now, fx, |shard, fx| shard.settle_turn(now, fx));
+        self.journals.settle(now, fx);
     }
 
     fn deadline(&self) -> Option<Time> {
         match self.has_ready_work() {
             true => Some(Time::ZERO),
-            false => self.timers.next(),
+            false => (self.timers.next().into_iter())
+                .chain(self.journals.deadline())
+                .min(),
         }
     }
 
@@ -387,6 +429,8 @@ impl Machine for Shard {
             self.partitions.appends(),
         );
         out.counter("ottla_syncs_total", &[], self.partitions.syncs());
+        let journaled = self.journals.journaled_syncs();
+        out.counter("ottla_journaled_syncs_total", &[], journaled);
         metrics::inspect_replication(&self.partitions, out);
         self.isr.inspect(out);
         metrics::inspect_topics(&self.partitions, out);

@@ -4,17 +4,19 @@
 //! | reading | event | next |
 //! |---|---|---|
 //! | Listing | a full page | Listing |
-//! | Listing | the last page | Loading the first checkpoint |
+//! | Listing | the last page | Replaying if there is a journal, or else Loading the first checkpoint |
+//! | Replaying | the segments are restored | Loading the first checkpoint |
 //! | Loading | read, or absent | Loading the next, or done |
 //! | any | a fault | (the directory goes offline) |
 //!
 //! As in Kafka, `-delete` directories are removed (the topic's deletion is committed) and `-stray`
 //! directories are left alone.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
+use ottla_journal::{Replay, ReplayProgress};
 use ottla_log::checkpoint::{CHECKPOINT_BYTES, parse_offsets};
 use ottla_log::{Load, Loading};
 use ottla_machine::{Dir, DirEntry, DiskOp, DiskOutput, Emit, Fault, Kind, Level, Name, Time};
@@ -42,8 +44,13 @@ pub(crate) enum FoundDirectory {
 
 #[derive(Clone, Debug)]
 enum ReadStage {
-    Listing,
-    Loading { file: usize, load: Load },
+    /// Holds the subdirectories so far.
+    Listing(BTreeSet<Name>),
+    Replaying(Replay),
+    Loading {
+        file: usize,
+        load: Load,
+    },
     Done,
 }
 
@@ -92,7 +99,7 @@ impl LogDir {
             replicas: 0,
             deleted: VecDeque::new(),
             removing: 0,
-            reading: ReadStage::Listing,
+            reading: ReadStage::Listing(BTreeSet::new()),
         }
     }
 
@@ -132,7 +139,9 @@ enum EntryKind {
 fn entry_kind(entry: &DirEntry) -> EntryKind {
     match DirectoryName::of(entry.name.as_str()) {
         _ if entry.kind != Kind::Dir => EntryKind::Ignored,
-        DirectoryName::Stray | DirectoryName::Metadata => EntryKind::Ignored,
+        DirectoryName::Stray | DirectoryName::Metadata | DirectoryName::Journal => {
+            EntryKind::Ignored
+        }
         DirectoryName::Deleted => EntryKind::Deleted,
         DirectoryName::Future => EntryKind::Future,
         DirectoryName::Partition(..) => EntryKind::Partition,
@@ -153,6 +162,8 @@ pub enum DirectoryName<'a> {
     Future,
     /// The metadata log's directory.
     Metadata,
+    /// The journal's directory.
+    Journal,
     /// A name that Kafka does not use. Kafka does not start with such a directory.
     Unknown,
 }
@@ -162,6 +173,9 @@ impl DirectoryName<'_> {
     pub fn of(name: &str) -> DirectoryName<'_> {
         if name == METADATA {
             return DirectoryName::Metadata;
+        }
+        if name == ottla_journal::format::DIRECTORY {
+            return DirectoryName::Journal;
         }
         if name.ends_with("-stray") {
             return DirectoryName::Stray;
@@ -300,7 +314,6 @@ impl LogDirs {
         fx: &mut ShardEffects,
     ) {
         let (dir, most) = (self[at].dir, limits::LIST_ENTRIES.of(fx.switch()) as u32);
-        self[at].reading = ReadStage::Listing;
         operations.disk(
             OpKind::DirectoryRead(at),
             DiskOp::List { dir, after, most },
@@ -312,22 +325,27 @@ impl LogDirs {
     /// the reason to take the log directory offline.
     pub fn on_read(
         &mut self,
-        at: usize,
+        (at, seq): (usize, u64),
         result: Result<DiskOutput, Fault>,
         operations: &mut Operations,
         fx: &mut ShardEffects,
     ) -> Result<Vec<FoundDirectory>, String> {
         match std::mem::replace(&mut self[at].reading, ReadStage::Done) {
             _ if self[at].offline => {}
-            ReadStage::Listing => {
+            ReadStage::Listing(listed) => {
                 return match result {
                     Ok(DiskOutput::Listed(entries)) => {
-                        Ok(self.on_listed(at, &entries, operations, fx))
+                        Ok(self.on_listed(at, listed, &entries, operations, fx))
                     }
                     Ok(other) => Err(format!("cannot list the directory: unexpected {other:?}")),
                     Err(fault) => Err(format!("cannot list the directory: {fault}")),
                 };
             }
+            ReadStage::Replaying(mut replay) => match replay.on_done(seq, result, fx) {
+                ReplayProgress::Pending => self[at].reading = ReadStage::Replaying(replay),
+                ReplayProgress::Done(bytes) => self.on_replayed(at, bytes, operations, fx),
+                ReplayProgress::Failed(why) => return Err(why),
+            },
             ReadStage::Loading { file, mut load } => {
                 let offsets = match load.on_done(result, fx) {
                     Loading::Pending => {
@@ -363,6 +381,7 @@ impl LogDirs {
     fn on_listed(
         &mut self,
         at: usize,
+        mut listed: BTreeSet<Name>,
         entries: &[DirEntry],
         operations: &mut Operations,
         fx: &mut ShardEffects,
@@ -385,13 +404,37 @@ impl LogDirs {
                 }
             }
         }
+        let directories = entries.iter().filter(|entry| entry.kind == Kind::Dir);
+        listed.extend(directories.map(|entry| entry.name.clone()));
+        let is_journal = |name: &Name| DirectoryName::of(name.as_str()) == DirectoryName::Journal;
         match entries.last() {
             Some(last) if entries.len() == limits::LIST_ENTRIES.of(fx.switch()) => {
+                self[at].reading = ReadStage::Listing(listed);
                 self.list(at, Some(last.name.clone()), operations, fx);
+            }
+            _ if listed.iter().any(is_journal) => {
+                let (owner, names) = (OpKind::DirectoryRead(at).owner(), operations.names.range());
+                let replay = Replay::begin(owner, names, self[at].dir, listed, fx);
+                self[at].reading = ReadStage::Replaying(replay);
             }
             _ => self.load_checkpoint(at, 0, operations, fx),
         }
         found
+    }
+
+    fn on_replayed(
+        &mut self,
+        at: usize,
+        bytes: u64,
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
+    ) {
+        if bytes > 0 {
+            let dir = &self[at].name;
+            let text = format!("replayed {bytes} bytes from the journal of log directory {dir}");
+            fx.note(Level::Info, text);
+        }
+        self.load_checkpoint(at, 0, operations, fx);
     }
 
     fn load_checkpoint(

@@ -36,6 +36,8 @@ pub(crate) enum OpKind {
     Relocation,
     /// Renaming a duplicate directory.
     SetAside,
+    /// An operation of a log directory's journal.
+    Journal(usize),
 }
 
 impl OpKind {
@@ -54,6 +56,7 @@ impl OpKind {
             OpKind::DiskSpace(dir) => (9, dir),
             OpKind::Relocation => (10, 0),
             OpKind::SetAside => (11, 0),
+            OpKind::Journal(dir) => (12, dir),
         };
         Owner {
             part: OWN,
@@ -78,6 +81,7 @@ impl OpKind {
             9 => OpKind::DiskSpace(dir),
             10 => OpKind::Relocation,
             11 => OpKind::SetAside,
+            12 => OpKind::Journal(dir),
             other => panic!("no operation of the shard has the owner {other}"),
         }
     }
@@ -183,6 +187,7 @@ mod tests {
             OpKind::DiskSpace(4),
             OpKind::Relocation,
             OpKind::SetAside,
+            OpKind::Journal(1),
         ] {
             assert_eq!(OpKind::of(kind.owner()), kind);
         }

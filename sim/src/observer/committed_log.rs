@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ottla_media::Media;
 use ottla_record::{Batch, COMMIT, HEADER_LEN, Header, control_kind};
 
+use crate::journal::JournalCursor;
 use crate::on_disk;
 
 /// A batch in a segment file.
@@ -39,9 +40,10 @@ impl StoredBatch {
         })
     }
 
-    fn is_durable(&self, media: &Media) -> bool {
+    fn is_durable(&self, media: &Media, dir: &str, journal: &mut JournalCursor) -> bool {
         let end = self.position + self.header.size() as u64;
         media.durable(self.file, self.position, end) == Ok(true)
+            || journal.covers(media, dir, self.file, self.position, end)
     }
 }
 
@@ -52,6 +54,7 @@ pub struct LogCursor {
     pub offset: i64,
     path: String,
     position: u64,
+    journal: JournalCursor,
 }
 
 impl LogCursor {
@@ -220,7 +223,7 @@ impl CommittedLog {
                     "has {found:?} at offset {base}, where {committed:?} is committed"
                 ));
             }
-            if required.durable && !batch.is_durable(media) {
+            if required.durable && !batch.is_durable(media, &self.dir, &mut moved.journal) {
                 return Err(format!(
                     "has not synced the committed batch at offset {base}"
                 ));

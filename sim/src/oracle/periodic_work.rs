@@ -67,7 +67,7 @@ impl Oracle for PeriodicWork {
         }
         let statics = node_config::settings(scene.script, scene.node);
         let durable = scene.media.durable_image();
-        let durable = scene.logs(&durable);
+        let durable = scene.logs(&crate::journal::replayed(&durable).unwrap_or(durable));
         let points = on_disk::checkpoint(scene.media, "replication-offset-checkpoint");
         for held in broker.logs() {
             let partition = Partition {

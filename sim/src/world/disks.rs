@@ -21,7 +21,7 @@ use crate::observer::{Assignment, Guarantee, LogCursor, Loss, MetadataCommit, Re
 use crate::script::{ConfigResource, Damage, Fault, Operation, SECOND, Script, Target};
 use crate::topology::index;
 use crate::trace::Lane;
-use crate::{damage, on_disk};
+use crate::{damage, journal, on_disk};
 
 /// The data that a disk fault destroys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,7 +105,7 @@ impl World {
     /// Makes each empty partition look as if retention had deleted two billion records.
     fn age(&mut self) {
         for id in self.script.topology.ids() {
-            self.crash(id, Crash::Kill, None);
+            self.stop_for_editing(id);
         }
         for (partition, topic, assignment) in self
             .observer
@@ -131,8 +131,15 @@ impl World {
         }
     }
 
-    fn damage(&mut self, id: NodeId, what: &Damage) {
+    /// Kills a node, and leaves its records in the segments alone.
+    fn stop_for_editing(&mut self, id: NodeId) {
         self.crash(id, Crash::Kill, None);
+        journal::settle(&mut self.around.node(id).media);
+        self.node(id).replayed = None;
+    }
+
+    fn damage(&mut self, id: NodeId, what: &Damage) {
+        self.stop_for_editing(id);
         let draw = self.around.draw;
         if let Some(entry) = damage::damage(&mut self.around.node(id).media, what, draw) {
             self.lines
@@ -165,6 +172,7 @@ impl World {
         let media = &mut self.around.node(id).media;
         let new = new(media);
         let old = std::mem::replace(media, new);
+        self.update_replayed(id);
         let is_silent = self.claims_everything(id);
         if let Some(loss) = &mut self.observer.losses[index(id)] {
             loss.is_silent |= is_silent;

@@ -16,7 +16,7 @@ use crate::script::{MS, Nanos, SECOND, Trigger};
 use crate::topology::{self, index};
 use crate::trace::Lane;
 use crate::visit::visit;
-use crate::{liveness, node_config};
+use crate::{journal, liveness, node_config};
 
 const CLEAN: Death = Death::Stopped { clean: true };
 
@@ -50,6 +50,8 @@ pub(super) struct Node {
     pub backup: Option<Media>,
     /// The volume, while it is unmounted.
     pub unmounted: Option<Media>,
+    /// The disk as the oracles see it, while a crash has left records only in the journal.
+    pub replayed: Option<Media>,
 }
 
 impl Node {
@@ -70,6 +72,7 @@ impl Node {
             was_removed: false,
             backup: None,
             unmounted: None,
+            replayed: None,
         }
     }
 
@@ -81,7 +84,7 @@ impl Node {
         NodeView {
             id: self.id,
             broker: self.broker(),
-            media: &around.nodes[index(self.id)].media,
+            media: (self.replayed.as_ref()).unwrap_or(&around.nodes[index(self.id)].media),
             life: self.life,
             ready: self.ready,
             is_running: self.process.is_some() && self.paused <= now,
@@ -181,6 +184,7 @@ impl World {
             Death::PowerCut => self.cut_power(id),
             _ => self.around.node(id).media.kill(),
         }
+        self.update_replayed(id);
         if self.phase < Phase::Stopping {
             self.plan_restart(id, how == Death::PowerCut);
         }
@@ -276,9 +280,14 @@ impl World {
     /// Cuts the power of a node that is down. After a clean shutdown, no data may be lost.
     fn lose_power(&mut self, id: NodeId) {
         self.cut_power(id);
+        self.update_replayed(id);
         if self.atlas.of(id).last_death() != Some(&CLEAN) {
             self.note_death(id, &Death::PowerCut);
         }
+    }
+
+    pub(super) fn update_replayed(&mut self, id: NodeId) {
+        self.node(id).replayed = journal::replayed(&self.around.node(id).media);
     }
 
     /// Any subset of the unsynced changes survives.

@@ -52,7 +52,9 @@ impl World {
                 nodes: views,
                 observer: &self.observer,
             };
-            let left = &self.around.nodes[index(view.id)].media;
+            let left = self.nodes[index(view.id)]
+                .view(&self.around, self.now)
+                .media;
             oracles.rehearsed(
                 &stage,
                 &Rehearsal {

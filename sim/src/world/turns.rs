@@ -158,6 +158,9 @@ impl World {
         let sweeps = process.turns.is_multiple_of(SWEEP);
         let (replicas, verdict) = (watcher.replicas, watcher.verdict);
         self.note_failures();
+        if self.node(id).replayed.is_some() {
+            self.update_replayed(id);
+        }
         if let Some(what) = &turned.panicked {
             return self.fail(Violation {
                 oracle: "panic",

@@ -26,6 +26,7 @@ impl Shard {
         self.cleaner.start(now, start, timers);
         self.opener.start(now, start, timers, fx.switch());
         self.shutdown.configure(fx.switch());
+        self.journals.start(start, &mut self.operations.names);
         self.dirs.start(start, statics, &mut self.operations, fx);
 
         self.run_if_read(fx);
@@ -34,10 +35,14 @@ impl Shard {
     pub(crate) fn on_dir_read(
         &mut self,
         dir: usize,
+        seq: u64,
         result: Result<DiskOutput, Fault>,
         fx: &mut ShardEffects,
     ) {
-        match self.dirs.on_read(dir, result, &mut self.operations, fx) {
+        match self
+            .dirs
+            .on_read((dir, seq), result, &mut self.operations, fx)
+        {
             Ok(found) => found.into_iter().for_each(|found| match found {
                 FoundDirectory::Partition(name) => self.opener.on_found(name, dir),
                 FoundDirectory::Future(name) => self.relocations.on_found(name, dir),
@@ -64,6 +69,7 @@ impl Shard {
             return;
         }
         sometimes!(fx, "a log directory went offline");
+        self.journals.on_offline(dir);
         fx.reply(ShardReply::Offline(self.dirs[dir].dir, why));
         for slot in self.partitions.slots_where(|it| it.dir == dir) {
             self.partitions.mark_dirty(slot);
@@ -169,6 +175,7 @@ impl Shard {
         if !matches!(self.stage, ShardStage::Stopping | ShardStage::Stopped) {
             self.stage = ShardStage::Stopping;
             self.dirs.stop_removals();
+            self.journals.stop();
             self.shutdown
                 .begin(self.metadata.is_caught_up(), &self.partitions, &self.dirs);
         }

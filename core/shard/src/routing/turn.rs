@@ -13,6 +13,12 @@ use crate::{Shard, ShardEffects, ShardStage, cleaner, limits};
 
 impl Shard {
     pub(crate) fn settle_turn(&mut self, now: Now, fx: &mut ShardEffects) {
+        for _ in 0..limits::VISITS.of(fx.switch()) {
+            let Some((op, result)) = self.journals.completion() else {
+                break;
+            };
+            self.on_disk(now, op, result, fx);
+        }
         while let Some(timer) = self.timers.due(now.mono) {
             self.on_timer(now, timer, fx);
         }
@@ -39,7 +45,7 @@ impl Shard {
                 .fetch_some(&self.partitions, &self.dirs, &mut self.operations, fx);
         }
         self.checkpoint_some(now, fx);
-        if self.stage == ShardStage::Stopping {
+        if self.stage == ShardStage::Stopping && self.journals.are_stopped() {
             self.stop_some(now, fx);
         }
         if self.is_running() {
@@ -65,7 +71,9 @@ impl Shard {
                     || self.fetchers.has_work()
                     || self.relocations.has_work()
             }
-            ShardStage::Stopping => self.shutdown.has_work(&self.partitions, &self.dirs),
+            ShardStage::Stopping => {
+                self.journals.are_stopped() && self.shutdown.has_work(&self.partitions, &self.dirs)
+            }
             ShardStage::Idle | ShardStage::Reading | ShardStage::Stopped => false,
         };
         self.partitions.has_dirty()

@@ -14,6 +14,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("core/record", 1),
     ("core/media", 1),
     ("core/log", 2),
+    ("core/journal", 2),
     ("core/metadata", 2),
     ("core/replicated", 2),
     ("core/driver", 2),

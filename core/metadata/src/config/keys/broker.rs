@@ -214,6 +214,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The data directories, typically one per disk.";
     "log.flush.interval.messages" Long "9223372036854775807" [1..] High cluster;
     "log.flush.interval.ms" Long null any High cluster;
+    "log.flush.journal.enable" Boolean "true" any Medium readonly
+        => "Makes small writes to many partitions durable with one fsync of a journal. Kafka does \
+            not have this setting.";
     "log.flush.offset.checkpoint.interval.ms" Int "60000" [0..] High readonly
         => "How often recovery points are saved. A shorter interval leaves less to scan after a \
             crash.";

@@ -1,0 +1,256 @@
+//! A log directory's journal, which makes small writes to many segments durable with one sync.
+//!
+//! The journal is a filter between its owner and the disk. The owner passes every disk operation
+//! through [`Journal::take`], and still gets the guarantees of `core/machine/CONTRACT.md`, provided
+//! that it runs a [`Replay`] after a crash. Writes go to their segments as usual. When several
+//! segments need a sync at once, the journal appends copies of their unsynced bytes to one file and
+//! syncs only that. A *real* sync is one that reaches the segment itself.
+//!
+//! The entries form *generations*. A generation is *retired* by syncing its segments in the
+//! background and erasing it; until then it is *live*.
+//!
+//! | module | job |
+//! |---|---|
+//! | `filter` | decides whether each of the owner's operations passes, waits or is journaled |
+//! | `segments` | the names and unsynced bytes of the segments |
+//! | `store` | the journal's files and generations |
+//! | `replay` | restores the segments after a crash |
+//! | `format` | the bytes on disk |
+//!
+//! Invariants
+//! - Replay is harmless: journaled bytes are not truncated or overwritten, and their segment is not
+//!   closed, renamed or removed, until their generation is retired. Such operations are held.
+//! - Segments are complete: after a process crash, they need no replay.
+//! - Only the tail: after a power loss, only the last segment of a log can need a replay.
+#![forbid(unsafe_code)]
+
+mod filter;
+pub mod format;
+pub mod limits;
+mod operations;
+mod replay;
+mod segments;
+mod store;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_machine::{
+    Dir, DiskOp, DiskOutput, Emit, Fault, File, Names, Op, Owner, Rng, Time, sometimes,
+};
+
+use filter::Observed;
+use format::BlockBuilder;
+use limits::{BLOCK_BYTES, CONCURRENT_SYNCS, RETAINED_MS};
+pub use replay::{Replay, ReplayProgress};
+use segments::Segments;
+use store::{Purpose, Store};
+
+/// The result of one of the owner's operations that did not reach the disk.
+pub type Completion = (Op, Result<DiskOutput, Fault>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum JournalStage {
+    Running,
+    /// It takes no more syncs, retires its generations and removes its files.
+    Stopping,
+    /// The log directory has failed. Its generations stay live until the next start.
+    Failed,
+}
+
+/// The journal of one log directory. It creates its files when it is first needed.
+#[derive(Clone, Debug)]
+pub struct Journal {
+    stage: JournalStage,
+    root: Dir,
+    segments: Segments,
+    store: Store,
+    /// The segments with syncs that wait for the next block.
+    queue: VecDeque<File>,
+    /// The owner's operations that wait for a retirement, and the segments that they block.
+    held: Vec<(Op, DiskOp)>,
+    blocked: Vec<File>,
+    /// The owner's operations in flight whose results matter here.
+    observed: BTreeMap<Op, Observed>,
+    /// The number of the owner's real syncs of segments in flight.
+    real_syncs: usize,
+    completions: VecDeque<Completion>,
+    /// When to drop retained writes that no sync has requested.
+    sweep_at: Option<Time>,
+    journaled_syncs: u64,
+}
+
+impl Journal {
+    /// Creates the journal of the log directory `root`. Its own operations belong to `owner`.
+    pub fn new(owner: Owner, names: Names, root: Dir, rng: Rng) -> Journal {
+        Journal {
+            stage: JournalStage::Running,
+            root,
+            segments: Segments::default(),
+            store: Store::new(owner, names, root, rng),
+            queue: VecDeque::new(),
+            held: Vec::new(),
+            blocked: Vec::new(),
+            observed: BTreeMap::new(),
+            real_syncs: 0,
+            completions: VecDeque::new(),
+            sweep_at: None,
+            journaled_syncs: 0,
+        }
+    }
+
+    /// Handles the completion of one of the journal's own operations. Fails with the reason to take
+    /// the log directory offline.
+    pub fn on_done(
+        &mut self,
+        now: Time,
+        seq: u64,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut impl Emit,
+    ) -> Result<(), String> {
+        let mut purpose = self.store.operations.complete(seq);
+        if self.stage == JournalStage::Failed {
+            return Ok(());
+        }
+        let may_release = matches!(purpose, Purpose::ErasureSyncing);
+        let rolled = match &mut purpose {
+            Purpose::Sealing(creation) => creation.take(),
+            _ => None,
+        };
+        if let Err(why) = self.store.on_done(now, purpose, result.map(drop), fx) {
+            self.held.extend(rolled);
+            self.fail();
+            return Err(why);
+        }
+        self.complete_blocks(fx);
+        if let Some((op, what)) = rolled {
+            self.resubmit(now, op, what, fx);
+        }
+        if may_release {
+            self.release_held(now, fx);
+        }
+        Ok(())
+    }
+
+    /// Completes the syncs of the blocks that are durable, and redirects those of lost blocks.
+    fn complete_blocks(&mut self, fx: &mut impl Emit) {
+        while let Some(block) = self.store.completed_block() {
+            if block.is_lost {
+                for (op, file) in block.waiters {
+                    self.sync_really(op, file, fx);
+                }
+            } else {
+                self.journaled_syncs += block.waiters.len() as u64;
+                let done = |(op, _)| (op, Ok(DiskOutput::Done));
+                self.completions.extend(block.waiters.into_iter().map(done));
+            }
+        }
+    }
+
+    /// Writes the syncs of this turn as one block, and advances retirement.
+    pub fn settle(&mut self, now: Time, fx: &mut impl Emit) {
+        if self.stage == JournalStage::Failed {
+            return;
+        }
+        self.store.retire_some(now, fx);
+        if !self.queue.is_empty() {
+            self.commit(now, fx);
+        }
+        if self.stage == JournalStage::Stopping {
+            self.store.remove_if_idle(fx);
+        }
+        if self.sweep_at.take_if(|at| *at <= now).is_some() {
+            let before = Time(now.0.saturating_sub(Time::ZERO.after_ms(RETAINED_MS).0));
+            for file in self.segments.unwanted_since(before) {
+                self.segments.release(file, false);
+            }
+        }
+        if self.sweep_at.is_none() && self.segments.has_retained() {
+            self.sweep_at = Some(now.after_ms(RETAINED_MS));
+        }
+    }
+
+    fn commit(&mut self, now: Time, fx: &mut impl Emit) {
+        let is_running = self.stage == JournalStage::Running;
+        if is_running && self.queue.len() + self.real_syncs >= CONCURRENT_SYNCS.of(fx.switch()) {
+            self.store.start_generation(now, fx);
+        }
+        let Some(generation) = self.store.writable().filter(|_| is_running) else {
+            while let Some(file) = self.queue.pop_front() {
+                self.bypass(file, fx);
+            }
+            return;
+        };
+        let mut block = BlockBuilder::new(self.queue.len());
+        let (mut waiters, mut added) = (Vec::with_capacity(self.queue.len()), Vec::new());
+        while (waiters.is_empty() || block.size() < BLOCK_BYTES.of(fx.switch()))
+            && let Some(file) = self.queue.pop_front()
+        {
+            if let Some(segment) = self.segments.journal(file, &mut block) {
+                waiters.extend(segment.waiters.drain(..).map(|op| (op, file)));
+                if std::mem::replace(&mut segment.generation, generation) != generation {
+                    added.push(file);
+                }
+            }
+        }
+        sometimes!(fx, "one journal block synced several segments", if waiters.len() > 1);
+        if !waiters.is_empty() {
+            self.store.append(block, waiters, added, fx);
+        }
+    }
+
+    /// The next result for the owner.
+    pub fn completion(&mut self) -> Option<Completion> {
+        self.completions.pop_front()
+    }
+
+    /// When the owner must next take completions and call [`Journal::settle`].
+    pub fn deadline(&self) -> Option<Time> {
+        if !self.completions.is_empty() || !self.queue.is_empty() {
+            return Some(Time::ZERO);
+        }
+        let due = [self.store.deadline(), self.sweep_at].into_iter().flatten();
+        due.min().filter(|_| self.stage != JournalStage::Failed)
+    }
+
+    /// Starts a shutdown, after which the segments need no journal.
+    pub fn stop(&mut self) {
+        if self.stage == JournalStage::Running {
+            self.stage = JournalStage::Stopping;
+            self.store.retire(u64::MAX);
+        }
+    }
+
+    /// Whether the shutdown is complete, or the log directory has failed.
+    pub fn is_stopped(&self) -> bool {
+        match self.stage {
+            JournalStage::Running => false,
+            JournalStage::Stopping => self.store.is_removed(),
+            JournalStage::Failed => true,
+        }
+    }
+
+    /// Stops all work because the log directory has failed, and fails the operations that wait.
+    pub fn fail(&mut self) {
+        self.stage = JournalStage::Failed;
+        let mut failed: Vec<Op> = self.store.abandon().map(|(op, _)| op).collect();
+        for file in self.queue.drain(..) {
+            if let Some(segment) = self.segments.get(file) {
+                failed.append(&mut segment.waiters);
+            }
+        }
+        let broken = |op| (op, Err(Fault::Broken));
+        self.completions.extend(failed.into_iter().map(broken));
+        for purpose in self.store.operations.purposes_mut() {
+            if let Purpose::Sealing(creation) = purpose {
+                self.held.extend(creation.take());
+            }
+        }
+        let held = self.held.drain(..).map(|(op, _)| op);
+        self.completions.extend(held.map(broken));
+    }
+
+    /// The number of syncs that the journal has completed.
+    pub fn journaled_syncs(&self) -> u64 {
+        self.journaled_syncs
+    }
+}

@@ -1,0 +1,48 @@
+//! The journal's limits.
+
+use ottla_machine::Limit;
+
+/// The number of concurrent syncs from which a generation starts. Fewer are as fast without it.
+pub const CONCURRENT_SYNCS: Limit = Limit::new("syncs that start a journal generation", 3, 1);
+
+/// The most unsynced bytes of one segment that go through the journal. Writing more twice costs
+/// more than syncing the segment.
+pub const SEGMENT_BYTES: Limit = Limit::new("journaled bytes of a segment", 64 << 10, 512);
+
+/// The most buffers in those bytes.
+pub const SEGMENT_BUFFERS: usize = 256;
+
+/// The most bytes that are held in memory for syncs that have not been requested yet.
+pub const RETAINED_BYTES: Limit = Limit::new("bytes retained for the journal", 16 << 20, 4 << 10);
+
+/// How long they are held, in milliseconds. Waiters request a sync much sooner.
+pub const RETAINED_MS: i64 = 1000;
+
+/// A block ends with the entry that brings it to this size, which bounds the work of a settle.
+pub const BLOCK_BYTES: Limit = Limit::new("bytes of a journal block", 256 << 10, 1);
+
+/// The size of a read during replay. It exceeds the largest block.
+pub const READ_BYTES: u32 = 1 << 20;
+
+/// A generation is retired at this size, which bounds disk usage and the time of a replay.
+pub const GENERATION_BYTES: Limit = Limit::new("bytes of a journal generation", 32 << 20, 1 << 10);
+
+/// A generation is retired at this age, in milliseconds. The kernel has written back most of its
+/// segments by then.
+pub const GENERATION_MS: Limit = Limit::new("age of a journal generation", 30_000, 50);
+
+/// A journal file grows by this many zeros at a time. A sync that does not change the file's length
+/// needs no commit of the file system's metadata.
+pub const GROWTH_BYTES: Limit = Limit::new("growth of a journal file", 512 << 10, 1);
+
+/// The segments that a retirement starts to sync in one settle.
+pub const RETIRED_SEGMENTS: Limit = Limit::new("segments retired in a settle", 1024, 1);
+
+/// The segments that a replay has open at a time.
+pub const REPLAYED_SEGMENTS: Limit = Limit::new("segments replayed at a time", 64, 1);
+
+/// How long the journal is bypassed after a lack of disk space or descriptors, in milliseconds.
+pub const PAUSE_MS: i64 = 10_000;
+
+/// The backoff before another attempt to erase a generation, in milliseconds.
+pub const RETRY_MS: i64 = 20;

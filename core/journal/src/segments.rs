@@ -1,0 +1,188 @@
+//! The segments that are open for writing: their names, their unsynced bytes, and the generation
+//! that last journaled them.
+//!
+//! Complete history: a segment's sync can go through the journal only if every change since its
+//! last real sync is in the journal or retained here, and no real sync is in flight.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use ottla_machine::{Dir, File, Name, Op, Switch, Time};
+
+use crate::format::BlockBuilder;
+use crate::limits::{RETAINED_BYTES, SEGMENT_BUFFERS, SEGMENT_BYTES};
+
+/// One segment file.
+#[derive(Clone, Debug)]
+pub(crate) struct Segment {
+    /// `directory/file`.
+    path: Box<str>,
+    /// The retained writes, which are contiguous from `at` and were first issued at `since`.
+    buffers: Vec<Bytes>,
+    at: u64,
+    len: usize,
+    since: Time,
+    /// Whether every other change is covered by the journal or by a real sync that was issued.
+    /// This is false at first, because the file may have unsynced changes from before it opened.
+    is_complete: bool,
+    /// The number of the owner's real syncs in flight.
+    pub(crate) syncing: u32,
+    /// The owner's syncs that wait for the next block.
+    pub(crate) waiters: Vec<Op>,
+    /// The number of the last generation with an entry for it, or 0.
+    pub(crate) generation: u64,
+    /// The end of its journaled bytes.
+    pub(crate) journaled_to: u64,
+    /// Whether its log has rolled to a newer segment.
+    pub(crate) is_sealed: bool,
+    /// Whether its operations wait behind one that is held.
+    pub(crate) is_blocked: bool,
+}
+
+impl Segment {
+    /// Whether the next block can complete a sync of this segment.
+    pub(crate) fn can_journal(&self) -> bool {
+        self.is_complete && self.len > 0 && self.syncing == 0 && !self.is_sealed
+    }
+}
+
+/// The segments of one log directory.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Segments {
+    /// The names of the log directory's subdirectories, by handle.
+    directories: BTreeMap<Dir, Name>,
+    handles: BTreeSet<(Name, Dir)>,
+    by_file: BTreeMap<File, Box<Segment>>,
+    by_path: BTreeMap<Box<str>, File>,
+    retained: usize,
+}
+
+impl Segments {
+    pub(crate) fn add_directory(&mut self, dir: Dir, name: Name) {
+        self.handles.insert((name.clone(), dir));
+        self.directories.insert(dir, name);
+    }
+
+    /// Forgets the handles of a subdirectory that is renamed or removed.
+    pub(crate) fn remove_directory(&mut self, name: &Name) {
+        let all = (name.clone(), Dir(0))..=(name.clone(), Dir(u64::MAX));
+        for (_, dir) in self.handles.extract_if(all, |_| true) {
+            self.directories.remove(&dir);
+        }
+    }
+
+    pub(crate) fn directory(&self, dir: Dir) -> Option<&Name> {
+        self.directories.get(&dir)
+    }
+
+    /// The path of a name, if it is a segment in a known subdirectory.
+    pub(crate) fn path(&self, dir: Dir, name: &Name) -> Option<String> {
+        let is_segment = name.as_str().ends_with(".log");
+        let directory = self.directory(dir).filter(|_| is_segment)?;
+        Some(format!("{directory}/{name}"))
+    }
+
+    /// Starts tracking a segment. A second handle for the same path is not tracked.
+    pub(crate) fn add(&mut self, file: File, path: Box<str>) {
+        if *self.by_path.entry(path.clone()).or_insert(file) != file {
+            return;
+        }
+        let segment = Segment {
+            path,
+            buffers: Vec::new(),
+            at: 0,
+            len: 0,
+            since: Time::ZERO,
+            is_complete: false,
+            syncing: 0,
+            waiters: Vec::new(),
+            generation: 0,
+            journaled_to: 0,
+            is_sealed: false,
+            is_blocked: false,
+        };
+        self.by_file.insert(file, Box::new(segment));
+    }
+
+    pub(crate) fn remove(&mut self, file: File) {
+        if let Some(segment) = self.by_file.remove(&file) {
+            self.retained -= segment.len;
+            self.by_path.remove(&segment.path);
+        }
+    }
+
+    pub(crate) fn get(&mut self, file: File) -> Option<&mut Segment> {
+        self.by_file.get_mut(&file).map(Box::as_mut)
+    }
+
+    pub(crate) fn at_path(&self, path: &str) -> Option<File> {
+        self.by_path.get(path).copied()
+    }
+
+    /// The segments in the subdirectory with this name.
+    pub(crate) fn below(&self, directory: &Name) -> Vec<File> {
+        // '0' is the character after '/'.
+        let [from, to] = ['/', '0'].map(|next| format!("{directory}{next}").into_boxed_str());
+        self.by_path.range(from..to).map(|(_, it)| *it).collect()
+    }
+
+    /// Retains a write. Returns `false` if the segment's next sync must be a real one.
+    pub(crate) fn retain(
+        &mut self,
+        now: Time,
+        file: File,
+        (at, bytes): (u64, &[Bytes]),
+        switch: Switch,
+    ) -> bool {
+        let Some(segment) = self.by_file.get_mut(&file) else {
+            return false;
+        };
+        if segment.len == 0 {
+            (segment.at, segment.since) = (at, now);
+        }
+        let len: usize = bytes.iter().map(Bytes::len).sum();
+        let fits = segment.len + len <= SEGMENT_BYTES.of(switch)
+            && segment.buffers.len() + bytes.len() <= SEGMENT_BUFFERS
+            && self.retained + len <= RETAINED_BYTES.of(switch);
+        let is_retained = segment.is_complete && fits && at == segment.at + segment.len as u64;
+        if is_retained {
+            segment.buffers.extend_from_slice(bytes);
+            segment.len += len;
+            self.retained += len;
+        }
+        is_retained
+    }
+
+    /// Drops a segment's retained writes. `is_covered` tells whether a real sync covers them.
+    pub(crate) fn release(&mut self, file: File, is_covered: bool) {
+        if let Some(segment) = self.by_file.get_mut(&file) {
+            self.retained -= std::mem::take(&mut segment.len);
+            segment.buffers.clear();
+            segment.is_complete = is_covered;
+        }
+    }
+
+    /// Moves a segment's retained writes into a block, if a sync waits for them.
+    pub(crate) fn journal(&mut self, file: File, block: &mut BlockBuilder) -> Option<&mut Segment> {
+        let segment = self.by_file.get_mut(&file)?;
+        if segment.waiters.is_empty() {
+            return None;
+        }
+        assert!(segment.can_journal(), "complete history: {}", segment.path);
+        block.add(&segment.path, segment.at, segment.buffers.drain(..));
+        segment.journaled_to = segment.journaled_to.max(segment.at + segment.len as u64);
+        self.retained -= std::mem::take(&mut segment.len);
+        Some(segment)
+    }
+
+    pub(crate) fn has_retained(&self) -> bool {
+        self.retained > 0
+    }
+
+    /// The segments that have retained writes since `time` without a request for a sync.
+    pub(crate) fn unwanted_since(&self, time: Time) -> Vec<File> {
+        let all = self.by_file.iter();
+        let old = all.filter(|(_, it)| it.len > 0 && it.since <= time && it.waiters.is_empty());
+        old.map(|(file, _)| *file).collect()
+    }
+}

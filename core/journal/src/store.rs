@@ -1,0 +1,408 @@
+//! The journal's two files: their creation, the generations in them, and their removal. The
+//! journal supplies blocks and completions, and gets back the outcome of each block.
+//!
+//! | a generation is | event | next |
+//! |---|---|---|
+//! | active | it is full, old or in the way, and the other file is free | Syncing |
+//! | Syncing | its blocks have completed, and its segments are synced | Erasing |
+//! | Erasing | its first header is overwritten, or else the file is truncated; and that is synced | retired |
+//!
+//! Invariants
+//! - In order: a block is durable only if all earlier blocks are, because a replay stops at the
+//!   first invalid one, and a segment's entries build on each other.
+//! - Erased last: a generation is erased only after its segments are synced. No sync of a segment
+//!   has failed by then, because the journal stops at the first failure.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use ottla_machine::{
+    Dir, DiskOp, Emit, Fault, File, Mode, Names, Op, Owner, Rng, Time, plant, sometimes,
+};
+
+use crate::format::{BlockBuilder, DIRECTORY, FILES, HEADER_LEN};
+use crate::limits::{
+    GENERATION_BYTES, GENERATION_MS, GROWTH_BYTES, PAUSE_MS, RETIRED_SEGMENTS, RETRY_MS,
+};
+use crate::operations::{Operations, fixed};
+
+/// The purpose of one of the journal's own operations.
+#[derive(Clone, Debug)]
+pub(crate) enum Purpose {
+    /// A step of the creation. The listed operations follow, one at a time.
+    Creating(VecDeque<DiskOp>),
+    /// Opening a journal file, which is such a step.
+    Opening(File, VecDeque<DiskOp>),
+    /// The write of the block with this number.
+    Writing(u64),
+    /// The sync of the block with this number.
+    Committing(u64),
+    /// The sync of a retiring generation's segment.
+    Retiring,
+    Erasing,
+    ErasureSyncing,
+    /// Closing or removing the journal's files.
+    Removing,
+    /// The sync of a segment that its log rolls from, with the creation of the next one.
+    Sealing(Option<(Op, DiskOp)>),
+}
+
+#[derive(Clone, Debug)]
+struct Generation {
+    /// Counts from 1. Its parity selects the file.
+    number: u64,
+    /// Distinguishes its blocks from older ones in the file. Producers must not be able to guess
+    /// it, because their records can look like blocks.
+    id: u64,
+    end: u64,
+    expires: Time,
+    /// The segments with entries that have not been synced for its retirement yet.
+    segments: Vec<File>,
+    is_full: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RetireStep {
+    /// This many syncs of segments are in flight.
+    Syncing(usize),
+    Erasing,
+    /// The next attempt to erase is due at this time.
+    Backoff(Time),
+}
+
+/// A block whose write or sync is in flight, or that waits for an earlier block.
+#[derive(Clone, Debug)]
+pub(crate) struct PendingBlock {
+    generation: u64,
+    outstanding: u8,
+    /// Whether it or an earlier block could not be written, so that its segments need real syncs.
+    pub(crate) is_lost: bool,
+    /// The syncs that it completes.
+    pub(crate) waiters: Vec<(Op, File)>,
+}
+
+/// The files of one journal.
+#[derive(Clone, Debug)]
+pub(crate) struct Store {
+    pub(crate) operations: Operations<Purpose>,
+    root: Dir,
+    rng: Rng,
+    /// The open journal files, with their lengths.
+    files: Vec<(File, u64)>,
+    /// Whether the directory may exist.
+    exists: bool,
+    is_creating: bool,
+    paused_until: Time,
+    active: Option<Generation>,
+    retiring: Option<(Generation, RetireStep)>,
+    /// The number of the last retired generation.
+    retired: u64,
+    /// The number of the last generation that must be retired as soon as possible.
+    unwanted: u64,
+    blocks: VecDeque<PendingBlock>,
+    /// The number of the first of `blocks`.
+    first_block: u64,
+}
+
+impl Store {
+    pub(crate) fn new(owner: Owner, names: Names, root: Dir, rng: Rng) -> Store {
+        Store {
+            operations: Operations::new(owner, names),
+            root,
+            rng,
+            files: Vec::new(),
+            exists: false,
+            is_creating: false,
+            paused_until: Time::ZERO,
+            active: None,
+            retiring: None,
+            retired: 0,
+            unwanted: 0,
+            blocks: VecDeque::new(),
+            first_block: 0,
+        }
+    }
+
+    /// Whether a replay might apply the generation with this number.
+    pub(crate) fn is_live(&self, generation: u64) -> bool {
+        generation > self.retired
+    }
+
+    /// Requests the retirement of all generations up to this one.
+    pub(crate) fn retire(&mut self, generation: u64) {
+        self.unwanted = self.unwanted.max(generation);
+    }
+
+    /// The number of the generation that takes blocks.
+    pub(crate) fn writable(&self) -> Option<u64> {
+        let active = self.active.as_ref().filter(|it| !it.is_full);
+        active.map(|it| it.number)
+    }
+
+    /// Starts a generation if a file is free. Starts creating the files if they are missing.
+    pub(crate) fn start_generation(&mut self, now: Time, fx: &mut impl Emit) {
+        if self.active.is_some() || self.is_creating || now < self.paused_until {
+            return;
+        }
+        if self.files.is_empty() {
+            return self.create(fx);
+        }
+        self.active = Some(Generation {
+            number: self.retired + 1 + u64::from(self.retiring.is_some()),
+            id: self.rng.next_u64(),
+            end: 0,
+            expires: now.after_ms(GENERATION_MS.of(fx.switch()) as i64),
+            segments: Vec::new(),
+            is_full: false,
+        });
+    }
+
+    fn create(&mut self, fx: &mut impl Emit) {
+        let names = &mut self.operations.names;
+        let (root, made) = (self.root, names.dir());
+        let (dir, name) = (root, fixed(DIRECTORY));
+        let mut steps = VecDeque::from([DiskOp::MakeDir { dir, name, made }]);
+        steps.extend(FILES.map(|name| DiskOp::Open {
+            dir: made,
+            name: fixed(name),
+            file: names.file(),
+            mode: Mode::Fresh,
+        }));
+        steps.extend([made, root].map(DiskOp::SyncDir));
+        plant!(fx, "journal-name-not-synced" => steps.truncate(3));
+        (self.exists, self.is_creating) = (true, true);
+        self.continue_creation(steps, fx);
+    }
+
+    fn continue_creation(&mut self, mut steps: VecDeque<DiskOp>, fx: &mut impl Emit) {
+        let Some(next) = steps.pop_front() else {
+            self.is_creating = false;
+            return;
+        };
+        let purpose = match next {
+            DiskOp::Open { file, .. } => Purpose::Opening(file, steps),
+            _ => Purpose::Creating(steps),
+        };
+        self.operations.issue(purpose, next, fx);
+    }
+
+    /// Writes and syncs a block in the writable generation. `added` lists the segments that have
+    /// their first entry of the generation in it.
+    pub(crate) fn append(
+        &mut self,
+        block: BlockBuilder,
+        waiters: Vec<(Op, File)>,
+        added: Vec<File>,
+        fx: &mut impl Emit,
+    ) {
+        let active = self.active.as_mut().expect("a generation is writable");
+        let (file, len) = &mut self.files[active.number as usize % FILES.len()];
+        let (file, at) = (*file, active.end);
+        active.end += block.size() as u64;
+        active.is_full = active.end >= GENERATION_BYTES.of(fx.switch()) as u64;
+        active.segments.extend(added);
+        let mut bytes = block.finish(active.id);
+        if active.end > *len {
+            let growth = GROWTH_BYTES.of(fx.switch());
+            bytes.push(vec![0; growth].into());
+            *len = active.end + growth as u64;
+        }
+        let number = self.first_block + self.blocks.len() as u64;
+        self.blocks.push_back(PendingBlock {
+            generation: active.number,
+            outstanding: 2,
+            is_lost: false,
+            waiters,
+        });
+        let (write, sync) = (DiskOp::Write { file, at, bytes }, DiskOp::Sync(file));
+        plant!(fx, "journal-block-not-synced" => let sync = DiskOp::Allocate { file, to: 0 });
+        self.operations.issue(Purpose::Writing(number), write, fx);
+        self.operations.issue(Purpose::Committing(number), sync, fx);
+    }
+
+    /// Takes the oldest block if its outcome is known.
+    pub(crate) fn completed_block(&mut self) -> Option<PendingBlock> {
+        let block = self.blocks.pop_front_if(|it| it.outstanding == 0)?;
+        self.first_block += 1;
+        Some(block)
+    }
+
+    /// Takes the waiters of all blocks, because the log directory has failed.
+    pub(crate) fn abandon(&mut self) -> impl Iterator<Item = (Op, File)> {
+        self.blocks.drain(..).flat_map(|block| block.waiters)
+    }
+
+    /// Handles a completion. Fails with the reason to take the log directory offline.
+    pub(crate) fn on_done(
+        &mut self,
+        now: Time,
+        purpose: Purpose,
+        result: Result<(), Fault>,
+        fx: &mut impl Emit,
+    ) -> Result<(), String> {
+        match (purpose, result) {
+            (Purpose::Creating(rest), Ok(())) => self.continue_creation(rest, fx),
+            (Purpose::Opening(file, rest), Ok(())) => {
+                self.files.push((file, 0));
+                self.continue_creation(rest, fx);
+            }
+            (Purpose::Creating(_) | Purpose::Opening(..), Err(Fault::Full | Fault::Busy)) => {
+                (self.is_creating, self.paused_until) = (false, now.after_ms(PAUSE_MS));
+                self.close_files(fx);
+            }
+            (Purpose::Writing(number) | Purpose::Committing(number), Ok(())) => {
+                self.blocks[(number - self.first_block) as usize].outstanding -= 1;
+            }
+            (Purpose::Writing(number), Err(Fault::Full | Fault::Busy)) => {
+                self.on_lost(now, (number - self.first_block) as usize, fx);
+            }
+            (Purpose::Retiring, Ok(())) => {
+                if let Some((_, RetireStep::Syncing(in_flight))) = &mut self.retiring {
+                    *in_flight -= 1;
+                }
+            }
+            (Purpose::Erasing, Ok(())) => {
+                let sync = DiskOp::Sync(self.retiring_file().0);
+                plant!(fx, "journal-erasure-not-synced" => let sync = DiskOp::Space(self.root));
+                self.operations.issue(Purpose::ErasureSyncing, sync, fx);
+            }
+            (Purpose::Erasing, Err(Fault::Full | Fault::Busy)) => {
+                self.set_step(RetireStep::Backoff(now.after_ms(RETRY_MS)));
+            }
+            (Purpose::ErasureSyncing, Ok(())) => {
+                self.retiring = None;
+                self.retired += 1;
+            }
+            // An erased journal does no harm if it stays.
+            (Purpose::Removing, Ok(()) | Err(Fault::Full | Fault::Busy)) => {}
+            (Purpose::Sealing(_), Ok(())) => {}
+            (Purpose::Retiring | Purpose::Sealing(_), Err(fault)) => {
+                return Err(format!("cannot sync a journaled segment; {fault}"));
+            }
+            (_, Err(fault)) => return Err(format!("cannot write the journal; {fault}")),
+        }
+        Ok(())
+    }
+
+    /// Handles a block that could not be written. No later block can be relied on.
+    fn on_lost(&mut self, now: Time, index: usize, fx: &mut impl Emit) {
+        sometimes!(fx, "a journal block could not be written");
+        self.blocks[index].outstanding -= 1;
+        plant!(fx, "lost-journal-block-acknowledged" => return);
+        for block in self.blocks.range_mut(index..) {
+            block.is_lost = true;
+        }
+        if let Some(active) = &mut self.active {
+            active.is_full = true;
+        }
+        self.paused_until = now.after_ms(PAUSE_MS);
+    }
+
+    /// Advances the retirement of generations.
+    pub(crate) fn retire_some(&mut self, now: Time, fx: &mut impl Emit) {
+        if self.retirement_due().is_some_and(|at| at <= now) {
+            self.retiring = self.active.take().map(|it| (it, RetireStep::Syncing(0)));
+        }
+        let is_due = self.step_due().is_some_and(|at| at <= now);
+        let Some((generation, step)) = self.retiring.as_mut().filter(|_| is_due) else {
+            return;
+        };
+        plant!(fx, "journal-retired-without-syncs" => generation.segments.clear());
+        match step {
+            RetireStep::Syncing(in_flight) if !generation.segments.is_empty() => {
+                let count = RETIRED_SEGMENTS.of(fx.switch());
+                let from = generation.segments.len().saturating_sub(count);
+                for file in generation.segments.drain(from..) {
+                    *in_flight += 1;
+                    let sync = DiskOp::SyncAside(file);
+                    self.operations.issue(Purpose::Retiring, sync, fx);
+                }
+            }
+            RetireStep::Syncing(_) => self.erase(false, fx),
+            RetireStep::Backoff(_) => self.erase(true, fx),
+            RetireStep::Erasing => {}
+        }
+    }
+
+    /// Invalidates the retiring generation. Truncation works on a full disk, but the file must then
+    /// grow again.
+    fn erase(&mut self, truncates: bool, fx: &mut impl Emit) {
+        sometimes!(fx, "a journal generation was retired");
+        self.set_step(RetireStep::Erasing);
+        let (file, len) = self.retiring_file();
+        let file = *file;
+        let erasure = if truncates {
+            *len = 0;
+            DiskOp::Truncate { file, len: 0 }
+        } else {
+            let bytes = vec![Bytes::from_static(&[0; HEADER_LEN])];
+            DiskOp::Write { file, at: 0, bytes }
+        };
+        self.operations.issue(Purpose::Erasing, erasure, fx);
+    }
+
+    fn retiring_file(&mut self) -> &mut (File, u64) {
+        &mut self.files[(self.retired + 1) as usize % FILES.len()]
+    }
+
+    fn set_step(&mut self, next: RetireStep) {
+        if let Some((_, step)) = &mut self.retiring {
+            *step = next;
+        }
+    }
+
+    /// When the active generation starts to retire.
+    fn retirement_due(&self) -> Option<Time> {
+        let active = self.active.as_ref().filter(|_| self.retiring.is_none())?;
+        let is_urgent = active.is_full || active.number <= self.unwanted;
+        Some(if is_urgent {
+            Time::ZERO
+        } else {
+            active.expires
+        })
+    }
+
+    /// When the retiring generation can take its next step.
+    fn step_due(&self) -> Option<Time> {
+        let (generation, step) = self.retiring.as_ref()?;
+        let first = self.blocks.front();
+        let has_blocks = first.is_some_and(|it| it.generation == generation.number);
+        match *step {
+            RetireStep::Syncing(_) if !generation.segments.is_empty() => Some(Time::ZERO),
+            RetireStep::Syncing(0) if !has_blocks => Some(Time::ZERO),
+            RetireStep::Syncing(_) | RetireStep::Erasing => None,
+            RetireStep::Backoff(at) => Some(at),
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.retirement_due().or_else(|| self.step_due())
+    }
+
+    /// Whether no generation is live and no operation is in flight.
+    fn is_idle(&self) -> bool {
+        self.active.is_none() && self.retiring.is_none() && self.operations.len() == 0
+    }
+
+    /// Removes the files once all generations are retired.
+    pub(crate) fn remove_if_idle(&mut self, fx: &mut impl Emit) {
+        if self.exists && self.is_idle() {
+            self.exists = false;
+            self.close_files(fx);
+            let (dir, name) = (self.root, fixed(DIRECTORY));
+            self.operations
+                .issue(Purpose::Removing, DiskOp::Remove { dir, name }, fx);
+        }
+    }
+
+    pub(crate) fn is_removed(&self) -> bool {
+        !self.exists && self.is_idle()
+    }
+
+    fn close_files(&mut self, fx: &mut impl Emit) {
+        for (file, _) in self.files.drain(..) {
+            self.operations
+                .issue(Purpose::Removing, DiskOp::Close(file), fx);
+        }
+    }
+}

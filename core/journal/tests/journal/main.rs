@@ -1,0 +1,5 @@
+//! Runs a journal on an in-memory disk, with operations in any order that the contract allows.
+
+mod crashes;
+mod rig;
+mod syncs;

@@ -1,0 +1,105 @@
+//! The journals of the log directories. Every disk operation of the shard passes through them, and
+//! they complete the syncs that they have taken; see `ottla_journal`.
+
+use ottla_journal::{Completion, Journal};
+use ottla_machine::{DiskOutput, Effect, Fault, Names, Now, Op, Time};
+
+use crate::operations::OpKind;
+use crate::{Shard, ShardEffects, Start};
+
+/// Labels the journals' random number generators. Operation numbers label the coordinators'.
+const RNG_LABEL: u64 = 1 << 63;
+
+/// One journal for each log directory, or none if they are disabled.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Journals {
+    journals: Vec<Journal>,
+    /// A buffer for the effects that are being filtered.
+    effects: Vec<Effect<Shard>>,
+}
+
+impl Journals {
+    pub fn start(&mut self, start: &Start, names: &mut Names) {
+        if !start.journal {
+            return;
+        }
+        for (at, (dir, _)) in start.dirs.iter().enumerate() {
+            let (owner, rng) = (OpKind::Journal(at).owner(), RNG_LABEL + at as u64);
+            let journal = Journal::new(owner, names.range(), *dir, start.rng.child(rng));
+            self.journals.push(journal);
+        }
+    }
+
+    /// Lets the journals take disk operations from the effects after the first `known`.
+    pub fn filter(&mut self, now: Now, known: usize, fx: &mut ShardEffects) {
+        let is_disk = |effect: &Effect<Shard>| matches!(effect, Effect::Disk(..));
+        let first = fx.list()[known..].iter().position(is_disk);
+        let Some(first) = first.filter(|_| !self.journals.is_empty()) else {
+            return;
+        };
+        fx.move_tail(known + first, &mut self.effects);
+        for effect in self.effects.drain(..) {
+            let Effect::Disk(op, what) = effect else {
+                fx.push(effect);
+                continue;
+            };
+            let mut journals = self.journals.iter_mut();
+            if let Some(what) = journals.try_fold(what, |what, it| it.take(now.mono, op, what, fx))
+            {
+                fx.push(Effect::Disk(op, what));
+            }
+        }
+    }
+
+    /// Shows the journals the result of an operation that has passed them.
+    pub fn observe(&mut self, op: Op, result: &Result<DiskOutput, Fault>) {
+        for journal in &mut self.journals {
+            journal.observe(op, result);
+        }
+    }
+
+    /// Handles the completion of a journal's own operation. Fails with the reason to take its log
+    /// directory offline.
+    pub fn on_done(
+        &mut self,
+        now: Now,
+        (dir, seq): (usize, u64),
+        result: Result<DiskOutput, Fault>,
+        fx: &mut ShardEffects,
+    ) -> Result<(), String> {
+        self.journals[dir].on_done(now.mono, seq, result, fx)
+    }
+
+    pub fn on_offline(&mut self, dir: usize) {
+        if let Some(journal) = self.journals.get_mut(dir) {
+            journal.fail();
+        }
+    }
+
+    /// The next result of an operation that a journal has taken.
+    pub fn completion(&mut self) -> Option<Completion> {
+        self.journals.iter_mut().find_map(Journal::completion)
+    }
+
+    pub fn settle(&mut self, now: Now, fx: &mut ShardEffects) {
+        for journal in &mut self.journals {
+            journal.settle(now.mono, fx);
+        }
+    }
+
+    pub fn deadline(&self) -> Option<Time> {
+        self.journals.iter().filter_map(Journal::deadline).min()
+    }
+
+    pub fn stop(&mut self) {
+        self.journals.iter_mut().for_each(Journal::stop);
+    }
+
+    pub fn are_stopped(&self) -> bool {
+        self.journals.iter().all(Journal::is_stopped)
+    }
+
+    pub fn journaled_syncs(&self) -> u64 {
+        self.journals.iter().map(Journal::journaled_syncs).sum()
+    }
+}
