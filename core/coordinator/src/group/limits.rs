@@ -6,6 +6,9 @@ use ottla_machine::Limit;
 /// heartbeats while it waits, so its failure would go unnoticed.
 pub const NEW_MEMBER_MS: i64 = 5 * 60 * 1000;
 
+/// The delay before a record that no client retries is appended again, in milliseconds.
+pub const RETRY_MS: i64 = 1_000;
+
 /// Groups restored per slice when a leader term starts.
 pub const RESTORED: Limit = Limit::new("groups revived", 256, 1);
 

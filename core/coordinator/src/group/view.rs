@@ -66,7 +66,7 @@ impl GroupCoordinatorConfig {
 pub enum Timer {
     /// The session timeout of a member, or of a pending member id.
     Member(Arc<str>, Arc<str>),
-    /// The end of a group's wait for JoinGroup requests.
+    /// The end of a group's wait for JoinGroup requests, or the retry of an empty group's record.
     Join(Arc<str>),
     /// The end of a group's wait for SyncGroup requests.
     Sync(Arc<str>),

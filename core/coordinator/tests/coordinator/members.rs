@@ -410,6 +410,18 @@ fn generation_stays_hidden_if_the_log_rejects_its_predecessor() {
 }
 
 #[test]
+fn empty_group_is_stored_after_the_log_rejected_it() {
+    let mut world = World::new(&[]);
+    world.stable(1);
+    world.log.refuse = Some(AppendRejection::Full);
+    world.pass(120_000);
+    world.log.refuse = None;
+    world.pass(1_000);
+    world.commit();
+    assert_eq!(world.crash(&[]).state(), Some(ClassicGroupState::Empty));
+}
+
+#[test]
 fn oversized_group_rebalances_after_loading() {
     let mut world = World::new(&[]);
     let (ids, _) = world.stable(3);

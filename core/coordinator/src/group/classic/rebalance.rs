@@ -6,6 +6,7 @@ use ottla_machine::{Emit, Level, quoted, sometimes};
 use ottla_protocol::ErrorCode;
 
 use super::members::{ClassicGroup, InitialDelay, JoinPhase};
+use crate::group::limits;
 use crate::group::messages::{JoinGroupResult, Response};
 use crate::group::record::ClassicGroupMetadata;
 use crate::group::turn::Turn;
@@ -133,8 +134,14 @@ impl ClassicGroup {
         self.leader = None;
         self.phase = JoinPhase::Empty;
         self.since = turn.wall();
-        let metadata = self.metadata(|_| Default::default());
-        turn.store(&Arc::clone(&self.group), metadata);
+        self.store_empty(turn);
+    }
+
+    /// Stores the empty group, and checks later that the log has accepted the record. Otherwise the
+    /// log would keep the former members, and offset retention would count from their generation.
+    pub(super) fn store_empty<E: Emit>(&self, turn: &mut Turn<'_, E>) {
+        turn.store(&self.group, self.metadata(|_| Default::default()));
+        turn.schedule(Timer::Join(Arc::clone(&self.group)), limits::RETRY_MS);
     }
 
     fn begin_generation<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {

@@ -23,7 +23,8 @@ pub(in crate::group) fn member_expired<E: Emit>(
     classic.drop_if_idle(turn, group);
 }
 
-/// Handles the end of the initial delay or of the rebalance timeout.
+/// Handles the end of the initial delay or of the rebalance timeout. In an empty group, retries a
+/// record that the log has rejected.
 pub(in crate::group) fn join_expired<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
@@ -32,11 +33,13 @@ pub(in crate::group) fn join_expired<E: Emit>(
     let Some(live) = classic.by_id.get_mut(group) else {
         return;
     };
+    let stored = turn.metadata(group).map_or(0, |it| it.generation);
     match live.phase {
         JoinPhase::Preparing {
             initial: Some(initial),
         } => live.end_initial_delay(turn, initial),
         JoinPhase::Preparing { initial: None } => live.complete(turn),
+        JoinPhase::Empty if live.generation != stored => live.store_empty(turn),
         JoinPhase::Empty | JoinPhase::Joined => {}
     }
     live.check();

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use crate::group::modern;
 use crate::group::record::{GroupType, RecordSubject};
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
+use crate::group::{limits, modern};
 
 /// Starts one session timer for all members of a group.
 pub(in crate::group) fn start_sessions<E>(turn: &mut Turn<'_, E>, group: &Arc<str>) {
@@ -21,5 +21,9 @@ pub(in crate::group) fn remove_members<E>(turn: &mut Turn<'_, E>, group: &Arc<st
         modern::write_tombstones(turn, group, stored, |subject| {
             matches!(subject, RecordSubject::Member | RecordSubject::Assignment)
         });
+        if stored.modern.as_ref().is_some_and(|it| it.has_members()) {
+            // Tries again if the append is rejected.
+            turn.schedule(Timer::ConsumerSession(Arc::clone(group)), limits::RETRY_MS);
+        }
     }
 }

@@ -237,6 +237,8 @@ fn has_expired<E: Emit>(
     let metadata = stored.metadata.as_deref();
     let with_protocol = metadata.filter(|it| !it.protocol_type.is_empty());
     let since = match (with_protocol, state) {
+        // The log has rejected the record of the empty group, so its timestamp is not stored yet.
+        (Some(metadata), ClassicGroupState::Empty) if !metadata.members.is_empty() => return false,
         // Retention starts when the group became empty, or at a later commit. Kafka ignores the
         // commit time here, so it can expire a fresh offset. Old records have no state timestamp.
         (Some(metadata), ClassicGroupState::Empty) if metadata.since >= 0 => {
