@@ -3,6 +3,8 @@
 //
 // Usage: syncs DIRECTORY SECONDS FILES...
 //
+// DIRECTORY must be empty. The caller removes the files, because that would disturb a measurement.
+//
 // A round of fifty 1 KiB appends is due every 5 ms, which is 10,000 appends per second. The appends
 // go round robin to files that are preallocated with FALLOC_FL_KEEP_SIZE. Like a broker, the
 // program writes all rounds that are due, with one pwrite per append, and then makes them durable
@@ -176,18 +178,15 @@ static const struct method {
     {"journal, one fdatasync", sync_journal, false},
 };
 
-static int create(const char *name, off_t size, bool zeroed) {
+static int create(off_t size, bool zeroed) {
+    static int created;
+    char name[32];
+    snprintf(name, sizeof name, "%d.log", created++);
     int file = CHECK(open(name, O_WRONLY | O_CREAT | O_EXCL, 0600));
     CHECK(fallocate(file, FALLOC_FL_KEEP_SIZE, 0, size));
     // Larger writes would create large folios, which a small append then dirties entirely.
     for (off_t position = 0; zeroed && position < size; position += 4096) write_all(file, zeros, 4096, position);
     return file;
-}
-
-static const char *name_of(int file) {
-    static char name[32];
-    snprintf(name, sizeof name, "%d.log", file);
-    return name;
 }
 
 static int ascending(const void *left, const void *right) {
@@ -219,7 +218,7 @@ static void measure(const struct method *method, int count, long rounds) {
     long appends = rounds * APPENDS_PER_ROUND;
     double *latencies = calloc(rounds, sizeof *latencies);
     if (!latencies) check(-1, "calloc");
-    for (int n = 0; n < count; n++) files[n] = create(name_of(n), (appends / count + 1) * RECORD, method->zeroed);
+    for (int n = 0; n < count; n++) files[n] = create((appends / count + 1) * RECORD, method->zeroed);
     // The journal is reused in the middle of the run, so that even a short run has one syncfs.
     long half = appends * RECORD / 2;
     journal_position = half < JOURNAL_BYTES ? JOURNAL_BYTES - half : 0;
@@ -234,10 +233,7 @@ static void measure(const struct method *method, int count, long rounds) {
     printf("| %d | %s | %.2f | %.2f | %.1f | %.0f |\n", count, method->name, latencies[rounds / 2], latencies[rounds * 99 / 100],
            process / appends * 1e6, machine / appends * 1e6);
     fflush(stdout);
-    for (int n = 0; n < count; n++) {
-        CHECK(close(files[n]));
-        CHECK(unlink(name_of(n)));
-    }
+    for (int n = 0; n < count; n++) CHECK(close(files[n]));
     free(latencies);
 }
 
@@ -256,7 +252,7 @@ int main(int argc, char **argv) {
     CHECK(setrlimit(RLIMIT_NOFILE, &descriptors));
     if (!(zeros = calloc(1, 4096)) || !(records = malloc(JOURNAL_BYTES))) check(-1, "allocating buffers");
     for (long n = 0; n < JOURNAL_BYTES; n++) records[n] = n < RECORD ? rand() : records[n - RECORD];
-    journal = create("journal", JOURNAL_BYTES, true);
+    journal = create(JOURNAL_BYTES, true);
     start_workers();
     bool has_ring = open_ring();
     if (!has_ring) fprintf(stderr, "syncs: skipping io_uring: %s\n", strerror(errno));
@@ -265,5 +261,4 @@ int main(int argc, char **argv) {
     for (int n = 3; n < argc; n++)
         for (const struct method *method = METHODS; method < METHODS + sizeof METHODS / sizeof *METHODS; method++)
             if (has_ring || method->make_durable != sync_with_ring) measure(method, atoi(argv[n]), rounds);
-    CHECK(unlink("journal"));
 }

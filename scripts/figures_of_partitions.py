@@ -6,17 +6,20 @@ JSON object per run appended to the results file. `partitions_report.py` summari
 The brokers take turns, and each turn has a new topic. Kafka's JVMs stay up for all turns, after a
 warm-up; each result has the share of their CPU time that the JIT compiler still took. Ottla needs
 no warm-up, so each of its turns starts new processes on an empty directory. Dirty pages are
-written back before each run, so that no run pays for an earlier one.
+written back before each run, so that no run pays for an earlier one. Removing thousands of files
+can take minutes, so a stopped broker's directory stays until the round is over.
 """
 
 import argparse
 import contextlib
+import dataclasses
 import itertools
 import json
 import os
 import shutil
 import statistics
 import subprocess
+import tempfile
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -60,6 +63,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument("--set", type=setting, action="append", default=[], metavar="KEY=VALUE", help="a setting for Ottla; may be repeated")
     group.add_argument("--label", help="Ottla's name in the results (default: Ottla, and the settings)")
     group.add_argument("--results", type=Path, metavar="FILE", help="append one line of JSON per run to this file")
+    group.add_argument("--keep-data", action="store_true", help="do not remove the last round's data, which can take minutes")
     group.add_argument("--profiler", default="", metavar="COMMAND", help="run this during Ottla's measured time, as in 'perf record -g -p {pids}'")
 
 
@@ -70,7 +74,7 @@ def setting(text: str) -> tuple[str, str]:
 
 @contextlib.contextmanager
 def running(directory: Path, kind: type[Broker], nodes: int, settings: Mapping[str, str]) -> Iterator[Cluster]:
-    """Starts brokers on an empty directory, and removes the directory at the end."""
+    """Starts brokers on an empty directory, and kills them at the end."""
     if nodes == 1:
         cluster = Cluster(directory)
         cluster.nodes[1] = kind(directory, settings=settings)
@@ -81,7 +85,6 @@ def running(directory: Path, kind: type[Broker], nodes: int, settings: Mapping[s
         yield cluster
     finally:
         cluster.kill()
-        shutil.rmtree(directory)
 
 
 def create(cluster: Cluster, partitions: int) -> Topic:
@@ -97,10 +100,10 @@ def replicas(topic: Topic) -> list[Path]:
     return [path for directory in topic.directories for path in directory.glob(f"{topic.topic}-*")]
 
 
-def evict(topic: Topic) -> None:
-    """Drops the topic's segments from the page cache. They must have no dirty pages."""
-    for replica in replicas(topic):
-        for segment in replica.glob("*.log"):
+def evict(*directories: Path) -> None:
+    """Drops the clean pages of all segments below the directories from the page cache."""
+    for directory in directories:
+        for segment in directory.rglob("*.log"):
             with segment.open("rb") as file:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
@@ -133,6 +136,9 @@ class Matrix:
         self.directory, self.generator, self.nodes, self.options = directory, generator, nodes, options
         self.label = options.label or " ".join(["Ottla", *map("=".join, options.set)])
         self.kafka: Cluster | None = None
+        self.kafka_topic: Topic | None = None
+        # The directories of brokers that have stopped.
+        self.stopped: list[Path] = []
 
     def measure(self) -> None:
         options = self.options
@@ -142,26 +148,43 @@ class Matrix:
                     self.kafka = stack.enter_context(self.start(KAFKA))
                     self.warm_up(KAFKA, options.warm_up)
                 self.warm_up(self.label, min(options.warm_up, GENERATOR_WARM_UP_SECONDS))
-                for _, partitions in itertools.product(range(options.rounds), options.counts):
-                    for broker in [self.label, KAFKA] if self.kafka else [self.label]:
+                for _ in self.rounds():
+                    for partitions, broker in itertools.product(options.counts, [self.label, KAFKA] if self.kafka else [self.label]):
                         self.turn(broker, partitions)
         if "wide" in options.cells and self.nodes > 1:
-            for _, broker in itertools.product(range(options.rounds), [self.label, KAFKA] if options.wide_kafka else [self.label]):
-                self.wide(broker)
+            for _ in self.rounds():
+                for broker in [self.label, KAFKA] if options.wide_kafka else [self.label]:
+                    self.wide(broker)
 
-    def start(self, broker: str) -> contextlib.AbstractContextManager[Cluster]:
-        if broker == KAFKA:
-            return running(self.directory / "kafka", Shipped, self.nodes, PROMPT_DELETION)
-        return running(self.directory / "ottla", Ottla, self.nodes, dict(self.options.set))
+    def rounds(self) -> Iterator[int]:
+        for number in range(self.options.rounds):
+            while number and self.stopped:
+                shutil.rmtree(self.stopped.pop())
+            yield number
+
+    @contextlib.contextmanager
+    def start(self, broker: str) -> Iterator[Cluster]:
+        directory = Path(tempfile.mkdtemp(dir=self.directory))
+        kind, settings = (Shipped, PROMPT_DELETION) if broker == KAFKA else (Ottla, dict(self.options.set))
+        with running(directory, kind, self.nodes, settings) as cluster:
+            yield cluster
+        evict(directory)
+        self.stopped.append(directory)
+
+    def delete_kafka_topic(self) -> None:
+        """Deletes the topic of Kafka's last turn, whose idle partitions would cost CPU time."""
+        if self.kafka and (topic := self.kafka_topic):
+            self.kafka.admin.delete_topics([topic.topic])[topic.topic].result(60)
+            wait_until(lambda: not replicas(topic), f"Kafka to delete {topic.topic}", seconds=600, pause=0.1)
+            self.kafka_topic = None
 
     @contextlib.contextmanager
     def topic(self, broker: str, partitions: int) -> Iterator[Topic]:
-        """A new topic, whose files are removed at the end."""
+        """A new topic, which is the only one on any running broker."""
+        self.delete_kafka_topic()
         if broker == KAFKA and self.kafka:
-            topic = create(self.kafka, partitions)
-            yield topic
-            self.kafka.admin.delete_topics([topic.topic])[topic.topic].result(60)
-            wait_until(lambda: not replicas(topic), f"Kafka to delete {topic.topic}", seconds=120, pause=0.1)
+            self.kafka_topic = create(self.kafka, partitions)
+            yield self.kafka_topic
         else:
             with self.start(broker) as cluster:
                 yield create(cluster, partitions)
@@ -191,7 +214,7 @@ class Matrix:
                     self.generator.run(topic, shapes["batches"], options.seconds)
                 os.sync()
                 if cell == "cold":
-                    evict(topic)
+                    evict(*replicas(topic))
                 measured = self.generator.run(topic, shapes[cell], options.seconds, bystanders, "" if broker == KAFKA else options.profiler)
                 self.report(broker, cell, partitions, {"rate": shapes[cell].rate, **measured})
 
@@ -201,13 +224,16 @@ class Matrix:
             topic = create(cluster, self.options.wide)
             settled(cluster, idle=IDLE)
             os.sync()
-            measured = {"first_seconds": self.generator.touch(topic), "again_seconds": self.generator.touch(topic)}
+            measured = self.touch("first", topic) | self.touch("again", topic)
             measured["resident_mb"] = cluster.resident() / 1e6
-            cluster.nodes[active_controller(cluster)].kill()
-            measured["after_kill_seconds"] = self.generator.touch(topic)
+            killed = cluster.nodes[active_controller(cluster)].kill()
+            measured |= self.touch("after_kill", dataclasses.replace(topic, pids=[pid for pid in topic.pids if pid != killed.pid]))
             count = self.generator.count(topic)
             assert count == 3 * topic.partitions, f"{broker} acknowledged {3 * topic.partitions} records, but a consumer read {count}"
             self.report(broker, "wide", topic.partitions, measured)
+
+    def touch(self, prefix: str, topic: Topic) -> dict[str, float]:
+        return {f"{prefix}_{name}": value for name, value in self.generator.touch(topic).items()}
 
     def report(self, broker: str, cell: str, partitions: int, measured: Mapping[str, Any]) -> None:
         record(self.options.results, {"broker": broker, "nodes": self.nodes, "cell": cell, "partitions": partitions}, measured)
@@ -220,7 +246,8 @@ PROGRESS = {
     "busiest_thread": "busiest: {}", "busiest_share": "{:.0%}", "core_share": "core {:.0%}", "jit_share": "JIT {:.0%}",
     "generator_cpu_per_gb": "generator {:.1f} CPU-s/GB", "generator_jit_share": "its JIT {:.0%}", "limit": "limit: {}",
     "catch_up_mb_per_second": "catch-up {:.0f} MB/s", "first_seconds": "first {:.2f} s", "again_seconds": "again {:.2f} s",
-    "after_kill_seconds": "after kill {:.2f} s", "sync_p50_ms": "p50 {:.2f} ms", "sync_p99_ms": "p99 {:.2f} ms",
+    "after_kill_seconds": "after kill {:.2f} s", "after_kill_broker_cpu": "its CPU time: brokers {:.1f} s", "after_kill_generator_cpu": "generator {:.1f} s",
+    "sync_p50_ms": "p50 {:.2f} ms", "sync_p99_ms": "p99 {:.2f} ms",
 }
 
 
@@ -244,3 +271,4 @@ def measure(directory: Path, options: argparse.Namespace) -> None:
     with contextlib.closing(Generator(directory)) as generator:
         for nodes in options.nodes:
             Matrix(directory, generator, nodes, options).measure()
+    print(f"All runs are complete. {'Keeping' if options.keep_data else 'Removing'} {directory}.", flush=True)

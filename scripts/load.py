@@ -187,10 +187,12 @@ class Generator:
             measured["limit"] = "rate"
         return measured
 
-    def touch(self, topic: Topic) -> float:
-        """The seconds that a new producer takes to write one record to each partition."""
+    def touch(self, topic: Topic) -> dict[str, float]:
+        """The elapsed and CPU seconds that it takes a new producer to write one record to each partition."""
+        brokers, generator = sum(map(cpu_seconds, topic.pids)), cpu_seconds(self.process.pid)
         self._send("touch", topic)
-        return self._receive()["seconds"]
+        return self._receive() | {"broker_cpu": sum(map(cpu_seconds, topic.pids)) - brokers,
+                                  "generator_cpu": cpu_seconds(self.process.pid) - generator}
 
     def count(self, topic: Topic) -> int:
         """The number of records that a consumer reads from the topic."""

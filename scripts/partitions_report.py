@@ -32,7 +32,8 @@ TABLES = {
         RATE, *LATENCIES)),
     "wide": ("one record to each partition", (
         ("First time, s", "{first_seconds:.1f}"), ("Second time, s", "{again_seconds:.1f}"),
-        ("After kill -9 of the active controller, s", "{after_kill_seconds:.1f}"), MEMORY)),
+        ("After kill -9 of the active controller, s", "{after_kill_seconds:.1f}"),
+        ("CPU s after the kill, brokers / generator", "{after_kill_broker_cpu:.1f} / {after_kill_generator_cpu:.1f}"), MEMORY)),
 }
 TEXT_COLUMNS = ("Broker", "Limit", "Busiest thread")
 CLUSTERS = {1: "One node", 3: "Three nodes"}
@@ -45,7 +46,7 @@ PANELS = (
 )
 # The chart has its own white background, like docs/benchmarks.svg, so it is readable on any page.
 INK, MUTED, KAFKA_COLOR, OTTLA_COLORS = "#1f2328", "#59636e", "#9aa4af", ("#0969da", "#bc4c00", "#8250df", "#1a7f37")
-MARGIN, LABELS_WIDTH, PANEL_WIDTH, BAR_WIDTH, BAR_HEIGHT = 20, 110, 255, 175, 16
+MARGIN, LABELS_WIDTH, PANEL_WIDTH, BAR_WIDTH, BAR_HEIGHT = 20, 125, 255, 175, 16
 
 
 def read(results: Path) -> list[Row]:
