@@ -136,6 +136,7 @@ pub struct PartitionTruth {
     pub established: Option<(NodeId, Nanos)>,
     /// Since when that leader's high watermark has covered everything committed. As in Kafka, a
     /// new leader's fetch responses may report a lower one until its followers have fetched.
+    /// A deposed leader that commits more makes the new one lag again.
     pub current_since: Option<Nanos>,
     /// The highest log start offset that a leader has had.
     pub highest_start: i64,
@@ -331,6 +332,9 @@ impl Observer {
         }
         if replica.high_watermark > truth.log.end() && !truth.unclean {
             let batches = truth.log.extend(node.media, replica.high_watermark);
+            if replica.leader_epoch != current {
+                truth.current_since = None;
+            }
             if !batches.is_empty() {
                 events.push(ClusterEvent::Committed(partition, batches));
             }
