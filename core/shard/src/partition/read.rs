@@ -95,13 +95,18 @@ impl QueryEvaluator<'_> {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
         let end = visible(replica, read.isolation);
+        // A follower reads records before they are flushed, so it never waits for a flush.
+        let reach_end = |end| match read.isolation {
+            Isolation::Replica(_) => Ok(()),
+            _ => require_flush(replica, end, flushed_for),
+        };
         plant!(log.switch(), "read-past-high-watermark" => let end = log.written());
         plant!(log.switch(), "read-past-last-stable-offset" => let end = end.max(replica.high_watermark()));
         if read.isolation == Isolation::ReadCommitted {
             answer.aborted = Some(Vec::new());
         }
         if read.from >= end {
-            require_flush(replica, end, flushed_for)?;
+            reach_end(end)?;
             return Ok(Answer::Read(answer));
         }
         let blocks = self.blocks;
@@ -109,7 +114,7 @@ impl QueryEvaluator<'_> {
         plant!(log.switch(), "first-batch-not-returned-if-larger" => let first = false);
         let slice = log.read(blocks, read.from, end, read.max_bytes, first)?;
         if slice.next >= end {
-            require_flush(replica, end, flushed_for)?;
+            reach_end(end)?;
         }
         answer.next = slice.next;
         answer.records = slice.parts;
