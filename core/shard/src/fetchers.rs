@@ -12,6 +12,8 @@
 //! - A fetch offset never exceeds this node's promised offset.
 //! - Fetched data is dropped if the partition's leader or epoch has changed, or if its log no
 //!   longer accepts writes (shutdown or disk failure).
+//! - A replica stops following as soon as its log starts to close. Its responses would be dropped
+//!   without a backoff, and the leader would repeat them immediately.
 //! - A round lists only partitions that have settled, or started or stopped following, since the
 //!   previous round. Idle partitions add no cost.
 

@@ -222,6 +222,7 @@ impl Shard {
     /// and its files are deleted.
     fn remove_replica(&mut self, slot: u32, fx: &mut ShardEffects) {
         self.partitions.mark_leaving(slot);
+        self.fetchers.unfollow(slot);
         let topic_id = self.partitions[slot].id.topic_id;
         let error = match self.metadata.image().and_then(|it| it.topic(topic_id)) {
             Some(_) => ErrorCode::NotLeaderOrFollower,
@@ -250,7 +251,6 @@ impl Shard {
         self.tail_budget.remove(slot, &partition);
         self.timers.set(ShardTimer::Log(slot), None);
         self.timers.set(ShardTimer::Flush(slot), None);
-        self.fetchers.unfollow(slot);
         self.opener
             .on_freed(slot, &mut partition, &mut self.partitions, &mut self.dirs);
     }

@@ -57,6 +57,18 @@ fn acks_all_completes_when_every_isr_member_has_promised() {
 }
 
 #[test]
+fn follower_fetch_does_not_wait_for_the_leaders_disk() {
+    let mut world = World::new(Setting::clean(1));
+    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+    let mut world = world.up();
+    world.run();
+    world.produce(1, 0, 1, "not written yet");
+    let ticket = world.read(replicating(2, 0));
+    world.settle();
+    assert!(world.answers.contains_key(&ticket));
+}
+
+#[test]
 fn isr_shrinks_on_lag_and_expands_on_catch_up() {
     let mut world = World::new(Setting::clean(2));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
@@ -557,6 +569,22 @@ fn fetch_round_lists_only_changed_partitions() {
         ));
     }
     assert!(named[0] + named[1] >= 20 && named[2] == 0, "{named:?}");
+}
+
+/// The leader responds to a fetch of a deleted partition immediately.
+#[test]
+fn removed_replica_is_not_fetched_while_its_files_are_deleted() {
+    let mut world = following(1);
+    give(&mut world, 0, |it| it.records = led(0, 1, &["a"]));
+    world.cluster.remove(1);
+    world.follow();
+    world.settle();
+    answer(&mut world, 1, |it| {
+        it.error = Some(ErrorCode::UnknownTopicId)
+    });
+    world.settle();
+    assert!(world.issued().next().is_some(), "the disk is still busy");
+    assert!(world.rounds.is_empty());
 }
 
 /// DeleteRecords waits until every in-sync follower reports the new start offset.
