@@ -248,6 +248,10 @@ impl Quorum {
         }
         follower.continuity = Continuity::Confirmed;
         self.take_records(now, &records, fx, out);
+        if !records.is_empty() && self.tail().1 == end {
+            // The first batch is unusable, and the leader would send it again immediately.
+            self.pause_fetching(now, limits::ERROR_BACKOFF_MS);
+        }
         self.raft.leader_high_watermark = high_watermark;
         self.advance(now, fx, out);
     }
@@ -293,7 +297,6 @@ impl Quorum {
                     refusal.message
                 );
                 fx.note(Level::Warn, text);
-                self.pause_fetching(now, limits::ERROR_BACKOFF_MS);
                 break;
             }
             if let Err(why) = self.note_voters(&batch) {

@@ -275,6 +275,20 @@ fn late_fetch_response_does_not_replace_the_comparison() {
 }
 
 #[test]
+fn follower_backs_off_if_the_first_fetched_batch_is_unusable() {
+    for unusable in [batch(7, "wrong offset"), batch(3, "short").slice(..65)] {
+        let mut voter = Voter::follower();
+        let (number, _) = voter.request_to(2);
+        voter.take_requests();
+        voter.receive_response(number, 1, Some(2), fetched(&[unusable], 4));
+        assert!(voter.take_requests().is_empty());
+        voter.advance(500);
+        voter.respond(2, Some(2), fetched(&[batch(3, "next")], 4));
+        assert_eq!(voter.quorum.high_watermark(), Offset(4));
+    }
+}
+
+#[test]
 fn same_history_is_followed_again_after_a_restart() {
     let mut voter = Voter::follower().restarted();
     assert_eq!(voter.quorum.high_watermark(), Offset(3));
