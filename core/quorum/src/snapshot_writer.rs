@@ -76,6 +76,11 @@ impl Quorum {
         self.leading().is_some() || matches!(self.stage, QuorumStage::Member)
     }
 
+    /// Whether a snapshot is being written, downloaded or removed, so that no other can start.
+    pub fn has_snapshot_in_progress(&self) -> bool {
+        self.writer.is_some()
+    }
+
     /// Starts a snapshot of everything below `id.end`. Returns `false` if nothing in it is new, it
     /// is not committed, another one is in progress, or the log is not open.
     pub fn begin_snapshot(&mut self, now: Now, id: SnapshotId, fx: &mut impl Emit) -> bool {

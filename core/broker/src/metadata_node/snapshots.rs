@@ -171,6 +171,7 @@ impl MetadataNode {
     fn can_snapshot(&self) -> bool {
         plant!(self.view.switch, "only-leader-snapshots" => if !self.leads() { return false });
         self.quorum.takes_snapshots()
+            && !self.quorum.has_snapshot_in_progress()
             && self.builder.image().feature(METADATA_VERSION) > 0
             && !self.builder.in_transaction()
             && self.builder.image().offset.plus(1) == self.quorum.high_watermark()
@@ -217,7 +218,7 @@ impl MetadataNode {
         plant!(fx, "snapshot-of-uncommitted-metadata" => let image = self.runtime.state().image());
         let records = image.records(fx.switch());
         if !self.quorum.begin_snapshot(now, id, fx) {
-            // An aborted snapshot is still being removed.
+            // The newest snapshot already ends at this offset.
             self.snapshots.retry_at = Some(now.mono.after(RETRY));
             return;
         }
