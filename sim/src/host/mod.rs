@@ -49,6 +49,8 @@ pub struct Outside<'a> {
     pub media: &'a mut Media,
     /// Injected disk failures that are not in the atlas yet.
     pub failed: &'a mut Vec<String>,
+    /// The ends of the stalls of single operations that are not in the atlas yet.
+    pub stalls: &'a mut Vec<Nanos>,
 }
 
 impl Outside<'_> {
@@ -94,6 +96,8 @@ pub struct Hardware {
     pub full: bool,
     /// Injected disk failures that are not in the atlas yet.
     pub failed: Vec<String>,
+    /// The ends of the stalls of single operations that are not in the atlas yet.
+    pub stalls: Vec<Nanos>,
 }
 
 /// Everything around the processes. Its owner makes an [`Outside`] from it for each call to a host.
@@ -127,6 +131,7 @@ impl Surroundings {
             slow_reads: 0,
             full: false,
             failed: Vec::new(),
+            stalls: Vec::new(),
         };
         Surroundings {
             draw,
@@ -158,6 +163,7 @@ impl Surroundings {
             net: &mut self.net,
             media: &mut node.media,
             failed: &mut node.failed,
+            stalls: &mut node.stalls,
         }
     }
 

@@ -5,7 +5,7 @@ use ottla_media::{Fate, SECTOR};
 
 use crate::draw::{Domain, Draw, mix};
 use crate::host::Outside;
-use crate::script::Chance;
+use crate::script::{Chance, Nanos, SECOND};
 
 /// Identifies a call.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +38,16 @@ impl Place {
             outside.failed.push(format!("{} {path}", chance.name()));
         }
         fails
+    }
+
+    /// How long this call stalls, given 16 random bits. Records the stall for the atlas.
+    pub(super) fn stall(&self, bits: u64, outside: &mut Outside<'_>) -> Nanos {
+        if !outside.dice.fires(Chance::Stall, self.entity, self.n) {
+            return 0;
+        }
+        let lasts = (1 + bits % 20) * SECOND;
+        outside.stalls.push(outside.now + lasts);
+        lasts
     }
 
     /// Chooses the sectors that a partial write stores: all, none, a prefix or any, some torn.

@@ -13,7 +13,7 @@ use crate::groups::GroupResponse;
 use crate::history::{Ask, Death, Reply, Seen};
 use crate::ledger::Sent;
 use crate::observer::ClusterEvent;
-use crate::script::{Chance, MS, Nanos, Operation, SECOND};
+use crate::script::{MS, Nanos, Operation};
 
 /// The default of `offsets.retention.check.interval.ms`.
 const CHECKS: u64 = 600_000;
@@ -23,8 +23,6 @@ const PARTITIONS: u64 = 50;
 const RETENTION: u64 = 10_080;
 /// The default of `producer.id.expiration.ms`.
 const PRODUCERS: u64 = 86_400_000;
-/// The longest stall of a disk operation.
-const STALL: Nanos = 21 * SECOND;
 /// A `queued.max.request.bytes` that small requests never exhaust.
 const AMPLE_QUEUE_BYTES: u64 = 1 << 20;
 
@@ -238,16 +236,6 @@ fn largest_request(scene: &Scene<'_>) -> u64 {
         _ => 0,
     });
     bytes.max().unwrap_or(0)
-}
-
-/// Until when any disk operation may stall.
-pub(super) fn stalled(scene: &Scene<'_>) -> Nanos {
-    let chances = &scene.script.chances;
-    if chances.rates.contains_key(&Chance::Stall) {
-        scene.script.horizon + STALL
-    } else {
-        0
-    }
 }
 
 /// A bound for the time that a node takes to act on an event.

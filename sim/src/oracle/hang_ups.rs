@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::excuses::{has_small_request_queue, setting, stalled, turns};
+use super::excuses::{has_small_request_queue, setting, turns};
 use super::{Oracle, Scene, Verdict, fired};
 use crate::groups::GroupRequest;
 use crate::history::{Ask, Seen, SentRequest};
@@ -100,8 +100,7 @@ fn idle(scene: &Scene<'_>) -> Nanos {
 
 /// Whether a disk stall may have blocked the response for the idle timeout.
 fn stuck(scene: &Scene<'_>, age: Nanos) -> bool {
-    let stalled = stalled(scene).max(scene.atlas.stalled_until());
-    age >= idle(scene) && scene.at - age < stalled
+    age >= idle(scene) && scene.at - age < scene.atlas.stalled_until()
 }
 
 /// The worst-case time for the request to arrive and a close to travel back.
@@ -139,7 +138,7 @@ mod tests {
     use super::*;
     use crate::atlas::{Entry, Slow};
     use crate::history::Death;
-    use crate::script::{Chance, SECOND};
+    use crate::script::SECOND;
 
     /// Closes a connection whose fetch is `age` old, after `meanwhile`.
     fn hung_up(age: Nanos, meanwhile: impl FnOnce(&mut Rig<HangUps>)) -> Verdict {
@@ -217,8 +216,8 @@ mod tests {
         let stalled = |age| {
             hung_up(age, |rig| {
                 set_max_idle(rig, "900");
-                let chances = &mut Arc::make_mut(&mut rig.script).chances;
-                chances.rates.insert(Chance::Stall, 300);
+                let (what, until) = (Slow::Disk, rig.at + SECOND);
+                rig.atlas.note(rig.at, Entry::Late { what, until });
             })
         };
         passes(stalled(SECOND));

@@ -64,7 +64,7 @@ struct Joined {
 impl Member {
     /// Whether a session that started at `since` had expired when a request was sent at `left`.
     fn is_silent(&self, scene: &Scene<'_>, since: Nanos, left: Nanos) -> bool {
-        let quiet = scene.atlas.quiet_since().max(excuses::stalled(scene));
+        let quiet = scene.atlas.quiet_since();
         let over = since + self.session + excuses::shortly(scene);
         self.open == 0 && !self.has_lost_request && self.session > 0 && since > quiet && left > over
     }
@@ -75,7 +75,7 @@ impl Member {
         let Some(told) = told.filter(|_| self.asked != Some(who.generation)) else {
             return false;
         };
-        let quiet = scene.atlas.quiet_since().max(excuses::stalled(scene));
+        let quiet = scene.atlas.quiet_since();
         let (session, rebalance) = excuses::longest(scene, &who.group);
         let over = told.at + session.max(rebalance) + excuses::shortly(scene);
         // A static member inherits the SyncGroup of its predecessor.

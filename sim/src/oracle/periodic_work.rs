@@ -61,10 +61,6 @@ impl Oracle for PeriodicWork {
         let Some(broker) = scene.broker else {
             return Ok(());
         };
-        // A cluster is idle only briefly, so a stalled disk operation may outlast that.
-        if scene.script.is_cluster() && scene.at - rest.lasted < super::excuses::stalled(scene) {
-            return Ok(());
-        }
         let statics = node_config::settings(scene.script, scene.node);
         let durable = scene.media.durable_image();
         let durable = scene.logs(&crate::journal::replayed(&durable).unwrap_or(durable));

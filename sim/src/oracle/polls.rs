@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::excuses::{has_small_request_queue, setting, shortly, stalled, turns};
+use super::excuses::{has_small_request_queue, setting, shortly, turns};
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Fetched, Named, Reply, Seen, SentRequest};
 use crate::ledger::same;
@@ -87,7 +87,7 @@ impl Polls {
             return Ok(());
         }
         let wait = u64::from(max_wait_ms.max(&0).unsigned_abs()) * MS;
-        let quiet = scene.atlas.quiet_for(asked.client).max(stalled(scene));
+        let quiet = scene.atlas.quiet_for(asked.client);
         let due = asked.at.max(quiet) + wait + self.slack(scene, asked);
         if scene.at <= due || scene.at <= due + opening(scene, asked) {
             return Ok(());
@@ -262,7 +262,7 @@ mod tests {
     use super::*;
     use crate::atlas::{Entry, Slow};
     use crate::history::Death;
-    use crate::script::{Chance, Place};
+    use crate::script::Place;
 
     /// A node that is ready.
     fn serving() -> Rig<Polls> {
@@ -354,10 +354,6 @@ mod tests {
         passes(late(|rig| {
             rig.die(Death::Kill);
             rig.start();
-        }));
-        passes(late(|rig| {
-            let chances = &mut Arc::make_mut(&mut rig.script).chances;
-            chances.rates.insert(Chance::Stall, 300);
         }));
     }
 

@@ -31,12 +31,7 @@ const NAME: &str = "progress";
 const ADMIN_TIMEOUT: Nanos = 25 * SECOND;
 
 /// Faults that leave no entry in the atlas.
-const UNRECORDED: [Chance; 4] = [
-    Chance::SegmentBreaks,
-    Chance::AcceptRefused,
-    Chance::Stall,
-    Chance::Busy,
-];
+const UNRECORDED: [Chance; 3] = [Chance::SegmentBreaks, Chance::AcceptRefused, Chance::Busy];
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default)]

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::excuses::{has_small_request_queue, stalled, turns};
+use super::excuses::{has_small_request_queue, turns};
 use super::{Oracle, Scene, Verdict, excuses, fired};
 use crate::groups::{GroupRequest, GroupResponse, MemberDescription};
 use crate::history::{Ask, Reply, Seen, SentRequest};
@@ -130,7 +130,7 @@ impl Rebalances {
         if other_life || has_small_request_queue(scene) {
             return Ok(());
         }
-        let quiet = scene.atlas.quiet_since().max(stalled(scene));
+        let quiet = scene.atlas.quiet_since();
         let delay = setting(scene, "group.initial.rebalance.delay.ms").unwrap_or(0) * MS;
         let (session, rebalance) = excuses::longest(scene, group);
         let longest = session.max(rebalance).max(delay);

@@ -26,7 +26,7 @@ use ottla_machine::NodeId;
 
 use crate::agenda::ScheduledEvent;
 use crate::application::Applications;
-use crate::atlas::{Atlas, Entry};
+use crate::atlas::{Atlas, Entry, Slow};
 use crate::client::Client;
 use crate::clock::Clock;
 use crate::draw::Draw;
@@ -340,7 +340,7 @@ impl World {
         self.observe_rpcs();
     }
 
-    /// Moves injected disk failures to the atlas, before an oracle sees their effects.
+    /// Moves injected disk faults to the atlas, before an oracle sees their effects.
     fn note_failures(&mut self) {
         for (node, hardware) in self.nodes.iter().zip(&mut self.around.nodes) {
             for what in hardware.failed.drain(..) {
@@ -349,6 +349,14 @@ impl World {
                 });
                 self.atlas
                     .note_for(node.id, self.now, Entry::Failed { what });
+            }
+            for until in hardware.stalls.drain(..) {
+                self.lines.say(self.now, Lane::Fault, || {
+                    format!("node {}: a disk operation stalls until {until}", node.id)
+                });
+                let what = Slow::Disk;
+                self.atlas
+                    .note_for(node.id, self.now, Entry::Late { what, until });
             }
         }
     }

@@ -7,7 +7,7 @@ use super::files::DiskResult;
 use crate::draw::Domain;
 use crate::host::Outside;
 use crate::host::place::Place;
-use crate::script::{Chance, Nanos, SECOND};
+use crate::script::Nanos;
 
 /// An operation in flight.
 #[derive(Clone, Debug)]
@@ -77,9 +77,7 @@ impl Task {
             0 => 0,
             _ => span.draw(outside.draw, Domain::DiskLatency, entity, n),
         };
-        if outside.dice.fires(Chance::Stall, entity, n) {
-            lasts += (1 + place.bits(48, 16) % 20) * SECOND;
-        }
+        lasts += place.stall(place.bits(48, 16), outside);
         if matches!(what, DiskOp::Read { .. }) {
             lasts += outside.read_delay(place.bits(48, 6));
         }

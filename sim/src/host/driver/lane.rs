@@ -12,7 +12,7 @@ use crate::agenda::ScheduledEvent;
 use crate::draw::Domain;
 use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
-use crate::script::{Chance, SECOND};
+use crate::script::SECOND;
 
 /// The remaining work of the running call.
 #[derive(Clone, Debug)]
@@ -72,9 +72,7 @@ impl Lane {
         if matches!(call, FileCall::Pread { .. }) {
             lasts += outside.read_delay(place.bits(8, 6));
         }
-        if outside.dice.fires(Chance::Stall, place.entity, place.n) {
-            lasts += (1 + place.bits(8, 16) % 20) * SECOND;
-        }
+        lasts += place.stall(place.bits(8, 16), outside);
         let rest = match call {
             FileCall::Fdatasync { file } => match files.sync_begins(file, outside) {
                 Ok(covered) => Remaining::Sync(file, covered),
