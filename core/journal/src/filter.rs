@@ -59,8 +59,10 @@ impl Journal {
         }
     }
 
-    /// Notes the result of one of the owner's operations, before the owner handles it.
-    pub fn observe(&mut self, op: Op, result: &Result<DiskOutput, Fault>) {
+    /// Notes the result of one of the owner's operations, before the owner handles it. Returns
+    /// `false` if the owner must take the log directory offline.
+    #[must_use]
+    pub fn observe(&mut self, op: Op, result: &Result<DiskOutput, Fault>) -> bool {
         match (self.observed.remove(&op), result) {
             (Some(Observed::MakeDir(dir, name)), Ok(_)) => self.segments.add_directory(dir, name),
             (Some(Observed::Open(file, dir, name)), Ok(_)) => {
@@ -70,16 +72,19 @@ impl Journal {
             }
             (Some(Observed::Sync(file)), _) => {
                 self.real_syncs -= 1;
-                if let Some(segment) = self.segments.get(file) {
-                    segment.syncing -= 1;
-                }
+                let Some(segment) = self.segments.get(file) else {
+                    return true;
+                };
+                segment.syncing -= 1;
                 // A later sync could succeed although the segment has lost journaled bytes.
-                if result.is_err() {
+                if result.is_err() && self.store.is_live(segment.generation) {
                     self.fail();
+                    return false;
                 }
             }
             _ => {}
         }
+        true
     }
 
     fn take_for_file(

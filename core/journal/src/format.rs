@@ -7,8 +7,8 @@ use bytes::{Buf, BufMut, Bytes};
 use ottla_record::crc32c;
 
 /// The journal's directory. Its name is that of a deleted partition, and [`FILES`] have the suffix
-/// of deleted segments, so Apache Kafka removes them before it changes any log. A journal can
-/// therefore never be replayed over changes that Kafka has made.
+/// of deleted segments, so Apache Kafka removes them when it loads its logs. A journal is
+/// therefore not replayed over a log that Kafka has since truncated or compacted.
 pub const DIRECTORY: &str = "__ottla_journal-0.00000000000000000000000000000000-delete";
 
 /// The two files, which hold alternate generations.

@@ -155,9 +155,6 @@ impl Journal {
         if !self.queue.is_empty() {
             self.commit(now, fx);
         }
-        if self.stage == JournalStage::Stopping {
-            self.store.remove_if_idle(fx);
-        }
         if self.sweep_at.take_if(|at| *at <= now).is_some() {
             let before = Time(now.0.saturating_sub(Time::ZERO.after_ms(RETAINED_MS).0));
             for file in self.segments.unwanted_since(before) {
@@ -174,7 +171,7 @@ impl Journal {
         if is_running && self.queue.len() + self.real_syncs >= CONCURRENT_SYNCS.of(fx.switch()) {
             self.store.start_generation(now, fx);
         }
-        let Some(generation) = self.store.writable().filter(|_| is_running) else {
+        let Some(generation) = self.store.writable(fx.switch()) else {
             while let Some(file) = self.queue.pop_front() {
                 self.bypass(file, fx);
             }
@@ -216,7 +213,7 @@ impl Journal {
     pub fn stop(&mut self) {
         if self.stage == JournalStage::Running {
             self.stage = JournalStage::Stopping;
-            self.store.retire(u64::MAX);
+            self.store.discard();
         }
     }
 

@@ -1,6 +1,6 @@
 //! The journal's limits.
 
-use ottla_machine::Limit;
+use ottla_machine::{Limit, Switch};
 
 /// The number of concurrent syncs from which a generation starts. Fewer are as fast without it.
 pub const CONCURRENT_SYNCS: Limit = Limit::new("syncs that start a journal generation", 3, 1);
@@ -21,6 +21,11 @@ pub const RETAINED_MS: i64 = 1000;
 /// A block ends with the entry that brings it to this size, which bounds the work of a settle.
 pub const BLOCK_BYTES: Limit = Limit::new("bytes of a journal block", 256 << 10, 1);
 
+/// A bound on the size of a block. The last term covers the header and the last entry's table.
+pub(crate) fn largest_block(switch: Switch) -> u64 {
+    (BLOCK_BYTES.of(switch) + SEGMENT_BYTES.of(switch) + (4 << 10)) as u64
+}
+
 /// The size of a read during replay. It exceeds the largest block.
 pub const READ_BYTES: u32 = 1 << 20;
 
@@ -35,8 +40,9 @@ pub const GENERATION_MS: Limit = Limit::new("age of a journal generation", 30_00
 /// needs no commit of the file system's metadata.
 pub const GROWTH_BYTES: Limit = Limit::new("growth of a journal file", 512 << 10, 1);
 
-/// The segments that a retirement starts to sync in one settle.
-pub const RETIRED_SEGMENTS: Limit = Limit::new("segments retired in a settle", 1024, 1);
+/// The segments that a retirement syncs at a time. A driver may combine their syncs, but a real sync
+/// of one of them can wait for all.
+pub const RETIRED_SEGMENTS: Limit = Limit::new("segments retired at a time", 1024, 1);
 
 /// The segments that a replay has open at a time.
 pub const REPLAYED_SEGMENTS: Limit = Limit::new("segments replayed at a time", 64, 1);

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use ottla_machine::{
-    Dir, DiskOp, DiskOutput, Emit, Fault, File, Mode, Name, Names, Owner, plant, sometimes,
+    Dir, DiskOp, DiskOutput, Emit, Fault, File, Level, Mode, Name, Names, Owner, plant, sometimes,
 };
 
 use crate::format::{Block, DIRECTORY, Entry, FILES};
@@ -126,8 +126,10 @@ impl Replay {
                 }
                 None => self.apply_some(journal, fx),
             },
-            // An operator has removed the segment. Recovery validates the rest of its log.
-            (ReplayStep::Applying(journal, ..), Err(Fault::Gone)) => self.apply_some(journal, fx),
+            (ReplayStep::Applying(journal, path, _), Err(Fault::Gone)) => {
+                warn_of_missing(&path, fx);
+                self.apply_some(journal, fx);
+            }
             (ReplayStep::Applying(_, path, _), Err(fault)) => {
                 return ReplayProgress::Failed(format!(
                     "cannot restore {path} from the journal: {fault}"
@@ -220,6 +222,8 @@ impl Replay {
             {
                 let step = ReplayStep::Applying(journal, path, rest);
                 self.operations.issue(step, first, fx);
+            } else {
+                warn_of_missing(&path, fx);
             }
         }
         if self.operations.len() == 0 {
@@ -270,4 +274,13 @@ impl Replay {
             None => self.open_next(fx),
         }
     }
+}
+
+/// Reports a segment that an operator has removed. Recovery validates the rest of its log.
+fn warn_of_missing(path: &str, fx: &mut impl Emit) {
+    let text = format!(
+        "dropping the journal's records for {path}, which no longer exists. If it was moved after \
+         a power loss, it may lack its last records"
+    );
+    fx.note(Level::Warn, text);
 }

@@ -10,6 +10,8 @@
 //! Invariants
 //! - In order: a block is durable only if all earlier blocks are, because a replay stops at the
 //!   first invalid one, and a segment's entries build on each other.
+//! - Allocated first: blocks are written only to allocated space, so the journal does not use up
+//!   the driver's reserve. If space runs out, the journal removes its files.
 //! - Erased last: a generation is erased only after its segments are synced. No sync of a segment
 //!   has failed by then, because the journal stops at the first failure.
 
@@ -17,12 +19,13 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ottla_machine::{
-    Dir, DiskOp, Emit, Fault, File, Mode, Names, Op, Owner, Rng, Time, plant, sometimes,
+    Dir, DiskOp, Emit, Fault, File, Mode, Names, Op, Owner, Rng, Switch, Time, plant, sometimes,
 };
 
 use crate::format::{BlockBuilder, DIRECTORY, FILES, HEADER_LEN};
 use crate::limits::{
     GENERATION_BYTES, GENERATION_MS, GROWTH_BYTES, PAUSE_MS, RETIRED_SEGMENTS, RETRY_MS,
+    largest_block,
 };
 use crate::operations::{Operations, fixed};
 
@@ -33,6 +36,8 @@ pub(crate) enum Purpose {
     Creating(VecDeque<DiskOp>),
     /// Opening a journal file, which is such a step.
     Opening(File, VecDeque<DiskOp>),
+    /// Allocating the file with this index up to this length.
+    Allocating(usize, u64),
     /// The write of the block with this number.
     Writing(u64),
     /// The sync of the block with this number.
@@ -45,6 +50,14 @@ pub(crate) enum Purpose {
     Removing,
     /// The sync of a segment that its log rolls from, with the creation of the next one.
     Sealing(Option<(Op, DiskOp)>),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct JournalFile {
+    file: File,
+    len: u64,
+    allocated: u64,
+    is_allocating: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -87,11 +100,12 @@ pub(crate) struct Store {
     pub(crate) operations: Operations<Purpose>,
     root: Dir,
     rng: Rng,
-    /// The open journal files, with their lengths.
-    files: Vec<(File, u64)>,
+    files: Vec<JournalFile>,
     /// Whether the directory may exist.
     exists: bool,
     is_creating: bool,
+    /// Whether the files are to be removed once their generations are retired.
+    is_discarded: bool,
     paused_until: Time,
     active: Option<Generation>,
     retiring: Option<(Generation, RetireStep)>,
@@ -113,6 +127,7 @@ impl Store {
             files: Vec::new(),
             exists: false,
             is_creating: false,
+            is_discarded: false,
             paused_until: Time::ZERO,
             active: None,
             retiring: None,
@@ -134,18 +149,33 @@ impl Store {
     }
 
     /// The number of the generation that takes blocks.
-    pub(crate) fn writable(&self) -> Option<u64> {
-        let active = self.active.as_ref().filter(|it| !it.is_full);
-        active.map(|it| it.number)
+    pub(crate) fn writable(&self, switch: Switch) -> Option<u64> {
+        let active = self.active.as_ref().filter(|it| !it.is_full)?;
+        let allocated = self.files[index(active.number)].allocated;
+        (active.end + largest_block(switch) <= allocated).then_some(active.number)
+    }
+
+    /// Stops taking blocks, and removes the files once their generations are retired.
+    pub(crate) fn discard(&mut self) {
+        self.is_discarded = true;
+        if let Some(active) = &mut self.active {
+            active.is_full = true;
+        }
+    }
+
+    /// Discards the files for a while, because disk space or descriptors are scarce.
+    fn back_off(&mut self, now: Time) {
+        self.paused_until = now.after_ms(PAUSE_MS);
+        self.discard();
     }
 
     /// Starts a generation if a file is free. Starts creating the files if they are missing.
     pub(crate) fn start_generation(&mut self, now: Time, fx: &mut impl Emit) {
-        if self.active.is_some() || self.is_creating || now < self.paused_until {
-            return;
-        }
-        if self.files.is_empty() {
+        if self.is_removed() && self.paused_until <= now {
             return self.create(fx);
+        }
+        if self.active.is_some() || self.is_creating || self.is_discarded || !self.exists {
+            return;
         }
         self.active = Some(Generation {
             number: self.retired + 1 + u64::from(self.retiring.is_some()),
@@ -162,15 +192,20 @@ impl Store {
         let (root, made) = (self.root, names.dir());
         let (dir, name) = (root, fixed(DIRECTORY));
         let mut steps = VecDeque::from([DiskOp::MakeDir { dir, name, made }]);
-        steps.extend(FILES.map(|name| DiskOp::Open {
-            dir: made,
-            name: fixed(name),
-            file: names.file(),
-            mode: Mode::Fresh,
-        }));
+        for name in FILES.map(fixed) {
+            let (dir, file, mode) = (made, names.file(), Mode::Fresh);
+            let to = first_allocation(fx.switch());
+            let open = DiskOp::Open {
+                dir,
+                name,
+                file,
+                mode,
+            };
+            steps.extend([open, DiskOp::Allocate { file, to }]);
+        }
         steps.extend([made, root].map(DiskOp::SyncDir));
-        plant!(fx, "journal-name-not-synced" => steps.truncate(3));
-        (self.exists, self.is_creating) = (true, true);
+        plant!(fx, "journal-name-not-synced" => steps.truncate(5));
+        (self.exists, self.is_creating, self.is_discarded) = (true, true, false);
         self.continue_creation(steps, fx);
     }
 
@@ -196,16 +231,16 @@ impl Store {
         fx: &mut impl Emit,
     ) {
         let active = self.active.as_mut().expect("a generation is writable");
-        let (file, len) = &mut self.files[active.number as usize % FILES.len()];
-        let (file, at) = (*file, active.end);
+        let target = &mut self.files[index(active.number)];
+        let (file, at) = (target.file, active.end);
         active.end += block.size() as u64;
         active.is_full = active.end >= GENERATION_BYTES.of(fx.switch()) as u64;
         active.segments.extend(added);
         let mut bytes = block.finish(active.id);
-        if active.end > *len {
-            let growth = GROWTH_BYTES.of(fx.switch());
-            bytes.push(vec![0; growth].into());
-            *len = active.end + growth as u64;
+        if active.end > target.len {
+            let grown = active.end + GROWTH_BYTES.of(fx.switch()) as u64;
+            target.len = grown.min(target.allocated);
+            bytes.push(vec![0; (target.len - active.end) as usize].into());
         }
         let number = self.first_block + self.blocks.len() as u64;
         self.blocks.push_back(PendingBlock {
@@ -218,6 +253,23 @@ impl Store {
         plant!(fx, "journal-block-not-synced" => let sync = DiskOp::Allocate { file, to: 0 });
         self.operations.issue(Purpose::Writing(number), write, fx);
         self.operations.issue(Purpose::Committing(number), sync, fx);
+        self.allocate_ahead(fx);
+    }
+
+    /// Doubles the active file's space when a quarter of it is used.
+    fn allocate_ahead(&mut self, fx: &mut impl Emit) {
+        let Some(active) = &self.active else {
+            return;
+        };
+        let target = &mut self.files[index(active.number)];
+        let most = GENERATION_BYTES.of(fx.switch()) as u64 + largest_block(fx.switch());
+        let (file, to) = (target.file, most.min(2 * target.allocated));
+        if 4 * active.end > target.allocated && to > target.allocated && !target.is_allocating {
+            target.is_allocating = true;
+            let purpose = Purpose::Allocating(index(active.number), to);
+            self.operations
+                .issue(purpose, DiskOp::Allocate { file, to }, fx);
+        }
     }
 
     /// Takes the oldest block if its outcome is known.
@@ -243,13 +295,23 @@ impl Store {
         match (purpose, result) {
             (Purpose::Creating(rest), Ok(())) => self.continue_creation(rest, fx),
             (Purpose::Opening(file, rest), Ok(())) => {
-                self.files.push((file, 0));
+                self.files.push(JournalFile {
+                    file,
+                    len: 0,
+                    allocated: first_allocation(fx.switch()),
+                    is_allocating: false,
+                });
                 self.continue_creation(rest, fx);
             }
             (Purpose::Creating(_) | Purpose::Opening(..), Err(Fault::Full | Fault::Busy)) => {
-                (self.is_creating, self.paused_until) = (false, now.after_ms(PAUSE_MS));
-                self.close_files(fx);
+                self.is_creating = false;
+                self.back_off(now);
             }
+            (Purpose::Allocating(index, to), Ok(())) => {
+                (self.files[index].allocated, self.files[index].is_allocating) = (to, false);
+                self.allocate_ahead(fx);
+            }
+            (Purpose::Allocating(..), Err(Fault::Full | Fault::Busy)) => self.back_off(now),
             (Purpose::Writing(number) | Purpose::Committing(number), Ok(())) => {
                 self.blocks[(number - self.first_block) as usize].outstanding -= 1;
             }
@@ -262,12 +324,13 @@ impl Store {
                 }
             }
             (Purpose::Erasing, Ok(())) => {
-                let sync = DiskOp::Sync(self.retiring_file().0);
+                let sync = DiskOp::Sync(self.retiring_file());
                 plant!(fx, "journal-erasure-not-synced" => let sync = DiskOp::Space(self.root));
                 self.operations.issue(Purpose::ErasureSyncing, sync, fx);
             }
             (Purpose::Erasing, Err(Fault::Full | Fault::Busy)) => {
                 self.set_step(RetireStep::Backoff(now.after_ms(RETRY_MS)));
+                self.back_off(now);
             }
             (Purpose::ErasureSyncing, Ok(())) => {
                 self.retiring = None;
@@ -292,14 +355,14 @@ impl Store {
         for block in self.blocks.range_mut(index..) {
             block.is_lost = true;
         }
-        if let Some(active) = &mut self.active {
-            active.is_full = true;
-        }
-        self.paused_until = now.after_ms(PAUSE_MS);
+        self.back_off(now);
     }
 
-    /// Advances the retirement of generations.
+    /// Advances the retirement of generations, and the removal of discarded files.
     pub(crate) fn retire_some(&mut self, now: Time, fx: &mut impl Emit) {
+        if self.is_discarded && self.exists && self.is_idle() {
+            return self.remove(fx);
+        }
         if self.retirement_due().is_some_and(|at| at <= now) {
             self.retiring = self.active.take().map(|it| (it, RetireStep::Syncing(0)));
         }
@@ -324,15 +387,12 @@ impl Store {
         }
     }
 
-    /// Invalidates the retiring generation. Truncation works on a full disk, but the file must then
-    /// grow again.
+    /// Invalidates the retiring generation. Truncation works even on a full disk.
     fn erase(&mut self, truncates: bool, fx: &mut impl Emit) {
         sometimes!(fx, "a journal generation was retired");
         self.set_step(RetireStep::Erasing);
-        let (file, len) = self.retiring_file();
-        let file = *file;
+        let file = self.retiring_file();
         let erasure = if truncates {
-            *len = 0;
             DiskOp::Truncate { file, len: 0 }
         } else {
             let bytes = vec![Bytes::from_static(&[0; HEADER_LEN])];
@@ -341,8 +401,8 @@ impl Store {
         self.operations.issue(Purpose::Erasing, erasure, fx);
     }
 
-    fn retiring_file(&mut self) -> &mut (File, u64) {
-        &mut self.files[(self.retired + 1) as usize % FILES.len()]
+    fn retiring_file(&self) -> File {
+        self.files[index(self.retired + 1)].file
     }
 
     fn set_step(&mut self, next: RetireStep) {
@@ -368,8 +428,9 @@ impl Store {
         let first = self.blocks.front();
         let has_blocks = first.is_some_and(|it| it.generation == generation.number);
         match *step {
-            RetireStep::Syncing(_) if !generation.segments.is_empty() => Some(Time::ZERO),
-            RetireStep::Syncing(0) if !has_blocks => Some(Time::ZERO),
+            RetireStep::Syncing(0) if !generation.segments.is_empty() || !has_blocks => {
+                Some(Time::ZERO)
+            }
             RetireStep::Syncing(_) | RetireStep::Erasing => None,
             RetireStep::Backoff(at) => Some(at),
         }
@@ -384,25 +445,28 @@ impl Store {
         self.active.is_none() && self.retiring.is_none() && self.operations.len() == 0
     }
 
-    /// Removes the files once all generations are retired.
-    pub(crate) fn remove_if_idle(&mut self, fx: &mut impl Emit) {
-        if self.exists && self.is_idle() {
-            self.exists = false;
-            self.close_files(fx);
-            let (dir, name) = (self.root, fixed(DIRECTORY));
+    fn remove(&mut self, fx: &mut impl Emit) {
+        self.exists = false;
+        for JournalFile { file, .. } in self.files.drain(..) {
             self.operations
-                .issue(Purpose::Removing, DiskOp::Remove { dir, name }, fx);
+                .issue(Purpose::Removing, DiskOp::Close(file), fx);
         }
+        let (dir, name) = (self.root, fixed(DIRECTORY));
+        self.operations
+            .issue(Purpose::Removing, DiskOp::Remove { dir, name }, fx);
     }
 
     pub(crate) fn is_removed(&self) -> bool {
         !self.exists && self.is_idle()
     }
+}
 
-    fn close_files(&mut self, fx: &mut impl Emit) {
-        for (file, _) in self.files.drain(..) {
-            self.operations
-                .issue(Purpose::Removing, DiskOp::Close(file), fx);
-        }
-    }
+/// The index of the file that holds the generation with this number.
+fn index(generation: u64) -> usize {
+    generation as usize % FILES.len()
+}
+
+/// The space of a new file. With four blocks, the next allocation starts before it is needed.
+fn first_allocation(switch: Switch) -> u64 {
+    4 * largest_block(switch)
 }

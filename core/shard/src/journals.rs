@@ -51,11 +51,11 @@ impl Journals {
         }
     }
 
-    /// Shows the journals the result of an operation that has passed them.
-    pub fn observe(&mut self, op: Op, result: &Result<DiskOutput, Fault>) {
-        for journal in &mut self.journals {
-            journal.observe(op, result);
-        }
+    /// Shows the journals the result of an operation that has passed them. Returns the log
+    /// directory that must go offline, if any.
+    pub fn observe(&mut self, op: Op, result: &Result<DiskOutput, Fault>) -> Option<usize> {
+        let mut journals = self.journals.iter_mut();
+        journals.position(|journal| !journal.observe(op, result))
     }
 
     /// Handles the completion of a journal's own operation. Fails with the reason to take its log

@@ -279,8 +279,13 @@ impl Shard {
     ) {
         let kind = (op.owner.part == OWN).then(|| OpKind::of(op.owner));
         let Some(OpKind::Journal(dir)) = kind else {
-            self.journals.observe(op, &result);
-            return self.filtered(now, fx, |shard, fx| shard.on_disk(now, op, result, fx));
+            let failed = self.journals.observe(op, &result);
+            return self.filtered(now, fx, |shard, fx| {
+                shard.on_disk(now, op, result, fx);
+                if let Some(dir) = failed {
+                    shard.take_offline(dir, "cannot sync a journaled segment".to_owned(), fx);
+                }
+            });
         };
         if let Err(why) = self.journals.on_done(now, (dir, op.seq), result, fx) {
             self.filtered(now, fx, |shard, fx| shard.take_offline(dir, why, fx));

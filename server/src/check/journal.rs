@@ -36,13 +36,13 @@ pub fn check(dir: &Path, findings: &mut Findings) {
     }
 }
 
-/// Whether a segment exists and lacks the entry's bytes. The check of its partition reports a
-/// segment that is missing or unreadable.
+/// Whether a segment lacks the entry's bytes. The check of its partition reports one that cannot be
+/// read.
 fn is_missing(dir: &Path, entry: &Entry) -> bool {
     let mut found = vec![0; entry.data.len()];
     let read = |file: File| -> io::Result<()> { file.read_exact_at(&mut found, entry.at) };
     match File::open(dir.join(&entry.path)).and_then(read) {
         Ok(()) => found != entry.data,
-        Err(error) => error.kind() == ErrorKind::UnexpectedEof,
+        Err(error) => matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::NotFound),
     }
 }

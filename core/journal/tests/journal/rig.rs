@@ -89,7 +89,9 @@ impl Rig {
                 self.journal.settle(self.now, &mut self.issued);
             }
             Some((op, result)) => {
-                self.journal.observe(op, &result);
+                if !self.journal.observe(op, &result) {
+                    self.failure = Some("a sync failed".to_owned());
+                }
                 assert!(self.results.insert(op.seq, result).is_none());
             }
             None => {}

@@ -1,7 +1,7 @@
 //! Which syncs go through the journal, and what it leaves on the disk.
 
 use ottla_journal::format::DIRECTORY;
-use ottla_journal::limits::{GENERATION_MS, SEGMENT_BYTES};
+use ottla_journal::limits::{GENERATION_MS, PAUSE_MS, SEGMENT_BYTES};
 use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Mode, Time};
 use ottla_testdisk::Disk;
 
@@ -114,7 +114,8 @@ fn full_generations_are_retired_and_their_files_reused() {
     }
     let files = logs.rig.disk.media.list(DIRECTORY, None, 9).unwrap();
     assert!(files.iter().all(|(_, it)| it.len < 34 << 20), "{files:?}");
-    assert_eq!((logs.durable(), logs.replayed()), (0, PARTITIONS));
+    assert_eq!(logs.replayed(), PARTITIONS);
+    assert!(logs.rig.journal.journaled_syncs() > 50 * PARTITIONS as u64);
 }
 
 #[test]
@@ -148,6 +149,18 @@ fn syncs_fall_back_to_the_segments_when_the_journal_is_full() {
 }
 
 #[test]
+fn journal_gives_its_space_back_on_a_full_disk_and_returns_later() {
+    let mut logs = Logs::journaled();
+    logs.rig.disk.full = true;
+    logs.round(SEGMENT_BYTES.most());
+    assert_eq!(logs.durable(), PARTITIONS);
+    assert!(logs.rig.disk.media.status(DIRECTORY).is_err());
+    logs.rig.disk.full = false;
+    logs.rig.now = logs.rig.now.after_ms(PAUSE_MS);
+    assert_eq!([0; 2].map(|_| logs.round(100)), [PARTITIONS as u64, 1]);
+}
+
+#[test]
 fn segment_closes_even_if_the_journal_cannot_be_overwritten() {
     let mut logs = Logs::journaled();
     logs.rig.disk.write_fails = Some((0, Fault::Full));
@@ -176,6 +189,7 @@ fn journal_stays_live_after_a_failed_sync_of_a_segment() {
         let truncated = logs.rig.call(DiskOp::Truncate { file, len: 0 });
         assert_eq!(truncated, Err(Fault::Broken));
         logs.rig.run();
+        assert!(logs.rig.failure.is_some());
         assert_eq!(logs.replayed(), PARTITIONS);
     }
 }
