@@ -7,6 +7,7 @@
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
 
 use rustix::fs::{self, FallocateFlags};
 use rustix::io::Errno as Os;
@@ -22,6 +23,8 @@ const SHARE: u64 = 64;
 pub(crate) struct LogDir {
     descriptor: OwnedFd,
     reserve: Option<Reserve>,
+    /// Whether a sync of the entire file system has failed, on any lane.
+    pub(crate) has_failed_sync: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -43,6 +46,7 @@ impl LogDir {
         let dir = LogDir {
             descriptor,
             reserve,
+            has_failed_sync: AtomicBool::new(false),
         };
         dir.is_whole();
         dir

@@ -4,15 +4,18 @@
 //! - Same guarantees: syncs are combined only where one call is known to give the same guarantees
 //!   as one call per file; see [`system::can_sync_whole`].
 //! - Fallback: a failed combined sync says nothing about any one file, so each is then synced
-//!   individually.
+//!   individually. So are all later files: the error may concern one that is synced much later,
+//!   and the kernel reports it to each descriptor only once.
 //! - Adaptive: syncs are combined only while that has recently been faster. A combined sync also
 //!   waits for the data of other writers on the file system. While it is slower, it is retried only
 //!   once in every [`BACKOFF`] opportunities.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use rustix::fs::{self, OFlags};
 use rustix::io::Errno as Os;
 
 use crate::log_dir::LogDir;
@@ -28,8 +31,8 @@ const SMOOTHING: u32 = 8;
 /// Chooses between combined and individual syncs for one log directory.
 #[derive(Debug)]
 pub(crate) struct SyncCombiner {
-    /// The log directory, if its file system supports combined syncs.
-    root: Option<Arc<LogDir>>,
+    /// The log directory with a descriptor of this lane's own, if combined syncs are supported.
+    root: Option<(Arc<LogDir>, OwnedFd)>,
     /// The recent average latency of an individual sync.
     individual: Duration,
     /// The recent average latency per file of a combined sync.
@@ -39,8 +42,11 @@ pub(crate) struct SyncCombiner {
 
 impl SyncCombiner {
     pub(crate) fn new(root: &Arc<LogDir>) -> SyncCombiner {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let open = || fs::openat(root, ".", flags, fs::Mode::empty()).ok();
+        let own = system::can_sync_whole(root).then(open).flatten();
         SyncCombiner {
-            root: system::can_sync_whole(root).then(|| root.clone()),
+            root: own.map(|own| (root.clone(), own)),
             individual: Duration::ZERO,
             combined: Duration::ZERO,
             backoff: 0,
@@ -50,10 +56,10 @@ impl SyncCombiner {
     /// Syncs the entire file system if that is safe and faster. If this returns `false`, the caller
     /// must sync each file individually.
     pub(crate) fn whole(&mut self, files: usize) -> bool {
-        let Some(root) = &self.root else {
+        let Some((root, own)) = &self.root else {
             return false;
         };
-        if files < LEAST {
+        if files < LEAST || root.has_failed_sync.load(Ordering::SeqCst) {
             return false;
         }
         if self.combined > self.individual && self.backoff > 0 {
@@ -62,9 +68,10 @@ impl SyncCombiner {
         }
         self.backoff = BACKOFF;
         let began = Instant::now();
-        let done = system::sync_whole(root).is_ok();
+        let has_failed = system::sync_whole(own).is_err();
+        let had_failed = root.has_failed_sync.fetch_or(has_failed, Ordering::SeqCst);
         update_average(&mut self.combined, began.elapsed() / files as u32);
-        done
+        !has_failed && !had_failed
     }
 
     /// Syncs one file and records the latency.
