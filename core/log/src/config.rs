@@ -57,6 +57,9 @@ pub struct LogConfig {
     /// Internal, set for the metadata log: the owner checks whether the log ends at the expected
     /// offset, because only the owner knows about snapshots.
     pub owner_checks_end: bool,
+    /// Internal, set for the metadata log: `leader-epoch-checkpoint` is rewritten at the first
+    /// record of each epoch, and not only before a roll and at shutdown.
+    pub saves_every_epoch: bool,
     /// Internal, set for the metadata log: attempt a write even if preallocation fails, since the
     /// file system may have reserved space. Otherwise no topic could be deleted to free space on a
     /// full disk.
@@ -96,6 +99,7 @@ impl Default for LogConfig {
             producer_id_expiration_ms: 86_400_000,
             one_epoch_per_run: false,
             owner_checks_end: false,
+            saves_every_epoch: false,
             writes_without_preallocation: false,
             keeps_corrupt_batches: false,
             was_durable: false,

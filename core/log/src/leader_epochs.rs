@@ -131,14 +131,37 @@ impl LeaderEpochs {
     }
 }
 
+/// The first offset from which `leader-epoch-checkpoint` lacks one kind of change.
+#[derive(Clone, Copy, Debug, Default)]
+struct Lag {
+    /// The changes that no rewrite covers.
+    unsaved: Option<Offset>,
+    /// The changes that the rewrite in progress covers.
+    saving: Option<Offset>,
+}
+
+impl Lag {
+    fn include(&mut self, from: Offset) {
+        self.unsaved = Some(self.unsaved.map_or(from, |known| known.min(from)));
+    }
+
+    fn first(&self) -> Option<Offset> {
+        self.unsaved.into_iter().chain(self.saving).min()
+    }
+}
+
 /// The leader epoch cache, and the extent to which `leader-epoch-checkpoint` lags behind it.
+///
+/// A new epoch need not be saved while it starts in the active segment. Recovery reads that entire
+/// segment, in Ottla and in Kafka, and finds the epoch in the batches. A failover therefore writes
+/// no file per partition.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SavedEpochs {
     known: LeaderEpochs,
-    /// `unsaved` is the first offset at which the file differs from the cache. `saving` is the same
-    /// for the changes that an in-progress rewrite covers.
-    unsaved: Option<Offset>,
-    saving: Option<Offset>,
+    /// Epochs that were added at the end.
+    added: Lag,
+    /// All other changes.
+    changed: Lag,
 }
 
 impl SavedEpochs {
@@ -153,8 +176,7 @@ impl SavedEpochs {
 
     /// Marks the file as out of date for offsets from `from` on.
     pub(crate) fn differ_from(&mut self, from: Offset) {
-        let known = self.unsaved.unwrap_or(Offset(i64::MAX));
-        self.unsaved = Some(known.min(from));
+        self.changed.include(from);
     }
 
     fn note(&mut self, changed: bool, from: Offset) {
@@ -165,14 +187,18 @@ impl SavedEpochs {
 
     /// See [`LeaderEpochs::assign`].
     pub(crate) fn assign(&mut self, epoch: LeaderEpoch, start: Offset) {
-        let begun = self.known.assign(epoch, start);
-        self.note(begun, start);
+        if self.known.assign(epoch, start) {
+            self.added.include(start);
+        }
     }
 
     /// See [`LeaderEpochs::found`].
     pub(crate) fn found(&mut self, epoch: LeaderEpoch, base: Offset) {
-        let begun = self.known.found(epoch, base);
-        self.note(begun, base);
+        let is_new = epoch > self.known.latest();
+        match self.known.found(epoch, base) {
+            true if is_new => self.added.include(base),
+            changed => self.note(changed, base),
+        }
     }
 
     /// See [`LeaderEpochs::truncate_end`].
@@ -193,30 +219,47 @@ impl SavedEpochs {
         self.note(moved, Offset(i64::MAX));
     }
 
-    /// The offset below which the file is up to date.
-    pub(crate) fn saved_to(&self) -> Offset {
-        let unsaved = [self.unsaved, self.saving].into_iter().flatten();
+    /// Whether the file lacks a new epoch that starts below `offset`.
+    pub(crate) fn lacks_epoch_below(&self, offset: Offset) -> bool {
+        self.added.first().is_some_and(|start| start < offset)
+    }
+
+    /// The offset below which the file is up to date, apart from new epochs that start at or after
+    /// `deferred_from`.
+    pub(crate) fn saved_to(&self, deferred_from: Offset) -> Offset {
+        let added = self.added.first().filter(|start| *start < deferred_from);
+        let unsaved = added.into_iter().chain(self.changed.first());
         unsaved.min().unwrap_or(Offset(i64::MAX))
     }
 
-    /// Whether the file needs rewriting. An epoch without records need not be persisted, so a new
-    /// epoch waits for its first record. Otherwise, a broker that starts with thousands of
-    /// partitions would write thousands of files.
-    pub(crate) fn wants_saving(&self, written: Offset, assigned: Offset) -> bool {
-        let differs = |from: Offset| from != written || from != assigned;
-        self.unsaved.is_some_and(differs)
+    /// Whether the file needs rewriting, apart from new epochs that start at or after
+    /// `deferred_from`. An epoch without records is never the reason. Otherwise, a broker with
+    /// thousands of idle partitions would write thousands of files.
+    pub(crate) fn wants_saving(
+        &self,
+        written: Offset,
+        assigned: Offset,
+        deferred_from: impl FnOnce() -> Offset,
+    ) -> bool {
+        let has_records = |from: &Offset| *from != written || *from != assigned;
+        let added = self.added.unsaved.filter(has_records);
+        self.changed.unsaved.filter(has_records).is_some()
+            || added.is_some_and(|start| start < deferred_from())
     }
 
     /// Records that a rewrite of the file has started.
     pub(crate) fn begin_saving(&mut self) {
-        self.saving = self.unsaved.take();
+        for lag in [&mut self.added, &mut self.changed] {
+            lag.saving = lag.unsaved.take();
+        }
     }
 
     /// Records whether the rewrite succeeded.
     pub(crate) fn end_saving(&mut self, is_written: bool) {
-        let from = self.saving.take();
-        if !is_written {
-            self.differ_from(from.unwrap_or(Offset(0)));
+        for lag in [&mut self.added, &mut self.changed] {
+            if let Some(from) = lag.saving.take().filter(|_| !is_written) {
+                lag.include(from);
+            }
         }
     }
 }

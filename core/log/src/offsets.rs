@@ -22,8 +22,8 @@ impl Log {
         self.flushed
     }
 
-    /// The offset to store in `recovery-point-offset-checkpoint`. Below it, the records, leader
-    /// epochs and aborted transactions are all durable.
+    /// The offset to store in `recovery-point-offset-checkpoint`. Below it, the records and
+    /// aborted transactions are durable, and so are the leader epochs of all sealed segments.
     ///
     /// It does not wait for offset and time indexes, which are replaced atomically and rebuilt if
     /// missing. It never passes an abort marker in the active segment, which has no transaction
@@ -33,15 +33,29 @@ impl Log {
         let aborted = self.rewrites.oldest_aborted().map(Offset);
         let active = self.active().filter(|_| self.phase == LogPhase::Open);
         let active = active.and_then(|active| self.aborted.first_from(Offset(active.base)));
-        let saved = self.epochs.saved_to().min(self.flushed);
+        let saved = self.epochs.saved_to(self.epochs_deferred_from());
+        let saved = saved.min(self.flushed);
         let unindexed = aborted.into_iter().chain(active);
         unindexed.fold(saved, Offset::min)
     }
 
     /// Whether `leader-epoch-checkpoint` needs rewriting.
     pub(crate) fn epochs_due(&self) -> bool {
+        let deferred_from = || match self.next_base() {
+            _ if self.phase == LogPhase::Closing => Offset(i64::MAX),
+            Some(base) => self.epochs_deferred_from().max(Offset(base)),
+            None => self.epochs_deferred_from(),
+        };
         self.epochs
-            .wants_saving(self.written, self.queue.tail.offset)
+            .wants_saving(self.written, self.queue.tail.offset, deferred_from)
+    }
+
+    /// The offset from which `leader-epoch-checkpoint` may lack new epochs.
+    fn epochs_deferred_from(&self) -> Offset {
+        match self.config.saves_every_epoch {
+            true => Offset(i64::MAX),
+            false => Offset(self.queue.written.base),
+        }
     }
 
     /// The log start offset: the first offset that may be read.

@@ -106,7 +106,7 @@ impl Log {
     pub(crate) fn can_rewrite(&self) -> bool {
         let epochs = self.epochs_due()
             && self.directory.state == DirectoryState::There
-            && self.phase == LogPhase::Open;
+            && (self.phase == LogPhase::Open || self.roll_waits_for_epochs());
         let any = epochs || !self.rewrites.queue.is_empty();
         any && self.retry_at.is_none() && self.rewrites.current.is_none()
     }
@@ -115,7 +115,9 @@ impl Log {
     pub(crate) fn settle_rewrites(&mut self, now: Now, fx: &mut impl Emit) {
         // During a removal, `retry_at` belongs to the removal, and there are no rewrites.
         if !self.is_removing() {
-            self.retry_at.take_if(|at| *at <= now.mono);
+            // Appends must not wait for the backoff. Another failure rejects them.
+            let is_awaited = self.phase == LogPhase::Open && self.roll_waits_for_epochs();
+            self.retry_at.take_if(|at| *at <= now.mono || is_awaited);
         }
         if !self.can_rewrite() {
             return;
@@ -183,6 +185,9 @@ impl Log {
         let closing = self.phase == LogPhase::Closing;
         if closing && fault == Fault::Full {
             return self.offline(fault, "writing the files for a clean shutdown", out);
+        }
+        if !closing && self.roll_waits_for_epochs() {
+            self.undo_pending_writes(fx, out);
         }
         match rejected.purpose {
             purpose if closing => self.rewrite_again(purpose, rejected.rewrite, now, fx),

@@ -215,6 +215,7 @@ impl Quorum {
             delete: false,
             one_epoch_per_run: !self.raft.multi_node,
             owner_checks_end: true,
+            saves_every_epoch: true,
             writes_without_preallocation: true,
             was_durable: self.settings.was_durable && self.raft.generation == 0,
             max_message_bytes: limits::BATCH_BYTES + (1 << 20),

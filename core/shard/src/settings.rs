@@ -114,6 +114,7 @@ impl TopicSettings {
             producer_id_expiration_ms: node.producer_id_expiration_ms,
             one_epoch_per_run: false,
             owner_checks_end: false,
+            saves_every_epoch: false,
             writes_without_preallocation: false,
             keeps_corrupt_batches: name == GROUPS_TOPIC,
             was_durable: false,

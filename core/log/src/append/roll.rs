@@ -3,6 +3,8 @@
 //! Invariants:
 //! - Durable names: no write is issued until the directory and `partition.metadata` are durable.
 //!   Data does not count as flushed until its file's directory entry is durable.
+//! - Saved epochs: the recovery point never passes a sealed segment whose leader epochs are not
+//!   durable in `leader-epoch-checkpoint`. A roll waits for that file.
 
 use bytes::Bytes;
 use ottla_machine::{Dir, DiskOp, Emit, File, Level, Mode, Offset, plant, sometimes};
@@ -53,6 +55,24 @@ impl Log {
             fixed(PARTITION_METADATA),
             print_partition_metadata(&self.directory.topic_id),
         );
+    }
+
+    /// The base offset of the segment that must be created before the next write, if any.
+    pub(crate) fn next_base(&self) -> Option<i64> {
+        match self.queue.batches.front() {
+            Some(front) => front.roll.is_some().then_some(front.after.base),
+            None => self.writer.roll_wanted.then_some(self.written.0),
+        }
+    }
+
+    /// Whether the writer waits for `leader-epoch-checkpoint` before it rolls. The recovery point
+    /// may be at the end of the active segment, which recovery skips once the next one exists.
+    pub(crate) fn roll_waits_for_epochs(&self) -> bool {
+        let lacks_epoch = |base| self.epochs.lacks_epoch_below(Offset(base));
+        self.next_base().is_some_and(lacks_epoch)
+            && self.writer.step == WriteStep::Idle
+            && self.directory.state == DirectoryState::There
+            && !self.config.saves_every_epoch
     }
 
     /// Creates the file for a new segment with the base offset `base`.

@@ -87,7 +87,10 @@ impl Log {
     /// Whether `settle` has a write step to perform.
     pub(crate) fn can_write(&self) -> bool {
         let wanted = !self.queue.batches.is_empty() || self.writer.roll_wanted;
-        wanted && self.writer.step == WriteStep::Idle && !self.waits_for_allocation()
+        wanted
+            && self.writer.step == WriteStep::Idle
+            && !self.waits_for_allocation()
+            && !self.roll_waits_for_epochs()
     }
 
     /// Whether the next write needs space that is still being preallocated in the background.
@@ -145,11 +148,7 @@ impl Log {
             return;
         }
         self.modified = true;
-        let base = match self.queue.batches.front() {
-            Some(front) => front.roll.is_some().then_some(front.after.base),
-            None => Some(self.written.0),
-        };
-        if let Some(base) = base {
+        if let Some(base) = self.next_base() {
             return self.roll(base, fx);
         }
         let (count, end) = self.run();

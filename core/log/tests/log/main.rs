@@ -5,6 +5,7 @@ mod harness;
 mod compaction;
 mod crash;
 mod cursor;
+mod epochs;
 mod follower;
 mod golden;
 mod orphans;

@@ -573,13 +573,17 @@ fn opening_log_can_be_stopped_and_removed() {
 }
 
 #[test]
-fn epoch_is_checkpointed_with_its_first_record() {
-    let mut world = filled(LogConfig::default());
+fn metadata_log_checkpoints_an_epoch_with_its_first_record() {
+    let config = LogConfig {
+        saves_every_epoch: true,
+        ..LogConfig::default()
+    };
+    let mut world = filled(config.clone());
     world.stop();
     let disk = world.disk.killed();
     let path = "t-0/leader-epoch-checkpoint";
     let before = disk.bytes(path).expect("there");
-    let mut world = World::opened(disk, LogConfig::default(), CLEAN, 1);
+    let mut world = World::opened(disk, config, CLEAN, 1);
     let performed = world.performed;
     world.log.start_epoch(LeaderEpoch(7), &mut world.fx);
     world.run();

@@ -80,15 +80,7 @@ fn appends_of_one_turn_become_one_write_after_the_directory_is_durable() {
     assert!(world.events.contains(&LogEvent::Written(Offset(6))));
     assert_eq!(
         world.disk.names("t-0"),
-        [
-            "00000000000000000000.log",
-            "leader-epoch-checkpoint",
-            "partition.metadata"
-        ]
-    );
-    assert_eq!(
-        world.disk.bytes("t-0/leader-epoch-checkpoint").as_deref(),
-        Some(&b"0\n1\n5 0\n"[..])
+        ["00000000000000000000.log", "partition.metadata"]
     );
     assert_eq!(
         world.disk.bytes("t-0/partition.metadata").as_deref(),
@@ -176,7 +168,7 @@ fn full_disk_undoes_only_unwritten_appends_and_recovers() {
             ottla_log::Start::Absent,
             seed,
         );
-        world.disk.media.resize((3 + seed % 8) * 4096);
+        world.disk.media.resize((3 + seed % 6) * 4096);
         let (mut next, mut undone) = (0, 0);
         for turn in 0..40 {
             let epoch = turn / 7;
