@@ -36,13 +36,6 @@ pub(crate) fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
-/// Whether the topic with this id is internal.
-pub(crate) fn is_internal_id(image: &Image, id: Uuid) -> bool {
-    image
-        .topic(id)
-        .is_some_and(|topic| is_internal(&topic.name))
-}
-
 /// Whether a string is a valid topic name.
 pub(crate) fn is_topic_name(name: &str) -> bool {
     let known = |c: u8| c.is_ascii_alphanumeric() || matches!(c, b'.' | b'_' | b'-');
@@ -102,7 +95,8 @@ pub(crate) fn find_by_id(
     within(image.topic(id).ok_or(ErrorCode::UnknownTopicId)?, partition)
 }
 
-fn within(topic: &Topic, index: i32) -> Result<PartitionId, ErrorCode> {
+/// A partition of this topic.
+pub(crate) fn within(topic: &Topic, index: i32) -> Result<PartitionId, ErrorCode> {
     let known = usize::try_from(index).is_ok_and(|index| index < topic.partitions.len());
     if known {
         Ok(PartitionId {

@@ -138,6 +138,12 @@ impl<A> PendingRequests<A> {
         (pending.generation == of.generation).then_some(&pending.call)
     }
 
+    /// Allocates memory for `count` more slots.
+    pub fn reserve(&mut self, of: Ticket, count: usize) {
+        let pending = self.find(of).expect("the ticket's request is open");
+        pending.results.reserve_exact(count);
+    }
+
     /// Adds a slot, and returns the ticket that fills it.
     pub fn expect(&mut self, of: Ticket) -> Ticket {
         let pending = self.find(of).expect("the ticket's request is open");

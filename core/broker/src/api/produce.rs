@@ -14,8 +14,8 @@
 use std::borrow::Cow;
 
 use ottla_machine::{Level, Now, plant};
+use ottla_metadata::Topic;
 use ottla_protocol::messages::ProduceRequest;
-use ottla_protocol::messages::produce_request::TopicProduceData;
 use ottla_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     ProduceResponse, TopicProduceResponse,
@@ -55,10 +55,16 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     plant!(context.switch, "produce-times-out-on-local-write" => let waits_for_others = request.acks == -1);
     let deadline = waits_for_others.then(|| now.mono.after_ms(request.timeout_ms.into()));
     let pending = context.pending.open(call, deadline);
+    let counts = request.topic_data.iter().map(|it| it.partition_data.len());
+    context.pending.reserve(pending, counts.sum());
     for topic in &request.topic_data {
+        let found = match version {
+            13.. => (context.image.topic(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId),
+            _ => (context.image.topic_named(&topic.name)).ok_or(ErrorCode::UnknownTopicOrPartition),
+        };
+        let found = found.map(|found| &**found);
         for partition in &topic.partition_data {
-            let validated =
-                validate_request(context, version, request.acks, topic, partition.index);
+            let validated = validate_request(found, partition.index, request.acks);
             match (validated, partition.records) {
                 (Err((code, message)), _) => {
                     context.pending.settle(pending, refused(code, message))
@@ -99,20 +105,10 @@ fn has_followers(context: &RequestContext, request: &ProduceRequest<'_>) -> bool
 
 type Validated = Result<PartitionId, (ErrorCode, Option<&'static str>)>;
 
-fn validate_request(
-    context: &RequestContext,
-    version: i16,
-    acks: i16,
-    topic: &TopicProduceData<'_>,
-    partition: i32,
-) -> Validated {
-    let found = if version >= 13 {
-        cluster::find_by_id(&context.image, topic.topic_id, partition)
-    } else {
-        cluster::find_by_name(&context.image, &topic.name, partition)
-    };
-    let id = found.map_err(|code| (code, None))?;
-    if cluster::is_internal_id(&context.image, id.topic_id) {
+fn validate_request(topic: Result<&Topic, ErrorCode>, partition: i32, acks: i16) -> Validated {
+    let topic = topic.map_err(|code| (code, None))?;
+    let id = cluster::within(topic, partition).map_err(|code| (code, None))?;
+    if cluster::is_internal(&topic.name) {
         return Err((
             ErrorCode::InvalidTopicException,
             Some("Cannot produce to an internal topic."),
