@@ -4,14 +4,14 @@
 //! A later fetch can prove this by reaching that earlier log end offset. Otherwise no follower
 //! would ever catch up with a continuously written partition.
 
-use std::collections::BTreeMap;
-
 use ottla_machine::{NodeId, Offset, Time};
+
+use crate::node_map::NodeMap;
 
 /// Follower progress, by node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Followers {
-    known: BTreeMap<NodeId, FollowerState>,
+    known: NodeMap<FollowerState>,
 }
 
 /// The progress of one follower.
@@ -55,13 +55,16 @@ impl Followers {
     /// Returns whether the follower keeps up: it has everything the leader had at its previous
     /// fetch.
     pub fn on_fetch(&mut self, now: Time, by: Follower, from: Offset, end: Offset) -> bool {
-        let follower = self.known.entry(by.node).or_insert(FollowerState {
-            promised: from,
-            last_fetch: (now, end),
-            caught_up: Time::ZERO,
-            epoch: by.epoch,
-            log_start: Offset(-1),
-        });
+        let follower = self.known.get_or_insert(
+            by.node,
+            FollowerState {
+                promised: from,
+                last_fetch: (now, end),
+                caught_up: Time::ZERO,
+                epoch: by.epoch,
+                log_start: Offset(-1),
+            },
+        );
         let keeps_up = from >= end.min(follower.last_fetch.1);
         if from >= end {
             follower.caught_up = now;
@@ -76,48 +79,48 @@ impl Followers {
 
     /// Records a follower's log start offset.
     pub fn on_log_start(&mut self, node: NodeId, log_start: Offset) {
-        if let Some(follower) = self.known.get_mut(&node) {
+        if let Some(follower) = self.known.get_mut(node) {
             follower.log_start = log_start;
         }
     }
 
     /// A follower's log start offset, or -1 if unknown.
     pub fn log_start(&self, node: NodeId) -> Offset {
-        let follower = self.known.get(&node);
+        let follower = self.known.get(node);
         follower.map_or(Offset(-1), |follower| follower.log_start)
     }
 
     /// Forgets followers outside `isr`. Their promises count again after their next fetch.
     pub fn retain(&mut self, isr: &[NodeId]) {
-        self.known.retain(|node, _| isr.contains(node));
+        self.known.retain(|node| isr.contains(&node));
     }
 
     /// Forgets a follower.
     pub fn forget(&mut self, node: NodeId) {
-        self.known.remove(&node);
+        self.known.remove(node);
     }
 
     /// The follower with its last seen broker epoch.
     pub fn with_epoch(&self, node: NodeId) -> Follower {
-        let epoch = self.known.get(&node).map_or(-1, |follower| follower.epoch);
+        let epoch = self.known.get(node).map_or(-1, |follower| follower.epoch);
         Follower { node, epoch }
     }
 
     /// A follower's promised offset in this term.
     pub fn promised(&self, node: NodeId) -> Option<Offset> {
-        let follower = self.known.get(&node)?;
+        let follower = self.known.get(node)?;
         (follower.promised >= Offset(0)).then_some(follower.promised)
     }
 
     /// Whether a follower has fetched since `since`.
     pub fn has_fetched_since(&self, node: NodeId, since: Time) -> bool {
-        let follower = self.known.get(&node);
+        let follower = self.known.get(node);
         follower.is_some_and(|follower| follower.last_fetch.0 >= since)
     }
 
     /// Whether a replica has not caught up since then.
     pub fn lags_since(&self, node: NodeId, since: Time) -> bool {
-        let follower = self.known.get(&node);
+        let follower = self.known.get(node);
         follower.is_none_or(|follower| follower.caught_up < since)
     }
 }

@@ -34,6 +34,7 @@ use ottla_machine::{LeaderEpoch, NodeId, Offset, Switch, Time, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::followers::{Follower, Followers};
+use crate::node_map::NodeMap;
 
 /// How long the high watermark waits for the next fetch of a joining replica. That comes
 /// immediately if there is data, and otherwise after `replica.fetch.wait.max.ms` (500).
@@ -72,7 +73,7 @@ pub enum IsrOutcome {
 pub struct Leader {
     term: LeaderTerm,
     /// The maximal ISR, with each member's promised offset.
-    promised: BTreeMap<NodeId, Offset>,
+    promised: NodeMap<Offset>,
     /// Non-members that keep up, each with its promised offset and the end of the wait for it.
     joining: BTreeMap<NodeId, (Offset, Time)>,
     high_watermark: Offset,
@@ -97,7 +98,7 @@ impl Leader {
         let mut leader = Leader {
             followers: Followers::begin(now, &term.isr),
             term,
-            promised: BTreeMap::new(),
+            promised: NodeMap::default(),
             joining: BTreeMap::new(),
             high_watermark,
             start: end,
@@ -137,13 +138,13 @@ impl Leader {
             .chain(proposed.iter().map(|it| &it.node));
         let (promised, followers) = (&self.promised, &self.followers);
         let known = |node: &NodeId| {
-            let promised = promised.get(node).copied();
+            let promised = promised.get(*node).copied();
             let promised = promised.or_else(|| followers.promised(*node));
             (*node, promised.unwrap_or(Offset(-1)))
         };
         self.promised = members.map(known).collect();
         let promised = &self.promised;
-        self.joining.retain(|node, _| !promised.contains_key(node));
+        self.joining.retain(|node, _| !promised.contains(*node));
     }
 
     /// Records a follower fetch at `from`, which promises all lower offsets. The local log ends at
@@ -156,14 +157,14 @@ impl Leader {
         if (0..known).contains(&by.epoch) {
             return false; // a delayed fetch of an earlier incarnation
         }
-        if by.epoch != known {
+        if let Some(promised) = self.promised.get_mut(by.node).filter(|_| by.epoch != known) {
             // The earlier incarnation's promise is void: the restart may have lost those records.
-            self.promised.entry(by.node).and_modify(|to| *to = from);
+            *promised = from;
         }
         let keeps_up = self.followers.on_fetch(now, by, from, end);
         self.joining.remove(&by.node);
         self.joining.retain(|_, (_, until)| *until > now);
-        if keeps_up && !self.promised.contains_key(&by.node) {
+        if keeps_up && !self.promised.contains(by.node) {
             let waited = (from, now.after_ms(JOINING_MS));
             self.joining.insert(by.node, waited);
         }
@@ -179,7 +180,7 @@ impl Leader {
     /// reject any proposal that includes it, which would keep other replicas out too. An ISR member
     /// stays until the controller removes it.
     pub fn forget_non_member(&mut self, node: NodeId) {
-        if !self.promised.contains_key(&node) {
+        if !self.promised.contains(node) {
             self.followers.forget(node);
             self.joining.remove(&node);
         }
@@ -284,7 +285,7 @@ impl Leader {
     /// Records that a member has promised all offsets below `to`. Returns whether the high
     /// watermark advanced.
     pub fn on_promise(&mut self, node: NodeId, to: Offset) -> bool {
-        if let Some(promised) = self.promised.get_mut(&node) {
+        if let Some(promised) = self.promised.get_mut(node) {
             *promised = to.max(*promised);
         }
         if !self.has_enough_replicas() {
@@ -330,7 +331,7 @@ impl Leader {
 
     /// The maximal ISR.
     pub fn isr(&self) -> impl Iterator<Item = NodeId> {
-        self.promised.keys().copied()
+        self.promised.nodes()
     }
 
     /// Whether the committed ISR is large enough for acks=all. The number of replicas caps the
@@ -360,7 +361,7 @@ impl Leader {
     /// Panics if an invariant is violated.
     pub fn check(&self) {
         assert!(
-            self.promised.is_empty() || self.promised.contains_key(&self.term.node),
+            self.promised.is_empty() || self.promised.contains(self.term.node),
             "leader {} is not in its own ISR",
             self.term.node
         );

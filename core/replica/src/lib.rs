@@ -8,6 +8,7 @@
 
 mod followers;
 mod leader;
+mod node_map;
 mod replica;
 mod waiters;
 

@@ -307,7 +307,7 @@ impl Replica {
         }
         let written = self.log.written();
         let before = out.len();
-        while let Some((ticket, appended)) = self.written.pop(written) {
+        for (ticket, appended) in self.written.take_below(written) {
             out.push(Released {
                 ticket,
                 result: Ok(appended),
@@ -315,7 +315,7 @@ impl Replica {
         }
         plant!(fx, "ack-before-flush" => let high_watermark = written);
         let one = out.len();
-        while let Some((ticket, appended)) = self.all.pop(high_watermark) {
+        for (ticket, appended) in self.all.take_below(high_watermark) {
             let result = if enough {
                 Ok(appended)
             } else {

@@ -5,22 +5,21 @@
 //! - A waiter is released only when its entire batch is below the cursor.
 //! - Waiters are ordered by batch end offset, then by arrival (duplicates share an end offset).
 
-use std::collections::VecDeque;
-
 use ottla_log::Appended;
 use ottla_machine::{Offset, Ticket};
+use smallvec::SmallVec;
 
 /// Waiters by the end of their batch.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Waiters {
-    waiting: VecDeque<(Ticket, Appended)>,
+    waiting: SmallVec<[(Ticket, Appended); 2]>,
 }
 
 impl Waiters {
     /// Adds a waiter.
     pub fn push(&mut self, ticket: Ticket, appended: Appended) {
         // Only a duplicate batch ends before the last waiter's.
-        let place = match self.waiting.back() {
+        let place = match self.waiting.last() {
             Some((_, last)) if last.next > appended.next => self.up_to(appended.next),
             _ => self.waiting.len(),
         };
@@ -33,21 +32,20 @@ impl Waiters {
         self.waiting.partition_point(below)
     }
 
-    /// Removes one waiter whose batch is below `cursor`.
-    pub fn pop(&mut self, cursor: Offset) -> Option<(Ticket, Appended)> {
-        self.waiting
-            .pop_front_if(|(_, appended)| appended.next <= cursor)
+    /// Removes the waiters whose batch is below `cursor`.
+    pub fn take_below(&mut self, cursor: Offset) -> impl Iterator<Item = (Ticket, Appended)> {
+        self.waiting.drain(..self.up_to(cursor))
     }
 
     /// Removes all waiters whose batch extends beyond `from`.
     pub fn split(&mut self, from: Offset) -> Vec<Ticket> {
-        let removed = self.waiting.split_off(self.up_to(from));
-        removed.into_iter().map(|(ticket, _)| ticket).collect()
+        let removed = self.waiting.drain(self.up_to(from)..);
+        removed.map(|(ticket, _)| ticket).collect()
     }
 
     /// The end of the last batch that is waited for.
     pub fn furthest(&self) -> Option<Offset> {
-        self.waiting.back().map(|(_, appended)| appended.next)
+        self.waiting.last().map(|(_, appended)| appended.next)
     }
 
     /// The number of waiters.

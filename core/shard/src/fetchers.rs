@@ -40,8 +40,8 @@ use crate::{FetchPosition, FetchRound, Fetched, PartitionId, ShardEffects, Shard
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fetchers {
     by_leader: BTreeMap<NodeId, Fetcher>,
-    /// The leader of each following slot.
-    following: BTreeMap<u32, NodeId>,
+    /// The leader that each slot follows, if any.
+    following: Vec<Option<NodeId>>,
     /// `follower.replication.throttled.rate`.
     quota: Throttle,
 }
@@ -119,9 +119,12 @@ impl Fetchers {
         if !partition.is_open() || leader == partition.node || leader.0 < 0 {
             return self.unfollow(slot);
         }
-        if self.following.get(&slot) != Some(&leader) {
+        if self.leader_of(slot) != Some(leader) {
             self.unfollow(slot);
-            self.following.insert(slot, leader);
+            let at = slot as usize;
+            self.following
+                .resize(self.following.len().max(at + 1), None);
+            self.following[at] = Some(leader);
             let fetcher = self.by_leader.entry(leader).or_default();
             fetcher.slots.insert(slot, partition.id);
         }
@@ -139,8 +142,8 @@ impl Fetchers {
             fetcher.changed.remove(&slot);
             fetcher.unpromised.remove(&slot);
             fetcher.delayed.set(slot, None);
+            self.following[slot as usize] = None;
         }
-        self.following.remove(&slot);
     }
 
     /// Lists a follower in the next round, and holds that round until its records are promised.
@@ -256,7 +259,7 @@ impl Fetchers {
     ) -> Option<(u32, FetchAction)> {
         let still_follows = |slot: &u32| {
             let partition = &partitions[*slot];
-            self.following.get(slot) == Some(&leader)
+            self.leader_of(*slot) == Some(leader)
                 && partition.is_open()
                 && partition.metadata.leader_epoch == part.leader_epoch
         };
@@ -296,18 +299,21 @@ impl Fetchers {
         let Some(until) = self.quota.exceeded_until(now.mono) else {
             return;
         };
-        for (&slot, leader) in &self.following {
-            if partitions.get(slot).is_some_and(is_throttled)
-                && let Some(fetcher) = self.by_leader.get_mut(leader)
-            {
+        for (slot, _) in partitions.iter().filter(|(_, it)| is_throttled(it)) {
+            if let Some(fetcher) = self.fetcher_of(slot) {
                 fetcher.delay(slot, until);
             }
         }
         self.on_timer(now, timers);
     }
 
+    fn leader_of(&self, slot: u32) -> Option<NodeId> {
+        *self.following.get(slot as usize)?
+    }
+
     fn fetcher_of(&mut self, slot: u32) -> Option<&mut Fetcher> {
-        self.by_leader.get_mut(self.following.get(&slot)?)
+        let leader = self.leader_of(slot)?;
+        self.by_leader.get_mut(&leader)
     }
 }
 

@@ -128,7 +128,7 @@ impl Log {
             ..Tail::empty(base)
         };
         self.writer.roll_wanted = false;
-        self.writer.unsynced.push_back(Unsynced {
+        self.writer.unsynced.push(Unsynced {
             file,
             to: Offset(base),
             reported: None,

@@ -18,10 +18,9 @@
 //! - Written before dirty: only written data is reported as dirty. A sync that starts after the
 //!   report therefore covers that data, regardless of which appends are undone later.
 
-use std::collections::VecDeque;
-
 use bytes::{Bytes, BytesMut};
 use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Offset, plant, sometimes};
+use smallvec::SmallVec;
 
 use crate::disk::DirectoryState;
 use crate::disk::ops::PendingOp;
@@ -57,7 +56,7 @@ pub(crate) struct Writer {
     /// Whether to roll the active segment without an append, so that it can be deleted.
     pub(crate) roll_wanted: bool,
     /// Files with writes that may not have been synced, oldest first.
-    pub(crate) unsynced: VecDeque<Unsynced>,
+    pub(crate) unsynced: SmallVec<[Unsynced; 1]>,
 }
 
 impl Default for Writer {
@@ -66,7 +65,7 @@ impl Default for Writer {
             step: WriteStep::Idle,
             stale_indexes: Vec::new(),
             roll_wanted: false,
-            unsynced: VecDeque::new(),
+            unsynced: SmallVec::new(),
         }
     }
 }
@@ -405,7 +404,7 @@ impl Log {
                 self.cache.push(batch, self.switch);
             }
         }
-        if let Some(last) = self.writer.unsynced.back_mut() {
+        if let Some(last) = self.writer.unsynced.last_mut() {
             last.to = self.written;
         }
         out.push(LogEvent::Written(self.written));
@@ -457,7 +456,8 @@ impl Log {
         // Only written data is reported as dirty.
         self.flushed = self.flushed.max(to.min(self.written));
         while self.writer.unsynced.len() > 1 && self.writer.unsynced[0].to <= self.flushed {
-            self.writer.unsynced.pop_front();
+            self.writer.unsynced.remove(0);
+            self.writer.unsynced.shrink_to_fit();
         }
     }
 }

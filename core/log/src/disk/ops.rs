@@ -5,9 +5,8 @@
 //!   once.
 //! - No leaks: a file that is abandoned while it is being opened is closed when the open completes.
 
-use std::collections::BTreeMap;
-
 use ottla_machine::{Dir, DiskOp, Emit, File, Offset, Owner};
+use smallvec::SmallVec;
 
 /// The purpose of an outstanding operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,8 +60,16 @@ pub(crate) enum PendingOp {
 pub(crate) struct Ops {
     owner: Owner,
     next_seq: u64,
-    /// The purpose of each operation, and the file that it opens, if any.
-    waiting: BTreeMap<u64, (PendingOp, Option<File>)>,
+    /// In no particular order. A busy log has a write and a preallocation.
+    waiting: SmallVec<[Outstanding; 2]>,
+}
+
+#[derive(Clone, Debug)]
+struct Outstanding {
+    seq: u64,
+    purpose: PendingOp,
+    /// The file that it opens, if any.
+    opens: Option<File>,
 }
 
 impl Ops {
@@ -70,7 +77,7 @@ impl Ops {
         Ops {
             owner,
             next_seq: 0,
-            waiting: BTreeMap::new(),
+            waiting: SmallVec::new(),
         }
     }
 
@@ -79,13 +86,17 @@ impl Ops {
     }
 
     /// Issues an operation.
-    pub(crate) fn issue(&mut self, waiting: PendingOp, op: DiskOp, fx: &mut impl Emit) {
+    pub(crate) fn issue(&mut self, purpose: PendingOp, op: DiskOp, fx: &mut impl Emit) {
         let seq = self.reserve(1);
         let opens = match &op {
             DiskOp::Open { file, .. } => Some(*file),
             _ => None,
         };
-        self.waiting.insert(seq, (waiting, opens));
+        self.waiting.push(Outstanding {
+            seq,
+            purpose,
+            opens,
+        });
         fx.disk(self.owner.op(seq), op);
     }
 
@@ -99,18 +110,23 @@ impl Ops {
 
     /// Removes an operation and returns its purpose, or `None` if it is unknown or already removed.
     pub(crate) fn take(&mut self, seq: u64) -> Option<PendingOp> {
-        self.waiting.remove(&seq).map(|(waiting, _)| waiting)
+        self.remove(seq).map(|it| it.purpose)
     }
 
     /// Stops tracking an operation. Returns `None` if it is unknown, and otherwise the file that it
     /// opens, if any.
     pub(crate) fn drop_one(&mut self, seq: u64) -> Option<Option<File>> {
-        self.waiting.remove(&seq).map(|(_, opens)| opens)
+        self.remove(seq).map(|it| it.opens)
+    }
+
+    fn remove(&mut self, seq: u64) -> Option<Outstanding> {
+        let at = self.waiting.iter().position(|it| it.seq == seq)?;
+        Some(self.waiting.swap_remove(at))
     }
 
     /// Whether the purpose of any outstanding operation matches `like`.
     pub(crate) fn any(&self, like: impl Fn(&PendingOp) -> bool) -> bool {
-        self.waiting.values().any(|(waiting, _)| like(waiting))
+        self.waiting.iter().any(|it| like(&it.purpose))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -121,7 +137,7 @@ impl Ops {
     pub(crate) fn forget_dropped(&mut self) -> bool {
         let before = self.waiting.len();
         self.waiting
-            .retain(|_, (waiting, _)| !matches!(waiting, PendingOp::Dropped(_)));
+            .retain(|it| !matches!(it.purpose, PendingOp::Dropped(_)));
         self.waiting.len() < before
     }
 
@@ -133,19 +149,23 @@ impl Ops {
     /// Like `clear`, for when the process keeps running: pending opens stay tracked, so that their
     /// files get closed.
     pub(crate) fn abandon(&mut self) {
-        self.waiting.retain(|_, (waiting, opens)| {
-            if let Some(file) = opens {
-                *waiting = PendingOp::Late(*file);
+        self.waiting.retain(|it| {
+            if let Some(file) = it.opens {
+                it.purpose = PendingOp::Late(file);
             }
-            opens.is_some()
+            it.opens.is_some()
         });
     }
 
     /// Tracks the pending open of a component that was abandoned, so that its file gets closed.
     pub(crate) fn wait_for(&mut self, late: Option<(u64, File)>) {
         if let Some((seq, file)) = late {
-            self.waiting
-                .insert(seq, (PendingOp::Late(file), Some(file)));
+            self.remove(seq);
+            self.waiting.push(Outstanding {
+                seq,
+                purpose: PendingOp::Late(file),
+                opens: Some(file),
+            });
         }
     }
 

@@ -304,7 +304,7 @@ impl Opening {
                 continue;
             };
             segment.allocated = segment.size;
-            self.log.writer.unsynced.push_back(Unsynced {
+            self.log.writer.unsynced.push(Unsynced {
                 file,
                 to: segment.end,
                 reported: None,

@@ -16,6 +16,9 @@ use ottla_machine::{File, Offset, Part, Parts, Switch};
 
 use crate::limits::{CACHE_BATCHES, CACHE_BYTES, PLACE_BYTES};
 
+/// The number of batches that a lookup checks from the end before it searches all of them.
+const NEWEST: usize = 4;
+
 /// The cached form of a batch's bytes.
 #[derive(Clone, Debug)]
 pub(crate) enum CachedBytes {
@@ -119,6 +122,11 @@ impl TailCache {
 
     /// The index of the batch that contains `offset`.
     fn find(&self, offset: Offset) -> Option<usize> {
+        // Most readers are near the end, and a binary search would miss the CPU cache at each step.
+        let mut newest = self.batches.iter().enumerate().rev().take(NEWEST);
+        if let Some((at, batch)) = newest.find(|(_, batch)| batch.base <= offset) {
+            return (offset < batch.next).then_some(at);
+        }
         if self.batches.front()?.base > offset {
             return None;
         }

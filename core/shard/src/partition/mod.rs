@@ -26,6 +26,7 @@ mod offsets;
 pub(crate) mod placement;
 pub(crate) mod read;
 mod role;
+mod slots_by_id;
 pub(crate) mod sync;
 mod table;
 pub(crate) mod truncation;

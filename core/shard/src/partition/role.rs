@@ -132,9 +132,14 @@ impl Partitions {
                 Isolation::ReadCommitted => answer.last_stable_offset,
                 Isolation::Replica(_) => answer.next,
             };
-            self[slot].watches.arm(key, read.isolation, seen);
-            // The appends of this turn may already exceed what the reader has seen.
-            self.mark_dirty(slot);
+            let partition = &mut self[slot];
+            partition.watches.arm(key, read.isolation, seen);
+            // Records that the reader has not seen may fire the watch, and those that are not
+            // promised need a sync now.
+            let is_quiet = |it: &Replica| seen.min(it.promised()) >= it.log().assigned();
+            if !partition.replica().is_some_and(is_quiet) {
+                self.mark_dirty(slot);
+            }
         }
     }
 }

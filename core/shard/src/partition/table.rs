@@ -1,6 +1,6 @@
 //! All replicas of a shard by slot, with the queues of those that have changed.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::{Index, IndexMut, Range};
 
 use ottla_machine::{Op, Owner};
@@ -8,6 +8,7 @@ use ottla_protocol::Uuid;
 use ottla_replica::Released;
 
 use super::Partition;
+use super::slots_by_id::SlotsById;
 use crate::operations::{OpKind, Operations};
 use crate::{LOGS, PartitionId};
 
@@ -27,7 +28,7 @@ pub(crate) struct Partitions {
     slots: Vec<PartitionSlot>,
     free: Vec<u32>,
     /// The replicas that are not leaving.
-    by_id: BTreeMap<PartitionId, u32>,
+    by_id: SlotsById,
     /// Slots that the next settle visits.
     dirty: VecDeque<u32>,
     /// Slots that the last settle visited.
@@ -71,7 +72,7 @@ impl Partitions {
         let partition = &mut self[slot];
         partition.leaving = true;
         let (id, traffic) = (partition.id, partition.traffic);
-        self.by_id.remove(&id);
+        self.by_id.remove(id);
         let sibling = self.slots_of_topic(id.topic_id).next();
         if let Some(sibling) = sibling {
             self[sibling].traffic.add(&traffic);
@@ -101,14 +102,11 @@ impl Partitions {
     }
 
     pub fn slot_of(&self, id: PartitionId) -> Option<u32> {
-        self.by_id.get(&id).copied()
+        self.by_id.get(id)
     }
 
     pub fn slots_of_topic(&self, topic_id: Uuid) -> impl Iterator<Item = u32> {
-        let id = |index| PartitionId { topic_id, index };
-        self.by_id
-            .range(id(0)..=id(i32::MAX))
-            .map(|(_, slot)| *slot)
+        self.by_id.of_topic(topic_id)
     }
 
     pub fn slots_where(&self, wanted: impl Fn(&Partition) -> bool) -> Vec<u32> {

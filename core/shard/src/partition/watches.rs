@@ -3,28 +3,48 @@
 //!
 //! A watch fires at most once. The next read with the same key rearms it.
 
-use std::collections::BTreeMap;
-
 use ottla_machine::Offset;
+use smallvec::SmallVec;
 
 use crate::{Isolation, WatchKey};
+
+/// The keys of watches that have fired.
+pub(crate) type Fired = SmallVec<[WatchKey; 3]>;
 
 /// The armed watches of one partition.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watches {
-    /// The end offset that each reader has seen.
-    armed: BTreeMap<WatchKey, (Isolation, Offset)>,
+    /// Sorted by key. Two followers and a consumer need no allocation.
+    armed: SmallVec<[Watch; 3]>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Watch {
+    key: WatchKey,
+    isolation: Isolation,
+    /// The end offset that the reader has seen.
+    seen: Offset,
 }
 
 impl Watches {
     /// The reader has seen everything below `seen` and waits for more.
     pub fn arm(&mut self, key: WatchKey, isolation: Isolation, seen: Offset) {
-        self.armed.insert(key, (isolation, seen));
+        let watch = Watch {
+            key,
+            isolation,
+            seen,
+        };
+        match self.armed.binary_search_by_key(&key, |it| it.key) {
+            Ok(at) => self.armed[at] = watch,
+            Err(at) => self.armed.insert(at, watch),
+        }
     }
 
     /// Cancels a watch.
     pub fn disarm(&mut self, key: WatchKey) {
-        self.armed.remove(&key);
+        if let Ok(at) = self.armed.binary_search_by_key(&key, |it| it.key) {
+            self.armed.remove(at);
+        }
     }
 
     /// Whether no watch is armed.
@@ -38,33 +58,31 @@ impl Watches {
         high_watermark: Offset,
         last_stable_offset: Offset,
         written: Offset,
-    ) -> Vec<WatchKey> {
-        let more = |(isolation, seen): &(Isolation, Offset)| match isolation {
-            Isolation::ReadUncommitted => high_watermark > *seen,
-            Isolation::ReadCommitted => last_stable_offset > *seen,
-            Isolation::Replica(_) => written > *seen,
-        };
-        let fired: Vec<WatchKey> = (self.armed.iter())
-            .filter(|(_, armed)| more(armed))
-            .map(|(key, _)| *key)
-            .collect();
-        for key in &fired {
-            self.armed.remove(key);
-        }
-        fired
+    ) -> Fired {
+        self.take(|watch| match watch.isolation {
+            Isolation::ReadUncommitted => high_watermark > watch.seen,
+            Isolation::ReadCommitted => last_stable_offset > watch.seen,
+            Isolation::Replica(_) => written > watch.seen,
+        })
     }
 
     /// Takes the watches of followers.
-    pub fn take_followers(&mut self) -> impl Iterator<Item = WatchKey> {
-        let replicates = |_: &WatchKey, (isolation, _): &mut (Isolation, Offset)| {
-            matches!(isolation, Isolation::Replica(_))
-        };
-        self.armed.extract_if(.., replicates).map(|(key, _)| key)
+    pub fn take_followers(&mut self) -> Fired {
+        self.take(|watch| matches!(watch.isolation, Isolation::Replica(_)))
     }
 
     /// Takes all watches, after the partition's state has changed.
-    pub fn take_all(&mut self) -> Vec<WatchKey> {
-        std::mem::take(&mut self.armed).into_keys().collect()
+    pub fn take_all(&mut self) -> Fired {
+        self.take(|_| true)
+    }
+
+    fn take(&mut self, fires: impl Fn(&Watch) -> bool) -> Fired {
+        let fired = self.armed.iter().filter(|watch| fires(watch));
+        let fired: Fired = fired.map(|watch| watch.key).collect();
+        if !fired.is_empty() {
+            self.armed.retain(|watch| !fires(watch));
+        }
+        fired
     }
 }
 
@@ -85,17 +103,17 @@ mod tests {
         watches.arm(key(3), Isolation::ReadUncommitted, Offset(9));
         watches.arm(key(4), Isolation::ReadUncommitted, Offset(5));
         watches.disarm(key(4));
-        assert_eq!(watches.take_fired(Offset(5), Offset(5), Offset(5)), []);
+        assert_eq!(watches.take_fired(Offset(5), Offset(5), Offset(5))[..], []);
         assert_eq!(
-            watches.take_fired(Offset(7), Offset(5), Offset(7)),
+            watches.take_fired(Offset(7), Offset(5), Offset(7))[..],
             [key(1)]
         );
-        assert_eq!(watches.take_fired(Offset(7), Offset(5), Offset(7)), []);
+        assert_eq!(watches.take_fired(Offset(7), Offset(5), Offset(7))[..], []);
         assert_eq!(
-            watches.take_fired(Offset(7), Offset(6), Offset(7)),
+            watches.take_fired(Offset(7), Offset(6), Offset(7))[..],
             [key(2)]
         );
-        assert_eq!(watches.take_all(), [key(3)]);
+        assert_eq!(watches.take_all()[..], [key(3)]);
         assert!(watches.is_empty());
     }
 }

@@ -261,7 +261,8 @@ impl Shard {
         is_over: impl Fn(Wait) -> bool,
         fx: &mut ShardEffects,
     ) {
-        let Some(partition) = self.partitions.get_mut(slot) else {
+        let partition = self.partitions.get_mut(slot);
+        let Some(partition) = partition.filter(|it| !it.parked.is_empty()) else {
             return;
         };
         let ready = partition.parked.extract_if(.., |(wait, _)| is_over(*wait));

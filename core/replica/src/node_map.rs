@@ -1,0 +1,79 @@
+//! A map with one entry per replica of a partition. Three entries need no allocation, so the leader
+//! reads them from its own memory for every batch and fetch.
+//!
+//! Invariants
+//! - The entries are sorted by node, and no node occurs twice.
+
+use ottla_machine::NodeId;
+use smallvec::SmallVec;
+
+/// Values by node, in ascending order of the nodes.
+#[derive(Clone, Debug)]
+pub(crate) struct NodeMap<V>(SmallVec<[(NodeId, V); 3]>);
+
+impl<V> Default for NodeMap<V> {
+    fn default() -> NodeMap<V> {
+        NodeMap(SmallVec::new())
+    }
+}
+
+impl<V> FromIterator<(NodeId, V)> for NodeMap<V> {
+    fn from_iter<I: IntoIterator<Item = (NodeId, V)>>(entries: I) -> NodeMap<V> {
+        let mut map = NodeMap::default();
+        for (node, value) in entries {
+            map.insert(node, value);
+        }
+        map
+    }
+}
+
+impl<V> NodeMap<V> {
+    fn search(&self, node: NodeId) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&node, |(node, _)| *node)
+    }
+
+    pub fn contains(&self, node: NodeId) -> bool {
+        self.search(node).is_ok()
+    }
+
+    pub fn get(&self, node: NodeId) -> Option<&V> {
+        self.search(node).ok().map(|at| &self.0[at].1)
+    }
+
+    pub fn get_mut(&mut self, node: NodeId) -> Option<&mut V> {
+        self.search(node).ok().map(|at| &mut self.0[at].1)
+    }
+
+    pub fn get_or_insert(&mut self, node: NodeId, value: V) -> &mut V {
+        let at = self.search(node).unwrap_or_else(|at| {
+            self.0.insert(at, (node, value));
+            at
+        });
+        &mut self.0[at].1
+    }
+
+    pub fn insert(&mut self, node: NodeId, value: V) {
+        self.remove(node);
+        self.get_or_insert(node, value);
+    }
+
+    pub fn remove(&mut self, node: NodeId) {
+        self.retain(|other| other != node);
+    }
+
+    pub fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {
+        self.0.retain(|(node, _)| keep(*node));
+    }
+
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.0.iter().map(|(node, _)| *node)
+    }
+
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.0.iter().map(|(_, value)| value)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
