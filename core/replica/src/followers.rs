@@ -90,14 +90,9 @@ impl Followers {
         follower.map_or(Offset(-1), |follower| follower.log_start)
     }
 
-    /// Forgets followers outside `isr`. Their promises count again after their next fetch.
-    pub fn retain(&mut self, isr: &[NodeId]) {
-        self.known.retain(|node| isr.contains(&node));
-    }
-
-    /// Forgets a follower.
-    pub fn forget(&mut self, node: NodeId) {
-        self.known.remove(node);
+    /// Forgets the followers that `keep` rejects. Their promises count again after their next fetch.
+    pub fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {
+        self.known.retain(keep);
     }
 
     /// The follower with its last seen broker epoch.

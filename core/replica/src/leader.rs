@@ -121,7 +121,7 @@ impl Leader {
             (self.proposed, self.accepted) = (None, false);
             // A removed member may be dead, and a proposal that includes it would be rejected and
             // keep others out. Or its replica was lost, and the replacement has promised nothing.
-            self.followers.retain(&term.isr);
+            self.followers.retain(|node| term.isr.contains(&node));
         }
         self.term = term;
         self.update_maximal_isr();
@@ -176,14 +176,13 @@ impl Leader {
         self.joining.values().map(|(_, until)| *until).max()
     }
 
-    /// Stops tracking a non-member whose broker is fenced or shutting down. The controller would
-    /// reject any proposal that includes it, which would keep other replicas out too. An ISR member
-    /// stays until the controller removes it.
-    pub fn forget_non_member(&mut self, node: NodeId) {
-        if !self.promised.contains(node) {
-            self.followers.forget(node);
-            self.joining.remove(&node);
-        }
+    /// Stops tracking the non-members whose brokers are fenced or shutting down. The controller
+    /// would reject any proposal that includes one, which would keep other replicas out too. An ISR
+    /// member stays until the controller removes it.
+    pub fn forget_non_members(&mut self, is_inactive: impl Fn(NodeId) -> bool) {
+        let stays = |node| self.promised.contains(node) || !is_inactive(node);
+        self.followers.retain(stays);
+        self.joining.retain(|node, _| stays(*node));
     }
 
     /// Stops waiting for joining replicas whose next fetch is overdue.

@@ -53,12 +53,10 @@ impl<V> NodeMap<V> {
     }
 
     pub fn insert(&mut self, node: NodeId, value: V) {
-        self.remove(node);
-        self.get_or_insert(node, value);
-    }
-
-    pub fn remove(&mut self, node: NodeId) {
-        self.retain(|other| other != node);
+        match self.search(node) {
+            Ok(at) => self.0[at].1 = value,
+            Err(at) => self.0.insert(at, (node, value)),
+        }
     }
 
     pub fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {

@@ -239,7 +239,18 @@ impl IsrTracker {
     }
 }
 
-/// Records a follower's fetch offset and log start offset. Returns whether the fetch counts.
+/// The effect of a follower's fetch on the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FetchEffect {
+    /// The fetch does not count.
+    Ignored,
+    /// It is recorded, and the high watermark stays where it is.
+    Recorded,
+    /// It is recorded, and the high watermark has advanced or may advance.
+    Progress,
+}
+
+/// Records a follower's fetch offset and log start offset.
 pub(crate) fn record_fetch(
     now: Now,
     partition: &mut Partition,
@@ -247,30 +258,31 @@ pub(crate) fn record_fetch(
     read: &Read,
     image: Option<&Image>,
     fx: &ShardEffects,
-) -> bool {
-    let metadata = partition.metadata.clone();
+) -> FetchEffect {
     let Some(replica) = partition.replica_mut() else {
-        return false;
+        return FetchEffect::Ignored;
     };
     let counts = is_consistent(replica, read);
     plant!(fx, "diverged-fetch-counted" => let counts = true);
     if replica.log().phase() != LogPhase::Open || !counts {
-        return false;
+        return FetchEffect::Ignored;
     }
+    let before = replica.high_watermark();
     replica.on_fetch(now, follower, read.from);
-    if let Some(leader) = replica.leader_mut() {
-        // A broker that is fenced or shutting down cannot join the ISR.
-        let is_inactive = |node: &&NodeId| {
-            image
-                .and_then(|it| it.broker(**node))
-                .is_some_and(|it| !it.is_active())
-        };
-        for node in metadata.replicas.iter().filter(is_inactive) {
-            leader.forget_non_member(*node);
-        }
-        leader.on_log_start(follower.node, read.log_start);
-    }
-    true
+    let Some(leader) = replica.leader_mut() else {
+        return FetchEffect::Recorded;
+    };
+    // Forgetting a joining replica may release the high watermark.
+    let effect = match leader.high_watermark() > before || leader.waits_until().is_some() {
+        true => FetchEffect::Progress,
+        false => FetchEffect::Recorded,
+    };
+    leader.forget_non_members(|node| {
+        let broker = image.and_then(|it| it.broker(node));
+        broker.is_some_and(|it| !it.is_active())
+    });
+    leader.on_log_start(follower.node, read.log_start);
+    effect
 }
 
 fn is_member(leader: &Leader, node: NodeId) -> bool {

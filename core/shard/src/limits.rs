@@ -41,8 +41,9 @@ pub const BLOCK_BYTES: Limit = Limit::new("bytes of blocks", 16 << 20, 1 << 20);
 /// The total size of the tail caches: the full tails of the 512 most recently written logs.
 pub const TAIL_BYTES: Limit = Limit::new("bytes of all tails", 64 << 20, 1);
 
-/// The resolution of a tail cache's age, in appends to any log.
-pub const AGE_STEP: u64 = 64;
+/// The resolution of a tail cache's age, in appends to any log. With fewer busy logs than this,
+/// most appends leave the order of the caches alone.
+pub const AGE_STEP: u64 = 4096;
 
 /// The dirty partitions per settle: half of a step's budget. The next settle follows immediately.
 pub const VISITS: Limit = Limit::new("replicas visited", STEP_PARTITIONS / 2, 1);

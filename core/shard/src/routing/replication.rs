@@ -5,6 +5,7 @@ use ottla_machine::{LeaderEpoch, NodeId, Now};
 use ottla_replica::{Leader, Replica};
 
 use crate::fetchers::FetchAction;
+use crate::isr::FetchEffect;
 use crate::partition::{Partition, Wait};
 use crate::{Fetched, Follower, IsrOutcome, PartitionId, Read, Shard, ShardEffects, isr};
 
@@ -70,12 +71,16 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         let partition = &mut self.partitions[slot];
-        if isr::record_fetch(now, partition, follower, read, self.metadata.image(), fx) {
-            self.isr
-                .maybe_expand(now, slot, partition, follower.node, &mut self.timers, fx);
-            self.partitions.mark_dirty(slot);
-            self.retry_deletions(now, slot, fx);
+        let effect = isr::record_fetch(now, partition, follower, read, self.metadata.image(), fx);
+        if effect == FetchEffect::Ignored {
+            return;
         }
+        self.isr
+            .maybe_expand(now, slot, partition, follower.node, &mut self.timers, fx);
+        if effect == FetchEffect::Progress {
+            self.partitions.mark_dirty(slot);
+        }
+        self.retry_deletions(now, slot, fx);
     }
 
     pub(crate) fn on_isr_outcome(
@@ -100,7 +105,8 @@ impl Shard {
 
     /// Retries DeleteRecords requests after a follower's log start offset or the ISR has changed.
     pub(super) fn retry_deletions(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
-        let replica = self.partitions.get(slot).and_then(Partition::replica);
+        let partition = self.partitions.get(slot).filter(|it| !it.parked.is_empty());
+        let replica = partition.and_then(Partition::replica);
         let low = replica.and_then(Replica::leader).map(Leader::low_watermark);
         let is_deleted = |wait| matches!(wait, Wait::Deleted(to) if low >= Some(to));
         self.retry_parked(now, slot, is_deleted, fx);
