@@ -48,6 +48,8 @@ pub struct LogConfig {
     /// Whether `produce.batch.validation` is `strict`, in which case every compressed batch is
     /// decompressed and validated.
     pub strict_validation: bool,
+    /// Whether large batches are validated in jobs, because the node has CPUs to spare.
+    pub validates_in_jobs: bool,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
     /// Internal, set for the metadata log of a single-node quorum: each run of the process starts
@@ -96,6 +98,7 @@ impl Default for LogConfig {
             timestamp_after_max_ms: 3_600_000,
             compression: None,
             strict_validation: false,
+            validates_in_jobs: false,
             producer_id_expiration_ms: 86_400_000,
             one_epoch_per_run: false,
             owner_checks_end: false,

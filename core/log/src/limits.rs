@@ -39,9 +39,17 @@ pub const CACHE_BYTES: Limit = Limit::new("bytes of a tail", 128 << 10, 1);
 pub const CACHE_BATCHES: Limit = Limit::new("batches of a tail", 16 << 10, 1);
 
 /// Batches of at least this size are not cached in memory after they are written. In measurements,
-/// sending one from the page cache costs half as much as sending it from memory. It also lets the
-/// receive buffer be reused while it is still in the CPU cache.
-pub const LARGE_BATCH: Limit = Limit::new("a large batch", 16 << 10, 1);
+/// sending from the page cache costs the same as sending from memory at 4 KiB, and a third less at
+/// 16 KiB. It also saves a copy, and lets the receive buffer be reused while it is still in the CPU
+/// cache. The limit includes the Java producer's full batches, which are just below 16 KiB.
+pub const LARGE_BATCH: Limit = Limit::new("a large batch", 8 << 10, 1);
+
+/// The validation work, in checksummed bytes, from which a job is cheaper for the broker thread
+/// than the work itself. Checksumming this much takes about as long as waking a thread.
+pub const JOB_BYTES: usize = 96 << 10;
+
+/// Parsing a record takes about as long as checksumming this many bytes.
+pub const RECORD_COST_BYTES: usize = 200;
 
 /// The memory charged for caching only the file position of a batch.
 pub const PLACE_BYTES: usize = 128;

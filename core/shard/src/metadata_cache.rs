@@ -39,6 +39,7 @@ impl Default for MetadataCache {
             node: NodeSettings {
                 id: NodeId(-1),
                 strict_validation: false,
+                validates_in_jobs: false,
                 producer_id_expiration_ms: 0,
             },
             statics: StaticConfig::new(),
@@ -56,6 +57,7 @@ impl MetadataCache {
         self.node = NodeSettings {
             id: start.node,
             strict_validation: start.strict_validation,
+            validates_in_jobs: self.statics.integer("num.io.threads") > 1,
             producer_id_expiration_ms: start.producer_id_expiration_ms,
         };
     }

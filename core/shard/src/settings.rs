@@ -27,6 +27,8 @@ pub(crate) fn has_coordinator(topic: &str) -> bool {
 pub(crate) struct NodeSettings {
     pub id: NodeId,
     pub strict_validation: bool,
+    /// Whether `num.io.threads` is above 1. Otherwise jobs compete with the broker thread for a CPU.
+    pub validates_in_jobs: bool,
     pub producer_id_expiration_ms: i64,
 }
 
@@ -111,6 +113,7 @@ impl TopicSettings {
             timestamp_after_max_ms: topic.timestamp_after_max_ms,
             compression: compression(&topic),
             strict_validation: node.strict_validation,
+            validates_in_jobs: node.validates_in_jobs,
             producer_id_expiration_ms: node.producer_id_expiration_ms,
             one_epoch_per_run: false,
             owner_checks_end: false,

@@ -25,16 +25,20 @@ use ottla_record::{
     clear_timestamp_type_bit, recompress, restamp_append_time, set_max_timestamp,
 };
 
-use crate::limits::{BATCH_BYTES, RECORD_ERRORS, TRUSTED_TIMESTAMP_MS, decompression_limit};
+use crate::limits::{
+    BATCH_BYTES, JOB_BYTES, RECORD_COST_BYTES, RECORD_ERRORS, TRUSTED_TIMESTAMP_MS,
+    decompression_limit,
+};
 use crate::{AppendRejection, LogConfig, Origin, Ready, RejectionKind};
 
-/// Whether validation needs decompression or compression, and must therefore run in a job.
+/// Whether validation runs in a job: it needs decompression or compression, or the batch is large.
 pub(crate) fn needs_job(config: &LogConfig, now: WallMs, records: &[u8], origin: Origin) -> bool {
     let Ok(header) = Header::parse(records) else {
         return false;
     };
     match (header.compression(), origin) {
         (Err(_), _) | (_, Origin::Node) => false,
+        (Ok(codec), _) if config.validates_in_jobs && cost(&header, codec) >= JOB_BYTES => true,
         (Ok(Compression::None), _) => needs_recompression(config, Compression::None),
         (Ok(codec), Origin::Client { .. }) => {
             needs_records(config)
@@ -42,6 +46,17 @@ pub(crate) fn needs_job(config: &LogConfig, now: WallMs, records: &[u8], origin:
                 || !times_fit(config, now, &header)
         }
     }
+}
+
+/// The work of validating a batch without decompressing it, in checksummed bytes.
+fn cost(header: &Header, codec: Compression) -> usize {
+    let parsed = match codec {
+        Compression::None => usize::try_from(header.records_count).unwrap_or(0),
+        _ => 0,
+    };
+    header
+        .size()
+        .saturating_add(parsed.saturating_mul(RECORD_COST_BYTES))
 }
 
 /// Whether the topic requires a codec other than `codec`.

@@ -153,8 +153,8 @@ fn small_and_pinning_batches_are_copied_and_large_ones_are_not_cached() {
     for (len, pins) in [
         (100, 100),
         (100, 1 << 20),
-        (10_000, 12_000),
-        (10_000, 1 << 20),
+        (6_000, 12_000),
+        (6_000, 1 << 20),
         (50_000, 60_000),
         (50_000, 1 << 20),
     ] {
@@ -172,7 +172,7 @@ fn small_and_pinning_batches_are_copied_and_large_ones_are_not_cached() {
         world.run();
     }
     let small = plain(1, 100, 0).len();
-    let middle = plain(1, 10_000, 0).len();
+    let middle = plain(1, 6_000, 0).len();
     assert_eq!(
         world.log.cached_bytes(),
         small * 2 + 12_000 + middle + 2 * PLACE_BYTES

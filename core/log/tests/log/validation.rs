@@ -384,3 +384,22 @@ fn validation_never_panics_on_client_input() {
         let _ = validated(LogConfig::default(), batch[..at].to_vec(), false);
     }
 }
+
+#[test]
+fn only_large_batches_are_validated_in_jobs_and_only_if_configured() {
+    let is_job = |validates_in_jobs, count, len| {
+        let world = World::new(LogConfig {
+            validates_in_jobs,
+            ..LogConfig::default()
+        });
+        let origin = Origin::Client {
+            transactional: false,
+        };
+        let prepared = world
+            .log
+            .prepare(world.now, plain(count, len, 999_000), 0, origin);
+        matches!(prepared.expect("valid"), Prepared::Job(_))
+    };
+    assert!(is_job(true, 128, 1024) && is_job(true, 1000, 10));
+    assert!(!is_job(true, 15, 1024) && !is_job(false, 128, 1024));
+}
