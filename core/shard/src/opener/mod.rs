@@ -37,8 +37,8 @@ pub(crate) struct Opener {
     duplicates: BTreeMap<Name, Vec<usize>>,
     /// The slot that owns each directory name.
     owners: BTreeMap<Name, u32>,
-    /// The slot that waits for each directory name.
-    successors: BTreeMap<Name, u32>,
+    /// The slots that wait for the owner of each name. Some may have been freed since.
+    successors: BTreeMap<Name, Vec<u32>>,
     /// Slots that wait for a save of the checkpoints to free their name.
     unsaved: BTreeSet<u32>,
     urgent: VecDeque<u32>,

@@ -28,11 +28,9 @@ impl Opener {
 
     /// The unopened directories in order, each with whether a replica has or wants its name.
     pub fn unopened(&self, from: Bound<Name>) -> impl Iterator<Item = (&Name, bool)> {
-        let is_claimed =
-            |name| self.owners.contains_key(name) || self.successors.contains_key(name);
         self.found
             .range((from, Bound::Unbounded))
-            .map(move |(name, _)| (name, is_claimed(name)))
+            .map(|(name, _)| (name, self.owners.contains_key(name)))
     }
 
     pub fn owner_of(&self, name: &Name) -> Option<u32> {
@@ -85,7 +83,7 @@ impl Opener {
         };
         let (name, key) = (partition.dir_name.clone(), partition.key());
         if self.owner_of(&name).is_some_and(|owner| owner != slot) {
-            self.successors.insert(name, slot);
+            self.successors.entry(name).or_default().push(slot);
             return;
         }
         let exists = self.found.contains_key(&name);
@@ -96,7 +94,6 @@ impl Opener {
             self.unsaved.insert(slot);
             return dirs.request_checkpoint();
         }
-        self.successors.remove(&name);
         self.owners.insert(name, slot);
         // A moved replica has no leader until its directory is reported, a replicated one may have
         // to catch up, and a coordinator may have to complete open transactions.
@@ -155,9 +152,6 @@ impl Opener {
     ) {
         self.finish_opening(partition);
         self.disk_full.remove(&slot);
-        if self.successors.get(&partition.dir_name) == Some(&slot) {
-            self.successors.remove(&partition.dir_name);
-        }
         self.release_name(slot, &partition.dir_name, partitions, dirs);
     }
 
@@ -170,7 +164,7 @@ impl Opener {
     ) {
         if self.owner_of(name) == Some(slot) {
             self.owners.remove(name);
-            if let Some(successor) = self.successors.remove(name) {
+            for successor in self.successors.remove(name).unwrap_or_default() {
                 self.claim_name(successor, partitions, dirs);
             }
         }
