@@ -655,6 +655,8 @@ fn reopened_log_is_not_compacted_below_an_uncommitted_marker() {
         transactional(1, 1, 1, &["a"]),
     ];
     let mut disk = empty();
+    let metadata = b"version: 0\ntopic_id: CQkJCQkJCQkJCQkJCQkJCQ";
+    put(&mut disk, "t-0/partition.metadata", metadata);
     put(&mut disk, "t-0/00000000000000000000.log", &records.concat());
     put(
         &mut disk,
