@@ -318,6 +318,9 @@ impl World {
         let disk = Disk::over(media);
         let name = &self.names[&sent.partition.topic_id.0[0]];
         let dir = format!("{name}-{}", sent.partition.index);
+        if is_journaled(&disk, &dir, &sent.value) {
+            return true;
+        }
         let second = format!("{SECOND_PATH}/{dir}");
         // While one directory replaces another, a name may be missing. The other directory is
         // complete then.
@@ -661,4 +664,16 @@ pub fn recovery_points(disk: &Disk) -> Option<Vec<(String, i32, i64)>> {
     points.remove(&(METADATA_TOPIC.to_owned(), 0))?;
     let each = |((topic, index), offset)| (topic, index, offset);
     Some(points.into_iter().map(each).collect())
+}
+
+/// Whether a journal file names the partition directory `dir` and has a record with this value.
+fn is_journaled(disk: &Disk, dir: &str, value: &str) -> bool {
+    use ottla_journal::format::{DIRECTORY, FILES};
+    let journals = [DIRECTORY.to_owned(), format!("{SECOND_PATH}/{DIRECTORY}")];
+    let paths = journals
+        .iter()
+        .flat_map(|journal| FILES.map(|file| format!("{journal}/{file}")));
+    paths.filter_map(|path| disk.bytes(&path)).any(|bytes| {
+        contains(&bytes, format!("{dir}/").as_bytes()) && contains(&bytes, value.as_bytes())
+    })
 }
