@@ -77,7 +77,7 @@ impl Log {
         place: Place,
         config: Arc<LogConfig>,
         start: Start,
-        _now: Now,
+        now: Now,
         fx: &mut impl Emit,
     ) -> Log {
         let mut names = place.names;
@@ -94,6 +94,7 @@ impl Log {
                 name: place.dir_name,
                 dir,
                 topic_id: place.topic_id,
+                opened_ms: now.wall.0,
                 state: DirectoryState::Absent,
             },
             segments: BTreeMap::new(),

@@ -130,10 +130,11 @@ impl Log {
 
     /// The directory's name during deletion. The topic ID keeps it unique if the topic is
     /// recreated. The owner does if the replica is assigned and removed again before the earlier
-    /// removal has finished.
+    /// removal has finished, and the time does if an earlier process left that removal unfinished.
     fn deleted_name(&self) -> Name {
         let owner = self.ops.owner();
-        let salt = u128::from(owner.generation) << 32 | u128::from(owner.slot);
+        let time = u128::from(self.directory.opened_ms.unsigned_abs());
+        let salt = time << 64 | u128::from(owner.generation) << 32 | u128::from(owner.slot);
         let id = u128::from_be_bytes(self.directory.topic_id) ^ salt;
         aside_name(&self.directory.name, &id.to_be_bytes(), "delete")
     }

@@ -18,6 +18,8 @@ pub(crate) struct Directory {
     pub(crate) dir: Dir,
     /// The topic ID to write to `partition.metadata`.
     pub(crate) topic_id: [u8; 16],
+    /// The wall clock when the log was opened, in milliseconds.
+    pub(crate) opened_ms: i64,
     pub(crate) state: DirectoryState,
 }
 

@@ -675,3 +675,25 @@ fn open_transactions_are_logged_once_after_startup() {
         "{told:?}"
     );
 }
+
+/// A crash may leave the `-delete` directory behind, and the next process reuses the slot.
+#[test]
+fn later_process_deletes_a_replica_under_another_name() {
+    let deleted_name = |start_ms| {
+        let mut world = World::new(Setting::clean(1));
+        world.now = crate::world::at(start_ms);
+        world.cluster.topic("t", 1, 1);
+        let mut world = world.up();
+        world.produce(1, 0, -1, "a");
+        world.run();
+        world.cluster.remove(1);
+        world.follow();
+        world.settle();
+        let name = world.issued().find_map(|op| match op {
+            ottla_machine::DiskOp::Rename { to: (_, name), .. } => Some(name.clone()),
+            _ => None,
+        });
+        name.expect("the directory is renamed")
+    };
+    assert_ne!(deleted_name(1_000), deleted_name(2_000));
+}
