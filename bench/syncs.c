@@ -11,9 +11,10 @@
 // together. A round's latency starts when the round was due.
 //
 // The output is a Markdown table. "Process" is the CPU time of this program's threads, including
-// io_uring's workers. "Machine" is all busy time of the machine, which adds the kernel's writeback
+// io_uring's workers. "Machine" is the CPU time of all processes, which adds the kernel's writeback
 // and journal threads, and any other program.
 #define _GNU_SOURCE
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/io_uring.h>
@@ -30,7 +31,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { RECORD = 1024, APPENDS_PER_ROUND = 50, THREADS = 8, MAX_FILES = 4096, JOURNAL_BYTES = 64 << 20 };
+enum { RECORD = 1024, APPENDS_PER_ROUND = 50, THREADS = 8, MAX_FILES = 4096, JOURNAL_BYTES = 64 << 20, PID_LIMIT = 1 << 22 };
 static const double ROUND_SECONDS = 0.005;
 
 // The files of the current measurement. `dirty` lists those with appends that are not durable yet.
@@ -48,18 +49,28 @@ static long check(long result, const char *call) {
 #define CHECK(call) check(call, #call)
 
 static double seconds(clockid_t clock) {
-    struct timespec now;
+    struct timespec now = {0};
     clock_gettime(clock, &now);
     return now.tv_sec + now.tv_nsec / 1e9;
 }
 
-// The kernel measures idle time exactly, but only samples busy time.
+// The CPU time of all processes and kernel threads since the previous call. /proc/stat is too coarse
+// in a virtual machine.
 static double machine_seconds(void) {
-    double idle, waiting, stolen;
-    FILE *stat = fopen("/proc/stat", "r");
-    if (!stat || fscanf(stat, "cpu %*f %*f %*f %lf %lf %*f %*f %lf", &idle, &waiting, &stolen) != 3) check(-1, "reading /proc/stat");
-    fclose(stat);
-    return seconds(CLOCK_MONOTONIC) * sysconf(_SC_NPROCESSORS_ONLN) - (idle + waiting + stolen) / sysconf(_SC_CLK_TCK);
+    static double previous[PID_LIMIT];
+    double sum = 0;
+    DIR *processes = opendir("/proc");
+    if (!processes) check(-1, "opening /proc");
+    for (struct dirent *entry; (entry = readdir(processes));) {
+        clockid_t clock;
+        int pid = atoi(entry->d_name);
+        if (!pid || clock_getcpuclockid(pid, &clock)) continue;
+        double now = seconds(clock);
+        if (now > previous[pid]) sum += now - previous[pid];
+        previous[pid] = now;
+    }
+    closedir(processes);
+    return sum;
 }
 
 static void write_all(int file, const char *bytes, size_t length, off_t position) {
@@ -224,13 +235,14 @@ static void measure(const struct method *method, int count, long rounds) {
     journal_position = half < JOURNAL_BYTES ? JOURNAL_BYTES - half : 0;
     sync_file_system();
 
-    double process = seconds(CLOCK_PROCESS_CPUTIME_ID), machine = machine_seconds();
+    machine_seconds();
+    double process = seconds(CLOCK_PROCESS_CPUTIME_ID);
     run(method, count, rounds, latencies);
     process = seconds(CLOCK_PROCESS_CPUTIME_ID) - process;
-    machine = machine_seconds() - machine;
+    double machine = machine_seconds();
 
     qsort(latencies, rounds, sizeof *latencies, ascending);
-    printf("| %d | %s | %.2f | %.2f | %.1f | %.0f |\n", count, method->name, latencies[rounds / 2], latencies[rounds * 99 / 100],
+    printf("| %d | %s | %.2f | %.2f | %.1f | %.1f |\n", count, method->name, latencies[rounds / 2], latencies[rounds * 99 / 100],
            process / appends * 1e6, machine / appends * 1e6);
     fflush(stdout);
     for (int n = 0; n < count; n++) CHECK(close(files[n]));

@@ -42,7 +42,7 @@ TYPICAL_PARTITIONS = 100
 # The JIT compiles a method after a number of calls, so the warm-up includes many small requests.
 WARM_UP = (Shape(rate=RATE, linger_ms=0, lead_in=0), Shape(lead_in=0), Shape(rate=RATE, lead_in=0))
 WARM_UP_RUN_SECONDS = 5
-# Ottla's warm-up only serves the generator's JVM.
+# Ottla's warm-up only serves the generator's JVM, so it is short if Kafka's came before it.
 GENERATOR_WARM_UP_SECONDS = 9
 # By default, Kafka removes a deleted topic's files a minute later, which would disturb another run.
 PROMPT_DELETION = {"log.segment.delete.delay.ms": "500", "log.initial.task.delay.ms": "500"}
@@ -57,7 +57,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         "--rate; wide: one record to each of --wide partitions on three nodes, before and after a kill (default: all)"))
     group.add_argument("--seconds", type=float, help="measured time of each run (default 10; 2 with --syncs)")
     group.add_argument("--rate", type=int, default=RATE, help=f"records per second of the fixed rate (default {RATE})")
-    group.add_argument("--warm-up", type=float, default=75, metavar="SECONDS", help="load on Kafka before the first measured run (default 75)")
+    group.add_argument("--warm-up", type=float, default=75, metavar="SECONDS", help="load that warms up the JVMs before the first measured run (default 75)")
     group.add_argument("--wide", type=int, default=10_000, metavar="N", help="partitions of the wide cell (default 10000)")
     group.add_argument("--wide-kafka", action="store_true", help="run the wide cell on Kafka too (takes minutes)")
     group.add_argument("--set", type=setting, action="append", default=[], metavar="KEY=VALUE", help="a setting for Ottla; may be repeated")
@@ -147,7 +147,7 @@ class Matrix:
                 if options.beside_kafka:
                     self.kafka = stack.enter_context(self.start(KAFKA))
                     self.warm_up(KAFKA, options.warm_up)
-                self.warm_up(self.label, min(options.warm_up, GENERATOR_WARM_UP_SECONDS))
+                self.warm_up(self.label, min(options.warm_up, GENERATOR_WARM_UP_SECONDS) if self.kafka else options.warm_up)
                 for _ in self.rounds():
                     for partitions, broker in itertools.product(options.counts, [self.label, KAFKA] if self.kafka else [self.label]):
                         self.turn(broker, partitions)

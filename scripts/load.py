@@ -3,7 +3,7 @@
 In: running brokers and a topic. Out: the measurements of one run, by name.
 
 CPU time per GB counts the record values that were acknowledged between the generator's two marks.
-"Machine" CPU time is all busy time of the machine, minus the generator, this script and any
+"Machine" CPU time is that of all processes, minus the generator, this script and any
 brokers that are not being measured. It adds the kernel's writeback and journal threads to the
 brokers' own time, and is only meaningful on a quiet machine. Writeback after the second mark is
 not counted, which favors a broker that does not sync. Both CPU times exclude Kafka's JIT compiler
@@ -93,8 +93,12 @@ class Sample:
         self.mark = mark
         self.time = time.monotonic()
         self.brokers = {pid: cpu_seconds(pid) for pid in brokers}
-        self.others = sum(map(cpu_seconds, (generator, os.getpid(), *bystanders)))
-        # The kernel measures idle time exactly, but only samples busy time.
+        self.machine = {}
+        for pid in {int(name) for name in os.listdir("/proc") if name.isdigit()} - {generator, os.getpid(), *bystanders}:
+            # A process may exit at any time.
+            with contextlib.suppress(OSError):
+                self.machine[pid] = cpu_seconds(pid)
+        # In a virtual machine, /proc/stat is only exact enough to detect saturation.
         ticks = Path("/proc/stat").read_text().split(maxsplit=9)
         self.idle, self.stolen = (int(ticks[4]) + int(ticks[5])) / os.sysconf("SC_CLK_TCK"), int(ticks[8]) / os.sysconf("SC_CLK_TCK")
         self.threads = threads_of((*brokers, generator))
@@ -135,7 +139,7 @@ def between(before: Sample, after: Sample) -> dict[str, Any]:
         "records_per_second": marked["acknowledged"] / marked["seconds"],
         "consumed_per_second": marked["consumed"] / marked["seconds"],
         "cpu_per_gb": (cpu - jit) / gigabytes,
-        "machine_cpu_per_gb": (busy - jit - (after.others - before.others)) / gigabytes,
+        "machine_cpu_per_gb": (sum(now - before.machine.get(pid, 0) for pid, now in after.machine.items()) - jit) / gigabytes,
         "generator_cpu_per_gb": marked["cpu_seconds"] / gigabytes,
         "machine_busy": busy / capacity,
         "producer_busy": producer_busy,
