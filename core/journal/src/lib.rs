@@ -66,6 +66,8 @@ pub struct Journal {
     store: Store,
     /// The segments with syncs that wait for the next block.
     queue: VecDeque<File>,
+    /// Whether that block waits for an allocation. Real syncs would take longer.
+    waits_for_space: bool,
     /// The owner's operations that wait for a retirement, and the segments that they block.
     held: Vec<(Op, DiskOp)>,
     blocked: Vec<File>,
@@ -88,6 +90,7 @@ impl Journal {
             segments: Segments::default(),
             store: Store::new(owner, names, root, rng),
             queue: VecDeque::new(),
+            waits_for_space: false,
             held: Vec::new(),
             blocked: Vec::new(),
             observed: BTreeMap::new(),
@@ -152,7 +155,8 @@ impl Journal {
             return;
         }
         self.store.retire_some(now, fx);
-        if !self.queue.is_empty() {
+        self.waits_for_space = self.store.waits_for_space(fx.switch());
+        if self.can_commit() {
             self.commit(now, fx);
         }
         if self.sweep_at.take_if(|at| *at <= now).is_some() {
@@ -164,6 +168,10 @@ impl Journal {
         if self.sweep_at.is_none() && self.segments.has_retained() {
             self.sweep_at = Some(now.after_ms(RETAINED_MS));
         }
+    }
+
+    fn can_commit(&self) -> bool {
+        !self.queue.is_empty() && !self.waits_for_space
     }
 
     fn commit(&mut self, now: Time, fx: &mut impl Emit) {
@@ -202,7 +210,7 @@ impl Journal {
 
     /// When the owner must next take completions and call [`Journal::settle`].
     pub fn deadline(&self) -> Option<Time> {
-        if !self.completions.is_empty() || !self.queue.is_empty() {
+        if !self.completions.is_empty() || self.can_commit() {
             return Some(Time::ZERO);
         }
         let due = [self.store.deadline(), self.sweep_at].into_iter().flatten();

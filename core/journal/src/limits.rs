@@ -7,7 +7,7 @@ pub const CONCURRENT_SYNCS: Limit = Limit::new("syncs that start a journal gener
 
 /// The most unsynced bytes of one segment that go through the journal. Writing more twice costs
 /// more than syncing the segment.
-pub const SEGMENT_BYTES: Limit = Limit::new("journaled bytes of a segment", 64 << 10, 512);
+pub const SEGMENT_BYTES: Limit = Limit::new("journaled bytes of a segment", 128 << 10, 512);
 
 /// The most buffers in those bytes.
 pub const SEGMENT_BUFFERS: usize = 256;
@@ -30,7 +30,7 @@ pub(crate) fn largest_block(switch: Switch) -> u64 {
 pub const READ_BYTES: u32 = 1 << 20;
 
 /// A generation is retired at this size, which bounds disk usage and the time of a replay.
-pub const GENERATION_BYTES: Limit = Limit::new("bytes of a journal generation", 32 << 20, 1 << 10);
+pub const GENERATION_BYTES: Limit = Limit::new("bytes of a journal generation", 64 << 20, 1 << 10);
 
 /// A generation is retired at this age, in milliseconds. The kernel has written back most of its
 /// segments by then.
@@ -40,8 +40,8 @@ pub const GENERATION_MS: Limit = Limit::new("age of a journal generation", 30_00
 /// needs no commit of the file system's metadata.
 pub const GROWTH_BYTES: Limit = Limit::new("growth of a journal file", 512 << 10, 1);
 
-/// The segments that a retirement syncs at a time. A driver may combine their syncs, but a real sync
-/// of one of them can wait for all.
+/// The segments that an urgent retirement syncs at a time. A driver may combine their syncs, but
+/// they delay the journal's own. Other retirements sync one segment at a time.
 pub const RETIRED_SEGMENTS: Limit = Limit::new("segments retired at a time", 1024, 1);
 
 /// The segments that a replay has open at a time.

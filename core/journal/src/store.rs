@@ -155,6 +155,13 @@ impl Store {
         (active.end + largest_block(switch) <= allocated).then_some(active.number)
     }
 
+    /// Whether the active generation becomes writable when an allocation in flight completes.
+    pub(crate) fn waits_for_space(&self, switch: Switch) -> bool {
+        let mut active = self.active.iter().filter(|it| !it.is_full);
+        active.any(|it| self.files[index(it.number)].is_allocating)
+            && self.writable(switch).is_none()
+    }
+
     /// Stops taking blocks, and removes the files once their generations are retired.
     pub(crate) fn discard(&mut self) {
         self.is_discarded = true;
@@ -367,13 +374,16 @@ impl Store {
             self.retiring = self.active.take().map(|it| (it, RetireStep::Syncing(0)));
         }
         let is_due = self.step_due().is_some_and(|at| at <= now);
+        let count = match self.is_retirement_urgent(fx.switch()) {
+            true => RETIRED_SEGMENTS.of(fx.switch()),
+            false => 1,
+        };
         let Some((generation, step)) = self.retiring.as_mut().filter(|_| is_due) else {
             return;
         };
         plant!(fx, "journal-retired-without-syncs" => generation.segments.clear());
         match step {
             RetireStep::Syncing(in_flight) if !generation.segments.is_empty() => {
-                let count = RETIRED_SEGMENTS.of(fx.switch());
                 let from = generation.segments.len().saturating_sub(count);
                 for file in generation.segments.drain(from..) {
                     *in_flight += 1;
@@ -385,6 +395,14 @@ impl Store {
             RetireStep::Backoff(_) => self.erase(true, fx),
             RetireStep::Erasing => {}
         }
+    }
+
+    /// Whether an operation waits for the retiring generation, or its file is needed soon.
+    fn is_retirement_urgent(&self, switch: Switch) -> bool {
+        let used = self.active.as_ref().map_or(0, |it| it.end);
+        self.is_discarded
+            || self.is_live(self.unwanted)
+            || 2 * used >= GENERATION_BYTES.of(switch) as u64
     }
 
     /// Invalidates the retiring generation. Truncation works even on a full disk.

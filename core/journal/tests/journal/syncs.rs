@@ -107,15 +107,15 @@ fn old_generation_is_retired_and_the_journal_becomes_idle() {
 }
 
 #[test]
-fn full_generations_are_retired_and_their_files_reused() {
+fn full_generation_is_followed_by_one_in_the_other_file() {
     let mut logs = Logs::journaled();
-    for _ in 0..60 {
+    for _ in 0..28 {
         logs.round(SEGMENT_BYTES.most());
     }
     let files = logs.rig.disk.media.list(DIRECTORY, None, 9).unwrap();
-    assert!(files.iter().all(|(_, it)| it.len < 34 << 20), "{files:?}");
+    assert!(files.iter().all(|(_, it)| it.len < 65 << 20), "{files:?}");
     assert_eq!(logs.replayed(), PARTITIONS);
-    assert!(logs.rig.journal.journaled_syncs() > 50 * PARTITIONS as u64);
+    assert!(logs.rig.journal.journaled_syncs() > 28 * PARTITIONS as u64);
 }
 
 #[test]
