@@ -31,31 +31,34 @@ fn cores(mut kinds: Vec<Kind>, capacity: u64) -> Vec<(String, Arm)> {
         .collect()
 }
 
-/// The whole driver over each kind of files, with and without threads.
+/// The whole driver over each kind of files, without network or write threads.
 fn wires() -> Vec<(String, Wire)> {
-    let inline = Offload::to(0);
+    let kinds = [
+        backends::real(),
+        backends::recording(),
+        backends::memory(ROOM),
+        backends::late(ROOM, 1),
+    ];
+    kinds.map(|kind| wire(kind, Offload::to(0))).into()
+}
+
+/// The whole driver with network and write threads.
+fn threaded_wires() -> Vec<(String, Wire)> {
     // Connections move to the thread in the middle of their transfers.
     let under_load = Offload {
         threads: 1,
         busy_bytes: 100_000,
     };
-    let variants = [
-        (backends::real(), inline),
-        (backends::recording(), inline),
-        (backends::memory(ROOM), inline),
-        (backends::late(ROOM, 1), inline),
-        (backends::real_with(always(3)), always(3)),
-        (backends::real_with(under_load), under_load),
-        (backends::late(ROOM, 2), always(1)),
-    ];
-    variants
-        .map(|(kind, offload)| {
-            (
-                format!("{} {offload:?}", kind.name),
-                Wire::new(kind, offload),
-            )
-        })
-        .into()
+    vec![
+        wire(backends::real_with(always(3)), always(3)),
+        wire(backends::real_with(under_load), under_load),
+        wire(backends::late(ROOM, 2), always(1)),
+    ]
+}
+
+fn wire(kind: Kind, offload: Offload) -> (String, Wire) {
+    let name = format!("{} {offload:?}", kind.name);
+    (name, Wire::new(kind, offload))
 }
 
 #[test]
@@ -91,7 +94,7 @@ fn power_failure_preserves_synced_data() {
 #[test]
 fn whole_driver_follows_the_disk_contract() {
     run_disk_checks(DISK_CHECKS, || {
-        let wires = wires().into_iter();
+        let wires = wires().into_iter().chain(threaded_wires());
         wires
             .map(|(name, wire)| (name, DriverDisk::new(wire)))
             .collect()
@@ -106,4 +109,14 @@ fn whole_driver_follows_the_connection_contract() {
 #[test]
 fn whole_driver_opens_outbound_connections() {
     run_network_checks(OUTBOUND_CHECKS, wires);
+}
+
+#[test]
+fn threaded_driver_follows_the_connection_contract() {
+    run_network_checks(NETWORK_CHECKS, threaded_wires);
+}
+
+#[test]
+fn threaded_driver_opens_outbound_connections() {
+    run_network_checks(OUTBOUND_CHECKS, threaded_wires);
 }
