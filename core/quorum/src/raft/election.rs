@@ -62,6 +62,8 @@ impl Quorum {
                 Level::Error,
                 "cannot start an election: the leader epoch has reached its maximum".to_owned(),
             );
+            let until = self.election_timeout(now);
+            self.raft.role = RaftRole::Unattached { until };
             return;
         };
         self.state.epoch = LeaderEpoch(next);

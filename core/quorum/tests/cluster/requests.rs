@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use ottla_machine::{Effects, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::{ErrorCode, Uuid};
-use ottla_quorum::{PeerRequest, PeerResponse, QuorumEvent, ReplicaKey, ResponseBody};
+use ottla_quorum::{PeerRequest, PeerResponse, QuorumEvent, QuorumState, ReplicaKey, ResponseBody};
 use ottla_record::Batches;
 
-use crate::voter::{NoMachine, Voter, begin, fetch, key, listener, vote};
+use crate::voter::{NoMachine, Voter, begin, disk_with, fetch, key, listener, vote};
 
 #[test]
 fn voter_grants_one_vote_per_epoch_and_none_to_a_shorter_log() {
@@ -30,6 +30,21 @@ fn voter_grants_one_vote_per_epoch_and_none_to_a_shorter_log() {
     let mut leader = Voter::leader();
     assert!(!leader.grants(vote(3, 2, 0, false)), "its log is longer");
     assert!(leader.grants(vote(2, 2, 1, false)));
+}
+
+#[test]
+fn voter_in_the_last_epoch_abandons_a_won_pre_vote() {
+    let mut voter = Voter::over(disk_with(QuorumState {
+        epoch: LeaderEpoch(i32::MAX),
+        ..QuorumState::default()
+    }));
+    voter.run();
+    voter.advance(2_000);
+    let (_, number, request) = voter.take_requests().pop().expect("a pre-vote");
+    assert!(matches!(request, PeerRequest::Vote { pre_vote: true, .. }));
+    voter.receive_response(number, i32::MAX, None, ResponseBody::Vote { granted: true });
+    assert!(voter.take_requests().is_empty());
+    assert!(voter.grants(vote(2, i32::MAX, 0, false)));
 }
 
 #[test]
