@@ -30,7 +30,7 @@ impl MetadataNode {
 
     /// Warns about ACLs that appear while this node serves.
     pub(super) fn warn_of_acls(&mut self) {
-        if let Some(acls) = self.new_acls() {
+        if let Some(acls) = self.new_acls().filter(|_| !self.serving_deferred) {
             self.acls_reported = true;
             self.outbox.push_back(MetadataNodeEvent::Warning(format!(
                 "the cluster now has ACLs ({acls}), which Ottla does not enforce: every client \

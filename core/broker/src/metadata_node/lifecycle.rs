@@ -127,9 +127,13 @@ impl MetadataNode {
             .image()
             .broker(self.settings.booted.meta.node_id);
         let is_listed = own.is_some_and(|it| it.epoch == self.broker_epoch() && !it.fenced);
-        let may_serve = !self.is_partial && (is_listed || self.settings.listeners.is_empty());
-        if self.serving_deferred && may_serve {
+        let is_current = !self.is_partial && (is_listed || self.settings.listeners.is_empty());
+        if self.serving_deferred && is_current {
             self.serving_deferred = false;
+            // The check before the heartbeat may have seen only a part of a snapshot.
+            if !self.settings.listeners.is_empty() && !self.may_serve() {
+                return;
+            }
             self.stale = true;
             self.outbox.push_back(MetadataNodeEvent::Serving);
         }
