@@ -97,12 +97,12 @@ def frames_sent(calls, peer):
     return found
 
 
-def synced_at(calls, marker, suffix=".log"):
+def synced_at(calls, marker, suffixes=(".log", "/journal-0.deleted", "/journal-1.deleted")):
     """When the first sync ended that began after the bytes holding `marker` were written to a file.
     None when there was no such write or no such sync."""
+    ends = []
     for written in calls:
-        if marker in written.data and written.place.endswith(suffix):
-            ends = [c.end for c in calls if c.start >= written.end and c.result == 0 and (
+        if marker in written.data and written.place.endswith(suffixes):
+            ends += [c.end for c in calls if c.start >= written.end and c.result == 0 and (
                 c.name in SYNCS and c.place == written.place or c.name in ("syncfs", "sync"))]
-            return min(ends, default=None)
-    return None
+    return min(ends, default=None)

@@ -68,10 +68,11 @@ impl SyncCombiner {
         }
         self.backoff = BACKOFF;
         let began = Instant::now();
-        let has_failed = system::sync_whole(own).is_err();
-        let had_failed = root.has_failed_sync.fetch_or(has_failed, Ordering::SeqCst);
+        if system::sync_whole(own).is_err() {
+            root.has_failed_sync.store(true, Ordering::SeqCst);
+        }
         update_average(&mut self.combined, began.elapsed() / files as u32);
-        !has_failed && !had_failed
+        !root.has_failed_sync.load(Ordering::SeqCst)
     }
 
     /// Syncs one file and records the latency.

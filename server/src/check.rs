@@ -165,10 +165,7 @@ fn check_dir(
         }
     }
     findings.print(out)?;
-    let word = match partitions {
-        1 => "partition",
-        _ => "partitions",
-    };
+    let word = ["partitions", "partition"][usize::from(partitions == 1)];
     match findings.error_count() {
         0 => writeln!(out, "{partitions} {word}, no errors")?,
         1 => writeln!(out, "{partitions} {word}, 1 error")?,

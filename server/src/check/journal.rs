@@ -32,7 +32,7 @@ pub fn check(dir: &Path, findings: &mut Findings) {
              start Kafka",
             incomplete.len()
         );
-        findings.error(DIRECTORY, None, text);
+        findings.note(DIRECTORY, None, text);
     }
 }
 

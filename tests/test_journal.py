@@ -1,0 +1,77 @@
+"""The journal of a log directory: it restores segments after a power loss, and never outlives a run of Apache Kafka."""
+
+import os
+import subprocess
+
+import pytest
+
+import brokers
+from directories import complains, end
+from wire import Connection, batch
+
+pytestmark = pytest.mark.ottla_only
+
+PARTITIONS = 8
+JOURNAL = "__ottla_journal-*/journal-*"
+
+
+def produce_everywhere(raw, value):
+    partitions = [{"index": index, "records": batch([value])} for index in range(PARTITIONS)]
+    response = raw.ask("Produce", 9, acks=-1, timeout_ms=30_000, transactional_id=None, topic_data=[{"name": "wide", "partition_data": partitions}])
+    assert [partition.error_code for partition in response.responses[0].partition_responses] == [0] * PARTITIONS
+
+
+def read_everywhere(node):
+    with Connection(node.address) as raw:
+        raw.await_topic("wide", PARTITIONS)
+        return [[record.value for record in raw.records("wide", index)] for index in range(PARTITIONS)]
+
+
+def killed_with_journaled_records(ottla):
+    """Writes until the journal has the last record of every partition. Returns the values of a partition."""
+    values = []
+
+    def is_journaled():
+        values.append(b"value %06d" % len(values))
+        produce_everywhere(raw, values[-1])
+        return sum(file.read_bytes().count(values[-1]) for file in ottla.data.glob(JOURNAL)) == PARTITIONS
+
+    ottla.start()
+    with Connection(ottla.address) as raw:
+        raw.create("wide", PARTITIONS)
+        brokers.wait_until(is_journaled, "records in the journal")
+    end(ottla, "kill")
+    return values
+
+
+def check(node):
+    return subprocess.run([brokers.BINARY, "check", node.data], capture_output=True, text=True, check=False).stdout
+
+
+def test_journal_restores_torn_segments_and_a_clean_shutdown_removes_it(node):
+    ottla = node(brokers.Ottla)
+    values = killed_with_journaled_records(ottla)
+    assert "only the journal" not in check(ottla)
+    for segment in ottla.data.glob("wide-*/*.log"):
+        os.truncate(segment, segment.stat().st_size - 20)
+    assert f"only the journal has the latest records of {PARTITIONS} of the segments" in check(ottla)
+    ottla.start()
+    assert read_everywhere(ottla) == [values] * PARTITIONS
+    with Connection(ottla.address) as raw:
+        brokers.wait_until(lambda: produce_everywhere(raw, b"more") or any(ottla.data.glob(JOURNAL)), "a new journal")
+    end(ottla, "stop")
+    assert not any(ottla.data.glob("__ottla_journal*"))
+
+
+def test_kafka_serves_journaled_records_and_deletes_the_journal(node):
+    ottla, kafka = node(brokers.Ottla), node(brokers.Apache)
+    values = killed_with_journaled_records(ottla)
+    kafka.start()
+    assert not any(ottla.data.glob(JOURNAL))
+    assert read_everywhere(kafka) == [values] * PARTITIONS
+    assert complains(kafka, "kill") == []
+    with Connection(kafka.address) as raw:
+        produce_everywhere(raw, b"from Kafka")
+    end(kafka, "kill")
+    ottla.start()
+    assert read_everywhere(ottla) == [[*values, b"from Kafka"]] * PARTITIONS
