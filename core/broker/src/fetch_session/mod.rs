@@ -252,7 +252,10 @@ impl Sessions {
         }
         if let Some(session) = self.session(index) {
             session.on_result(ticket.slot, answer);
-            self.active.push_back(index);
+            // The results of a round arrive together, and one evaluation covers them all.
+            if self.active.back() != Some(&index) {
+                self.active.push_back(index);
+            }
         }
     }
 
