@@ -90,7 +90,7 @@ impl Followers {
         follower.map_or(Offset(-1), |follower| follower.log_start)
     }
 
-    /// Forgets the followers that `keep` rejects. Their promises count again after their next fetch.
+    /// Forgets the followers that `keep` rejects. Their promises count again after a new fetch.
     pub fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {
         self.known.retain(keep);
     }

@@ -27,7 +27,7 @@ pub(crate) fn has_coordinator(topic: &str) -> bool {
 pub(crate) struct NodeSettings {
     pub id: NodeId,
     pub strict_validation: bool,
-    /// Whether `num.io.threads` is above 1. Otherwise jobs compete with the broker thread for a CPU.
+    /// Whether `num.io.threads` is above 1. Otherwise there is no spare CPU for jobs.
     pub validates_in_jobs: bool,
     pub producer_id_expiration_ms: i64,
 }
