@@ -71,6 +71,7 @@ const PURE: &[&str] = &[
     "serde_json",
     "slab",
     "slotmap",
+    "smallvec",
     "snap",
     "strsim",
     "twox-hash",
