@@ -65,6 +65,14 @@ impl Anchor {
         Anchor::read(&batch.bytes)
     }
 
+    /// Whether the first batch in `records` is corrupt, and so proves nothing about its history. No
+    /// checksum covers the offset and the epoch, so a batch that differs only in those is corrupt.
+    pub(crate) fn is_corrupt_in(self, records: &[u8]) -> bool {
+        let is_intact = Batch::parse(records).is_ok_and(|batch| batch.crc_is_right());
+        let is_misplaced = Anchor::read(records).is_some_and(|it| it.crc == self.crc && it != self);
+        !records.is_empty() && (!is_intact || is_misplaced)
+    }
+
     /// The anchor of the first batch in `records`, if there is one.
     pub(crate) fn read(records: &[u8]) -> Option<Anchor> {
         let header = Header::parse(records).ok()?;

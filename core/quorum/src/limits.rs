@@ -61,3 +61,7 @@ pub const FIRST_ELECTION_JITTER_MS: u64 = 250;
 
 /// The committed offset in `quorum-state` is rewritten at most this often, in milliseconds.
 pub const COMMITTED_OFFSET_INTERVAL_MS: i64 = 100;
+
+/// How often a follower requests a batch that the leader cannot read, before it stops comparing
+/// their histories by that batch. A transient error must not be enough to skip the comparison.
+pub const COMPARISON_ATTEMPTS: u32 = 10;

@@ -8,15 +8,18 @@
 //!   committed batch from that leader and compares the checksums. The leader serves that batch as
 //!   long as it has the segment, even if a snapshot covers it.
 //! - If the leader has only a snapshot, the owner checks its records ([`QuorumEvent::Offered`]).
+//! - If the leader repeatedly cannot read the batch, or has it corrupt, the follower continues as
+//!   if the leader had deleted it.
 //!
 //! A follower that finds another history goes offline, and leaves its log unchanged.
 
-use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Time, plant};
+use ottla_machine::{Emit, LeaderEpoch, Level, Now, Offset, Time, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::committed::Anchor;
 use crate::raft::role::{Continuity, RaftRole};
 use crate::raft::state::RequestPurpose;
+use crate::startup::DIR;
 use crate::{PeerResponse, Quorum, QuorumEvent, ResponseBody, limits};
 
 /// The end of every error about a history that does not continue this node's.
@@ -113,10 +116,14 @@ impl Quorum {
         now: Now,
         anchor: Anchor,
         response: PeerResponse,
+        fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
         if response.error == ErrorCode::NotLeaderOrFollower {
             self.on_leader_gone(now);
+        }
+        if response.error == ErrorCode::KafkaStorageError {
+            return self.on_anchor_unreadable(now, anchor, fx);
         }
         let (
             ErrorCode::None,
@@ -130,6 +137,9 @@ impl Quorum {
         else {
             return self.on_fetch_failed(now);
         };
+        if anchor.is_corrupt_in(&records) {
+            return self.on_anchor_unreadable(now, anchor, fx);
+        }
         let continuity = match Anchor::read(&records) {
             Some(found) if found == anchor => Continuity::Confirmed,
             None if snapshot.is_some() => Continuity::Trimmed,
@@ -145,7 +155,31 @@ impl Quorum {
         let until = self.fetch_timeout(now);
         if let RaftRole::Follower(follower) = &mut self.raft.role {
             (follower.continuity, follower.until) = (continuity, until);
+            follower.unreadable_anchors = 0;
         }
+    }
+
+    /// Retries the comparison, because the error may be transient. If it persists, the next fetch
+    /// decides: this node does not need that batch, and must not wait for it forever.
+    fn on_anchor_unreadable(&mut self, now: Now, anchor: Anchor, fx: &mut impl Emit) {
+        self.on_fetch_failed(now);
+        let until = self.fetch_timeout(now);
+        let RaftRole::Follower(follower) = &mut self.raft.role else {
+            return;
+        };
+        follower.until = until;
+        follower.unreadable_anchors += 1;
+        if follower.unreadable_anchors < limits::COMPARISON_ATTEMPTS {
+            return;
+        }
+        (follower.continuity, follower.unreadable_anchors) = (Continuity::Trimmed, 0);
+        let text = format!(
+            "the batch at offset {} of {DIR} is unreadable or corrupt on controller {}, so this \
+             node follows it without comparing that batch: check that controller's disk",
+            anchor.last_offset,
+            self.state.leader.map_or(-1, |id| id.0)
+        );
+        fx.note(Level::Warn, text);
     }
 
     /// Goes offline because the leader's history does not continue this node's.

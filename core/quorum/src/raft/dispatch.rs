@@ -227,7 +227,7 @@ impl Quorum {
                 self.on_fetched(now, offset, response, fx, out);
             }
             (RequestPurpose::Compare(anchor), ..) if from_leader => {
-                self.on_compared(now, anchor, response, out);
+                self.on_compared(now, anchor, response, fx, out);
             }
             (RequestPurpose::Survey, _, Some(from)) => self.on_surveyed(from, Some(&response)),
             (RequestPurpose::ChangeVoter, ..) if from_leader => {

@@ -36,6 +36,7 @@ impl Quorum {
             since: now.mono,
             fetched_at: now.mono,
             continuity: Continuity::Unknown,
+            unreadable_anchors: 0,
         });
         out.push(QuorumEvent::Leader(Some(leader), self.state.epoch));
     }
@@ -247,9 +248,16 @@ impl Quorum {
             return self.on_snapshot_offered(now, id, fx, out);
         }
         follower.continuity = Continuity::Confirmed;
-        self.take_records(now, &records, fx, out);
-        if !records.is_empty() && self.tail().1 == end {
-            // The first batch is unusable, and the leader would send it again immediately.
+        if let Err(why) = self.take_records(now, &records, out)
+            && self.tail().1 == end
+        {
+            let text = format!(
+                "cannot append the batch at offset {end} from controller {} to {DIR}: {why}; \
+                 fetching it again",
+                self.state.leader.map_or(-1, |id| id.0)
+            );
+            fx.note(Level::Warn, text);
+            // The leader would send the same batch again immediately.
             self.pause_fetching(now, limits::ERROR_BACKOFF_MS);
         }
         self.raft.leader_high_watermark = high_watermark;
@@ -272,41 +280,34 @@ impl Quorum {
         }
     }
 
-    /// Appends the fetched batches to the log.
+    /// Appends the fetched batches to the log, up to the first unusable one. That is normal for the
+    /// last batch, which the size limit may have truncated.
     fn take_records(
         &mut self,
         now: Now,
         records: &Bytes,
-        fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
-    ) {
+    ) -> Result<(), String> {
         for batch in Batches::new(records) {
-            let batch = batch.map(|batch| CommittedBatch::new(records.slice_ref(batch.bytes())));
-            let Ok(Ok(batch)) = batch else {
-                break; // The size limit has truncated the last batch.
-            };
+            let batch = batch
+                .and_then(|batch| CommittedBatch::new(records.slice_ref(batch.bytes())))
+                .map_err(|why| why.to_string())?;
             // A leader that is deposed during a read may send records that its successor wrote.
-            let strange = batch.epoch > self.state.epoch || batch.base_offset != self.tail().1;
-            if strange {
-                break;
+            if batch.epoch > self.state.epoch || batch.base_offset != self.tail().1 {
+                let (offset, epoch) = (batch.base_offset, batch.epoch);
+                return Err(format!("it has offset {offset} and epoch {epoch}"));
             }
             let log = self.log.as_mut().expect("a member's log is open");
-            if let Err(refusal) = log.append_as_follower(now, batch.bytes.clone()) {
-                let text = format!(
-                    "cannot append a fetched batch to {DIR}: {}; fetching it again",
-                    refusal.message
-                );
-                fx.note(Level::Warn, text);
-                break;
-            }
+            log.append_as_follower(now, batch.bytes.clone())
+                .map_err(|refusal| refusal.message.to_string())?;
             if let Err(why) = self.note_voters(&batch) {
-                return self.offline(
-                    format!("cannot decode a control record from the quorum leader: {why}"),
-                    out,
-                );
+                let why = format!("cannot decode a control record from the quorum leader: {why}");
+                self.offline(why, out);
+                break;
             }
             self.pending.push_back(batch);
         }
+        Ok(())
     }
 
     /// Applies the voter changes in a control batch. Truncating the batch reverts them.

@@ -56,6 +56,8 @@ pub(crate) struct FollowerState {
     pub(crate) fetched_at: Time,
     /// Whether the leader's history continues this node's.
     pub(crate) continuity: Continuity,
+    /// How many comparisons in a row have failed because of the leader's disk.
+    pub(crate) unreadable_anchors: u32,
 }
 
 impl FollowerState {
@@ -122,7 +124,7 @@ pub(crate) struct LeaderState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Continuity {
     Unknown,
-    /// One of the two logs no longer holds the anchor: the next fetch decides.
+    /// One of the two logs no longer holds an intact anchor: the next fetch decides.
     Trimmed,
     Confirmed,
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ottla_machine::{Effects, LeaderEpoch, NodeId, Offset, Rng};
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
+use ottla_quorum::limits::COMPARISON_ATTEMPTS;
 use ottla_quorum::{
     KRAFT_VERSION, PeerRequest, PeerResponse, QuorumEvent, QuorumState, ResponseBody, Snapshot,
     SnapshotId, VoterSet,
@@ -285,6 +286,50 @@ fn follower_backs_off_if_the_first_fetched_batch_is_unusable() {
         voter.advance(500);
         voter.respond(2, Some(2), fetched(&[batch(3, "next")], 4));
         assert_eq!(voter.quorum.high_watermark(), Offset(4));
+    }
+}
+
+/// Responds to the outstanding fetch with an error, and waits for the retry.
+fn fail_read(voter: &mut Voter) {
+    let (number, _) = voter.request_to(2);
+    let response = Ok(PeerResponse::refusal(ErrorCode::KafkaStorageError));
+    let (mut fx, events) = (Effects::<NoMachine>::new(), &mut voter.events);
+    voter
+        .quorum
+        .on_response(voter.now, number, response, &mut fx, events);
+    voter.advance(20);
+}
+
+#[test]
+fn transient_read_error_does_not_skip_the_comparison() {
+    let mut voter = Voter::follower().restarted();
+    (1..COMPARISON_ATTEMPTS).for_each(|_| fail_read(&mut voter));
+    voter.respond(2, Some(2), fetched(&[batch(2, "other")], 4));
+    voter.assert_rejected_history();
+}
+
+#[test]
+fn follower_continues_if_the_leader_cannot_read_the_compared_batch() {
+    let mut voter = Voter::follower().restarted();
+    (0..COMPARISON_ATTEMPTS).for_each(|_| fail_read(&mut voter));
+    voter.respond(2, Some(2), fetched(&[batch(3, "next")], 4));
+    assert_eq!(voter.quorum.high_watermark(), Offset(4));
+}
+
+#[test]
+fn corrupt_batch_on_the_leader_is_not_taken_for_another_history() {
+    // The base offset, the length, the epoch, the magic byte, the checksum and the last offset.
+    for position in [7, 10, 15, 16, 20, 26] {
+        let mut corrupt = history()[2].to_vec();
+        corrupt[position] ^= 4;
+        let mut voter = Voter::follower().restarted();
+        for _ in 0..COMPARISON_ATTEMPTS {
+            voter.respond(2, Some(2), fetched(&[corrupt.clone().into()], 4));
+            assert_eq!(voter.offline(), None, "byte {position}");
+            voter.advance(20);
+        }
+        voter.respond(2, Some(2), fetched(&[batch(3, "next")], 4));
+        assert_eq!(voter.quorum.high_watermark(), Offset(4), "byte {position}");
     }
 }
 
