@@ -78,6 +78,8 @@ struct Running<M: Machine> {
     polled: Time,
     /// Whether there has been a gap since the last catch-up began.
     had_gap: bool,
+    /// The number of catch-ups since the last turn.
+    catch_ups: u8,
     catching_up: Weak<CatchUp>,
 }
 
@@ -114,6 +116,7 @@ impl<M: Machine> Driver<M> {
             finished: Vec::new(),
             polled: Time::ZERO,
             had_gap: false,
+            catch_ups: 0,
             catching_up: Weak::new(),
         };
         Driver {
@@ -261,6 +264,7 @@ impl<M: Machine> Running<M> {
         if self.waits_for_input(now.mono, shared) {
             return Next::Sleep(None);
         }
+        self.catch_ups = 0;
         self.core.turn();
         self.gather();
         let (mut events, mut bytes) = (0, 0);
@@ -315,8 +319,11 @@ impl<M: Machine> Running<M> {
     fn waits_for_input(&mut self, now: Time, shared: &Shared<M>) -> bool {
         self.had_gap |= now.since(self.polled) > GAP;
         self.polled = now;
-        if self.had_gap && self.machine.deadline().is_some_and(|at| at <= now) {
+        // On a starved host, every catch-up ends in another gap.
+        let may_wait = self.had_gap && self.catch_ups < 2;
+        if may_wait && self.machine.deadline().is_some_and(|at| at <= now) {
             self.had_gap = false;
+            self.catch_ups += 1;
             let pending = Arc::new(CatchUp(shared.notifier.clone()));
             self.catching_up = Arc::downgrade(&pending);
             self.sockets.catch_up(&pending);

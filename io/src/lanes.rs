@@ -3,7 +3,7 @@
 //!
 //! - Order: a lane makes calls in the order in which they were submitted.
 //! - Combined syncs: consecutive queued syncs are combined when [`SyncCombiner`] allows it.
-//! - Exit: a lane exits once its queue is empty and closed.
+//! - Exit: a closed lane discards its queue. Another machine may own the directory by then.
 //! - Paced truncation: the completion of a truncation is delayed by [`TRUNCATION_PAUSE`], and
 //!   completions are at least that far apart. This paces the slices in which removed files are
 //!   truncated.
@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::OwnedFd;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
@@ -81,6 +82,7 @@ impl Completions {
 #[derive(Debug)]
 struct Running {
     orders: Sender<Submission>,
+    is_closed: Arc<AtomicBool>,
     ended: Receiver<()>,
     thread: JoinHandle<()>,
 }
@@ -124,6 +126,7 @@ impl LaneThread {
 
     pub(crate) fn close(self, threads: &mut Threads) {
         if let Some(running) = self.running {
+            running.is_closed.store(true, Ordering::Release);
             drop(running.orders);
             threads.list.push((running.ended, running.thread));
         }
@@ -133,10 +136,14 @@ impl LaneThread {
 fn start(name: &str, root: Arc<LogDir>, completions: Arc<Completions>) -> io::Result<Running> {
     let (orders, inbox) = channel::<Submission>();
     let (end, ended) = channel();
+    let is_closed = Arc::new(AtomicBool::new(false));
+    let closed = is_closed.clone();
     let thread = thread::Builder::new().name(name.into()).spawn(move || {
         let mut lane = Lane::new(root, completions);
         let mut next = None;
-        while let Some(order) = next.take().or_else(|| lane.next(&inbox)) {
+        while let Some(order) = next.take().or_else(|| lane.next(&inbox))
+            && !closed.load(Ordering::Acquire)
+        {
             if is_sync(&order) {
                 let mut syncs = vec![order];
                 next = more_syncs(&inbox, &mut syncs);
@@ -150,6 +157,7 @@ fn start(name: &str, root: Arc<LogDir>, completions: Arc<Completions>) -> io::Re
     })?;
     Ok(Running {
         orders,
+        is_closed,
         ended,
         thread,
     })

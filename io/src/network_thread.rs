@@ -3,7 +3,8 @@
 //! machine's thread at most once.
 //!
 //! - Order: orders are carried out in the order given.
-//! - Panics: a panic ends the loop and is reported, so that the machine stops.
+//! - Panics: a panic is reported, so that the machine stops. Until then the loop discards its
+//!   orders, because the machine may be waiting for a catch-up.
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -67,24 +68,35 @@ pub(crate) async fn run(orders: Arc<Orders>, reports: Arc<Reports>) {
         finished: Vec::new(),
         catching_up: Vec::new(),
     };
+    let mut has_panicked = false;
     poll_fn(|context| {
         orders.notifier.register(context.waker());
         std::mem::swap(&mut *locked(&orders.list), &mut thread.orders);
-        let pass = catch_unwind(AssertUnwindSafe(|| thread.pass(&reports)));
-        if thread.connections.is_ready() || !thread.catching_up.is_empty() {
-            context.waker().wake_by_ref();
-        }
-        pass.unwrap_or_else(|payload| {
+        let stops = matches!(thread.orders.last(), Some(Order::Stop));
+        if !has_panicked
+            && let Err(payload) = catch_unwind(AssertUnwindSafe(|| thread.pass(&reports)))
+        {
+            has_panicked = true;
             locked(&reports.results).panic = Some(panic_message(&*payload));
             reports.notifier.notify();
+        }
+        if has_panicked {
+            thread.orders.clear();
+            thread.catching_up.clear();
+        } else if thread.connections.is_ready() || !thread.catching_up.is_empty() {
+            context.waker().wake_by_ref();
+        }
+        if stops {
             Poll::Ready(())
-        })
+        } else {
+            Poll::Pending
+        }
     })
     .await;
 }
 
 impl NetworkThread {
-    fn pass(&mut self, reports: &Reports) -> Poll<()> {
+    fn pass(&mut self, reports: &Reports) {
         let caught_up = std::mem::take(&mut self.catching_up);
         for order in self.orders.drain(..) {
             match order {
@@ -100,7 +112,7 @@ impl NetworkThread {
                 }
                 Order::Close(conn) => self.connections.close(conn),
                 Order::CatchUp(pending) => self.catching_up.push(pending),
-                Order::Stop => return Poll::Ready(()),
+                Order::Stop => return,
             }
         }
         let mut bytes = 0;
@@ -114,6 +126,5 @@ impl NetworkThread {
             reports.notifier.notify();
         }
         drop(caught_up);
-        Poll::Pending
     }
 }

@@ -31,6 +31,8 @@ struct Root {
     bulk: LaneThread,
     /// A separate lane for opens that wait for a descriptor, so that they block no other calls.
     wait: LaneThread,
+    /// Each directory has its own write threads, so that a stalled disk delays no other.
+    writes: Option<Writes>,
 }
 
 /// A file backend that stores its files in real directories.
@@ -39,8 +41,6 @@ pub struct RealFiles {
     roots: BTreeMap<Dir, Root>,
     slots: Vec<Option<Arc<OwnedFd>>>,
     completions: Arc<Completions>,
-    /// `None` if there are no write threads.
-    writes: Option<Writes>,
     made: Vec<Completion>,
     error_log: ErrorLog,
     /// Whether a file was opened while descriptors were scarce.
@@ -73,6 +73,7 @@ impl RealFiles {
                 flush: lane("flush"),
                 bulk: lane("bulk"),
                 wait: lane("wait"),
+                writes: None,
             };
             roots.insert(dir, root);
         }
@@ -80,7 +81,6 @@ impl RealFiles {
             roots,
             slots: Vec::new(),
             completions,
-            writes: None,
             made: Vec::new(),
             error_log: ErrorLog::default(),
             are_scarce: false,
@@ -91,7 +91,9 @@ impl RealFiles {
     /// Lets threads named `<name>-io<n>` make the writes.
     pub fn with_write_threads(mut self, name: &str, offload: Offload) -> RealFiles {
         let writes = || Writes::new(format!("{name}-io"), offload, self.completions.clone());
-        self.writes = (offload.threads > 0).then(writes);
+        for root in self.roots.values_mut() {
+            root.writes = (offload.threads > 0).then(writes);
+        }
         self
     }
 
@@ -152,7 +154,7 @@ impl Files for RealFiles {
                 return refused;
             }
         }
-        if let (Lane::Write, Some(writes), Some(file)) = (lane, &mut self.writes, &file) {
+        if let (Lane::Write, Some(writes), Some(file)) = (lane, &mut at.writes, &file) {
             let (file, root) = (file.clone(), at.dir.clone());
             writes.submit(Write {
                 id,
@@ -198,10 +200,10 @@ impl Files for RealFiles {
     }
 
     fn dispatch(&mut self, into: &mut Vec<Finished>) {
-        if let Some(writes) = &mut self.writes {
+        for writes in self.roots.values_mut().flat_map(|root| &mut root.writes) {
             writes.dispatch(&mut self.made);
-            self.finish(into);
         }
+        self.finish(into);
     }
 
     fn reap(&mut self, into: &mut Vec<Finished>) {
