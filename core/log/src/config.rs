@@ -59,8 +59,8 @@ pub struct LogConfig {
     /// Internal, set for the metadata log: the owner checks whether the log ends at the expected
     /// offset, because only the owner knows about snapshots.
     pub owner_checks_end: bool,
-    /// Internal, set for the metadata log: `leader-epoch-checkpoint` is rewritten at the first
-    /// record of each epoch, and not only before a roll and at shutdown.
+    /// Internal, set for the metadata log and `__consumer_offsets`: `leader-epoch-checkpoint` is
+    /// rewritten at the first record of each epoch, and not only before a roll and at shutdown.
     pub saves_every_epoch: bool,
     /// Internal, set for the metadata log: attempt a write even if preallocation fails, since the
     /// file system may have reserved space. Otherwise no topic could be deleted to free space on a
