@@ -120,7 +120,8 @@ impl Journal {
         }
         match &what {
             DiskOp::Write { at, bytes, .. } => {
-                if !self.segments.retain(now, file, (*at, bytes), fx.switch()) {
+                let is_retained = self.segments.retain(now, file, (*at, bytes), fx.switch());
+                if !is_retained {
                     self.require_real_sync(file, fx);
                 }
             }
