@@ -1,8 +1,9 @@
 //! A lane is a thread that makes one class of calls for one log directory, in order. The thread
 //! starts with the first call.
 //!
-//! - Order: a lane makes calls in the order in which they were submitted.
-//! - Combined syncs: consecutive queued syncs are combined when [`SyncCombiner`] allows it.
+//! - Order: a lane makes calls in the order in which they were submitted, except that syncs pass
+//!   allocations. Evenly loaded files all need space at the same time.
+//! - Combined syncs: queued syncs are combined when [`SyncCombiner`] allows it.
 //! - Exit: a closed lane discards its queue. Another machine may own the directory by then.
 //! - Paced truncation: the completion of a truncation is delayed by [`TRUNCATION_PAUSE`], and
 //!   completions are at least that far apart. This paces the slices in which removed files are
@@ -140,18 +141,7 @@ fn start(name: &str, root: Arc<LogDir>, completions: Arc<Completions>) -> io::Re
     let closed = is_closed.clone();
     let thread = thread::Builder::new().name(name.into()).spawn(move || {
         let mut lane = Lane::new(root, completions);
-        let mut next = None;
-        while let Some(order) = next.take().or_else(|| lane.next(&inbox))
-            && !closed.load(Ordering::Acquire)
-        {
-            if is_sync(&order) {
-                let mut syncs = vec![order];
-                next = more_syncs(&inbox, &mut syncs);
-                lane.sync(syncs);
-            } else {
-                lane.make(order);
-            }
-        }
+        while !closed.load(Ordering::Acquire) && lane.round(&inbox, &closed) {}
         // If the receiver is gone, nothing is waiting for this thread.
         let _ = end.send(());
     })?;
@@ -174,15 +164,8 @@ fn is_sync(order: &Submission) -> bool {
     )
 }
 
-/// Appends consecutive queued syncs to `syncs`. Returns the first other call, if it dequeued one.
-fn more_syncs(inbox: &Receiver<Submission>, syncs: &mut Vec<Submission>) -> Option<Submission> {
-    while syncs.len() < MAX_COMBINED_SYNCS {
-        match inbox.try_recv() {
-            Ok(order) if is_sync(&order) => syncs.push(order),
-            other => return other.ok(),
-        }
-    }
-    None
+fn is_allocation(order: &Submission) -> bool {
+    matches!(order.call, FileCall::Fallocate { .. })
 }
 
 /// The state of a lane's thread.
@@ -193,6 +176,8 @@ struct Lane {
     descriptor_wait: DescriptorWait,
     /// Delayed completions and their due times.
     held: VecDeque<(Instant, Completion)>,
+    /// The allocations that syncs may pass.
+    allocations: VecDeque<Submission>,
 }
 
 impl Lane {
@@ -203,7 +188,47 @@ impl Lane {
             completions,
             descriptor_wait: DescriptorWait::default(),
             held: VecDeque::new(),
+            allocations: VecDeque::new(),
         }
+    }
+
+    /// Makes the queued syncs, some allocations, and at most one other call. Returns `false` if the
+    /// lane was closed while it waited.
+    fn round(&mut self, inbox: &Receiver<Submission>, closed: &AtomicBool) -> bool {
+        let mut first = None;
+        if self.allocations.is_empty() {
+            first = self.next(inbox);
+            if first.is_none() {
+                return false;
+            }
+        }
+        let (mut syncs, mut other) = (Vec::new(), None);
+        for order in first.into_iter().chain(inbox.try_iter()) {
+            if is_allocation(&order) {
+                self.allocations.push_back(order);
+            } else if is_sync(&order) {
+                syncs.push(order);
+            } else {
+                other = Some(order);
+            }
+            if other.is_some() || syncs.len() == MAX_COMBINED_SYNCS {
+                break;
+            }
+        }
+        let began = Instant::now();
+        self.sync(syncs);
+        // Allocations get as much time as the syncs took, so that neither starves.
+        let until = Instant::now() + began.elapsed();
+        while let Some(order) = self.allocations.pop_front() {
+            self.make(order);
+            if other.is_none() && Instant::now() >= until {
+                break;
+            }
+        }
+        if let Some(order) = other.filter(|_| !closed.load(Ordering::Acquire)) {
+            self.make(order);
+        }
+        true
     }
 
     /// Waits for the next call, and delivers delayed completions as they become due.

@@ -56,7 +56,8 @@ pub enum Lane {
     Inline,
     /// Any thread, for writes to the page cache. Calls run in any order, and possibly concurrently.
     Write,
-    /// The log directory's flush lane, for calls on the path to durability. Calls run in order.
+    /// The log directory's flush lane, for calls on the path to durability. Calls run in order,
+    /// except that a sync may pass a `Fallocate`.
     Flush,
     /// The log directory's bulk lane, for potentially slow calls that must not delay a flush. Calls
     /// run in order, except that a `Pread` that would not block may run ahead.

@@ -10,7 +10,7 @@
 //! 4. Deliver each event from [`DriverCore::event`] to the machine.
 //!
 //! Results may arrive in any order. The only guarantee is that calls in the same lane of a log
-//! directory run in order, except for non-blocking reads; see [`Lane`].
+//! directory run in order, with the exceptions listed at [`Lane`].
 //!
 //! Invariants, in addition to those in each module:
 //! - Single completion: each `Op` gets exactly one `Done`, and each `Conn` gets exactly one
