@@ -77,4 +77,5 @@ pub use notifier::{CatchUp, Notifier};
 pub use real::RealFiles;
 pub use recording::{Recording, RecordingFiles};
 pub use sockets::{Accepted, OpenSockets, Sockets};
+pub use sync_combiner::combines_syncs;
 pub use tcp::{tcp, threaded_tcp};

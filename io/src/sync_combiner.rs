@@ -10,7 +10,9 @@
 //!   waits for the data of other writers on the file system. While it is slower, it is retried only
 //!   once in every [`BACKOFF`] opportunities.
 
+use std::fs::File;
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -27,6 +29,11 @@ const LEAST: usize = 4;
 const BACKOFF: u32 = 64;
 /// The smoothing factor of the latency averages: each sample has a weight of one eighth.
 const SMOOTHING: u32 = 8;
+
+/// Whether concurrent syncs of files below this directory can be combined.
+pub fn combines_syncs(dir: &Path) -> bool {
+    File::open(dir).is_ok_and(system::can_sync_whole)
+}
 
 /// Chooses between combined and individual syncs for one log directory.
 #[derive(Debug)]

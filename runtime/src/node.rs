@@ -30,6 +30,8 @@ use crate::configuration::{Configuration, Data, directory_name};
 use crate::directory::{Claim, Untaken};
 use crate::settings::Misuse;
 
+const JOURNAL_BYTES: &str = "log.flush.journal.max.bytes";
+
 /// Why a node failed, with the error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -117,6 +119,17 @@ impl Storage {
                 level: Level::Error,
                 text,
             });
+        }
+    }
+
+    /// The default of [`JOURNAL_BYTES`], if syncs of segments are unusually cheap here.
+    fn journal_bytes(&self) -> Option<&'static str> {
+        match self {
+            Storage::Memory(_) => Some("0"),
+            // Writing more than a page twice costs more than a share of a combined sync.
+            Storage::Directories(claims, _) => (claims.iter())
+                .all(|claim| ottla_io::combines_syncs(&claim.path))
+                .then_some("4096"),
         }
     }
 
@@ -466,9 +479,10 @@ fn start_command(
         configuration.keep("listeners", &list(|told| &told.bound));
         configuration.keep("advertised.listeners", &list(|told| &told.address));
     }
-    if let Storage::Memory(_) = storage {
-        // Syncs are free there, and a journal would only take memory.
-        configuration.keep("log.flush.journal.enable", "false");
+    if let Some(bytes) = storage.journal_bytes()
+        && configuration.statics.explicit(JOURNAL_BYTES).is_none()
+    {
+        configuration.keep(JOURNAL_BYTES, bytes);
     }
     let address = |name: &str, at: &Address| ListenerAddress {
         name: name.to_owned(),

@@ -82,12 +82,13 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Creates the journal of the log directory `root`. Its own operations belong to `owner`.
-    pub fn new(owner: Owner, names: Names, root: Dir, rng: Rng) -> Journal {
+    /// Creates the journal of the log directory `root`. Its own operations belong to `owner`. A
+    /// segment with more than `max_bytes` to sync bypasses it.
+    pub fn new(owner: Owner, names: Names, root: Dir, max_bytes: usize, rng: Rng) -> Journal {
         Journal {
             stage: JournalStage::Running,
             root,
-            segments: Segments::default(),
+            segments: Segments::new(max_bytes),
             store: Store::new(owner, names, root, rng),
             queue: VecDeque::new(),
             waits_for_space: false,

@@ -6,7 +6,7 @@ use ottla_machine::{Limit, Switch};
 pub const CONCURRENT_SYNCS: Limit = Limit::new("syncs that start a journal generation", 3, 1);
 
 /// The most unsynced bytes of one segment that go through the journal. Writing more twice costs
-/// more than syncing the segment.
+/// more than an `fdatasync` of the segment. The owner may set a lower limit.
 pub const SEGMENT_BYTES: Limit = Limit::new("journaled bytes of a segment", 128 << 10, 512);
 
 /// The most buffers in those bytes.

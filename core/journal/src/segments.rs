@@ -55,9 +55,18 @@ pub(crate) struct Segments {
     by_file: BTreeMap<File, Box<Segment>>,
     by_path: BTreeMap<Box<str>, File>,
     retained: usize,
+    /// The owner's limit on the retained bytes of one segment.
+    max_bytes: usize,
 }
 
 impl Segments {
+    pub(crate) fn new(max_bytes: usize) -> Segments {
+        Segments {
+            max_bytes,
+            ..Segments::default()
+        }
+    }
+
     pub(crate) fn add_directory(&mut self, dir: Dir, name: Name) {
         self.handles.insert((name.clone(), dir));
         self.directories.insert(dir, name);
@@ -141,7 +150,7 @@ impl Segments {
             (segment.at, segment.since) = (at, now);
         }
         let len: usize = bytes.iter().map(Bytes::len).sum();
-        let fits = segment.len + len <= SEGMENT_BYTES.of(switch)
+        let fits = segment.len + len <= SEGMENT_BYTES.of(switch).min(self.max_bytes)
             && segment.buffers.len() + bytes.len() <= SEGMENT_BUFFERS
             && self.retained + len <= RETAINED_BYTES.of(switch);
         let is_retained = segment.is_complete && fits && at == segment.at + segment.len as u64;

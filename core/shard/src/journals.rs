@@ -20,12 +20,13 @@ pub(crate) struct Journals {
 
 impl Journals {
     pub fn start(&mut self, start: &Start, names: &mut Names) {
-        if !start.journal {
+        if !start.flush_on_ack || start.journal_bytes == 0 {
             return;
         }
         for (at, (dir, _)) in start.dirs.iter().enumerate() {
             let (owner, rng) = (OpKind::Journal(at).owner(), RNG_LABEL + at as u64);
-            let journal = Journal::new(owner, names.range(), *dir, start.rng.child(rng));
+            let (names, rng) = (names.range(), start.rng.child(rng));
+            let journal = Journal::new(owner, names, *dir, start.journal_bytes, rng);
             self.journals.push(journal);
         }
     }

@@ -99,8 +99,8 @@ pub struct Start {
     pub clean: bool,
     /// `log.flush.on.ack`: whether acknowledged means durable.
     pub flush_on_ack: bool,
-    /// Whether syncs may go through a journal. An existing one is replayed in any case.
-    pub journal: bool,
+    /// `log.flush.journal.max.bytes`. An existing journal is replayed even if this is 0.
+    pub journal_bytes: usize,
     /// `produce.batch.validation=strict`: compressed batches are decompressed and validated.
     pub strict_validation: bool,
     /// `log.flush.offset.checkpoint.interval.ms`: how often checkpoints are written, milliseconds.

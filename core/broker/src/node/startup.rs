@@ -142,7 +142,7 @@ impl Broker {
             has_all_dirs: self.dirs.len() == start.dir_names.len(),
             clean: booted.all_clean(),
             flush_on_ack: settings.is("log.flush.on.ack"),
-            journal: settings.is("log.flush.on.ack") && settings.is("log.flush.journal.enable"),
+            journal_bytes: settings.integer("log.flush.journal.max.bytes") as usize,
             strict_validation: settings.text("produce.batch.validation") == Some("strict"),
             checkpoint_interval_ms: settings.integer("log.flush.offset.checkpoint.interval.ms"),
             producer_id_expiration_ms: settings.integer("producer.id.expiration.ms"),

@@ -54,7 +54,7 @@ impl Rig {
         let label = rng.next_u64();
         Rig {
             disk,
-            journal: Journal::new(JOURNAL, Names::new(1), ROOT, rng.child(label)),
+            journal: Journal::new(JOURNAL, Names::new(1), ROOT, usize::MAX, rng.child(label)),
             now: Time::ZERO,
             rng,
             results: BTreeMap::new(),

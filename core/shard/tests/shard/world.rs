@@ -165,7 +165,7 @@ impl World {
             dirs,
             clean: world.setting.clean,
             flush_on_ack: world.setting.flush_on_ack,
-            journal: world.setting.flush_on_ack,
+            journal_bytes: 128 << 10,
             strict_validation: world.setting.strict,
             checkpoint_interval_ms: 60_000,
             producer_id_expiration_ms: 86_400_000,
