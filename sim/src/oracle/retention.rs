@@ -5,6 +5,7 @@
 //! The oracle compares the disk at the start and the end of each process. It checks sizes and ages
 //! only if all writes reached the disk. It skips:
 //! - a first segment that a power loss removed before any client saw it;
+//! - records that compaction may have removed, whose timestamps no longer delay retention;
 //! - partitions with a corrupt segment;
 //! - processes in which a failed sync discarded data;
 //! - topics whose settings are uncertain, because their name may have been reused.
@@ -224,8 +225,12 @@ fn young(
 ) -> Option<(i64, i64)> {
     let latest = scene.clock.latest(scene.at);
     let book = scene.ledger.books.get(&partition)?;
+    let is_compacted = scene.ledger.is_compacted(partition);
     let mut ages = book.acked.range(gone).filter_map(|(base, acked)| {
-        let newest = acked.batch.records.iter().map(|(_, time)| *time).max();
+        let records = (*base..).zip(&acked.batch.records);
+        let stays = |offset, id| !is_compacted || !scene.ledger.may_be_compacted_away(id, offset);
+        let times = records.filter_map(|(offset, (id, time))| stays(offset, *id).then_some(*time));
+        let newest = times.max();
         Some((*base, latest - newest?))
     });
     ages.find(|(_, aged)| *aged <= age)
