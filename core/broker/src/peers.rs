@@ -208,6 +208,10 @@ pub(crate) struct Peers {
     fetches: FetchSettings,
     /// The fetch session with each leader.
     sessions: BTreeMap<NodeId, ReplicaSession>,
+    /// The broker epoch and address of each leader at its last fetch.
+    leaders: BTreeMap<NodeId, (i64, Endpoint)>,
+    /// The addresses of leaders that have restarted since their last fetch.
+    restarted: Vec<Endpoint>,
     channels: BTreeMap<Key, Channel<PeerEnvelope>>,
     by_conn: BTreeMap<Conn, Key>,
     /// The APIs of each peer whose lack of a common version has been logged.
@@ -236,6 +240,8 @@ impl Peers {
             client_id,
             fetches,
             sessions: BTreeMap::new(),
+            leaders: BTreeMap::new(),
+            restarted: Vec::new(),
             channels: BTreeMap::new(),
             by_conn: BTreeMap::new(),
             unsupported: BTreeSet::new(),
@@ -294,9 +300,22 @@ impl Peers {
         self.sessions.entry(round.leader).or_default().next(round)
     }
 
-    /// Drops the fetch sessions with brokers that have left the cluster.
+    /// Records the incarnation of a leader to which a fetch is sent.
+    pub fn note_leader(&mut self, leader: NodeId, broker_epoch: i64, at: &Endpoint) {
+        if self.leaders.get(&leader).map(|(epoch, _)| *epoch) != Some(broker_epoch) {
+            self.leaders.insert(leader, (broker_epoch, at.clone()));
+        }
+    }
+
+    /// Drops the fetch sessions with brokers that have left the cluster, and abandons fetches from
+    /// brokers that have restarted. After a power loss nothing closes that connection, and the
+    /// fetch in flight would block replication from the new incarnation until it timed out.
     pub fn on_image(&mut self, image: &Image) {
         self.sessions.retain(|id, _| image.broker(*id).is_some());
+        let ended = self.leaders.extract_if(.., |id, (epoch, _)| {
+            image.broker(*id).is_none_or(|it| it.epoch != *epoch)
+        });
+        self.restarted.extend(ended.map(|(_, (_, at))| at));
     }
 
     /// The API versions of the controller at this address, while this node is connected to it.
@@ -443,6 +462,12 @@ impl Peers {
             return;
         }
         self.has_input = false;
+        for at in self.restarted.drain(..) {
+            let channel = self.channels.get_mut(&(at, Lane::Replicas));
+            if let Some(channel) = channel.filter(|it| !it.is_empty()) {
+                channel.fail(now, Failure::Disconnected, fx, &mut self.ended);
+            }
+        }
         for (key, channel) in &mut self.channels {
             let before = channel.conn();
             channel.poll(now, &mut self.names, fx, &mut self.ended);
@@ -478,7 +503,7 @@ impl Peers {
 
     /// When `settle` is due next.
     pub fn deadline(&self) -> Option<Time> {
-        if !self.ended.is_empty() {
+        if !self.ended.is_empty() || !self.restarted.is_empty() {
             return Some(Time::ZERO);
         }
         self.channels.values().filter_map(Channel::deadline).min()

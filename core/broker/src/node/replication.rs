@@ -21,6 +21,8 @@ impl Broker {
         let fetch = self.peers_mut().fetch_for(round);
         match at {
             Some(at) => {
+                let incarnation = image.broker(fetch.leader).map_or(-1, |broker| broker.epoch);
+                self.peers_mut().note_leader(fetch.leader, incarnation, &at);
                 let call = PeerCall::Replicate(fetch, Follower { node, epoch });
                 self.peers_mut().send(now, &at, call);
             }
