@@ -42,7 +42,8 @@ pub(crate) struct SyncCombiner {
     root: Option<(Arc<LogDir>, OwnedFd)>,
     /// The recent average latency of an individual sync.
     individual: Duration,
-    /// The recent average latency per file of a combined sync.
+    /// The recent average latency of a combined sync. It depends on all dirty data, and hardly on
+    /// the number of files that wait for it.
     combined: Duration,
     backoff: u32,
 }
@@ -69,7 +70,7 @@ impl SyncCombiner {
         if files < LEAST || root.has_failed_sync.load(Ordering::SeqCst) {
             return false;
         }
-        if self.combined > self.individual && self.backoff > 0 {
+        if self.combined > self.individual * files as u32 && self.backoff > 0 {
             self.backoff -= 1;
             return false;
         }
@@ -78,7 +79,7 @@ impl SyncCombiner {
         if system::sync_whole(own).is_err() {
             root.has_failed_sync.store(true, Ordering::SeqCst);
         }
-        update_average(&mut self.combined, began.elapsed() / files as u32);
+        update_average(&mut self.combined, began.elapsed());
         !root.has_failed_sync.load(Ordering::SeqCst)
     }
 
