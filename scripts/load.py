@@ -54,7 +54,7 @@ class Shape:
     streak: int = 1
     linger_ms: int = 5
     catch_up: bool = False
-    lead_in: float = 1
+    lead_in: float = 2
 
 
 class Thread(NamedTuple):
