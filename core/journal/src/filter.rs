@@ -98,11 +98,11 @@ impl Journal {
         let Some(segment) = self.segments.get(file) else {
             return Some(what);
         };
-        let changes_from = match what {
-            DiskOp::Write { at, .. } => at,
-            DiskOp::Truncate { len, .. } => len,
-            DiskOp::Close(_) => 0,
-            _ => u64::MAX,
+        let conflicts = match what {
+            DiskOp::Write { at, .. } => at < segment.journaled_to,
+            DiskOp::Truncate { len, .. } => len < segment.journaled_to,
+            DiskOp::Close(_) => true,
+            _ => false,
         };
         if segment.is_blocked {
             return self.hold(op, what, fx);
@@ -115,7 +115,7 @@ impl Journal {
             self.queue.push_back(file);
             return None;
         }
-        if changes_from < segment.journaled_to && self.block_if_live(file, fx) {
+        if conflicts && self.block_if_live(file, fx) {
             return self.hold(op, what, fx);
         }
         match &what {

@@ -42,7 +42,7 @@ pub(crate) struct Segment {
 impl Segment {
     /// Whether the next block can complete a sync of this segment.
     pub(crate) fn can_journal(&self) -> bool {
-        self.is_complete && self.len > 0 && self.syncing == 0 && !self.is_sealed
+        self.is_complete && self.syncing == 0 && !self.is_sealed
     }
 }
 
@@ -178,8 +178,11 @@ impl Segments {
             return None;
         }
         assert!(segment.can_journal(), "complete history: {}", segment.path);
-        block.add(&segment.path, segment.at, segment.buffers.drain(..));
-        segment.journaled_to = segment.journaled_to.max(segment.at + segment.len as u64);
+        // An earlier block may have taken the writes. The sync then only has to wait for it.
+        if segment.len > 0 {
+            block.add(&segment.path, segment.at, segment.buffers.drain(..));
+            segment.journaled_to = segment.journaled_to.max(segment.at + segment.len as u64);
+        }
         self.retained -= std::mem::take(&mut segment.len);
         Some(segment)
     }

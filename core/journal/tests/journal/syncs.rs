@@ -78,6 +78,14 @@ fn one_sync_makes_all_segments_durable() {
 }
 
 #[test]
+fn sync_of_writes_that_an_earlier_block_took_does_not_reach_the_segment() {
+    let mut logs = Logs::journaled();
+    let file = logs.segments[0].1;
+    logs.rig.call(DiskOp::Sync(file)).unwrap();
+    assert_eq!((logs.durable(), logs.replayed()), (0, PARTITIONS));
+}
+
+#[test]
 fn single_partition_creates_no_journal() {
     let mut rig = Rig::empty(0);
     let dir = rig.directory("t-0");
