@@ -109,7 +109,7 @@ pub const HELP: &[(&str, &str)] = &[
     ("ottla_syncs_total",
         "Syncs that partition logs have requested"),
     ("ottla_journaled_syncs_total",
-        "Those of them that shared an fsync of the journal"),
+        "Syncs of partition logs that shared an fsync of the journal"),
     ("ottla_syncs_in_flight",
         "Fsync calls in progress"),
     ("ottla_blocks_coming",
