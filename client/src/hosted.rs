@@ -29,6 +29,7 @@ impl Hosted {
 /// Passes the machine's effects on, and stores its replies. Returns whether there is progress.
 fn forward(from: &mut Effects<Client>, state: &mut State, to: &mut Effects<Hosted>) -> bool {
     let mut has_progress = false;
+    state.is_logging = false;
     for effect in from.drain() {
         match effect {
             Effect::Reply(reply) => has_progress |= state.on_reply(reply),
@@ -37,7 +38,10 @@ fn forward(from: &mut Effects<Client>, state: &mut State, to: &mut Effects<Hoste
             Effect::Send(conn, parts) => to.send(conn, parts),
             Effect::Close(conn, mode) => to.close(conn, mode),
             Effect::Work(op, job) => to.work(op, job),
-            Effect::Note(note) => to.push(Effect::Note(note)),
+            Effect::Note(note) => {
+                state.is_logging = true;
+                to.push(Effect::Note(note));
+            }
             Effect::Disk(..) => unreachable!("the client uses no files"),
         }
     }
@@ -60,6 +64,7 @@ impl Machine for Hosted {
             Event::Command(()) | Event::Sent(..) | Event::Done(..) => return,
         };
         if let Ok(mut state) = self.shared.lock() {
+            state.is_logging = true;
             state.client.step(now, event, &mut self.fx);
         }
     }
@@ -77,7 +82,8 @@ impl Machine for Hosted {
         let left = state
             .alarm
             .map(|at| at.saturating_duration_since(Instant::now()));
-        let wakes = has_progress || left.is_some_and(|left| left.is_zero());
+        let is_closed = state.is_closing && state.client.closed().is_some();
+        let wakes = has_progress || is_closed || left.is_some_and(|left| left.is_zero());
         let waiters = if wakes {
             state.take_waiters()
         } else {
@@ -85,6 +91,10 @@ impl Machine for Hosted {
         };
         let alarm = left.filter(|_| !wakes).map(|left| now.mono.after(left));
         self.deadline = state.client.deadline().into_iter().chain(alarm).min();
+        if state.is_logging {
+            // The driver writes the messages before the next settle.
+            self.deadline = Some(Time::ZERO);
+        }
         drop(state);
         waiters.into_iter().for_each(Waker::wake);
     }

@@ -199,12 +199,13 @@ impl Link {
     /// Shuts down in order, and stops after the timeout in any case.
     pub(crate) async fn close(&self, timeout: Duration) -> Result<(), Error> {
         self.broadcast(|state| {
+            state.is_closing = true;
             state.client.close();
             Ok(())
         })?;
         let closed = self
             .within(timeout, "close the client", |state| {
-                Ok(state.client.closed())
+                Ok(state.client.closed().filter(|_| !state.is_logging))
             })
             .await
             .flatten();

@@ -111,6 +111,11 @@ pub(crate) struct State {
     pub(crate) is_woken: bool,
     /// Whether a consumer's polls end instead of returning records.
     pub(crate) is_stopping: bool,
+    /// Whether the machine may have emitted messages that have not reached the log. `close` waits
+    /// for them, because the process may exit as soon as it returns.
+    pub(crate) is_logging: bool,
+    /// Whether `close` has been called.
+    pub(crate) is_closing: bool,
 }
 
 impl State {
@@ -127,6 +132,8 @@ impl State {
             alarm: None,
             is_woken: false,
             is_stopping: false,
+            is_logging: false,
+            is_closing: false,
             is_ending: false,
         }
     }
@@ -169,6 +176,7 @@ impl State {
 
     /// Fails all pending work, and returns the futures to wake after unlocking.
     pub(crate) fn stop(&mut self, error: &Error) -> Vec<Waker> {
+        self.is_logging = false;
         for reply in self.client.stop(error) {
             self.on_reply(reply);
         }
