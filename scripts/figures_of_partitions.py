@@ -33,6 +33,7 @@ from partitions_report import KAFKA
 from wire import Connection
 
 RATE = 10_000
+FLOOR = "Bare program"
 # So many records fill a batch of the producer's default batch.size, 16 KiB.
 RECORDS_PER_BATCH = 15
 # The order of the runs in a turn. "cold" reads the records of the runs before it.
@@ -60,6 +61,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument("--warm-up", type=float, default=75, metavar="SECONDS", help="load that warms up the JVMs before the first measured run (default 75)")
     group.add_argument("--wide", type=int, default=10_000, metavar="N", help="partitions of the wide cell (default 10000)")
     group.add_argument("--wide-kafka", action="store_true", help="run the wide cell on Kafka too (takes minutes)")
+    group.add_argument("--floor", action="store_true", help="after each round on one node, run the same loads on a bare program")
     group.add_argument("--set", type=setting, action="append", default=[], metavar="KEY=VALUE", help="a setting for Ottla; may be repeated")
     group.add_argument("--label", help="Ottla's name in the results (default: Ottla, and the settings)")
     group.add_argument("--results", type=Path, metavar="FILE", help="append one line of JSON per run to this file")
@@ -151,6 +153,8 @@ class Matrix:
                 for _ in self.rounds():
                     for partitions, broker in itertools.product(options.counts, [self.label, KAFKA] if self.kafka else [self.label]):
                         self.turn(broker, partitions)
+                    if options.floor and self.nodes == 1:
+                        self.floor()
         if "wide" in options.cells and self.nodes > 1:
             for _ in self.rounds():
                 for broker in [self.label, KAFKA] if options.wide_kafka else [self.label]:
@@ -217,6 +221,16 @@ class Matrix:
                     evict(*replicas(topic))
                 measured = self.generator.run(topic, shapes[cell], options.seconds, bystanders, "" if broker == KAFKA else options.profiler)
                 self.report(broker, cell, partitions, {"rate": shapes[cell].rate, **measured})
+
+    def floor(self) -> None:
+        """Runs `bench/floor.c`."""
+        self.delete_kafka_topic()
+        directory = Path(tempfile.mkdtemp(dir=self.directory))
+        command = [compiled("floor", self.directory), directory, str(self.options.seconds), *map(str, self.options.counts)]
+        for line in subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.splitlines():
+            cell, partitions, rate, cpu = line.split()
+            self.report(FLOOR, f"floor-{cell}", int(partitions), {"records_per_second": float(rate), "cpu_per_gb": float(cpu)})
+        self.stopped.append(directory)
 
     def wide(self, broker: str) -> None:
         """Writes one record to each partition three times. The last time follows a kill -9 of the active controller."""

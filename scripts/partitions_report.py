@@ -27,6 +27,8 @@ TABLES = {
     "full": ("full speed", FULL_SPEED),
     "fixed": ("{rate:,.0f} records/s", (RATE, *CPU, *LATENCIES, MEMORY, *THREADS)),
     "batches": ("full speed with full batches", FULL_SPEED),
+    "floor-fixed": ("the floor at 10,000 records/s", (RATE, CPU[0])),
+    "floor-full": ("the floor at full speed", (RATE, CPU[0])),
     "cold": ("catch-up reads from disk beside {rate:,.0f} records/s", (
         ("Catch-up MB/s", "{catch_up_mb_per_second:,.0f}"), ("Catch-up MB", "{catch_up_mb:,.0f}"), ("Read from disk, MB", "{disk_read_mb:,.0f}"),
         RATE, *LATENCIES)),
