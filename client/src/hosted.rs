@@ -33,7 +33,7 @@ fn forward(from: &mut Effects<Client>, state: &mut State, to: &mut Effects<Hoste
     for effect in from.drain() {
         match effect {
             Effect::Reply(reply) => has_progress |= state.on_reply(reply),
-            Effect::Connect(conn, endpoint) => to.push(Effect::Connect(conn, endpoint)),
+            Effect::Connect(conn, at, transport) => to.push(Effect::Connect(conn, at, transport)),
             Effect::Receive(conn, want) => to.receive(conn, want),
             Effect::Send(conn, parts) => to.send(conn, parts),
             Effect::Close(conn, mode) => to.close(conn, mode),
@@ -61,7 +61,7 @@ impl Machine for Hosted {
             Event::Done(op, Ok(Output::Product(product))) => {
                 Event::Done(op, Ok(Output::Product(product)))
             }
-            Event::Command(()) | Event::Sent(..) | Event::Done(..) => return,
+            Event::Command(()) | Event::Secured(..) | Event::Sent(..) | Event::Done(..) => return,
         };
         if let Ok(mut state) = self.shared.lock() {
             state.is_logging = true;

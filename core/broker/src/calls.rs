@@ -73,6 +73,7 @@ impl PartitionCalls {
         let reply_to = ReplyTarget::PartitionCall(self.register(purpose));
         self.own.push_back(pending_request::ApiCall {
             reply_to,
+            caller: crate::caller::Caller::this_node(),
             key,
             version,
             since: now,

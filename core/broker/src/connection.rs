@@ -19,10 +19,12 @@
 //! - Sent bytes: the kernel never accepts more bytes than were queued.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use ottla_machine::{NodeId, Parts, Switch, Time, Want, plant};
 
+use crate::caller::Caller;
 use crate::counters::Client;
 use crate::limits;
 use crate::waiter::Waiter;
@@ -76,6 +78,8 @@ pub(crate) struct Connection {
     pub of_node: bool,
     /// The broker whose heartbeats or fetches arrive on it.
     pub broker: Option<NodeId>,
+    /// The identity of the peer.
+    pub caller: Arc<Caller>,
     /// The peer's address, for log messages.
     pub peer: Box<str>,
     /// The name under which its responses are counted, once the client has identified itself.
@@ -126,6 +130,7 @@ impl Connection {
             listener,
             of_node: false,
             broker: None,
+            caller: Caller::anonymous(&peer),
             peer,
             client: None,
             client_id: Box::default(),

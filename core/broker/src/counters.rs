@@ -207,6 +207,7 @@ mod tests {
     fn call(key: ApiKey, version: i16, since: Time) -> ApiCall {
         ApiCall {
             reply_to: ReplyTarget::Internal,
+            caller: crate::caller::Caller::this_node(),
             key,
             version,
             since,

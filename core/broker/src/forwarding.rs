@@ -152,6 +152,7 @@ mod tests {
     fn not_controller_is_detected_among_other_errors() {
         let call = ApiCall {
             reply_to: ReplyTarget::Internal,
+            caller: crate::caller::Caller::this_node(),
             key: ApiKey::CreateTopics,
             version: 7,
             since: Time::ZERO,

@@ -416,9 +416,9 @@ impl Front {
 
     fn read_header(&mut self, conn: Conn, slot: u64, frame: &Bytes) -> Result<ApiCall, String> {
         let found = self.context.connections.get(conn);
-        let (listener, pins) = found.map_or((0, 0), |connection| {
-            (connection.listener, connection.buffer)
-        });
+        let connection = found.expect("a frame comes from an open connection");
+        let (listener, pins) = (connection.listener, connection.buffer);
+        let caller = Arc::clone(&connection.caller);
         let of_controller = self.context.config.is_controller_listener(listener);
         let mut reader = Reader::new(frame);
         let header = RequestHeader::read(&mut reader)
@@ -431,7 +431,7 @@ impl Front {
                 header.request_api_key, header.request_api_version
             ));
         };
-        if found.is_some_and(|connection| connection.client.is_none()) {
+        if connection.client.is_none() {
             let name = header.client_id.as_deref().unwrap_or("");
             self.context.name(ReplyTarget::Slot(conn, slot), name);
             self.context.connections.identify(conn, name);
@@ -441,6 +441,7 @@ impl Front {
             .request(key, header.client_id.as_deref(), frame.len());
         Ok(ApiCall {
             reply_to: ReplyTarget::Slot(conn, slot),
+            caller,
             key,
             version: header.request_api_version,
             since: self.context.counters.now,

@@ -14,6 +14,7 @@ mod api;
 mod auth;
 mod auto_creation;
 mod boot;
+mod caller;
 mod calls;
 mod cluster;
 pub mod config;

@@ -264,6 +264,7 @@ impl Broker {
         match event {
             Event::Opened(conn, peer) => front.on_opened(now, conn, peer, fx),
             Event::Received(conn, bytes) => front.on_received(now, conn, bytes),
+            Event::Secured(..) => {}
             Event::Sent(conn, to) => front.on_sent(now, conn, to),
             Event::Closed(conn, _) => {
                 front.on_closed(conn);
@@ -525,6 +526,7 @@ fn is_outgoing(event: &Event<Broker>) -> bool {
     match event {
         Event::Opened(conn, _)
         | Event::Received(conn, _)
+        | Event::Secured(conn, _)
         | Event::Sent(conn, _)
         | Event::Closed(conn, _) => ConnectionIds::is_outgoing(*conn),
         Event::Command(_) | Event::Done(..) => false,

@@ -13,10 +13,14 @@
 //! - Stale tickets: a ticket of an earlier generation matches nothing.
 //! - Single result: a slot is filled once.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use ottla_machine::{Conn, Ticket, Time, Timers};
 use ottla_protocol::ApiKey;
 use slab::Slab;
+
+use crate::caller::Caller;
 
 /// Identifies a request that this node makes for one of its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,6 +68,8 @@ impl ReplyTarget {
 pub(crate) struct ApiCall {
     /// The destination of the response.
     pub reply_to: ReplyTarget,
+    /// The sender.
+    pub caller: Arc<Caller>,
     /// The API.
     pub key: ApiKey,
     /// The API version.

@@ -220,7 +220,11 @@ impl<C: OutboundRequest> Channel<C> {
         match self.state {
             ChannelState::Disconnected(until) if until <= now.mono && !self.waiting.is_empty() => {
                 let conn = ids.allocate();
-                fx.push(Effect::Connect(conn, self.settings.to.clone()));
+                fx.push(Effect::Connect(
+                    conn,
+                    self.settings.to.clone(),
+                    ottla_machine::Transport::Plaintext,
+                ));
                 self.state =
                     ChannelState::Connecting(conn, now.mono.after_ms(limits::SETUP_TIMEOUT_MS));
             }

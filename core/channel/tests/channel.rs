@@ -138,11 +138,11 @@ impl World {
         let moved = !effects.is_empty();
         for effect in effects {
             match effect {
-                Effect::Connect(conn, _) if self.listens => {
+                Effect::Connect(conn, ..) if self.listens => {
                     self.conn = Some(conn);
                     self.channel.on_opened(self.now, conn);
                 }
-                Effect::Connect(conn, _) => self.closed(conn, CloseReason::Refused),
+                Effect::Connect(conn, ..) => self.closed(conn, CloseReason::Refused),
                 Effect::Receive(conn, want) => {
                     assert_eq!(self.conn, Some(conn));
                     assert!(self.want.replace(want).is_none(), "one at a time");

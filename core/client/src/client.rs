@@ -301,7 +301,7 @@ impl Machine for Client {
                     _ => unreachable!("a job belongs to the component that started it"),
                 }
             }
-            Event::Command(()) | Event::Sent(..) | Event::Done(..) => {}
+            Event::Command(()) | Event::Secured(..) | Event::Sent(..) | Event::Done(..) => {}
         }
     }
 

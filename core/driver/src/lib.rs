@@ -188,7 +188,7 @@ impl DriverCore {
             Effect::Receive(conn, want) => self.net.receive(conn, want, &mut self.events),
             Effect::Send(conn, parts) => self.net.send(conn, parts, &mut self.disk),
             Effect::Close(conn, how) => self.net.close(conn, how, &mut self.disk),
-            Effect::Connect(conn, to) => self.net.connect(conn, to),
+            Effect::Connect(conn, to, _) => self.net.connect(conn, to),
             other => return Some(other),
         }
         None

@@ -7,7 +7,9 @@ use core::fmt;
 #[cfg(feature = "planted")]
 use std::collections::BTreeMap;
 
-use crate::{CloseMode, Conn, DiskOp, Endpoint, Level, Machine, Note, Op, Parts, Switch, Want};
+use crate::{
+    CloseMode, Conn, DiskOp, Endpoint, Level, Machine, Note, Op, Parts, Switch, Transport, Want,
+};
 
 /// An action that a machine requests from its driver or owner.
 pub enum Effect<M: Machine> {
@@ -15,7 +17,7 @@ pub enum Effect<M: Machine> {
     Reply(M::Reply),
     /// Opens a connection; an `Opened` or `Closed` event follows. The machine assigns the
     /// connection ID, which must be odd.
-    Connect(Conn, Endpoint),
+    Connect(Conn, Endpoint, Transport),
     /// Requests input. A connection has at most one outstanding `Receive`, and the driver does not
     /// read from a connection that has none.
     Receive(Conn, Want),
@@ -271,7 +273,7 @@ where
     fn clone(&self) -> Effect<M> {
         match self {
             Effect::Reply(reply) => Effect::Reply(reply.clone()),
-            Effect::Connect(conn, to) => Effect::Connect(*conn, to.clone()),
+            Effect::Connect(conn, to, how) => Effect::Connect(*conn, to.clone(), *how),
             Effect::Receive(conn, want) => Effect::Receive(*conn, want.clone()),
             Effect::Send(conn, parts) => Effect::Send(*conn, parts.clone()),
             Effect::Close(conn, how) => Effect::Close(*conn, *how),
@@ -289,7 +291,7 @@ where
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Effect::Reply(reply) => f.debug_tuple("Reply").field(reply).finish(),
-            Effect::Connect(conn, to) => f.debug_tuple("Connect").field(conn).field(to).finish(),
+            Effect::Connect(conn, to, how) => write!(f, "Connect({conn:?}, {to:?}, {how:?})"),
             Effect::Receive(conn, want) => {
                 f.debug_tuple("Receive").field(conn).field(want).finish()
             }

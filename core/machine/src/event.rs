@@ -12,6 +12,9 @@ pub enum Event<M: Machine> {
     Command(M::Command),
     /// An inbound connection was accepted, or an outbound connection was established.
     Opened(Conn, Peer),
+    /// The TLS handshake of an inbound connection has completed. This precedes its first
+    /// `Received`, and has the user name of the peer's certificate, if the peer presented one.
+    Secured(Conn, Option<Box<str>>),
     /// The input requested by `Receive`, as one contiguous buffer that starts with its `carry`.
     Received(Conn, Bytes),
     /// The total number of bytes that the kernel has accepted on this connection. Delivered at most
@@ -40,6 +43,7 @@ where
         match self {
             Event::Command(command) => Event::Command(command.clone()),
             Event::Opened(conn, peer) => Event::Opened(*conn, peer.clone()),
+            Event::Secured(conn, name) => Event::Secured(*conn, name.clone()),
             Event::Received(conn, bytes) => Event::Received(*conn, bytes.clone()),
             Event::Sent(conn, to) => Event::Sent(*conn, *to),
             Event::Closed(conn, why) => Event::Closed(*conn, *why),
@@ -68,6 +72,7 @@ where
         match self {
             Event::Command(command) => f.debug_tuple("Command").field(command).finish(),
             Event::Opened(conn, peer) => f.debug_tuple("Opened").field(conn).field(peer).finish(),
+            Event::Secured(conn, name) => f.debug_tuple("Secured").field(conn).field(name).finish(),
             Event::Received(conn, bytes) => write!(f, "Received({conn:?}, {} bytes)", bytes.len()),
             Event::Sent(conn, to) => f.debug_tuple("Sent").field(conn).field(to).finish(),
             Event::Closed(conn, why) => f.debug_tuple("Closed").field(conn).field(why).finish(),

@@ -33,7 +33,7 @@ pub use ids::{Conn, Dir, File, LeaderEpoch, Names, NodeId, Offset, Op, Owner, Pr
 pub use inspect::Inspect;
 pub use job::{Job, NoJob};
 pub use limit::Limit;
-pub use net::{CloseMode, CloseReason, Endpoint, Part, Parts, Peer, Want};
+pub use net::{CloseMode, CloseReason, Endpoint, Part, Parts, Peer, Transport, Want};
 pub use note::{Level, Note, quoted};
 pub use planted::Switch;
 #[cfg(feature = "planted")]

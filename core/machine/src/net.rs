@@ -35,6 +35,16 @@ pub struct Endpoint {
     pub port: u16,
 }
 
+/// Whether the driver encrypts an outbound connection. The machine always sees plaintext.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Transport {
+    /// No encryption.
+    #[default]
+    Plaintext,
+    /// TLS, with the keys and trust of the listener that has this index. A client uses 0.
+    Tls(u16),
+}
+
 /// How to close a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CloseMode {

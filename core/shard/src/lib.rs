@@ -392,7 +392,11 @@ impl Machine for Shard {
                 self.filtered(now, fx, |shard, fx| shard.on_product(now, op, product, fx));
             }
             // A shard has no connections.
-            Event::Opened(..) | Event::Received(..) | Event::Sent(..) | Event::Closed(..) => {}
+            Event::Opened(..)
+            | Event::Secured(..)
+            | Event::Received(..)
+            | Event::Sent(..)
+            | Event::Closed(..) => {}
         }
     }
 

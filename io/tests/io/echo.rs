@@ -209,7 +209,7 @@ impl Machine for Echo {
                 fx.receive(conn, first());
             }
             Event::Received(conn, bytes) => self.received(conn, bytes, fx),
-            Event::Sent(..) => {}
+            Event::Secured(..) | Event::Sent(..) => {}
             Event::Closed(..) => self.open -= 1,
             Event::Done(op, result) => self.done(op.seq, result, fx),
         }

@@ -225,7 +225,7 @@ impl Hosted {
     ) {
         match effect {
             Effect::Reply(reply) => self.on_reply(reply, oracles),
-            Effect::Connect(conn, to) => {
+            Effect::Connect(conn, to, _) => {
                 let node = (1..=5).map(NodeId).find(|id| host(*id) == *to.host);
                 let node = node.expect("the client connects to a node");
                 let link = wire.net.connect(self.script.id, node, 0, &mut wire.air);

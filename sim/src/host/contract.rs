@@ -58,7 +58,7 @@ impl Host for Contract {
             }
             Effect::Send(conn, parts) => self.connections.send(conn, parts, disk, outside, ready),
             Effect::Close(conn, how) => self.connections.close(conn, how, disk, outside, ready),
-            Effect::Connect(conn, to) => self.connections.connect(conn, &to, outside),
+            Effect::Connect(conn, to, _) => self.connections.connect(conn, &to, outside),
             Effect::Reply(_) | Effect::Work(..) | Effect::Note(_) => {
                 unreachable!("the effect is not for a host")
             }

@@ -46,6 +46,7 @@ impl Watch for Watcher<'_> {
                 self.hash.number(3 ^ conn.0 << 8);
                 self.hash.bytes(bytes);
             }
+            Event::Secured(conn, _) => self.hash.number(9 ^ conn.0 << 8),
             Event::Sent(conn, to) => {
                 self.hash.number(4 ^ conn.0 << 8);
                 self.hash.number(*to);

@@ -107,7 +107,9 @@ impl TestEffect {
             TestEffect::Receive(conn, want) => Effect::Receive(conn, want),
             TestEffect::Send(conn, parts) => Effect::Send(conn, parts),
             TestEffect::Close(conn, how) => Effect::Close(conn, how),
-            TestEffect::Connect(conn, to) => Effect::Connect(conn, to),
+            TestEffect::Connect(conn, to) => {
+                Effect::Connect(conn, to, ottla_machine::Transport::Plaintext)
+            }
             TestEffect::Disk(number, what) => Effect::Disk(owner.op(number), what),
         }
     }
@@ -119,6 +121,7 @@ impl TestEvent {
         match event {
             Event::Opened(conn, peer) => TestEvent::Opened(conn, peer),
             Event::Received(conn, bytes) => TestEvent::Received(conn, bytes),
+            Event::Secured(..) => unreachable!("no listener uses TLS"),
             Event::Sent(conn, count) => TestEvent::Sent(conn, count),
             Event::Closed(conn, why) => TestEvent::Closed(conn, why),
             Event::Done(op, result) => {

@@ -53,7 +53,7 @@ fn progress(bytes: &[u8]) -> usize {
         client.settle(now, &mut fx);
         for effect in fx.drain() {
             match effect {
-                Effect::Connect(conn, _) => {
+                Effect::Connect(conn, ..) => {
                     let peer = Peer {
                         listener: 0,
                         address: "host:1".into(),

@@ -203,7 +203,7 @@ impl Node {
                     .push_back(Event::Closed(conn, CloseReason::Requested));
             }
             // A request may have registered another node. It cannot be reached.
-            Effect::Connect(conn, _) => self
+            Effect::Connect(conn, ..) => self
                 .events
                 .push_back(Event::Closed(conn, CloseReason::Refused)),
         }

@@ -43,6 +43,7 @@ pub(crate) fn create_topics(
     topics.retain(|topic| names.contains(&topic.name));
     let call = ApiCall {
         reply_to: ReplyTarget::Internal,
+        caller: crate::caller::Caller::this_node(),
         key: ApiKey::CreateTopics,
         version: 7,
         since: now.mono,

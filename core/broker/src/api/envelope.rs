@@ -74,7 +74,7 @@ fn open(envelope: &ApiCall, data: &Bytes) -> Result<ApiCall, ErrorCode> {
         correlation_id: header.correlation_id,
         head: data.slice(..reader.position()),
         body: data.slice(reader.position()..),
-        ..*envelope
+        ..envelope.clone()
     })
 }
 

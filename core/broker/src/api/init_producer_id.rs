@@ -110,6 +110,7 @@ pub(super) fn lease(context: &mut RequestContext, now: Now) {
     context.producer_ids.is_leasing = true;
     let call = ApiCall {
         reply_to: ReplyTarget::Internal,
+        caller: crate::caller::Caller::this_node(),
         key: ApiKey::InitProducerId,
         version: API.last,
         since: now.mono,

@@ -23,7 +23,7 @@ impl Broker {
             Event::Opened(conn, _) => peers.on_opened(now, conn),
             Event::Received(conn, bytes) => peers.on_received(now, conn, bytes, fx),
             Event::Closed(conn, why) => peers.on_closed(now, conn, why),
-            Event::Sent(..) | Event::Command(_) | Event::Done(..) => {}
+            Event::Secured(..) | Event::Sent(..) | Event::Command(_) | Event::Done(..) => {}
         }
     }
 

@@ -103,7 +103,7 @@ impl Pair {
 
     fn perform(&mut self, effect: Effect<Broker>) {
         match effect {
-            Effect::Connect(conn, _) => {
+            Effect::Connect(conn, ..) => {
                 self.open.push(conn);
                 self.peers.on_opened(self.now, conn);
             }
@@ -223,6 +223,7 @@ fn markers() -> PeerCall {
 fn reassignment(version: i16) -> PeerCall {
     PeerCall::Forwarded(Forwarded::whole(pending_request::ApiCall {
         reply_to: ReplyTarget::Internal,
+        caller: crate::caller::Caller::this_node(),
         key: ApiKey::AlterPartitionReassignments,
         version,
         since: Time::ZERO,

@@ -130,7 +130,11 @@ fn effect_of(text: &str) -> Effect<Nobody> {
         ["end", of, "now"] => Effect::Close(conn(of), CloseMode::Now),
         ["connect", name, host] => {
             let (host, port) = (host.into(), 9);
-            Effect::Connect(conn(name), Endpoint { host, port })
+            Effect::Connect(
+                conn(name),
+                Endpoint { host, port },
+                ottla_machine::Transport::Plaintext,
+            )
         }
         [ref words @ .., op] => {
             let owner = Owner {

@@ -128,7 +128,7 @@ impl World {
                         .push_back(Event::Closed(conn, CloseReason::Requested));
                 }
             }
-            Effect::Connect(conn, _) if self.refuses => {
+            Effect::Connect(conn, ..) if self.refuses => {
                 self.events
                     .push_back(Event::Closed(conn, CloseReason::Refused));
             }
