@@ -14,9 +14,13 @@ use ottla_protocol::messages::{
     PartitionRecord, ProducerIdsRecord, TopicRecord,
 };
 
+use crate::acl::Acl;
 use crate::image::{ProducerIds, collision_key};
+use crate::map::update;
 use crate::retained::{RetainedChange, retained_change};
-use crate::{Broker, ControllerNode, Image, Partition, Resource, Topic};
+use crate::{
+    Broker, ControllerNode, DelegationToken, Image, Partition, Resource, ScramCredential, Topic,
+};
 
 impl Image {
     /// Applies one record, whose encoded form is `value`. [`crate::ImageBuilder`] handles
@@ -28,7 +32,7 @@ impl Image {
     ) -> Result<(), String> {
         use MetadataRecord as R;
         if let Some(retained_change) = retained_change(record) {
-            return self.apply_retained(retained_change, value);
+            self.apply_retained(retained_change, value)?;
         }
         match record {
             R::RegisterBroker(record) => {
@@ -87,8 +91,37 @@ impl Image {
             | R::RemoveDelegationToken(_)
             | R::ClientQuota(_)
             | R::ZkMigrationState(_) => {
-                Err("a record of an unserved feature was not retained".to_owned())
+                self.index_retained(record);
+                Ok(())
             }
+        }
+    }
+
+    /// Updates the indexes for a record that was retained. It accepts any values.
+    fn index_retained(&mut self, record: &MetadataRecord<'_>) {
+        use MetadataRecord as R;
+        match record {
+            R::AccessControlEntry(record) => self.acls.insert(record.id, Acl::new(record)),
+            R::RemoveAccessControlEntry(record) => self.acls.remove(record.id),
+            R::UserScramCredential(record) => {
+                update(&mut self.scram, &record.name.to_string(), |credentials| {
+                    credentials.insert(record.mechanism, ScramCredential::new(record));
+                    true
+                });
+            }
+            R::RemoveUserScramCredential(record) => {
+                update(&mut self.scram, &record.name.to_string(), |credentials| {
+                    credentials.remove(&record.mechanism);
+                    !credentials.is_empty()
+                });
+            }
+            R::DelegationToken(record) => {
+                let token = DelegationToken::new(record);
+                self.tokens.insert_mut(token.id.clone(), token);
+            }
+            R::RemoveDelegationToken(record) => _ = self.tokens.remove_mut(&*record.token_id),
+            R::ClientQuota(record) => self.quotas.apply(record),
+            _ => {}
         }
     }
 

@@ -2,6 +2,8 @@
 //! It is immutable, and clones share all data.
 //!
 //! - Every topic can be found by id and by name, and these indexes contain nothing else.
+//! - The ACLs, quotas, SCRAM credentials and delegation tokens are derived from the retained
+//!   records.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,12 +13,13 @@ use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_protocol::Uuid;
 
+use crate::acl::Acls;
 use crate::config::{Layers, StaticConfig};
-use crate::retained::ACCESS_CONTROL_ENTRY;
-use crate::{Broker, ControllerNode, Partition, RetainedKey, Topic};
-
-/// A map whose clones share their entries, in the order of its keys.
-pub(crate) type Map<K, V> = rpds::RedBlackTreeMapSync<K, V>;
+use crate::map::Map;
+use crate::quota::Quotas;
+use crate::{
+    Broker, ControllerNode, DelegationToken, Partition, RetainedKey, ScramCredential, Topic,
+};
 
 /// Config resource types.
 pub mod resource_type {
@@ -106,6 +109,11 @@ pub struct Image {
     pub(crate) configs: Map<Resource, Arc<BTreeMap<String, String>>>,
     pub(crate) producer_ids: Option<ProducerIds>,
     pub(crate) retained: Map<RetainedKey, Bytes>,
+    pub(crate) acls: Acls,
+    pub(crate) quotas: Quotas,
+    /// By user and mechanism code.
+    pub(crate) scram: Map<String, BTreeMap<i8, ScramCredential>>,
+    pub(crate) tokens: Map<String, DelegationToken>,
 }
 
 /// The last lease of producer ids.
@@ -130,6 +138,10 @@ impl Default for Image {
             configs: Map::new_sync(),
             producer_ids: None,
             retained: Map::new_sync(),
+            acls: Acls::default(),
+            quotas: Quotas::default(),
+            scram: Map::new_sync(),
+            tokens: Map::new_sync(),
         }
     }
 }
@@ -231,16 +243,44 @@ impl Image {
         self.producer_ids.map_or(0, |ids| ids.next)
     }
 
-    /// The encoded records of features that Ottla does not serve.
+    /// The records that snapshots repeat verbatim. They include SCRAM keys.
     pub fn retained(&self) -> impl Iterator<Item = (&RetainedKey, &Bytes)> {
         self.retained.iter()
     }
 
-    /// The number of retained ACLs. A cluster that has any expects authorization.
-    pub fn acls(&self) -> usize {
-        self.retained()
-            .filter(|(retained, _)| retained.record == ACCESS_CONTROL_ENTRY)
-            .count()
+    /// The ACLs.
+    pub fn acls(&self) -> &Acls {
+        &self.acls
+    }
+
+    /// The client quotas.
+    pub fn quotas(&self) -> &Quotas {
+        &self.quotas
+    }
+
+    /// A user's SCRAM credentials by mechanism: 1 is SCRAM-SHA-256 and 2 is SCRAM-SHA-512.
+    pub fn scram_user(&self, user: &str) -> Option<&BTreeMap<i8, ScramCredential>> {
+        self.scram.get(user)
+    }
+
+    /// A user's credential for the SCRAM mechanism with this code.
+    pub fn scram_credential(&self, user: &str, mechanism: i8) -> Option<&ScramCredential> {
+        self.scram_user(user)?.get(&mechanism)
+    }
+
+    /// The users that have SCRAM credentials, by name.
+    pub fn scram_users(&self) -> impl Iterator<Item = &str> {
+        self.scram.keys().map(String::as_str)
+    }
+
+    /// The delegation token with this id. It may have expired.
+    pub fn delegation_token(&self, id: &str) -> Option<&DelegationToken> {
+        self.tokens.get(id)
+    }
+
+    /// The delegation tokens, by id.
+    pub fn delegation_tokens(&self) -> impl ExactSizeIterator<Item = &DelegationToken> {
+        self.tokens.values()
     }
 
     /// Asserts the image's invariants, which Kafka's metadata also satisfies.

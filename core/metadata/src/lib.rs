@@ -2,17 +2,21 @@
 //!
 //! An [`ImageBuilder`] applies records in log order and produces an immutable [`Image`] that is
 //! cheap to clone. A [`Delta`] is the difference between two images. [`config`] defines Kafka's
-//! configs.
+//! configs, [`acl`] decides accesses, and [`quota`] finds the quotas of clients.
 #![forbid(unsafe_code)]
 
+pub mod acl;
 pub mod config;
 pub mod levels;
+pub mod quota;
 
 mod apply;
 mod broker;
 mod builder;
+mod credentials;
 mod delta;
 mod image;
+mod map;
 mod retained;
 mod snapshot;
 mod topic;
@@ -22,6 +26,7 @@ pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub use broker::{Broker, ControllerNode, Endpoint, FeatureRange};
 pub use builder::ImageBuilder;
+pub use credentials::{DelegationToken, ScramCredential};
 pub use delta::{Delta, TopicChange};
 pub use image::{Image, ReplayError, Resource, resource_type};
 pub use retained::RetainedKey;

@@ -1,5 +1,6 @@
-//! Records of features that Ottla does not serve yet. They are retained byte for byte, keyed by
-//! their subject, so that nothing is lost when the metadata is rewritten.
+//! Records that are retained byte for byte, keyed by their subject: ACLs, credentials, quotas and
+//! the ZooKeeper migration state. Snapshots repeat them, so values that the image's indexes cannot
+//! represent survive.
 
 use ottla_protocol::messages::{ClientQuotaRecord, MetadataRecord};
 
@@ -36,7 +37,7 @@ pub(crate) const CLIENT_QUOTA: u16 = 14;
 pub(crate) const ACCESS_CONTROL_ENTRY: u16 = 18;
 pub(crate) const ZK_MIGRATION_STATE: u16 = 21;
 
-/// The effect of `record` on the retained records; `None` if the image parses its type.
+/// The effect of `record` on the retained records; `None` if its type is not retained.
 pub(crate) fn retained_change(record: &MetadataRecord<'_>) -> Option<RetainedChange> {
     use MetadataRecord as R;
     let scram = |name: &str, mechanism: i8| {

@@ -3,7 +3,7 @@
 //! meanwhile is cheap, since it shares data with its successors.
 //!
 //! - Records are written at the cluster's metadata version: [`crate::levels`].
-//! - They include the retained records of unserved features.
+//! - Retained records are repeated verbatim.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

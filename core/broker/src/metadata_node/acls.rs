@@ -43,7 +43,7 @@ impl MetadataNode {
     fn new_acls(&self) -> Option<usize> {
         let is_unreported = !self.acls_reported;
         is_unreported
-            .then(|| self.builder.image().acls())
+            .then(|| self.builder.image().acls().len())
             .filter(|acls| *acls > 0)
     }
 }

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use super::{ConfigType, Definition, Valid};
+use super::{ConfigType, Definition, HIDDEN, Valid};
 
 /// An invalid value for a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,11 +51,7 @@ impl Definition {
         if self.is_valid(trimmed(value)) {
             return Ok(());
         }
-        let value = if self.is_sensitive() {
-            "[hidden]"
-        } else {
-            value
-        };
+        let value = if self.is_sensitive() { HIDDEN } else { value };
         Err(BadValue {
             name: self.name,
             value: value.to_owned(),

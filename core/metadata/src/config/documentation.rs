@@ -1,5 +1,6 @@
 //! Describes what a setting does in Ottla, for DescribeConfigs and the manual.
 
+use super::keys::LISTENER_PREFIX;
 use super::{Definition, Scope, Unit, UpdateMode, definitions, topic_synonyms};
 
 /// Kafka features that Ottla lacks, each with the name prefixes of its settings.
@@ -28,6 +29,25 @@ impl Definition {
         self.mode != UpdateMode::ReadOnly
             && !self.name.starts_with("listener")
             && !matches!(self.name, "num.io.threads" | "num.network.threads")
+            && (!self.security || self.is_key_material())
+    }
+
+    /// Whether a dynamic config takes effect under `name`, which is this setting's key with or
+    /// without a listener prefix.
+    pub(super) fn is_dynamic_for(&self, name: &str) -> bool {
+        if name == self.name {
+            return self.mode != UpdateMode::ReadOnly && !self.security;
+        }
+        let qualifier = name.strip_prefix(LISTENER_PREFIX);
+        let listener = qualifier.and_then(|rest| rest.strip_suffix(self.name)?.strip_suffix('.'));
+        listener.is_some_and(|listener| !listener.is_empty() && !listener.contains('.'))
+            && (self.is_key_material() || self.name.starts_with("max.connection"))
+    }
+
+    /// Whether this setting locates or unlocks a keystore or a truststore.
+    fn is_key_material(&self) -> bool {
+        let prefixes = ["ssl.keystore.", "ssl.truststore.", "ssl.key."];
+        prefixes.iter().any(|prefix| self.name.starts_with(prefix))
     }
 
     /// The topic setting whose default this broker setting supplies.

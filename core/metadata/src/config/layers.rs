@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::check::{parse_boolean, parse_integer, printed};
 use super::statics::converted;
-use super::{Definition, Scope, StaticConfig, UpdateMode, broker_names, lookup, topic_synonyms};
+use super::{Definition, Scope, StaticConfig, broker_key, broker_names, lookup, topic_synonyms};
 
 /// The source of a value, numbered as in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,22 +141,27 @@ impl<'a> Layers<'a> {
 }
 
 impl StaticConfig {
-    /// These settings with the dynamic broker configs applied. Invalid dynamic values are skipped.
+    /// These settings with the dynamic broker configs applied, including those of listeners.
+    /// Values that are invalid or that need a restart are skipped.
     pub fn running(&self, layers: &Layers<'_>) -> StaticConfig {
         let mut running = self.clone();
-        for (name, value) in [layers.cluster, layers.broker]
-            .into_iter()
-            .flatten()
-            .flatten()
-        {
-            if let Some(key) = lookup(Scope::Broker, name)
-                && key.mode != UpdateMode::ReadOnly
-                && key.check(value).is_ok()
-            {
-                for synonym in broker_names(key.name) {
-                    running.unset(synonym);
+        for (layer, is_per_broker) in [(layers.cluster, false), (layers.broker, true)] {
+            for (name, value) in layer.into_iter().flatten() {
+                if let Some(key) = broker_key(name)
+                    && key.is_dynamic_for(name)
+                    && (is_per_broker || !key.security)
+                    && key.check(value).is_ok()
+                {
+                    if name == key.name {
+                        for synonym in broker_names(key.name) {
+                            running.unset(synonym);
+                        }
+                    }
+                    running
+                        .set
+                        .retain(|other, _| !other.eq_ignore_ascii_case(name));
+                    running.set.insert(name.clone(), key.normalize(value));
                 }
-                running.set.insert(name.clone(), key.normalize(value));
             }
         }
         running

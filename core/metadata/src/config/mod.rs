@@ -14,6 +14,7 @@ mod describe;
 mod documentation;
 mod keys;
 mod layers;
+mod listener;
 mod nearest;
 mod overrides;
 pub mod properties;
@@ -29,8 +30,9 @@ pub use describe::{
     ConfigEntry, Synonym, describe_broker, describe_client_metrics, describe_cluster,
     describe_group, describe_topic,
 };
-pub use keys::{definitions, lookup};
+pub use keys::{HIDDEN, broker_key, definitions, displayed, is_sensitive, lookup};
 pub use layers::{ConfigSource, Layers, Resolved};
+pub use listener::{ListenerLevel, ListenerSetting};
 pub use nearest::nearest;
 pub use overrides::{Override, overrides};
 pub use removed::{Removed, removed};

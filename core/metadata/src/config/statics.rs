@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::check::{entries, parse_boolean, parse_integer};
-use super::{BadValue, Definition, Scope, Unit, lookup, nearest};
+use super::check::{entries, parse_boolean, parse_integer, trimmed};
+use super::keys::broker_key;
+use super::{BadValue, Scope, Unit, displayed, lookup, nearest};
 
 /// The defaults of a single node that differ from Kafka's. DescribeConfigs reports them as static
 /// settings. [`StaticConfig::for_cluster_size`] scales them for a cluster.
@@ -55,12 +56,21 @@ impl fmt::Display for BadSetting {
 
 impl std::error::Error for BadSetting {}
 
-/// The static settings of one node: the operator's, and Ottla's own defaults.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The static settings of one node: the operator's, and Ottla's own defaults. `Debug` hides
+/// sensitive values.
+#[derive(Clone, PartialEq, Eq)]
 pub struct StaticConfig {
     pub(super) set: BTreeMap<String, String>,
     /// The keys of `set` that the operator chose, as opposed to Ottla's own defaults.
     explicit: BTreeSet<String>,
+}
+
+impl fmt::Debug for StaticConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let set = self.set.iter();
+        let shown = set.map(|(name, value)| (name, displayed(Scope::Broker, name, value)));
+        f.debug_map().entries(shown).finish()
+    }
 }
 
 impl Default for StaticConfig {
@@ -180,6 +190,12 @@ impl StaticConfig {
         self.text(name).map(entries).into_iter().flatten().collect()
     }
 
+    /// The principals in `super.users`, which separates them with semicolons.
+    pub fn super_users(&self) -> impl Iterator<Item = &str> {
+        let users = self.text("super.users").unwrap_or_default().split(';');
+        users.map(trimmed).filter(|user| !user.is_empty())
+    }
+
     /// Whether `cordoned.log.dirs` keeps new partitions away from a log directory.
     pub fn cordons(&self, dir: &str) -> bool {
         let cordoned = self.list("cordoned.log.dirs");
@@ -195,20 +211,6 @@ impl StaticConfig {
             Some(converted(text, *unit))
         })
     }
-}
-
-/// Looks up a broker setting, skipping a `listener.name.LISTENER.[MECHANISM.]` prefix.
-pub(super) fn broker_key(name: &str) -> Option<&'static Definition> {
-    let Some(mut rest) = name.strip_prefix("listener.name.") else {
-        return lookup(Scope::Broker, name);
-    };
-    while let Some((_, after)) = rest.split_once('.') {
-        rest = after;
-        if let Some(key) = lookup(Scope::Broker, rest) {
-            return Some(key);
-        }
-    }
-    None
 }
 
 /// Converts a broker setting to the topic config's unit. A negative time means no limit.

@@ -9,7 +9,8 @@ use std::fmt;
 
 use super::check::{entries, parse_integer, trimmed};
 use super::describe::group_default;
-use super::statics::{broker_key, converted};
+use super::keys::broker_key;
+use super::statics::converted;
 use super::{
     BadValue, Layers, Scope, StaticConfig, UpdateMode, definitions, lookup, nearest, topic_synonyms,
 };
@@ -116,13 +117,17 @@ pub fn check_broker(name: &str, value: &str, for_all: bool) -> Result<(), BadCon
     if key.mode == UpdateMode::ReadOnly {
         return conflict(format!("Cannot update these configs dynamically: [{name}]"));
     }
-    if key.security {
-        return conflict(match for_listener {
-            true => format!("Cannot set {name}: Ottla does not support TLS, SASL or ACLs"),
-            false => format!(
-                "These security configs can be dynamically updated only per-listener using the listener prefix: [{name}]"
-            ),
-        });
+    if key.security && !for_listener {
+        return conflict(format!(
+            "These security configs can be dynamically updated only per-listener using the listener prefix: [{name}]"
+        ));
+    }
+    if key.security && !key.is_dynamic_for(name) {
+        return conflict(format!(
+            "Cannot update {name} dynamically: of the security configs, only a listener's ssl.keystore.*, \
+             ssl.truststore.* and ssl.key.password change without a restart. Change the broker's \
+             configuration and restart it"
+        ));
     }
     key.check(value).map_err(BadConfig::Value)?;
     if for_all && key.mode == UpdateMode::PerBroker {
@@ -130,7 +135,7 @@ pub fn check_broker(name: &str, value: &str, for_all: bool) -> Result<(), BadCon
             "Cannot update these configs at default cluster level, broker id must be specified: [{name}]"
         ));
     }
-    if !key.is_dynamic() || key.mode == UpdateMode::PerBroker && for_listener {
+    if !key.is_dynamic() || key.mode == UpdateMode::PerBroker && !key.is_dynamic_for(name) {
         return conflict(format!(
             "Cannot update {name} dynamically: change the broker's configuration and restart it"
         ));

@@ -198,7 +198,7 @@ fn features_and_unserved_records_are_retained() {
     assert_eq!(image.feature("nothing.of.that.name"), 0);
     let cluster = image.config(&Resource::cluster()).unwrap();
     assert_eq!(cluster["min.insync.replicas"], "1");
-    assert!(image.acls() > 0);
+    assert!(!image.acls().is_empty());
     for record in [11, 14, 18] {
         assert!(
             image.retained().any(|(kept, _)| kept.record == record),

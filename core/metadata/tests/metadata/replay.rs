@@ -439,7 +439,7 @@ fn producer_ids_are_leased_once() {
 }
 
 #[test]
-fn records_of_unserved_features_are_retained_verbatim() {
+fn acl_and_quota_records_are_retained_verbatim() {
     let mut log = Log::default();
     let acl = MetadataRecord::AccessControlEntry(AccessControlEntryRecord {
         id: A,
@@ -456,7 +456,7 @@ fn records_of_unserved_features_are_retained_verbatim() {
     let bytes = acl.encode(0).unwrap();
     log.take([acl, quota(1.0, false), quota(2.0, false)]);
     let image = log.image();
-    assert_eq!(image.acls(), 1);
+    assert_eq!(image.acls().len(), 1);
     assert_eq!(
         image.retained().count(),
         2,

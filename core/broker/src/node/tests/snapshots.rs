@@ -76,7 +76,9 @@ fn unsupported_records_from_kafka_survive_in_snapshots() {
             all.map(|(kept, value)| (kept.record, value.clone()))
                 .collect()
         };
-        assert!(kept(&image).len() >= 3 && image.acls() > 0 && image.next_producer_id() > 0);
+        assert!(
+            kept(&image).len() >= 3 && !image.acls().is_empty() && image.next_producer_id() > 0
+        );
         if let Some(before) = before.replace(image.clone()) {
             assert_eq!(kept(&image), kept(&before));
             assert!(image.configs().eq(before.configs()));

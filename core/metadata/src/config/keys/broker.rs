@@ -9,6 +9,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "advertised.listeners" List null any High readonly
         => "The addresses that clients and other nodes connect to, as `NAME://HOST:PORT`. An \
             empty host means this machine's host name. Defaults to `listeners`.";
+    "allow.everyone.if.no.acl.found" Boolean "false" any Medium readonly security
+        => "Allows every operation on a resource that no ACL matches.";
     "alter.config.policy.class.name" Class null any Low readonly;
     "alter.log.dirs.replication.quota.window.num" Int "11" [1..] Low readonly;
     "alter.log.dirs.replication.quota.window.size.seconds" Int "1" [1..] Low readonly;
@@ -398,6 +400,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "sasl.login.retry.backoff.ms" Long "100" any Low readonly security;
     "sasl.mechanism.controller.protocol" String "GSSAPI" any High readonly security;
     "sasl.mechanism.inter.broker.protocol" String "GSSAPI" any Medium broker security;
+    "sasl.oauthbearer.allow.unsigned.tokens" Boolean "false" any Low readonly security
+        => "Accepts unsigned OAUTHBEARER tokens, with which any client can claim any name. For \
+            tests only. Kafka does not have this setting.";
     "sasl.oauthbearer.allow.unverified.audience" Boolean "false" any Medium readonly security;
     "sasl.oauthbearer.allow.unverified.issuer" Boolean "false" any Medium readonly security;
     "sasl.oauthbearer.assertion.algorithm" String "RS256" [anycase "ES256" "RS256"] Medium readonly security;
@@ -426,6 +431,12 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "sasl.oauthbearer.scope.claim.name" String "scope" any Low readonly security;
     "sasl.oauthbearer.sub.claim.name" String "sub" any Low readonly security;
     "sasl.oauthbearer.token.endpoint.url" String null any Medium readonly security;
+    "sasl.scram.initial.users" Password null any Medium readonly security
+        => "The SCRAM users that a new cluster starts with, each in the syntax of \
+            `kafka-storage.sh --add-scram`. Kafka does not have this setting.";
+    "sasl.server.authentication.timeout.ms" Int "10000" [1..] Low readonly security
+        => "Closes a connection that has not authenticated within this time. Kafka does not have \
+            this setting.";
     "sasl.server.callback.handler.class" Class null any Medium readonly security;
     "sasl.server.max.receive.size" Int "524288" any Medium readonly security;
     "security.inter.broker.protocol" String "PLAINTEXT" [of "PLAINTEXT" "SSL" "SASL_PLAINTEXT" "SASL_SSL"] Medium readonly security;
@@ -475,6 +486,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "ssl.truststore.location" String null any Medium broker security;
     "ssl.truststore.password" Password null any Medium broker security;
     "ssl.truststore.type" String "JKS" any Medium broker security;
+    "super.users" String "" any Medium readonly security
+        => "The principals that may do everything, separated by semicolons, such as \
+            `User:admin;User:broker`.";
     "telemetry.max.bytes" Int "1048576" [1..] Low readonly;
     "transaction.abort.timed.out.transaction.cleanup.interval.ms" Int "10000" [1..] Low readonly;
     "transaction.max.timeout.ms" Int "900000" [1..] High readonly

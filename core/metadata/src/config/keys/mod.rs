@@ -74,3 +74,42 @@ pub fn lookup(scope: Scope, name: &str) -> Option<&'static Definition> {
     let at = keys.binary_search_by(|key| key.name.cmp(name)).ok()?;
     keys.get(at)
 }
+
+/// Starts the key of a setting that applies to one listener.
+pub(super) const LISTENER_PREFIX: &str = "listener.name.";
+
+/// Replaces a sensitive value in messages and dumps.
+pub const HIDDEN: &str = "[hidden]";
+
+/// Looks up a broker setting, skipping a `listener.name.LISTENER.[MECHANISM.]` prefix.
+pub fn broker_key(name: &str) -> Option<&'static Definition> {
+    let Some(mut rest) = name.strip_prefix(LISTENER_PREFIX) else {
+        return lookup(Scope::Broker, name);
+    };
+    while let Some((_, after)) = rest.split_once('.') {
+        rest = after;
+        if let Some(key) = lookup(Scope::Broker, rest) {
+            return Some(key);
+        }
+    }
+    None
+}
+
+/// Whether the value of this config must be hidden. An unknown key may belong to a Kafka plugin
+/// and hold a password, so it counts as sensitive.
+pub fn is_sensitive(scope: Scope, name: &str) -> bool {
+    let key = match scope {
+        Scope::Broker => broker_key(name),
+        _ => lookup(scope, name),
+    };
+    key.is_none_or(Definition::is_sensitive)
+}
+
+/// `value`, or [`HIDDEN`] if the config is sensitive.
+pub fn displayed<'a>(scope: Scope, name: &str, value: &'a str) -> &'a str {
+    if is_sensitive(scope, name) {
+        HIDDEN
+    } else {
+        value
+    }
+}
