@@ -10,6 +10,8 @@
 //! A machine always runs on its host's thread. Under load, network threads ([`threaded_tcp`]) and
 //! write threads ([`RealFiles::with_write_threads`]) can take over the copying of bytes.
 //!
+//! [`tcp_with_tls`] and [`tls_client`] encrypt connections. The machine still sees plaintext.
+//!
 //! Platform-specific code is in `linux.rs` and `portable.rs`, one of which is compiled as the
 //! `system` module. The `portable` feature selects the latter on Linux too, so that it can be
 //! tested there.
@@ -52,6 +54,7 @@ mod pool;
 mod real;
 mod recording;
 mod signals;
+mod socket;
 mod sockets;
 mod stream;
 mod sync_combiner;
@@ -62,6 +65,8 @@ mod sync_combiner;
 )]
 mod system;
 mod tcp;
+mod tls;
+mod transfer;
 mod writes;
 
 pub use disk_faults::DiskFaults;
@@ -78,4 +83,5 @@ pub use real::RealFiles;
 pub use recording::{Recording, RecordingFiles};
 pub use sockets::{Accepted, OpenSockets, Sockets};
 pub use sync_combiner::combines_syncs;
-pub use tcp::{tcp, threaded_tcp};
+pub use tcp::{tcp, tcp_with_tls, threaded_tcp, tls_client};
+pub use tls::Tls;

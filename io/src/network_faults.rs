@@ -165,7 +165,7 @@ impl Sockets for FaultySockets {
     fn submit(&mut self, id: CallId, call: NetCall, files: &mut dyn Files) -> Option<CallDone> {
         let conn = match &call {
             NetCall::Recv { conn, .. } | NetCall::Send { conn, .. } => *conn,
-            NetCall::Connect { conn, to } => {
+            NetCall::Connect { conn, to, .. } => {
                 let machine = locked(&self.faults.links).ports.get(&to.port).copied();
                 let peer = machine.map(Peer::Machine);
                 self.peers.extend(peer.map(|peer| (*conn, peer)));
@@ -241,7 +241,7 @@ impl Sockets for FaultySockets {
 mod tests {
     use bytes::{Bytes, BytesMut};
     use ottla_driver::{Errno, SendPart};
-    use ottla_machine::{Dir, Endpoint};
+    use ottla_machine::{Dir, Endpoint, Transport};
     use ottla_media::Media;
 
     use super::*;
@@ -336,6 +336,7 @@ mod tests {
         NetCall::Connect {
             conn: Conn(conn),
             to: Endpoint { host, port },
+            transport: Transport::Plaintext,
         }
     }
 

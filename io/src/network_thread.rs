@@ -15,14 +15,16 @@ use ottla_driver::CallId;
 use ottla_machine::Conn;
 use ottla_machine::limits::TURN_BYTES;
 
-use crate::connections::{Connections, Gate, Transfer};
+use crate::connections::Connections;
 use crate::files::Finished;
 use crate::notifier::{CatchUp, Notifier, locked};
 use crate::panics::panic_message;
+use crate::socket::{Gate, Link};
 use crate::stream::{Detached, attach};
+use crate::transfer::Transfer;
 
 pub(crate) enum Order {
-    Adopt(Conn, Detached, Arc<Gate>),
+    Adopt(Conn, Link<Detached>, Arc<Gate>),
     Call(Conn, CallId, Transfer),
     Close(Conn),
     /// Polls all sockets, reports the results, and then drops the reference.
@@ -100,10 +102,11 @@ impl NetworkThread {
         let caught_up = std::mem::take(&mut self.catching_up);
         for order in self.orders.drain(..) {
             match order {
-                Order::Adopt(conn, stream, gate) => {
+                Order::Adopt(conn, Link { stream, session }, gate) => {
                     // If this fails, the connection's calls report a reset.
                     if let Ok(stream) = attach(stream) {
-                        self.connections.insert(conn, stream, Some(gate));
+                        let link = Link { stream, session };
+                        self.connections.insert(conn, link, Some(gate));
                     }
                 }
                 Order::Call(conn, id, call) => {
@@ -115,6 +118,7 @@ impl NetworkThread {
                 Order::Stop => return,
             }
         }
+        self.connections.start_turn();
         let mut bytes = 0;
         while (bytes < TURN_BYTES || !caught_up.is_empty())
             && let Some((_, count)) = self.connections.poll_next(&mut self.finished)

@@ -12,12 +12,14 @@ use std::sync::{Arc, Mutex};
 use ottla_driver::CallId;
 use ottla_machine::Conn;
 
-use crate::connections::{ByConn, Connections, Gate, Transfer};
+use crate::connections::{ByConn, Connections};
 use crate::event_thread::EventThread;
 use crate::files::Finished;
 use crate::network_thread::{Order, Orders, Reports, run};
 use crate::notifier::{CatchUp, Notifier, locked};
+use crate::socket::{Gate, Link};
 use crate::stream::detach;
+use crate::transfer::Transfer;
 
 struct Running {
     orders: Arc<Orders>,
@@ -87,13 +89,13 @@ impl NetworkThreads {
         let Some((index, thread)) = threads.min_by_key(|(_, thread)| thread.connections) else {
             return;
         };
-        let Some((stream, calls)) = from.remove(conn) else {
+        let Some((Link { stream, session }, calls)) = from.remove(conn) else {
             return;
         };
         let gate = Arc::new(Gate::default());
         // If this fails, the connection's calls report a reset.
         if let Ok(stream) = detach(stream) {
-            let order = Order::Adopt(conn, stream, gate.clone());
+            let order = Order::Adopt(conn, Link { stream, session }, gate.clone());
             thread.collected.push(order);
         }
         let calls = calls.into_iter();

@@ -87,6 +87,22 @@ pub(crate) fn send(
     }
 }
 
+/// Sends the buffers, even if the runtime has not reported the socket as writable yet.
+pub(crate) fn send_now(stream: &TcpStream, bufs: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
+    let mut control = SendAncillaryBuffer::default();
+    let result = rustix::net::sendmsg(stream, bufs, &mut control, system::send_flags(more));
+    if result == Err(Os::AGAIN) {
+        clear_readiness(stream, Interest::WRITABLE);
+    }
+    Ok(result?)
+}
+
+/// Reads the input that has arrived on a connection that is ending, even if the runtime has not
+/// reported it yet. Returns the number of bytes.
+pub(crate) fn read_now(stream: &TcpStream, into: &mut [u8]) -> usize {
+    rustix::io::read(stream, into).unwrap_or(0)
+}
+
 /// Clears the socket's readiness after a short read or write, which shows that the next call would
 /// block.
 pub(crate) fn clear_readiness(stream: &TcpStream, interest: Interest) {

@@ -14,11 +14,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use ottla_driver::{CallDone, CallId, NetCall};
-use ottla_machine::{Conn, Note};
+use ottla_driver::{CallDone, CallId, Errno, NetCall};
+use ottla_machine::{Conn, Endpoint, Note, TlsFailure, Transport};
+use rustls::ClientConfig;
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::connections::{ByConn, Connections, Receiving, Sending, Transfer, transferred};
+use crate::connections::{ByConn, Connections};
 use crate::descriptors::{AcceptBacklog, Want, are_scarce, may_have};
 use crate::files::{Files, Finished};
 use crate::listen::Listener;
@@ -26,10 +27,13 @@ use crate::load::{Load, Offload};
 use crate::network_threads::NetworkThreads;
 use crate::notifier::{CatchUp, Notifier, Ready};
 use crate::perform::of_io;
+use crate::socket::Link;
 use crate::sockets::{Accepted, OpenSockets, Sockets};
 use crate::stream::{
     Dialer, TcpListener, TcpStream, disconnect, keep_alive, quiet, stop_listening,
 };
+use crate::tls::{ClientOnly, Session, Tls, TlsContext};
+use crate::transfer::{Receiving, Sending, Transfer, transferred};
 
 /// How long a listener pauses when there are no descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -71,19 +75,44 @@ struct Connecting {
     id: CallId,
     waker: Waker,
     work: Establishing,
+    session: Option<Box<Session>>,
 }
 
 /// A TCP backend that accepts connections on `listeners` and opens those that the machine requests.
-/// An accepted connection reports the index of its listener.
+/// An accepted connection reports the index of its listener. A connection that requires TLS fails.
 pub fn tcp(listeners: Vec<Listener>) -> OpenSockets {
     threaded_tcp(listeners, "", Offload::to(0))
 }
 
 /// Like [`tcp`], with network threads named `<name>-net<n>`.
 pub fn threaded_tcp(listeners: Vec<Listener>, name: &str, offload: Offload) -> OpenSockets {
+    open(listeners, name, offload, None)
+}
+
+/// Like [`threaded_tcp`], with TLS on the listeners and outbound connections that `tls` configures.
+pub fn tcp_with_tls(
+    listeners: Vec<Listener>,
+    name: &str,
+    offload: Offload,
+    tls: Arc<dyn Tls>,
+) -> OpenSockets {
+    open(listeners, name, offload, Some(tls))
+}
+
+/// A TCP backend without listeners or threads, which uses `config` for `Transport::Tls(0)`.
+pub fn tls_client(config: Arc<ClientConfig>) -> OpenSockets {
+    tcp_with_tls(Vec::new(), "", Offload::to(0), Arc::new(ClientOnly(config)))
+}
+
+fn open(
+    listeners: Vec<Listener>,
+    name: &str,
+    offload: Offload,
+    tls: Option<Arc<dyn Tls>>,
+) -> OpenSockets {
     let name = format!("{name}-net");
     Box::new(move |notifier| {
-        let sockets = TcpSockets::start(listeners, (name, offload), notifier)?;
+        let sockets = TcpSockets::start(listeners, (name, offload), tls, notifier)?;
         Ok(Box::new(sockets))
     })
 }
@@ -98,9 +127,10 @@ struct TcpSockets {
     threads: NetworkThreads,
     connecting: ByConn<Connecting>,
     dialer: Dialer,
+    tls: Option<TlsContext>,
     listeners: Vec<Listening>,
     accepted: VecDeque<Accepted>,
-    unnamed: HashMap<u64, TcpStream>,
+    unnamed: HashMap<u64, Link>,
     tokens: u64,
     backlog: AcceptBacklog,
     lacks_descriptors: bool,
@@ -108,7 +138,7 @@ struct TcpSockets {
 
 impl Drop for TcpSockets {
     fn drop(&mut self) {
-        self.unnamed.values().for_each(disconnect);
+        self.unnamed.values().for_each(|it| disconnect(&it.stream));
     }
 }
 
@@ -116,6 +146,7 @@ impl TcpSockets {
     fn start(
         listeners: Vec<Listener>,
         (name, offload): (String, Offload),
+        tls: Option<Arc<dyn Tls>>,
         notifier: Arc<Notifier>,
     ) -> io::Result<TcpSockets> {
         let ready = Ready::new(notifier.clone());
@@ -137,6 +168,7 @@ impl TcpSockets {
             threads: NetworkThreads::new(name, offload.threads, notifier),
             connecting: ByConn::default(),
             dialer: Dialer::default(),
+            tls: tls.map(TlsContext::new),
             listeners: listening,
             accepted: VecDeque::new(),
             unnamed: HashMap::new(),
@@ -146,10 +178,10 @@ impl TcpSockets {
         })
     }
 
-    fn keep(&mut self, conn: Conn, stream: TcpStream) {
-        quiet(&stream);
-        keep_alive(&stream);
-        self.local.insert(conn, stream, None);
+    fn keep(&mut self, conn: Conn, link: Link) {
+        quiet(&link.stream);
+        keep_alive(&link.stream);
+        self.local.insert(conn, link, None);
         self.record(conn, 0, false);
     }
 
@@ -202,11 +234,18 @@ impl TcpSockets {
                 Poll::Ready(Ok((stream, address))) => {
                     // Without TCP_NODELAY, the connection is slower but still correct.
                     let _ = stream.set_nodelay(true);
+                    let address = shown(address);
+                    let tls = self.tls.as_ref();
+                    let session = tls.map_or(Ok(None), |it| it.accept(index as u16, &address));
+                    let Ok(session) = session else {
+                        disconnect(&stream);
+                        continue;
+                    };
                     self.tokens += 1;
-                    self.unnamed.insert(self.tokens, stream);
+                    self.unnamed.insert(self.tokens, Link { stream, session });
                     self.accepted.push_back(Accepted {
                         listener: index as u16,
-                        address: shown(address).into(),
+                        address: address.into(),
                         token: self.tokens,
                     });
                 }
@@ -221,6 +260,32 @@ impl TcpSockets {
         waker.wake();
     }
 
+    fn dial(
+        &mut self,
+        id: CallId,
+        conn: Conn,
+        to: Endpoint,
+        transport: Transport,
+    ) -> Option<CallDone> {
+        let session = match (transport, &self.tls) {
+            (Transport::Plaintext, _) => Ok(None),
+            (Transport::Tls(index), Some(tls)) => tls.connect(index, &to.host).map(Some),
+            (Transport::Tls(_), None) => Err(TlsFailure::NotConfigured),
+        };
+        let session = match session {
+            Ok(session) => session,
+            Err(failure) => return Some(CallDone::Connected(Err(Errno::Tls(failure)))),
+        };
+        let connecting = Connecting {
+            id,
+            waker: self.ready.waker(Source::Connect(conn)),
+            work: Box::pin(self.dialer.clone().connect(to)),
+            session,
+        };
+        self.connecting.insert(conn, connecting);
+        self.connect(conn).map(|(_, done)| done)
+    }
+
     fn connect(&mut self, conn: Conn) -> Option<Finished> {
         let connecting = self.connecting.get_mut(&conn)?;
         let waker = connecting.waker.clone();
@@ -228,21 +293,22 @@ impl TcpSockets {
         let Poll::Ready(result) = connecting.work.as_mut().poll(&mut context) else {
             return None;
         };
-        let id = connecting.id;
-        self.connecting.remove(&conn);
+        let Connecting { id, session, .. } = self.connecting.remove(&conn)?;
         let result = result.and_then(|stream| {
             let _ = stream.set_nodelay(true);
             let address = stream.peer_addr()?;
             Ok((stream, address))
         });
-        let done = match result {
-            Ok((stream, address)) => {
-                self.keep(conn, stream);
-                Ok(shown(address).into())
-            }
-            Err(error) => Err(of_io(&error)),
+        let (stream, address) = match result {
+            Ok((stream, address)) => (stream, shown(address).into()),
+            Err(error) => return Some((id, CallDone::Connected(Err(of_io(&error))))),
         };
-        Some((id, CallDone::Connected(done)))
+        let uses_tls = session.is_some();
+        self.keep(conn, Link { stream, session });
+        if uses_tls {
+            return Some((id, self.transfer(conn, id, Transfer::Handshake(address))?));
+        }
+        Some((id, CallDone::Connected(Ok(address))))
     }
 }
 
@@ -267,15 +333,11 @@ impl Sockets for TcpSockets {
                 Ok(sending) => self.transfer(conn, id, Transfer::Send(sending)),
                 Err(done) => Some(done),
             },
-            NetCall::Connect { conn, to } => {
-                let connecting = Connecting {
-                    id,
-                    waker: self.ready.waker(Source::Connect(conn)),
-                    work: Box::pin(self.dialer.clone().connect(to)),
-                };
-                self.connecting.insert(conn, connecting);
-                self.connect(conn).map(|(_, done)| done)
-            }
+            NetCall::Connect {
+                conn,
+                to,
+                transport,
+            } => self.dial(id, conn, to, transport),
             NetCall::CloseConn { conn } => {
                 self.connecting.remove(&conn);
                 self.local.close(conn);
@@ -300,6 +362,7 @@ impl Sockets for TcpSockets {
                 Source::Connect(conn) => into.extend(self.connect(conn)),
             }
         }
+        self.local.start_turn();
         let (mut left, mut active) = (bytes, 0);
         while left > 0
             && let Some((conn, count)) = self.local.poll_next(into)
@@ -314,7 +377,7 @@ impl Sockets for TcpSockets {
     }
 
     fn note(&mut self) -> Option<Note> {
-        self.backlog.note()
+        self.backlog.note().or_else(|| self.tls.as_ref()?.note())
     }
 
     fn lacks_descriptors(&mut self) -> bool {
@@ -326,8 +389,8 @@ impl Sockets for TcpSockets {
     }
 
     fn adopt(&mut self, token: u64, conn: Conn) {
-        if let Some(stream) = self.unnamed.remove(&token) {
-            self.keep(conn, stream);
+        if let Some(link) = self.unnamed.remove(&token) {
+            self.keep(conn, link);
         }
     }
 

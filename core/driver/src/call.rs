@@ -6,7 +6,9 @@
 //! connection without a result.
 
 use bytes::{Bytes, BytesMut};
-use ottla_machine::{Conn, Dir, DirEntry, Endpoint, Fault, Kind, Mode, Name};
+use ottla_machine::{
+    Conn, Dir, DirEntry, Endpoint, Fault, Kind, Mode, Name, TlsFailure, Transport,
+};
 
 /// Identifies a call until it completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -247,7 +249,8 @@ impl FileCall {
 /// A system call on a connection.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NetCall {
-    /// Waits for input and appends at most `room` bytes to `buf`. Returns [`CallDone::Received`].
+    /// Waits for input and appends at most `room` bytes to `buf`. Returns [`CallDone::Received`],
+    /// except that the first call on an inbound TLS connection returns [`CallDone::Secured`].
     ///
     /// If `buf` has no spare capacity, the driver may replace it with another buffer that starts
     /// with the same bytes.
@@ -275,12 +278,14 @@ pub enum NetCall {
         /// Whether more data follows immediately.
         more: bool,
     },
-    /// Opens an outbound connection. Returns [`CallDone::Connected`].
+    /// Opens an outbound connection, including its TLS handshake. Returns [`CallDone::Connected`].
     Connect {
         /// The ID of the new connection.
         conn: Conn,
         /// The destination.
         to: Endpoint,
+        /// Whether to use TLS.
+        transport: Transport,
     },
     /// Closes a connection immediately and cancels its other calls.
     CloseConn {
@@ -373,6 +378,13 @@ pub enum CallDone {
         /// Bytes appended.
         result: Result<usize, Errno>,
     },
+    /// The result of a `Recv` that waited for the TLS handshake of an inbound connection.
+    Secured {
+        /// The call's buffer, unchanged.
+        buf: BytesMut,
+        /// The user name of the peer's certificate, if there is one.
+        user: Option<Box<str>>,
+    },
     /// The result of `Send`.
     Sent {
         /// The call's list of parts, for reuse. Its contents are unspecified.
@@ -440,6 +452,8 @@ pub enum Errno {
     TimedOut,
     /// The connection was reset.
     Reset,
+    /// The TLS handshake or session failed.
+    Tls(TlsFailure),
     /// Any other error, with the operating system's error number.
     Other(i32),
 }
@@ -457,6 +471,7 @@ impl Errno {
             | Errno::Refused
             | Errno::TimedOut
             | Errno::Reset
+            | Errno::Tls(_)
             | Errno::Other(_) => Fault::Broken,
         }
     }

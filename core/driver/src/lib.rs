@@ -52,6 +52,8 @@ use slots::Slots;
 pub enum Outcome {
     /// See [`Event::Opened`].
     Opened(Conn, Peer),
+    /// See [`Event::Secured`].
+    Secured(Conn, Option<Box<str>>),
     /// See [`Event::Received`].
     Received(Conn, Bytes),
     /// See [`Event::Sent`].
@@ -76,6 +78,7 @@ impl<M: Machine> From<Outcome> for Event<M> {
     fn from(outcome: Outcome) -> Event<M> {
         match outcome {
             Outcome::Opened(conn, peer) => Event::Opened(conn, peer),
+            Outcome::Secured(conn, user) => Event::Secured(conn, user),
             Outcome::Received(conn, bytes) => Event::Received(conn, bytes),
             Outcome::Sent(conn, count) => Event::Sent(conn, count),
             Outcome::Closed(conn, why) => Event::Closed(conn, why),
@@ -188,7 +191,7 @@ impl DriverCore {
             Effect::Receive(conn, want) => self.net.receive(conn, want, &mut self.events),
             Effect::Send(conn, parts) => self.net.send(conn, parts, &mut self.disk),
             Effect::Close(conn, how) => self.net.close(conn, how, &mut self.disk),
-            Effect::Connect(conn, to, _) => self.net.connect(conn, to),
+            Effect::Connect(conn, to, transport) => self.net.connect(conn, to, transport),
             other => return Some(other),
         }
         None

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_machine::{
-    CloseMode, CloseReason, Conn, Endpoint, Fault, File, Part, Parts, Peer, Switch, Want,
+    CloseMode, CloseReason, Conn, Endpoint, Fault, File, Part, Parts, Peer, Switch, Transport, Want,
 };
 
 use crate::Outcome;
@@ -167,7 +167,7 @@ pub(crate) struct Net {
     turn: u64,
     /// Connections with a call to issue, by kind. Closes are issued first.
     closes: VecDeque<Conn>,
-    connects: VecDeque<(Conn, Endpoint)>,
+    connects: VecDeque<(Conn, Endpoint, Transport)>,
     senders: VecDeque<Conn>,
     receivers: VecDeque<Conn>,
     /// Connections that have exhausted their send budget for this turn.
@@ -194,12 +194,12 @@ impl Net {
         conn
     }
 
-    pub(crate) fn connect(&mut self, conn: Conn, to: Endpoint) {
+    pub(crate) fn connect(&mut self, conn: Conn, to: Endpoint, transport: Transport) {
         assert!(conn.0 % 2 == 1, "outbound connection IDs must be odd");
         let connecting = SocketPhase::Connecting { drains: false };
         let before = self.conns.insert(conn, Socket::new(connecting));
         assert!(before.is_none(), "connection ID {conn:?} is already in use");
-        self.connects.push_back((conn, to));
+        self.connects.push_back((conn, to, transport));
     }
 
     pub(crate) fn receive(&mut self, conn: Conn, want: Want, out: &mut VecDeque<Outcome>) {
@@ -326,10 +326,15 @@ impl Net {
     }
 
     pub(crate) fn next(&mut self, disk: &mut Disk) -> Option<(NetWaiting, NetCall)> {
-        if let Some((conn, to)) = self.connects.pop_front() {
+        if let Some((conn, to, transport)) = self.connects.pop_front() {
             let phase = self.conns.get(&conn).map(|state| state.phase);
             if matches!(phase, Some(SocketPhase::Connecting { .. })) {
-                return Some((NetWaiting::Connect(conn), NetCall::Connect { conn, to }));
+                let call = NetCall::Connect {
+                    conn,
+                    to,
+                    transport,
+                };
+                return Some((NetWaiting::Connect(conn), call));
             }
         }
         while let Some(conn) = self.senders.pop_front() {
@@ -441,6 +446,9 @@ impl Net {
             (NetWaiting::Recv(conn), CallDone::Received { buf, result }) => {
                 self.received(conn, buf, result, disk, out);
             }
+            (NetWaiting::Recv(conn), CallDone::Secured { buf, user }) => {
+                self.secured(conn, buf, user, out);
+            }
             (NetWaiting::Send(conn), CallDone::Sent { mut parts, result }) => {
                 parts.clear();
                 self.spare.push(parts);
@@ -456,6 +464,25 @@ impl Net {
                 }
             }
             (waiting, done) => panic!("{waiting:?} returned {done:?}"),
+        }
+    }
+
+    /// Reports a completed handshake, and repeats the receive call that waited for it.
+    fn secured(
+        &mut self,
+        conn: Conn,
+        buf: BytesMut,
+        user: Option<Box<str>>,
+        out: &mut VecDeque<Outcome>,
+    ) {
+        let Some(state) = self.conns.get_mut(&conn) else {
+            return;
+        };
+        state.receiving = None;
+        if state.want.is_some() {
+            state.input = buf;
+            self.receivers.push_back(conn);
+            out.push_back(Outcome::Secured(conn, user));
         }
     }
 
@@ -603,6 +630,7 @@ fn why(errno: Errno) -> CloseReason {
     match errno {
         Errno::Refused => CloseReason::Refused,
         Errno::TimedOut => CloseReason::TimedOut,
+        Errno::Tls(failure) => CloseReason::Tls(failure),
         _ => CloseReason::Reset,
     }
 }

@@ -25,6 +25,7 @@ mod replicated;
 mod rng;
 mod time;
 mod timers;
+mod tls;
 
 pub use disk::{BadName, DirEntry, DiskOp, DiskOutput, Fault, Kind, Mode, Name};
 pub use effect::{Effect, Effects, Emit, NullEmit, Spend, Spent};
@@ -42,6 +43,7 @@ pub use replicated::{Cause, Deadlines, Decision, Entry, Release, Replicated};
 pub use rng::Rng;
 pub use time::{Now, Time, WallMs};
 pub use timers::Timers;
+pub use tls::TlsFailure;
 
 /// A pure state machine, such as a broker, a shard or a client.
 ///

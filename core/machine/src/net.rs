@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::{Fault, File};
+use crate::{Fault, File, TlsFailure};
 
 /// A request for input from a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +65,8 @@ pub enum CloseReason {
     Refused,
     /// The connection attempt timed out.
     TimedOut,
+    /// The TLS handshake or session failed. This does not mean that the peer is down.
+    Tls(TlsFailure),
     /// A queued file range could not be read.
     Disk(File, Fault),
     /// The machine requested the close.

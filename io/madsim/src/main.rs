@@ -56,6 +56,8 @@ mod perform;
 mod pool;
 #[path = "../../turmoil/src/seeds.rs"]
 mod seeds;
+#[path = "../../src/socket.rs"]
+mod socket;
 #[path = "../../src/sockets.rs"]
 mod sockets;
 #[path = "../../turmoil/src/stream.rs"]
@@ -64,6 +66,10 @@ mod stream;
 mod system;
 #[path = "../../src/tcp.rs"]
 mod tcp;
+#[path = "../../src/tls/mod.rs"]
+mod tls;
+#[path = "../../src/transfer.rs"]
+mod transfer;
 
 fn main() {
     seeds::run_each(order::run);

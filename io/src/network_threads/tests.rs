@@ -10,8 +10,8 @@ use ottla_driver::{CallDone, SendPart};
 use tokio::runtime::{Builder, Runtime};
 
 use super::*;
-use crate::connections::{Receiving, Sending};
 use crate::files::NoFiles;
+use crate::transfer::{Receiving, Sending};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const CONN: Conn = Conn(2);
@@ -40,7 +40,8 @@ impl Fixture {
         stream.set_nonblocking(true).unwrap();
         let _entered = self.runtime.enter();
         let stream = crate::stream::attach(stream).unwrap();
-        self.local.insert(conn, stream, None);
+        let session = None;
+        self.local.insert(conn, Link { stream, session }, None);
         peer
     }
 

@@ -49,6 +49,8 @@ mod perform;
 #[path = "../../src/pool.rs"]
 mod pool;
 mod seeds;
+#[path = "../../src/socket.rs"]
+mod socket;
 #[path = "../../src/sockets.rs"]
 mod sockets;
 mod stream;
@@ -56,6 +58,10 @@ mod stream;
 mod system;
 #[path = "../../src/tcp.rs"]
 mod tcp;
+#[path = "../../src/tls/mod.rs"]
+mod tls;
+#[path = "../../src/transfer.rs"]
+mod transfer;
 
 fn main() {
     seeds::run_each(partitions::run);

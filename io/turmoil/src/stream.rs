@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::fs::File;
 use std::future::Future;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
@@ -177,19 +177,30 @@ pub(crate) fn send(
     _: bool,
 ) -> Option<Result<usize, SendError>> {
     let first = parts[0].bytes().expect("the parts are in memory");
-    let part = &first[..first.len().min(PART)];
+    match send_now(stream, &[IoSlice::new(first)], false) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => None,
+        result => Some(result.map_err(|error| SendError::Conn(of_io(&error)))),
+    }
+}
+
+/// Sends the start of the first buffer.
+pub(crate) fn send_now(stream: &TcpStream, bufs: &[IoSlice<'_>], _: bool) -> io::Result<usize> {
+    let part = &bufs[0][..bufs[0].len().min(PART)];
     let mut context = Context::from_waker(Waker::noop());
     let mut to = stream.stream.borrow_mut();
     let result = match Pin::new(&mut *to).poll_write(&mut context, part) {
-        Poll::Pending => return None,
+        Poll::Pending => return Err(ErrorKind::WouldBlock.into()),
         Poll::Ready(result) => result,
     };
     let flushed = Pin::new(&mut *to).poll_flush(&mut context);
-    let result = match flushed {
+    match flushed {
         Poll::Ready(Err(error)) => Err(error),
         _ => result,
-    };
-    Some(result.map_err(|error| SendError::Conn(of_io(&error))))
+    }
+}
+
+pub(crate) fn read_now(stream: &TcpStream, mut into: &mut [u8]) -> usize {
+    stream.try_read_buf(&mut into).unwrap_or(0)
 }
 
 pub(crate) fn send_range(

@@ -380,7 +380,9 @@ fn call_text(call: &Syscall) -> String {
             let more = if *more { " more" } else { "" };
             format!("send c{} {}{more}", conn.0, parts.join(" "))
         }
-        Syscall::Net(NetCall::Connect { conn, to }) => format!("connect c{} {}", conn.0, to.host),
+        Syscall::Net(NetCall::Connect { conn, to, .. }) => {
+            format!("connect c{} {}", conn.0, to.host)
+        }
         Syscall::Net(NetCall::CloseConn { conn }) => format!("closeconn c{}", conn.0),
     }
 }
@@ -439,6 +441,7 @@ fn event_text(event: &Outcome) -> String {
     match event {
         Outcome::Opened(conn, peer) => format!("opened c{} by {}", conn.0, peer.address),
         Outcome::Received(conn, bytes) => format!("received c{} {}", conn.0, text(bytes)),
+        Outcome::Secured(conn, user) => format!("secured c{} {user:?}", conn.0),
         Outcome::Sent(conn, count) => format!("sent c{} {count}", conn.0),
         Outcome::Closed(conn, why) => format!("closed c{} {why:?}", conn.0),
         Outcome::Done(Op { seq, .. }, Ok(output)) => match output {

@@ -360,7 +360,7 @@ impl Sockets {
                 socket.sending = Some(Sending { id, parts });
                 socket.send(files, &mut self.scratch, outside)
             }
-            NetCall::Connect { conn, to } => {
+            NetCall::Connect { conn, to, .. } => {
                 let link = outside.dial(&to);
                 self.adopt(link, link.0, conn);
                 self.sockets.get_mut(&conn)?.connecting = Some(id);
