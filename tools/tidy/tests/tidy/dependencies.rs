@@ -13,6 +13,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("core/protocol", 1),
     ("core/record", 1),
     ("core/media", 1),
+    ("core/sasl", 1),
     ("core/log", 2),
     ("core/journal", 2),
     ("core/metadata", 2),
@@ -66,6 +67,7 @@ const PURE: &[&str] = &[
     "lz4_flex",
     "rand_chacha",
     "regex-lite",
+    "ring",
     "rpds",
     "serde",
     "serde_json",
@@ -74,6 +76,7 @@ const PURE: &[&str] = &[
     "smallvec",
     "snap",
     "strsim",
+    "subtle",
     "twox-hash",
     "zstd",
 ];

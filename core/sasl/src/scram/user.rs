@@ -1,0 +1,144 @@
+//! Users in the syntax of `kafka-storage format --add-scram`.
+//!
+//! An error never repeats the input, because any part of a malformed entry may be a password.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::keys::{ScramCredential, random_salt};
+use crate::limits::{MAX_JAAS_BYTES, MAX_SCRAM_ITERATIONS, MIN_SCRAM_ITERATIONS};
+use crate::mechanism::ScramMechanism;
+use crate::outcome::ConfigError;
+use crate::secret::{Secret, SecretBytes};
+
+const KEYS: [&str; 5] = ["name", "password", "saltedpassword", "salt", "iterations"];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Password {
+    Clear(Secret),
+    Salted(SecretBytes),
+}
+
+/// A SCRAM user to create, such as `SCRAM-SHA-256=[name=alice,password=secret]`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScramUser {
+    /// The mechanism.
+    pub mechanism: ScramMechanism,
+    /// The user name.
+    pub name: String,
+    password: Password,
+    salt: Option<Vec<u8>>,
+    iterations: u32,
+}
+
+impl ScramUser {
+    /// Parses any number of entries, separated by commas, semicolons or white space.
+    pub fn parse_list(text: &str) -> Result<Vec<ScramUser>, ConfigError> {
+        if MAX_JAAS_BYTES < text.len() {
+            let why = format!("the list of SCRAM users exceeds {MAX_JAAS_BYTES} bytes");
+            return Err(ConfigError(why));
+        }
+        let mut users: Vec<ScramUser> = Vec::new();
+        let mut names = BTreeMap::new();
+        let mut rest = skip_separators(text);
+        while !rest.is_empty() {
+            // A password may contain `]`, so an entry ends only before another entry or the end.
+            let mut ends = rest.match_indices(']').map(|(at, _)| at + 1);
+            let end = ends.find(|end| {
+                let next = skip_separators(&rest[*end..]);
+                next.is_empty() || next.starts_with("SCRAM-")
+            });
+            let (entry, tail) = rest.split_at(end.unwrap_or(rest.len()));
+            let number = users.len() + 1;
+            let error = |why: String| ConfigError(format!("SCRAM user {number}: {why}"));
+            let user = ScramUser::parse(entry).map_err(error)?;
+            if let Some(earlier) = names.insert((user.mechanism, user.name.clone()), number) {
+                return Err(error(format!("it repeats user {earlier}; remove one")));
+            }
+            users.push(user);
+            rest = skip_separators(tail);
+        }
+        Ok(users)
+    }
+
+    fn parse(entry: &str) -> Result<ScramUser, String> {
+        let syntax = "write SCRAM-SHA-256=[name=...,password=...], or the same with SCRAM-SHA-512";
+        let (mechanism, body) = entry.split_once("=[").ok_or(syntax)?;
+        let mut mechanisms = ScramMechanism::ALL.into_iter();
+        let mechanism = mechanisms.find(|it| it.name() == mechanism).ok_or(syntax)?;
+        let fields = fields(body.strip_suffix(']').ok_or(syntax)?)?;
+        let binary = |key: &str| {
+            let decoded = fields.get(key).map(|value| STANDARD.decode(value));
+            decoded
+                .transpose()
+                .map_err(|_| format!("{key} must be Base64"))
+        };
+        let salt = binary("salt")?;
+        let password = match (fields.get("password"), binary("saltedpassword")?) {
+            (Some(password), None) => Password::Clear(Secret::new(*password)),
+            (None, Some(_)) if salt.is_none() => return Err("saltedpassword needs salt".into()),
+            (None, Some(salted)) if salted.len() == mechanism.key_bytes() => {
+                Password::Salted(SecretBytes::new(salted))
+            }
+            (None, Some(_)) => {
+                let bytes = mechanism.key_bytes();
+                return Err(format!("saltedpassword must have {bytes} bytes"));
+            }
+            _ => return Err("set either password or saltedpassword".into()),
+        };
+        let iterations = fields.get("iterations");
+        let iterations = iterations.map_or(Some(MIN_SCRAM_ITERATIONS), |it| it.parse().ok());
+        let iterations = iterations
+            .filter(|it| (MIN_SCRAM_ITERATIONS..=MAX_SCRAM_ITERATIONS).contains(it))
+            .ok_or_else(|| {
+                format!("iterations must be from {MIN_SCRAM_ITERATIONS} to {MAX_SCRAM_ITERATIONS}")
+            })?;
+        Ok(ScramUser {
+            mechanism,
+            name: (*fields.get("name").ok_or("name is missing")?).to_owned(),
+            password,
+            salt,
+            iterations,
+        })
+    }
+
+    /// Derives the credential. The salt comes from `random`, unless the entry has one.
+    pub fn credential(&self, random: [u8; 16]) -> ScramCredential {
+        let salt = self.salt.clone().unwrap_or_else(|| random_salt(random));
+        let (mechanism, iterations) = (self.mechanism, self.iterations);
+        match &self.password {
+            Password::Clear(password) => {
+                ScramCredential::from_password(mechanism, password, &salt, iterations)
+            }
+            Password::Salted(salted) => {
+                ScramCredential::from_salted_password(mechanism, salted.expose(), &salt, iterations)
+            }
+        }
+    }
+}
+
+fn skip_separators(text: &str) -> &str {
+    text.trim_start_matches(|c: char| c.is_whitespace() || c == ',' || c == ';')
+}
+
+fn fields(body: &str) -> Result<BTreeMap<&str, &str>, String> {
+    let mut fields = BTreeMap::new();
+    for (number, field) in (1..).zip(body.split(',')) {
+        let pair = field.trim().split_once('=');
+        let Some((key, value)) = pair.filter(|(key, _)| KEYS.contains(key)) else {
+            return Err(format!(
+                "field {number} must be key=value with one of the keys {}; a value cannot contain \
+                 a comma",
+                KEYS.join(", ")
+            ));
+        };
+        let unquoted = value.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+        let value = unquoted.unwrap_or(value);
+        if value.is_empty() || fields.insert(key, value).is_some() {
+            return Err(format!("{key} must be set once, and cannot be empty"));
+        }
+    }
+    Ok(fields)
+}
