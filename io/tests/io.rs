@@ -2,6 +2,7 @@
 
 mod io {
     mod backends;
+    mod certificates;
     mod conformance;
     mod echo;
     mod leaks;
@@ -10,5 +11,6 @@ mod io {
     mod pipe;
     mod recording;
     mod suspension;
+    mod tls;
     mod wire;
 }

@@ -6,11 +6,19 @@ use ottla_conformance::{
     SMALL_DISK_BYTES, run_disk_checks, run_network_checks,
 };
 use ottla_io::Offload;
+use rustls::version::{TLS12, TLS13};
 
 use super::backends::{self, Arm, Kind, always};
+use super::certificates::Keys;
 use super::wire::Wire;
 
 const ROOM: u64 = 64 << 20;
+
+/// Connections move to the thread in the middle of their transfers.
+const UNDER_LOAD: Offload = Offload {
+    threads: 1,
+    busy_bytes: 100_000,
+};
 
 /// A driver core over each backend, alternately with one descriptor. The late backend runs with
 /// many seeds.
@@ -44,21 +52,32 @@ fn wires() -> Vec<(String, Wire)> {
 
 /// The whole driver with network and write threads.
 fn threaded_wires() -> Vec<(String, Wire)> {
-    // Connections move to the thread in the middle of their transfers.
-    let under_load = Offload {
-        threads: 1,
-        busy_bytes: 100_000,
-    };
     vec![
         wire(backends::real_with(always(3)), always(3)),
-        wire(backends::real_with(under_load), under_load),
+        wire(backends::real_with(UNDER_LOAD), UNDER_LOAD),
         wire(backends::late(ROOM, 2), always(1)),
     ]
 }
 
 fn wire(kind: Kind, offload: Offload) -> (String, Wire) {
     let name = format!("{} {offload:?}", kind.name);
-    (name, Wire::new(kind, offload))
+    (name, Wire::new(kind, offload, None))
+}
+
+/// The whole driver with TLS: version 1.3 on real files, and 1.2 on files in memory.
+fn tls_wires(real: Offload, memory: Offload) -> Vec<(String, Wire)> {
+    let wires = [
+        (backends::real(), real, &TLS13),
+        (backends::memory(ROOM), memory, &TLS12),
+    ];
+    let wires = wires.map(|(kind, offload, version)| {
+        let name = format!("{} {offload:?} {version:?}", kind.name);
+        (
+            name,
+            Wire::new(kind, offload, Some(Keys::matching(&[version]))),
+        )
+    });
+    wires.into()
 }
 
 #[test]
@@ -119,4 +138,18 @@ fn threaded_driver_follows_the_connection_contract() {
 #[test]
 fn threaded_driver_opens_outbound_connections() {
     run_network_checks(OUTBOUND_CHECKS, threaded_wires);
+}
+
+#[test]
+fn driver_follows_the_connection_contract_over_tls() {
+    for checks in [NETWORK_CHECKS, OUTBOUND_CHECKS] {
+        run_network_checks(checks, || tls_wires(Offload::to(0), Offload::to(0)));
+    }
+}
+
+#[test]
+fn threaded_driver_follows_the_connection_contract_over_tls() {
+    for checks in [NETWORK_CHECKS, OUTBOUND_CHECKS] {
+        run_network_checks(checks, || tls_wires(always(3), UNDER_LOAD));
+    }
 }

@@ -2,22 +2,28 @@
 //! requests and reports its events, over real sockets on 127.0.0.1. The peers never block.
 
 use std::collections::VecDeque;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use ottla_conformance::{Network, Observation, PeerAction, TestEffect, TestEvent};
 use ottla_io::{
-    DiskFaults, FromMachine, Handle, Host, NetworkFaults, Offload, Setup, bind, threaded_tcp,
+    DiskFaults, FromMachine, Handle, Host, NetworkFaults, Offload, Setup, bind, tcp_with_tls,
+    threaded_tcp,
 };
-use ottla_machine::{Effects, Endpoint, Event, Inspect, Machine, NoJob, Now, Time};
+use ottla_machine::{
+    Effect, Effects, Endpoint, Event, Inspect, Machine, NoJob, Now, Time, Transport,
+};
 use rustix::net::{AddressFamily, SocketType, connect, getsockname, socket, sockopt};
+use rustls::ClientConnection;
 use tempfile::TempDir;
 
 use super::backends::Kind;
+use super::certificates::Keys;
 
 /// A timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -27,9 +33,17 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const EAR: usize = 32 << 10;
 
 /// Performs the requested effects, and reports its events at the end of each turn.
-#[derive(Default)]
 pub struct Puppet {
     told: Vec<TestEvent>,
+    /// The transport of all outbound connections.
+    transport: Transport,
+}
+
+impl Puppet {
+    pub fn new(transport: Transport) -> Puppet {
+        let told = Vec::new();
+        Puppet { told, transport }
+    }
 }
 
 impl Machine for Puppet {
@@ -39,7 +53,14 @@ impl Machine for Puppet {
 
     fn step(&mut self, _: Now, event: Event<Puppet>, fx: &mut Effects<Puppet>) {
         match event {
-            Event::Command(acts) => acts.into_iter().for_each(|act| fx.push(act.effect())),
+            Event::Command(acts) => {
+                for act in acts {
+                    fx.push(match act {
+                        TestEffect::Connect(conn, to) => Effect::Connect(conn, to, self.transport),
+                        other => other.effect(),
+                    });
+                }
+            }
             event => self.told.push(TestEvent::of(event)),
         }
     }
@@ -65,9 +86,58 @@ enum Then {
     Leaves,
 }
 
+/// A peer's end of a connection, with or without TLS.
+struct Stream {
+    tcp: TcpStream,
+    tls: Option<ClientConnection>,
+}
+
+impl Stream {
+    /// Completes the handshake, and writes all pending ciphertext.
+    fn flush(&mut self) -> io::Result<()> {
+        let Some(tls) = &mut self.tls else {
+            return Ok(());
+        };
+        while tls.wants_write() || tls.is_handshaking() {
+            if tls.wants_write() {
+                tls.write_tls(&mut self.tcp)?;
+            } else if tls.read_tls(&mut self.tcp)? == 0 {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
+            tls.process_new_packets().expect("valid TLS");
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.flush()?;
+        match &mut self.tls {
+            Some(tls) => tls.writer().write(bytes),
+            None => self.tcp.write(bytes),
+        }
+    }
+
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let Some(tls) = &mut self.tls else {
+            return self.tcp.read(into);
+        };
+        while tls.wants_read() && tls.read_tls(&mut self.tcp)? > 0 {
+            tls.process_new_packets().expect("valid TLS");
+        }
+        tls.reader().read(into)
+    }
+
+    /// Ends the output. A connection that was reset is finished too.
+    fn finish(&mut self) {
+        self.tls.iter_mut().for_each(|tls| tls.send_close_notify());
+        let _ = self.flush();
+        let _ = self.tcp.shutdown(Shutdown::Write);
+    }
+}
+
 struct Caller {
     /// `None` once the peer has disconnected.
-    stream: Option<TcpStream>,
+    stream: Option<Stream>,
     address: SocketAddr,
     to_say: VecDeque<Bytes>,
     then: Then,
@@ -76,7 +146,7 @@ struct Caller {
 }
 
 impl Caller {
-    fn dial(to: SocketAddr) -> Caller {
+    fn dial(to: SocketAddr, tls: Option<ClientConnection>) -> Caller {
         let ear = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
         sockopt::set_socket_recv_buffer_size(&ear, EAR).expect("a buffer");
         connect(&ear, &to).expect("a connection");
@@ -84,7 +154,7 @@ impl Caller {
         stream.set_nonblocking(true).expect("it need not wait");
         Caller {
             address: stream.local_addr().expect("an address"),
-            stream: Some(stream),
+            stream: Some(Stream { tcp: stream, tls }),
             to_say: VecDeque::new(),
             then: Then::Stays,
             listens: true,
@@ -111,13 +181,22 @@ impl Caller {
                 Err(_) => self.to_say.clear(),
             }
         }
+        if stream
+            .flush()
+            .is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+        {
+            return before > 0;
+        }
         match std::mem::replace(&mut self.then, Then::Stays) {
             Then::Stays => {}
-            Then::Leaves => self.stream = None,
-            Then::Finishes => {
-                // A connection that was reset is finished too.
-                let _ = stream.shutdown(Shutdown::Write);
+            Then::Leaves => {
+                if stream.tls.is_some() {
+                    // Unread session tickets would turn a plain close into a reset.
+                    stream.finish();
+                }
+                self.stream = None;
             }
+            Then::Finishes => stream.finish(),
         }
         before > 0
     }
@@ -149,6 +228,7 @@ pub struct Wire {
     handle: Handle<Puppet>,
     _host: Host,
     addresses: [SocketAddr; 2],
+    keys: Option<Arc<Keys>>,
     callers: Vec<Caller>,
     news: VecDeque<Observation>,
     /// Sockets that reserve ports.
@@ -157,10 +237,20 @@ pub struct Wire {
 }
 
 impl Wire {
-    pub fn new(kind: Kind, offload: Offload) -> Wire {
+    /// With `keys`, all connections use TLS.
+    pub fn new(kind: Kind, offload: Offload, keys: Option<Arc<Keys>>) -> Wire {
         let listeners = [(); 2].map(|()| bind("127.0.0.1:0").expect("a port"));
         let addresses = [listeners[0].address(), listeners[1].address()];
-        let mut sockets = threaded_tcp(listeners.into(), "wire", offload);
+        let (mut sockets, transport) = match keys.clone() {
+            Some(keys) => (
+                tcp_with_tls(listeners.into(), "wire", offload, keys),
+                Transport::Tls(0),
+            ),
+            None => (
+                threaded_tcp(listeners.into(), "wire", offload),
+                Transport::Plaintext,
+            ),
+        };
         let mut files = kind.files;
         if offload.threads > 1 {
             // An embedded broker wraps its backends, and the wrappers must pass everything on.
@@ -174,9 +264,10 @@ impl Wire {
         };
         let host = Host::start("wire").expect("a host");
         Wire {
-            handle: host.add(Puppet::default(), setup),
+            handle: host.add(Puppet::new(transport), setup),
             _host: host,
             addresses,
+            keys,
             callers: Vec::new(),
             news: VecDeque::new(),
             taken: Vec::new(),
@@ -205,7 +296,11 @@ impl Network for Wire {
 
     fn dial(&mut self, listener: u16) -> usize {
         let to = self.addresses[usize::from(listener)];
-        self.callers.push(Caller::dial(to));
+        let tls = self.keys.as_ref().map(|keys| {
+            let name = "localhost".try_into().expect("a host name");
+            ClientConnection::new(keys.client.clone(), name).expect("a session")
+        });
+        self.callers.push(Caller::dial(to, tls));
         self.callers.len() - 1
     }
 
@@ -220,7 +315,7 @@ impl Network for Wire {
             PeerAction::Reset => {
                 let stream = caller.stream.take().expect("it is there");
                 let at_once = Some(Duration::ZERO);
-                sockopt::set_socket_linger(&stream, at_once).expect("a reset");
+                sockopt::set_socket_linger(&stream.tcp, at_once).expect("a reset");
             }
         }
         caller.speak();
@@ -258,6 +353,10 @@ impl Network for Wire {
 
     fn receive_buffer_bound(&self) -> usize {
         largest("w") + largest("r") + (1 << 20)
+    }
+
+    fn uses_tls(&self) -> bool {
+        self.keys.is_some()
     }
 
     fn closed_endpoint(&mut self) -> Endpoint {

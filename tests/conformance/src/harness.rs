@@ -7,6 +7,8 @@
 //!   Outbound connections keep the odd id that the machine chose.
 //! - Receives: each `Received` completes a `Receive`. It has `least` to `most` bytes and at least
 //!   one: the carry, followed by the peer's next bytes.
+//! - TLS: an accepted connection gets one `Secured`, while a `Receive` is pending and before any of
+//!   the peer's bytes. Other connections get none.
 //! - Send counts: `Sent` increases, never exceeds the queued bytes, and occurs at most once per
 //!   connection and turn.
 //! - Delivery: a peer receives a prefix of the bytes queued for it.
@@ -39,6 +41,7 @@ pub(crate) struct Connection {
     pub receives: u64,
     /// The last `Sent`.
     pub sent_count: u64,
+    is_secured: bool,
     want: Option<Want>,
     /// The bytes queued for sending. `ends` is set once the machine has requested a close.
     queued: Vec<u8>,
@@ -343,6 +346,7 @@ impl<'a> Harness<'a> {
     fn event(&mut self, event: TestEvent) {
         match event {
             TestEvent::Opened(conn, peer) => self.opened(conn, peer),
+            TestEvent::Secured(conn, _) => self.secured(conn),
             TestEvent::Received(conn, bytes) => self.received(conn, bytes),
             TestEvent::Sent(conn, count) => {
                 let connection = self.open_connection(conn);
@@ -420,7 +424,19 @@ impl<'a> Harness<'a> {
         self.connections.insert(conn, connection);
     }
 
+    fn expects_secured(&self, conn: Conn) -> bool {
+        self.net.uses_tls() && conn.0.is_multiple_of(2) && !self.connection(conn).is_secured
+    }
+
+    fn secured(&mut self, conn: Conn) {
+        assert!(self.expects_secured(conn), "unexpected Secured on {conn:?}");
+        let connection = self.open_connection(conn);
+        assert!(connection.want.is_some(), "Secured without a Receive");
+        connection.is_secured = true;
+    }
+
     fn received(&mut self, conn: Conn, bytes: Bytes) {
+        let expects_secured = self.expects_secured(conn);
         let connection = self.open_connection(conn);
         let want = connection.want.take().expect("a Receive is pending");
         let len = bytes.len();
@@ -432,6 +448,10 @@ impl<'a> Harness<'a> {
         );
         assert!(bytes.starts_with(&want.carry), "the carry must come first");
         let new = &bytes[want.carry.len()..];
+        assert!(
+            new.is_empty() || !expects_secured,
+            "Received before Secured"
+        );
         let from = connection.got.len();
         connection.got.extend_from_slice(new);
         connection.receives += 1;

@@ -678,13 +678,14 @@ fn to_itself(harness: &mut Harness<'_>) {
     let to = harness.own_endpoint();
     let near = Conn(1);
     harness.act(vec![TestEffect::Connect(near, to.clone())]);
-    harness
-        .until(|harness| harness.connection(near).opened.is_some() && accepted(harness).is_some());
+    harness.until(|harness| accepted(harness).is_some());
     let far = accepted(harness).expect("the connection was accepted");
     let sent = long(&mut rng(13), 300_000);
     for (from, to) in [(near, far), (far, near)] {
-        harness.send(from, vec![bytes(&sent)]);
+        // With TLS, the connection opens only once the accepting side receives.
         harness.receive(to, want(b"", sent.len(), sent.len()));
+        harness.until(|harness| harness.connection(near).opened.is_some());
+        harness.send(from, vec![bytes(&sent)]);
         harness.until(|harness| harness.connection(to).receives == 1);
         assert!(harness.connection(to).got == sent);
     }

@@ -26,6 +26,7 @@ pub enum TestEffect {
 #[allow(missing_docs, reason = "these mirror `Event`")]
 pub enum TestEvent {
     Opened(Conn, Peer),
+    Secured(Conn, Option<Box<str>>),
     Received(Conn, Bytes),
     Sent(Conn, u64),
     Closed(Conn, CloseReason),
@@ -88,6 +89,11 @@ pub trait Network {
     /// More bytes than can be buffered between a peer and a machine that does not receive.
     fn receive_buffer_bound(&self) -> usize;
 
+    /// Whether all connections use TLS.
+    fn uses_tls(&self) -> bool {
+        false
+    }
+
     /// An endpoint that refuses connections.
     fn closed_endpoint(&mut self) -> Endpoint;
 
@@ -121,7 +127,7 @@ impl TestEvent {
         match event {
             Event::Opened(conn, peer) => TestEvent::Opened(conn, peer),
             Event::Received(conn, bytes) => TestEvent::Received(conn, bytes),
-            Event::Secured(..) => unreachable!("no listener uses TLS"),
+            Event::Secured(conn, user) => TestEvent::Secured(conn, user),
             Event::Sent(conn, count) => TestEvent::Sent(conn, count),
             Event::Closed(conn, why) => TestEvent::Closed(conn, why),
             Event::Done(op, result) => {
