@@ -13,6 +13,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("core/protocol", 1),
     ("core/record", 1),
     ("core/media", 1),
+    ("pki", 1),
     ("core/sasl", 1),
     ("core/log", 2),
     ("core/journal", 2),

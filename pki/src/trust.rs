@@ -1,0 +1,274 @@
+//! Loads the trusted certificates, and verifies peers against them.
+//!
+//! rustls verifies chains, names and handshake signatures. This module adds two rules from Java. A
+//! peer whose own certificate is in the truststore is trusted without a chain. A trusted
+//! certificate that is not a CA cannot vouch for any other certificate.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, RootCertStore,
+    SignatureScheme,
+};
+
+use crate::certificate::{Certificate, Purpose};
+use crate::contents::Password;
+use crate::error::Error;
+use crate::settings::Source;
+use crate::{protocols, store};
+
+#[derive(Debug)]
+pub struct Trust {
+    /// The setting and the file, for messages.
+    pub label: String,
+    /// Empty for the system's roots.
+    pub certificates: Vec<Certificate>,
+    roots: Arc<RootCertStore>,
+    /// `None` if no trusted certificate is a CA.
+    client_chains: Option<Arc<dyn ClientCertVerifier>>,
+    subjects: Vec<DistinguishedName>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Trust {
+    pub fn load(source: &Source, password: Password<'_>) -> Result<Trust, Error> {
+        let fail = |cause| source.error(cause);
+        let contents = store::parse(&source.bytes, password).map_err(fail)?;
+        let certificates = store::certificates(&contents.trusted).map_err(fail)?;
+        if certificates.is_empty() {
+            return Err(fail(
+                "it has no trusted certificate; add the CA's certificate".to_owned(),
+            ));
+        }
+        let mut roots = RootCertStore::empty();
+        for issuer in certificates.iter().filter(|it| it.may_issue()) {
+            roots.add(issuer.der[..].into()).map_err(|error| {
+                fail(format!(
+                    "{issuer:?} cannot be used ({error}); remove or reissue it"
+                ))
+            })?;
+        }
+        Ok(Trust::new(source.label.clone(), certificates, roots))
+    }
+
+    /// The operating system's roots, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+    pub fn system() -> Result<Trust, Error> {
+        let label = "the system's root certificates";
+        let found = rustls_native_certs::load_native_certs();
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(found.certs);
+        if roots.is_empty() {
+            let reason = found.errors.first().map(|error| format!(" ({error})"));
+            let cause = format!(
+                "none found{}; install the ca-certificates package, or set ssl.truststore.location",
+                reason.unwrap_or_default()
+            );
+            return Err(Error::new(label, cause));
+        }
+        Ok(Trust::new(label.to_owned(), Vec::new(), roots))
+    }
+
+    fn new(label: String, certificates: Vec<Certificate>, roots: RootCertStore) -> Trust {
+        let (roots, provider) = (Arc::new(roots), Arc::new(protocols::provider()));
+        let mut subjects: Vec<_> = certificates
+            .iter()
+            .map(|it| it.subject_der.clone())
+            .collect();
+        // The list has a 16-bit length in the handshake. An empty list allows any issuer.
+        if subjects.iter().map(|it| it.len() + 2).sum::<usize>() > 30_000 {
+            subjects.clear();
+        }
+        Trust {
+            label,
+            certificates,
+            subjects: subjects.into_iter().map(DistinguishedName::from).collect(),
+            algorithms: provider.signature_verification_algorithms,
+            client_chains: WebPkiClientVerifier::builder_with_provider(roots.clone(), provider)
+                .build()
+                .ok(),
+            roots,
+        }
+    }
+
+    fn pinned(&self, der: &[u8]) -> Option<&Certificate> {
+        self.certificates.iter().find(|it| it.der == der)
+    }
+
+    /// Verifies everything but the host name.
+    pub fn verify(
+        &self,
+        purpose: Purpose,
+        leaf: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), rustls::Error> {
+        let result = ParsedCertificate::try_from(leaf).and_then(|parsed| {
+            if let Some(pinned) = self.pinned(leaf) {
+                pinned.check_validity(now.as_secs(), 0).map_err(rejection)?;
+                return pinned.check_purpose(purpose).map_err(rejection);
+            }
+            match (purpose, &self.client_chains) {
+                (Purpose::Server, _) => {
+                    let (roots, all) = (&self.roots, self.algorithms.all);
+                    verify_server_cert_signed_by_trust_anchor(&parsed, roots, issuers, now, all)
+                }
+                (Purpose::Client, Some(it)) => it.verify_client_cert(leaf, issuers, now).map(drop),
+                (Purpose::Client, None) => Err(CertificateError::UnknownIssuer.into()),
+            }
+        });
+        result.map_err(|error| self.explained(error, leaf, issuers))
+    }
+
+    /// Replaces an obscure error with its likely cause.
+    fn explained(
+        &self,
+        error: rustls::Error,
+        leaf: &[u8],
+        issuers: &[CertificateDer<'_>],
+    ) -> rustls::Error {
+        let Ok(parsed) = Certificate::parse(leaf) else {
+            return error;
+        };
+        let mut issuers = issuers.iter().filter_map(|it| Certificate::parse(it).ok());
+        let defect = parsed.defect(true);
+        match defect.or_else(|| issuers.find_map(|it| it.defect(false))) {
+            Some(defect) => rejection(defect),
+            // rustls would complain about CA:TRUE in a self-signed certificate.
+            None if parsed.is_self_issued() && self.pinned(leaf).is_none() => {
+                CertificateError::UnknownIssuer.into()
+            }
+            None => error,
+        }
+    }
+
+    /// Java falls back to the common name if a certificate has no DNS name. Here that applies only
+    /// to a certificate in the truststore, because it would bypass a CA's name constraints.
+    pub fn verify_host(
+        trust: Option<&Trust>,
+        leaf: &[u8],
+        host: &ServerName<'_>,
+    ) -> Result<(), rustls::Error> {
+        if let (Some(pinned), ServerName::DnsName(host)) =
+            (trust.and_then(|it| it.pinned(leaf)), host)
+            && let Some(name) = pinned
+                .common_name
+                .as_ref()
+                .filter(|_| !pinned.has_dns_name())
+        {
+            let host = host.as_ref().trim_end_matches('.');
+            let matches = match (name.strip_prefix("*."), host.split_once('.')) {
+                (Some(domain), Some((_, parent))) => domain.eq_ignore_ascii_case(parent),
+                _ => name.eq_ignore_ascii_case(host),
+            };
+            if matches {
+                return Ok(());
+            }
+        }
+        verify_server_name(&ParsedCertificate::try_from(&leaf.into())?, host)
+    }
+}
+
+fn rejection(cause: String) -> rustls::Error {
+    CertificateError::Other(OtherError(Arc::new(Error::new("rejected", cause)))).into()
+}
+
+/// Verifies servers for a client.
+#[derive(Debug)]
+pub struct ServerVerifier {
+    pub trust: Arc<Trust>,
+    pub checks_host: bool,
+}
+
+impl ServerCertVerifier for ServerVerifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        self.trust.verify(Purpose::Server, leaf, issuers, now)?;
+        if self.checks_host {
+            Trust::verify_host(Some(&self.trust), leaf, host)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, leaf, signature, &self.trust.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, leaf, signature, &self.trust.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.trust.algorithms.supported_schemes()
+    }
+}
+
+/// Verifies clients for a listener.
+#[derive(Debug)]
+pub struct ClientVerifier {
+    pub trust: Arc<Trust>,
+    pub is_required: bool,
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.trust.subjects
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        self.trust.verify(Purpose::Client, leaf, issuers, now)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, leaf, signature, &self.trust.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, leaf, signature, &self.trust.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.trust.algorithms.supported_schemes()
+    }
+}
