@@ -277,6 +277,8 @@ impl Peers {
             },
             software_version: env!("CARGO_PKG_VERSION").into(),
             pipelined,
+            transport: ottla_machine::Transport::Plaintext,
+            login: None,
         };
         let channel = self.channels.entry((to.clone(), lane)).or_insert_with(|| {
             self.created += 1;

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use ottla_machine::TlsFailure;
 use ottla_protocol::{ApiKey, EncodeError, Reader, Writer};
 
 /// An outgoing request. It is encoded once the API version has been negotiated.
@@ -61,6 +62,14 @@ pub enum Failure {
     Malformed,
     /// Too many calls are pending.
     QueueFull,
+    /// The node rejected the credentials, or failed to prove that it knows them.
+    /// [`crate::Channel::login_error`] has the details.
+    LoginRejected,
+    /// The listener does not offer the SASL mechanism. [`crate::Channel::login_error`] has the
+    /// details.
+    UnsupportedMechanism,
+    /// The TLS handshake or session failed. The request may have been processed.
+    Tls(TlsFailure),
 }
 
 /// Decodes a response, and rejects trailing bytes.

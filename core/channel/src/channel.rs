@@ -6,12 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_machine::{
     CloseMode, CloseReason, Conn, Effect, Effects, Endpoint, Machine, Now, Part, Parts, Rng, Time,
-    Want, age, sometimes,
+    Transport, Want, age, sometimes,
 };
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Frame, Reader, ResponseHeader, request};
+use ottla_sasl::Credentials;
 
 use crate::call::read_all;
+use crate::login::{Calls, Login, LoginError};
 use crate::{Completed, ConnectionIds, Failure, OutboundRequest, Versions, limits};
 
 /// The ApiVersions version that is tried first, and the fallback that every broker supports.
@@ -28,6 +30,10 @@ pub struct ChannelSettings {
     pub software_version: Arc<str>,
     /// Whether a request may be sent before the previous one has its response.
     pub pipelined: bool,
+    /// Whether the connection uses TLS.
+    pub transport: Transport,
+    /// The credentials, if the listener uses SASL.
+    pub login: Option<Credentials>,
 }
 
 #[derive(Clone, Debug)]
@@ -58,6 +64,7 @@ struct Queued<C> {
 pub struct Channel<C> {
     settings: ChannelSettings,
     state: ChannelState,
+    login: Login,
     rng: Rng,
     /// The number of failures since the last response.
     failures: u32,
@@ -72,11 +79,13 @@ pub struct Channel<C> {
 }
 
 impl<C: OutboundRequest> Channel<C> {
-    /// A channel that has not connected yet.
+    /// A channel that has not connected yet. SCRAM nonces come from `rng`, so each channel needs its
+    /// own, derived from an unpredictable seed.
     pub fn new(settings: ChannelSettings, rng: Rng) -> Channel<C> {
         Channel {
             settings,
             state: ChannelState::Disconnected(Time::ZERO),
+            login: Login::default(),
             rng,
             failures: 0,
             outcome: None,
@@ -106,6 +115,19 @@ impl<C: OutboundRequest> Channel<C> {
     /// When the last call ended, and how.
     pub fn outcome(&self) -> Option<(Time, Result<(), Failure>)> {
         self.outcome
+    }
+
+    /// The reason that the last login failed, until a login succeeds.
+    pub fn login_error(&self) -> Option<&LoginError> {
+        self.login.error()
+    }
+
+    /// Replaces the credentials for the next login or re-authentication. The owner then calls
+    /// [`Channel::poll`]. A channel that was created without credentials ignores this.
+    pub fn set_credentials(&mut self, credentials: Credentials) {
+        if let Some(current) = &mut self.settings.login {
+            *current = credentials;
+        }
     }
 
     /// The API versions that the node supports, while the connection is open.
@@ -175,13 +197,18 @@ impl<C: OutboundRequest> Channel<C> {
         self.input = bytes;
         while let Some(frame) = self.next_frame() {
             let read = match &self.state {
-                ChannelState::Negotiating(_, _, version) => {
-                    self.on_api_versions(conn, *version, &frame, fx)
+                ChannelState::Negotiating(_, _, version) => self
+                    .on_api_versions(conn, *version, &frame, fx)
+                    .ok_or(Failure::Malformed),
+                _ if self.login.attempt_deadline().is_some() => {
+                    self.login.on_response(now, &frame, &mut self.rng)
                 }
-                _ => self.on_response(now, frame, completed),
+                _ => self
+                    .on_response(now, frame, completed)
+                    .ok_or(Failure::Malformed),
             };
-            if read.is_none() {
-                return self.fail(now, Failure::Malformed, fx, completed);
+            if let Err(failure) = read {
+                return self.fail(now, failure, fx, completed);
             }
         }
         if self.frame_length().is_some_and(is_invalid_length) {
@@ -202,6 +229,7 @@ impl<C: OutboundRequest> Channel<C> {
         }
         let failure = match why {
             CloseReason::Refused => Failure::Refused,
+            CloseReason::Tls(failure) => Failure::Tls(failure),
             _ => Failure::Disconnected,
         };
         self.back_off(now, failure, completed);
@@ -218,12 +246,12 @@ impl<C: OutboundRequest> Channel<C> {
     ) {
         self.expire(now, fx, completed);
         match self.state {
-            ChannelState::Disconnected(until) if until <= now.mono && !self.waiting.is_empty() => {
+            ChannelState::Disconnected(until) if until <= now.mono && self.needs_connection() => {
                 let conn = ids.allocate();
                 fx.push(Effect::Connect(
                     conn,
                     self.settings.to.clone(),
-                    ottla_machine::Transport::Plaintext,
+                    self.settings.transport,
                 ));
                 self.state =
                     ChannelState::Connecting(conn, now.mono.after_ms(limits::SETUP_TIMEOUT_MS));
@@ -231,7 +259,11 @@ impl<C: OutboundRequest> Channel<C> {
             ChannelState::Negotiating(conn, _, version) if self.correlation_id == 0 => {
                 self.send_api_versions(conn, version, fx);
             }
-            ChannelState::Open(conn, _) => self.send(now, conn, fx, completed),
+            ChannelState::Open(conn, _) => match self.log_in(now, fx) {
+                Ok(true) => self.send(now, conn, fx, completed),
+                Ok(false) => {}
+                Err(failure) => self.fail(now, failure, fx, completed),
+            },
             _ => {}
         }
         self.receive(fx);
@@ -239,19 +271,55 @@ impl<C: OutboundRequest> Channel<C> {
 
     /// When [`Channel::poll`] is due next.
     pub fn deadline(&self) -> Option<Time> {
-        let calls = self
-            .waiting
-            .iter()
-            .chain(self.sent.iter().map(|sent| &sent.waiting));
+        let is_held = self.login.held_since().is_some();
+        let waiting = self.waiting.iter().take_while(|_| !is_held);
+        let calls = waiting.chain(self.sent.iter().map(|sent| &sent.waiting));
         let late = calls.map(|waiting| waiting.until).min();
         let step = match self.state {
-            ChannelState::Disconnected(until) => (!self.waiting.is_empty()).then_some(until),
+            ChannelState::Disconnected(until) => self.needs_connection().then_some(until),
             ChannelState::Connecting(_, until) | ChannelState::Negotiating(_, until, _) => {
                 Some(until)
             }
-            ChannelState::Open(..) => None,
+            ChannelState::Open(..) => self.login.deadline(!self.sent.is_empty()),
         };
         late.into_iter().chain(step).min()
+    }
+
+    /// Without a token, a connection would only run into the node's authentication deadline.
+    fn needs_connection(&self) -> bool {
+        let credentials = self.settings.login.as_ref();
+        !self.waiting.is_empty() && credentials.is_none_or(Credentials::is_ready)
+    }
+
+    /// Advances the login, and returns whether calls may be sent.
+    fn log_in<M: Machine>(&mut self, now: Now, fx: &mut Effects<M>) -> Result<bool, Failure> {
+        let (Some(credentials), ChannelState::Open(conn, versions)) =
+            (&self.settings.login, &self.state)
+        else {
+            return Ok(true);
+        };
+        let calls = Calls {
+            are_due: !self.waiting.is_empty() && (self.settings.pipelined || self.sent.is_empty()),
+            are_in_flight: !self.sent.is_empty(),
+        };
+        let held_since = self.login.held_since();
+        let is_admitted = self.login.admit(now, credentials, calls, &mut self.rng);
+        if let (Some(since), None) = (held_since, self.login.held_since()) {
+            // Each call gets back the time for which it was held.
+            for waiting in &mut self.waiting {
+                let restarted = now.mono.after_ms(waiting.call.timeout_ms());
+                waiting.until = waiting.until.after(now.mono.since(since)).min(restarted);
+            }
+        }
+        let (next_id, client_id) = (
+            self.correlation_id.wrapping_add(1),
+            &self.settings.client_id,
+        );
+        if let Some(frame) = self.login.next_request(now, versions, next_id, client_id)? {
+            self.correlation_id = next_id;
+            fx.send(*conn, frame.bytes.into());
+        }
+        Ok(is_admitted)
     }
 
     fn send_api_versions<M: Machine>(&mut self, conn: Conn, version: i16, fx: &mut Effects<M>) {
@@ -415,7 +483,11 @@ impl<C: OutboundRequest> Channel<C> {
             ChannelState::Connecting(_, until) | ChannelState::Negotiating(_, until, _) => {
                 until <= now.mono
             }
-            ChannelState::Disconnected(_) | ChannelState::Open(..) => false,
+            ChannelState::Open(..) => self
+                .login
+                .attempt_deadline()
+                .is_some_and(|it| it <= now.mono),
+            ChannelState::Disconnected(_) => false,
         };
         let in_flight = self.sent.iter().any(|sent| sent.waiting.until <= now.mono);
         if setup || in_flight {
@@ -423,7 +495,7 @@ impl<C: OutboundRequest> Channel<C> {
             return self.fail(now, Failure::TimedOut, fx, completed);
         }
         let late = |waiting: &Queued<C>| waiting.until <= now.mono;
-        if self.waiting.iter().any(late) {
+        if self.login.held_since().is_none() && self.waiting.iter().any(late) {
             for waiting in std::mem::take(&mut self.waiting) {
                 if late(&waiting) {
                     completed.push(Completed::unsent(waiting.call, Failure::TimedOut));
@@ -472,6 +544,7 @@ impl<C: OutboundRequest> Channel<C> {
         let jitter_ms = self.rng.below(backoff_ms as u64 / 2 + 1) as i64;
         self.state = ChannelState::Disconnected(now.mono.after_ms(backoff_ms / 2 + jitter_ms));
         self.failures += 1;
+        self.login.on_disconnected();
         self.input = Bytes::new();
         self.is_receiving = false;
         self.correlation_id = 0;

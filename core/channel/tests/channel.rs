@@ -91,6 +91,8 @@ impl World {
             client_id: "here".into(),
             software_version: "1".into(),
             pipelined,
+            transport: ottla_machine::Transport::Plaintext,
+            login: None,
         };
         World {
             channel: Channel::new(settings, Rng::new([7; 32])),

@@ -225,5 +225,8 @@ fn describe_failure(why: Failure) -> &'static str {
         Failure::TimedOut | Failure::QueueFull => "timed out",
         Failure::Unsupported { offered: Some(_) } => "unsupported release",
         Failure::Unsupported { offered: None } | Failure::Malformed => "not a controller listener",
+        Failure::LoginRejected => "the SASL login was rejected",
+        Failure::UnsupportedMechanism => "the SASL mechanism is not enabled there",
+        Failure::Tls(_) => "TLS failed",
     }
 }

@@ -45,5 +45,9 @@ pub(super) fn read_result(result: Result<(i16, Bytes), Failure>) -> ProbeResult 
         Err(Failure::Disconnected) => ProbeResult::Dropped,
         Err(Failure::TimedOut | Failure::QueueFull) => ProbeResult::Silent,
         Err(Failure::Unsupported { .. } | Failure::Malformed) => ProbeResult::Stranger,
+        Err(Failure::Tls(failure)) if failure.is_transient() => ProbeResult::Dropped,
+        Err(Failure::Tls(_) | Failure::LoginRejected | Failure::UnsupportedMechanism) => {
+            ProbeResult::Stranger
+        }
     }
 }

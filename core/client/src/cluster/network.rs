@@ -221,6 +221,8 @@ impl Network {
                 client_id: self.client_id.clone(),
                 software_version: env!("CARGO_PKG_VERSION").into(),
                 pipelined: true,
+                transport: ottla_machine::Transport::Plaintext,
+                login: None,
             };
             Connection {
                 channel: Channel::new(settings, self.rng.child(call.id)),
@@ -287,6 +289,11 @@ fn describe(failure: Failure, call: &Call, node: i32, to: &Endpoint) -> Error {
         Failure::Refused => network(format!("{peer} refused the connection")),
         Failure::Disconnected => network(format!("the connection to {peer} failed")),
         Failure::QueueFull => network(format!("too many requests are waiting for {peer}")),
+        Failure::Tls(why) => network(format!("TLS to {peer} failed: {why}")),
+        Failure::LoginRejected => network(format!("{peer} rejected the SASL login")),
+        Failure::UnsupportedMechanism => {
+            network(format!("{peer} does not offer the SASL mechanism"))
+        }
         Failure::TimedOut => {
             Error::timed_out(&format!("{peer} did not respond to {key} in time"), None)
         }
