@@ -21,7 +21,6 @@ use ottla_shard::{ShardCommand, ShardReply};
 
 use crate::Broker;
 use crate::api::{self, ApiOutcome};
-use crate::cluster;
 use crate::config::BrokerConfig;
 use crate::connection::NextFrame;
 use crate::fetch_session::FetchStatus;
@@ -225,12 +224,8 @@ impl Front {
                 None => return,
             },
         };
-        let reply_to = call.reply_to;
-        let reply = match body {
-            Some(body) => api::forwarded::relay(&mut self.context, &call, &body),
-            None => api::forwarded::reject(&mut self.context, &call),
-        };
-        self.context.reply(reply_to, reply);
+        let body = body.ok_or(ErrorCode::RequestTimedOut);
+        api::forwarded::respond(&mut self.context, now, &call, body);
     }
 
     /// Handles the outcome of a partition's call to another node.
@@ -239,11 +234,11 @@ impl Front {
         api::partition_calls::on_response(&mut self.context, now, id, response);
     }
 
-    /// Whether the request is from another node, which must get an error if this one is not the
-    /// controller.
-    pub fn is_of_node(&self, ticket: Ticket) -> bool {
+    /// Whether this node makes the request for itself. No other request may go to a remote
+    /// controller under this node's principal.
+    pub fn is_own(&self, ticket: Ticket) -> bool {
         let call = self.context.pending.call(ticket);
-        call.is_some_and(|call| self.context.config.is_controller_listener(call.listener))
+        call.is_some_and(|call| call.caller.proof == crate::caller::Proof::ThisNode)
     }
 
     /// Handles a controller response.
@@ -304,6 +299,7 @@ impl Front {
         for Note { level, text } in self.context.notes.drain(..) {
             fx.note(level, text);
         }
+        self.context.audit.flush(now.mono, fx);
     }
 
     /// Starts a limited number of one connection's requests, so that other connections get their
@@ -461,15 +457,8 @@ impl Front {
             let Some(index) = self.context.sessions.next_active() else {
                 return;
             };
-            let image = Arc::clone(&self.context.image);
             let before = self.context.shard_commands.len();
-            let verdict = self.context.sessions.advance(
-                now.mono,
-                index,
-                self.left.reads,
-                |topic, partition| cluster::find(&image, topic, partition),
-                &mut self.context.shard_commands,
-            );
+            let verdict = api::fetch::advance(&mut self.context, now, index, self.left.reads);
             self.left.reads -= self.context.shard_commands.len() - before;
             match verdict {
                 FetchStatus::Waiting => {}
@@ -539,6 +528,7 @@ impl Front {
             self.context.calls.deadline(),
             self.context.forwarded.deadline(),
             self.context.departures.deadline(),
+            self.context.audit.deadline(),
             self.faults.as_ref().and_then(|faults| faults.deadline()),
         ]
         .into_iter()
@@ -557,6 +547,7 @@ impl Front {
     pub fn inspect(&self, out: &mut dyn Inspect) {
         self.context.counters.inspect(out);
         self.context.connections.inspect(out);
+        self.context.audit.inspect(out);
         let (sessions, partitions, evicted) = self.context.sessions.counts();
         out.gauge("ottla_fetch_sessions", &[], sessions as i64);
         out.gauge("ottla_fetch_session_partitions", &[], partitions as i64);

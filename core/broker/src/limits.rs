@@ -205,3 +205,17 @@ pub const CLOSE_WATCH_BYTES: usize = 256 << 10;
 
 /// The timeout of requests without a client timeout, in case the controller does not respond.
 pub const INTERNAL_TIMEOUT_MS: i64 = 30_000;
+
+/// The window of the audit log's rate limits.
+pub const AUDIT_WINDOW_MS: i64 = 10_000;
+
+/// Audit lines per window for denials, and for failed logins. Anyone can cause these, and a denied
+/// client that retries causes thousands per second.
+pub const AUDITED_FAILURES: u64 = 200;
+
+/// Audit lines per window for administrative changes, and for logins: enough for a script that
+/// creates thousands of topics, or for all clients reconnecting at once.
+pub const AUDITED_SUCCESSES: u64 = 20_000;
+
+/// The characters of a value in an audit line: twice the longest topic name.
+pub const AUDITED_CHARS: usize = 512;

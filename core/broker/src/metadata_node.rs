@@ -31,6 +31,7 @@ use std::sync::Arc;
 
 use ottla_controller::{Controller, ControllerView, Response};
 use ottla_machine::{Emit, Endpoint, Now, Offset, Rng, Ticket, Time};
+use ottla_metadata::acl::Acls;
 use ottla_metadata::config::StaticConfig;
 use ottla_metadata::{Broker, Image, ImageBuilder};
 use ottla_protocol::Uuid;
@@ -42,6 +43,7 @@ use ottla_replicated::Runtime;
 use crate::boot::Booted;
 use crate::config::ListenerAddress;
 use crate::peers::PeerCall;
+use acls::AclFeed;
 use alter_partition::{Altered, IsrProposals};
 use history::SnapshotCheck;
 use kraft_upgrade::Upgrade;
@@ -59,6 +61,8 @@ pub(crate) const QUORUM_LOG: u16 = 5;
 pub(crate) enum MetadataNodeEvent {
     /// The new committed metadata.
     Image(Arc<Image>),
+    /// The committed ACLs, which the authorizer needs before this node serves.
+    Acls(Acls),
     /// The controller's response.
     Response(Ticket, Response),
     /// This broker is registered and unfenced.
@@ -124,6 +128,7 @@ pub(crate) struct MetadataNode {
     offered: SnapshotCheck,
     /// Whether the warning about ACLs has been logged.
     acls_reported: bool,
+    acl_feed: AclFeed,
     /// The number of snapshot records replayed so far.
     snapshot_records_seen: i64,
     /// Whether the builder has only part of a snapshot. The shard would take the topics that are
@@ -186,6 +191,7 @@ impl MetadataNode {
             foreign_controllers: BTreeSet::new(),
             offered: SnapshotCheck::default(),
             acls_reported: false,
+            acl_feed: AclFeed::new(&settings.statics, incarnation),
             snapshot_records_seen: 0,
             is_partial: false,
             settings,
@@ -245,6 +251,6 @@ impl MetadataNode {
             }
             self.outbox.push_front(MetadataNodeEvent::Image(image));
         }
-        self.outbox.pop_front()
+        self.next_acls().or_else(|| self.outbox.pop_front())
     }
 }

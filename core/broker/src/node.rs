@@ -173,6 +173,7 @@ impl Broker {
             MetadataNodeEvent::Response(ticket, response) => {
                 self.front_mut().on_controller(now, ticket, response)
             }
+            MetadataNodeEvent::Acls(acls) => self.front_mut().context.authorizer.on_acls(acls),
             MetadataNodeEvent::Serving => self.metadata_node_serves = true,
             MetadataNodeEvent::Left => {
                 if matches!(self.state, NodeState::HandingOver(_)) {
@@ -325,7 +326,7 @@ impl Broker {
             }
             while let Some((ticket, request)) = self.front_mut().context.requests.pop_front() {
                 moved = true;
-                let may_forward = request.is_node_request() && !self.front_mut().is_of_node(ticket);
+                let may_forward = request.is_node_request() && self.front_mut().is_own(ticket);
                 let Some(node) = &mut self.metadata_node else {
                     let refused = Response::Refused(refusal(AppendRejection::NotLeader));
                     self.front_mut().on_controller(now, ticket, refused);

@@ -48,6 +48,7 @@ use self::replicas::FetchSettings;
 use self::transactions::TransactionRequest;
 use crate::Broker;
 use crate::boot::cluster_discovery::ClusterReport;
+use crate::envelope;
 use crate::failure_detector::{PROBE_CLIENT, Probe, ProbeResult};
 use crate::forwarding::Forwarded;
 use crate::limits;
@@ -60,7 +61,7 @@ pub(crate) enum PeerCall {
     Raft(u64, PeerRequest),
     /// One of this node's own requests to the controller.
     Controller(Ticket, Request),
-    /// A client's request, in the client's version.
+    /// A client's request, which travels in an envelope.
     Forwarded(Forwarded),
     /// A transaction request for one of this node's partitions.
     Called(RequestId, TransactionRequest),
@@ -84,7 +85,7 @@ pub(crate) enum PeerResult {
     LeaderRefused(u64),
     /// `None` if the request failed. The controller may have changed then.
     Controller(Ticket, Option<Response>),
-    /// The response body, in the client's version.
+    /// The body of the Envelope response.
     Forwarded(Forwarded, Result<Bytes, Failure>),
     Replicated(NodeId, u64, Option<Vec<Fetched>>),
     /// The next query after an out-of-range fetch, or the completed fetch.
@@ -114,7 +115,7 @@ impl PeerCall {
         match self {
             PeerCall::Raft(_, request) => raft::key(request),
             PeerCall::Controller(_, request) => controller::key(request),
-            PeerCall::Forwarded(it) => it.call.key,
+            PeerCall::Forwarded(_) => ApiKey::Envelope,
             PeerCall::Called(_, request) => request.key(),
             PeerCall::Replicate(..) => ApiKey::Fetch,
             PeerCall::Cluster(_) => ApiKey::DescribeCluster,
@@ -127,7 +128,7 @@ impl PeerCall {
         match self {
             PeerCall::Raft(_, request) => raft::versions(request),
             PeerCall::Controller(_, request) => controller::versions(request),
-            PeerCall::Forwarded(it) => it.call.version..=it.call.version,
+            PeerCall::Forwarded(_) => envelope::VERSION..=envelope::VERSION,
             PeerCall::Called(_, request) => request.versions(),
             PeerCall::Replicate(..) => replicas::VERSIONS,
             PeerCall::Cluster(_) => describe_cluster::VERSIONS,
@@ -179,10 +180,7 @@ impl OutboundRequest for PeerEnvelope {
                 controller::write_request(request, &self.cluster_id, w, version)
             }
             PeerCall::Called(_, request) => request.encode(w, version),
-            PeerCall::Forwarded(forwarded) => {
-                w.raw(&forwarded.body);
-                Ok(())
-            }
+            PeerCall::Forwarded(forwarded) => envelope::write_request(forwarded, w),
             PeerCall::Replicate(fetch, by) => {
                 replicas::write_request(fetch, *by, &self.fetches, w, version)
             }
@@ -442,10 +440,6 @@ impl Peers {
             (None, _) => "it does not serve that API. Check that the address is that of the right \
                  listener, and that the node runs Ottla or Apache Kafka 3.9 or later"
                 .to_owned(),
-            (Some((low, high)), PeerCall::Forwarded(_)) => format!(
-                "it supports versions {low} to {high}, and a client used version {first}. The \
-                 client is disconnected, so that it negotiates the version again"
-            ),
             (Some((low, high)), _) => format!(
                 "it supports versions {low} to {high}, and this node needs {first} to {last}. \
                  Upgrade the older node; Ottla works with Apache Kafka 3.9 and later"

@@ -11,10 +11,11 @@ use ottla_channel::Versions;
 use ottla_controller::{Request, Response};
 use ottla_machine::{Conn, Dir, Level, NodeId, Note, Now, Rng, Switch, Ticket, quoted};
 use ottla_metadata::Image;
-use ottla_protocol::{EncodeError, Reader, RequestHeader, Writer};
+use ottla_protocol::{EncodeError, ErrorCode, Reader, RequestHeader, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse};
 use ottla_shard::ShardCommand;
 
+use crate::auth::{Audit, Authorizer, Guard, Operation, Resource};
 use crate::auto_creation::AutoCreations;
 use crate::calls::PartitionCalls;
 use crate::config::BrokerConfig;
@@ -43,6 +44,8 @@ pub(crate) enum PartResult {
     Raft(Box<PeerResponse>),
     /// The metadata image at the time of the request.
     Known(Arc<Image>),
+    /// The caller's permissions at the time of the request.
+    Guard(Guard),
 }
 
 /// The state that APIs may use.
@@ -52,6 +55,10 @@ pub(crate) struct RequestContext {
     pub config: Arc<BrokerConfig>,
     /// The committed metadata.
     pub image: Arc<Image>,
+    /// Decides what callers may do.
+    pub authorizer: Authorizer,
+    /// The audit log.
+    pub audit: Audit,
     /// The log directories, with their handles and display names.
     pub log_dirs: Vec<(Dir, Arc<str>)>,
     /// The cluster id.
@@ -110,6 +117,8 @@ impl RequestContext {
         RequestContext {
             connections: Connections::new(&config, switch),
             sessions: Sessions::new(&config, rng, switch),
+            authorizer: Authorizer::new(&config.statics, switch),
+            audit: Audit::new(Authorizer::is_configured(&config.statics)),
             config,
             image,
             log_dirs: Vec::new(),
@@ -133,6 +142,33 @@ impl RequestContext {
             repeated: LogThrottle::default(),
             switch,
         }
+    }
+
+    /// The caller's permissions as they are now.
+    pub fn guard(&self, call: &ApiCall) -> Guard {
+        self.authorizer.guard(call)
+    }
+
+    /// Checks one operation of a request, and audits a denial.
+    pub fn authorize(
+        &mut self,
+        call: &ApiCall,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<(), ErrorCode> {
+        self.guard(call).check(&mut self.audit, operation, resource)
+    }
+
+    /// Audits an administrative change that has taken effect. `change` must not contain a secret.
+    pub fn audit_change(
+        &mut self,
+        call: &ApiCall,
+        operation: Operation,
+        resource: Resource<'_>,
+        change: &str,
+    ) {
+        self.authorizer
+            .audit_change(&mut self.audit, call, operation, resource, change);
     }
 
     /// Completes a request.
@@ -200,6 +236,9 @@ impl RequestContext {
             .and_then(|conn| self.connections.get(conn));
         let peer = connection.map(|it| &*it.peer);
         let id = quoted(id.as_deref().unwrap_or_default());
+        if let (ReplyTarget::Enveloped(..), Some(address)) = (call.reply_to, call.caller.address) {
+            return format!("client {id} at {address}");
+        }
         format!("client {id} at {}", peer.unwrap_or("an unknown address"))
     }
 

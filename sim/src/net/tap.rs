@@ -12,8 +12,9 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_protocol::messages::{
-    AlterPartitionRequest, ApiVersionsResponse, BrokerHeartbeatResponse, FetchResponse,
-    IncrementalAlterConfigsRequest, VoteRequest, VoteResponse, WriteTxnMarkersRequest,
+    AlterPartitionRequest, ApiVersionsResponse, BrokerHeartbeatResponse, EnvelopeRequest,
+    FetchResponse, IncrementalAlterConfigsRequest, VoteRequest, VoteResponse,
+    WriteTxnMarkersRequest,
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, RequestHeader, ResponseHeader, Uuid};
 
@@ -281,9 +282,7 @@ impl Tap {
                 log_end: (it.last_offset_epoch, it.last_offset),
                 sent: now,
             });
-        } else if key == ApiKey::IncrementalAlterConfigs
-            && has_invalid_broker_config(&mut body, version)?
-        {
+        } else if key == ApiKey::Envelope && has_invalid_broker_config(&mut body, version)? {
             self.report(RpcEvent::InvalidConfigForwarded, out);
         }
         if version > self.newest(key.code()) {
@@ -388,7 +387,12 @@ fn with_later_epoch(frame: &Bytes, response: &FetchResponse<'_>) -> Option<Bytes
 /// set numeric ones, and Kafka's controller relies on the broker to validate them.
 fn has_invalid_broker_config(body: &mut Reader<'_>, version: i16) -> Result<bool, DecodeError> {
     const BROKER: i8 = 4;
-    let request = IncrementalAlterConfigsRequest::decode(body, version)?;
+    let envelope = EnvelopeRequest::decode(body, version)?;
+    let (key, version, mut body) = open_request(&envelope.request_data)?;
+    if key != ApiKey::IncrementalAlterConfigs {
+        return Ok(false);
+    }
+    let request = IncrementalAlterConfigsRequest::decode(&mut body, version)?;
     let of_brokers = request
         .resources
         .iter()

@@ -2,6 +2,8 @@
 //!
 //! Adds a group's `__consumer_offsets` partition to a transaction that will commit its offsets.
 //!
+//! Needs Write on the transactional id, and Read on the group.
+//!
 //! Version notes: 2: PRODUCER_FENCED. 4: TRANSACTION_ABORTABLE.
 
 use ottla_controller::internal_topic;
@@ -13,9 +15,10 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::group_requests::{TOPIC, code};
 use super::transaction_requests::{
-    coordinator_response, fenced, only, refused, submit, transaction_version, write_deadline,
+    authorize, coordinator_response, fenced, only, submit, transaction_version, write_deadline,
 };
-use super::{Api, ApiOutcome, find_coordinator, when_complete};
+use super::{Access, Api, ApiOutcome, access, find_coordinator, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -25,6 +28,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 4,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -34,6 +38,18 @@ const FIRST_WITH_FENCED: i16 = 2;
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = AddOffsetsToTxnRequest::decode(&mut Reader::of_request(&body), version)?;
+    let (id, group) = (
+        &request.transactional_id,
+        Resource::Group(&request.group_id),
+    );
+    let permit = authorize(context, &call, Operation::Write, id).and_then(|permit| {
+        context
+            .authorize(&call, Operation::Read, group)
+            .and(Ok(permit))
+    });
+    if let Err(error) = permit {
+        return access::reject(context, &call, error).map(ApiOutcome::Now);
+    }
     // Clients look up the group coordinator only afterwards, which creates `__consumer_offsets`,
     // and some give up on an error here. Until the topic exists, its partition count comes from the
     // configuration.
@@ -42,19 +58,13 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         None => internal_topic(TOPIC, &context.config.statics).map_or(1, |it| it.partitions),
     };
     let pending = context.pending.open(call, Some(write_deadline(now)));
-    if request.transactional_id.is_empty() {
-        let error = refused(ErrorCode::InvalidRequest);
-        context.pending.settle(pending, error);
-    } else {
-        let id = &request.transactional_id;
-        let add = Request::AddPartitions {
-            id: (**id).into(),
-            producer: (ProducerId(request.producer_id), request.producer_epoch),
-            partitions: only(TOPIC, partition_of(&request.group_id, partitions)),
-            version: transaction_version(context, version, i16::MAX),
-        };
-        submit(context, pending, id, add);
-    }
+    let add = Request::AddPartitions {
+        id: (**id).into(),
+        producer: (ProducerId(request.producer_id), request.producer_epoch),
+        partitions: only(TOPIC, partition_of(&request.group_id, partitions)),
+        version: transaction_version(context, version, i16::MAX),
+    };
+    submit(context, pending, permit, add);
     Ok(when_complete(context, now, pending))
 }
 

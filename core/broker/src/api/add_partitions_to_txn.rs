@@ -4,6 +4,9 @@
 //! they did, or add the partitions themselves from `transaction.version` 2 on (KIP-890). If any
 //! partition is unknown, none is added.
 //!
+//! A client needs Write on the transactional id and on each topic, and may not add an internal
+//! topic. A broker needs ClusterAction.
+//!
 //! Version notes: 2: PRODUCER_FENCED. 4: sent by brokers, with multiple transactions and
 //! verify-only mode. 5: TRANSACTION_ABORTABLE.
 
@@ -23,9 +26,10 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::group_requests::code;
 use super::transaction_requests::{
-    coordinator_response, fenced, refused, submit, transaction_version, write_deadline,
+    authorize, coordinator_response, fenced, refused, submit, transaction_version, write_deadline,
 };
-use super::{Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, take_guard, when_complete};
+use crate::auth::{Guard, Operation, Permit, Resource};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -36,6 +40,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 5,
+    access: Access::Request(authorize_broker),
     start,
     finish,
 };
@@ -44,19 +49,58 @@ const FIRST_WITH_FENCED: i16 = 2;
 const FIRST_OF_BROKERS: i16 = 4;
 const FIRST_WITH_ABORTABLE: i16 = 5;
 
+/// Checks the versions that only brokers may send. `start` checks the others per resource.
+fn authorize_broker(context: &mut RequestContext, call: &ApiCall) -> Result<(), ErrorCode> {
+    match call.version {
+        FIRST_OF_BROKERS.. => context.authorize(call, Operation::ClusterAction, Resource::Cluster),
+        _ => Ok(()),
+    }
+}
+
+/// Checks a client's transactional id and topics. If any topic is denied, none is added.
+fn authorize_client<'a>(
+    context: &mut RequestContext,
+    call: &ApiCall,
+    request: &'a AddPartitionsToTxnRequest<'_>,
+) -> Result<Permit<'a>, ErrorCode> {
+    let id = &request.v3_and_below_transactional_id;
+    let permit = authorize(context, call, Operation::Write, id)?;
+    let guard = context.guard(call);
+    let denied = request.v3_and_below_topics.iter().filter(|topic| {
+        let checked = guard.check(
+            &mut context.audit,
+            Operation::Write,
+            Resource::Topic(&topic.name),
+        );
+        checked.is_err() || is_reserved(&guard, &topic.name)
+    });
+    match denied.count() {
+        0 => Ok(permit),
+        _ => Err(ErrorCode::OperationNotAttempted),
+    }
+}
+
+/// Whether a topic is closed to this client whatever the ACLs allow. Its transaction joins
+/// `__consumer_offsets` only through AddOffsetsToTxn, which checks the group.
+fn is_reserved(guard: &Guard, topic: &str) -> bool {
+    guard.is_restricted() && cluster::is_internal(topic)
+}
+
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = AddPartitionsToTxnRequest::decode(&mut Reader::of_request(&body), version)?;
+    let guard = context.guard(&call);
+    let of_client =
+        (version < FIRST_OF_BROKERS).then(|| authorize_client(context, &call, &request));
     let pending = context.pending.open(call, Some(write_deadline(now)));
     let transaction_version = transaction_version(context, version, FIRST_OF_BROKERS);
-    if version < FIRST_OF_BROKERS {
-        let id = &request.v3_and_below_transactional_id;
+    if let Some(permit) = of_client {
         let producer = (
             ProducerId(request.v3_and_below_producer_id),
             request.v3_and_below_producer_epoch,
         );
         let topics = &request.v3_and_below_topics;
-        add(context, pending, id, topics, |id, partitions| {
+        add(context, pending, permit, topics, |id, partitions| {
             Request::AddPartitions {
                 id,
                 producer,
@@ -67,10 +111,11 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     }
     for of in &request.transactions {
         let producer = (ProducerId(of.producer_id), of.producer_epoch);
+        let permit = guard.transaction_of_broker(&mut context.audit, &of.transactional_id);
         add(
             context,
             pending,
-            &of.transactional_id,
+            permit.and_then(|it| it.non_empty().ok_or(ErrorCode::InvalidRequest)),
             &of.topics,
             |id, partitions| match of.verify_only {
                 true => Request::Verify {
@@ -87,35 +132,31 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
             },
         );
     }
+    context.pending.settle(pending, PartResult::Guard(guard));
     Ok(when_complete(context, now, pending))
 }
 
 fn add(
     context: &mut RequestContext,
     pending: Ticket,
-    id: &str,
+    permit: Result<Permit<'_>, ErrorCode>,
     topics: &[AddPartitionsToTxnTopic<'_>],
     request: impl FnOnce(Arc<str>, Partitions) -> Request,
 ) {
-    let missing = missing(&context.image, topics);
-    if id.is_empty() {
-        context
-            .pending
-            .settle(pending, refused(ErrorCode::InvalidRequest));
-    } else if missing {
-        context
-            .pending
-            .settle(pending, refused(ErrorCode::OperationNotAttempted));
-    } else {
-        // A request may list a topic more than once.
-        let mut partitions = Partitions::new();
-        for topic in topics {
-            let indexes = partitions.entry(Arc::from(&*topic.name)).or_default();
-            indexes.extend(&topic.partitions);
+    let id = match permit {
+        Ok(permit) if !missing(&context.image, topics) => permit.id(),
+        _ => {
+            let error = permit.err().unwrap_or(ErrorCode::OperationNotAttempted);
+            return context.pending.settle(pending, refused(error));
         }
-        let request = request(id.into(), partitions);
-        submit(context, pending, id, request);
+    };
+    // A request may list a topic more than once.
+    let mut partitions = Partitions::new();
+    for topic in topics {
+        let indexes = partitions.entry(Arc::from(&*topic.name)).or_default();
+        indexes.extend(&topic.partitions);
     }
+    submit(context, pending, permit, request(id.into(), partitions));
 }
 
 fn missing(image: &Image, topics: &[AddPartitionsToTxnTopic<'_>]) -> bool {
@@ -126,7 +167,10 @@ fn missing(image: &Image, topics: &[AddPartitionsToTxnTopic<'_>]) -> bool {
 }
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
-    let PendingRequest { call, results, .. } = pending;
+    let PendingRequest {
+        call, mut results, ..
+    } = pending;
+    let guard = take_guard(&mut results);
     let (body, version) = (call.body.clone(), call.version);
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = AddPartitionsToTxnRequest::decode(&mut Reader::of_request(&body), version)
@@ -138,7 +182,8 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     if version < FIRST_OF_BROKERS {
         let entry = coordinator_response(results.next().flatten());
         let topics = request.v3_and_below_topics;
-        response.results_by_topic_v3_and_below = topic_results(context, version, topics, &entry);
+        response.results_by_topic_v3_and_below =
+            topic_results(context, &guard, version, topics, &entry);
     }
     for of in request.transactions {
         let entry = coordinator_response(results.next().flatten());
@@ -146,7 +191,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
             .results_by_transaction
             .push(AddPartitionsToTxnResult {
                 transactional_id: of.transactional_id,
-                topic_results: topic_results(context, version, of.topics, &entry),
+                topic_results: topic_results(context, &guard, version, of.topics, &entry),
             });
     }
     context.encode(&call, |w, version| response.encode(w, version))
@@ -154,11 +199,16 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
 
 fn topic_results<'a>(
     context: &mut RequestContext,
+    guard: &Guard,
     version: i16,
     topics: Vec<AddPartitionsToTxnTopic<'a>>,
     entry: &Response,
 ) -> Vec<AddPartitionsToTxnTopicResult<'a>> {
     let image = Arc::clone(&context.image);
+    let is_denied = |name: &str| {
+        version < FIRST_OF_BROKERS
+            && (is_reserved(guard, name) || !guard.allows(Operation::Write, Resource::Topic(name)))
+    };
     let of_partition = |name: &str, index: i32| match entry {
         Response::Added => ErrorCode::None,
         Response::Verified(all) => {
@@ -168,6 +218,9 @@ fn topic_results<'a>(
                 false if version >= FIRST_WITH_ABORTABLE => ErrorCode::TransactionAbortable,
                 false => ErrorCode::InvalidTxnState,
             }
+        }
+        Response::Refused(ErrorCode::OperationNotAttempted) if is_denied(name) => {
+            ErrorCode::TopicAuthorizationFailed
         }
         Response::Refused(ErrorCode::OperationNotAttempted) => {
             match cluster::find_by_name(&image, name, index) {

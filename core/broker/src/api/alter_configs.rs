@@ -15,7 +15,7 @@ use ottla_protocol::messages::alter_configs_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::config_changes::{self, ResourceChanges, null};
-use super::{Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -25,6 +25,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 2,
+    access: Access::PerResource,
     start,
     finish,
 };

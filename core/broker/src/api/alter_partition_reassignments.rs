@@ -13,7 +13,8 @@ use ottla_protocol::messages::alter_partition_reassignments_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, late, when_complete};
+use super::{Access, Api, ApiOutcome, late, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -23,6 +24,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 1,
+    access: Access::Cluster(Operation::Alter),
     start,
     finish,
 };
@@ -108,12 +110,10 @@ fn log_result(
     if let Err((code, _)) = result {
         return context.counters.error(call.key, *code);
     }
-    let client = context.client(call);
-    let text = match replicas {
-        Some(nodes) => {
-            format!("{client} started a reassignment of {partition} to brokers {nodes:?}")
-        }
-        None => format!("{client} cancelled the reassignment of {partition}"),
+    let change = match replicas {
+        Some(nodes) => format!("started a reassignment of {partition} to brokers {nodes:?}"),
+        None => format!("cancelled the reassignment of {partition}"),
     };
-    context.note(Level::Info, text);
+    context.note(Level::Info, format!("{} {change}", context.client(call)));
+    context.audit_change(call, Operation::Alter, Resource::Cluster, &change);
 }

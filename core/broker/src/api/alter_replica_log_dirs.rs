@@ -14,7 +14,8 @@ use ottla_protocol::messages::alter_replica_log_dirs_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{PartitionId, Query};
 
-use super::{Api, ApiOutcome, refused, submit, when_complete};
+use super::{Access, Api, ApiOutcome, refused, submit, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -25,6 +26,7 @@ pub(super) const API: Api = Api {
     advertised: 1,
     first: 1,
     last: 2,
+    access: Access::Cluster(Operation::Alter),
     start,
     finish,
 };
@@ -67,7 +69,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         return Reply::Close;
     };
     let mut response = AlterReplicaLogDirsResponse::default();
-    for ((_, topic, index), outcome) in wanted(&request).zip(results) {
+    for ((path, topic, index), outcome) in wanted(&request).zip(results) {
         let code = match outcome {
             Some(PartResult::Shard(ottla_shard::Answer::Relocating)) => ErrorCode::None,
             Some(PartResult::Shard(ottla_shard::Answer::Refused(refused))) => refused.error,
@@ -75,6 +77,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         };
         if code != ErrorCode::None {
             context.counters.error(call.key, code);
+        } else {
+            let change = format!("moving {topic}-{index} to {path}");
+            context.audit_change(&call, Operation::Alter, Resource::Cluster, &change);
         }
         let entry = AlterReplicaLogDirPartitionResult {
             partition_index: index,

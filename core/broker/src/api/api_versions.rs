@@ -18,7 +18,7 @@ use ottla_protocol::messages::api_versions_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, advertised, forwarded, never, table};
+use super::{Access, Api, ApiOutcome, advertised, forwarded, never, table};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::ApiCall;
@@ -29,6 +29,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 5,
+    access: Access::Open,
     start,
     finish: never,
 };

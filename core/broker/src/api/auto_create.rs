@@ -1,18 +1,28 @@
 //! Automatic topic creation, triggered by a Metadata request or a coordinator lookup. This is not
 //! an API: the broker itself calls the controller. Metadata requests wait briefly for the result;
 //! other clients retry.
+//!
+//! The callers authorize the client. The node creates internal topics as itself. With an authorizer
+//! it forwards the creation of other topics as the client, so a remote controller checks again.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_controller::{NewTopic, Request, Response};
+use ottla_controller::{ApiError, NewTopic, Request, Response};
 use ottla_machine::{Level, Now};
-use ottla_protocol::{ApiKey, ErrorCode};
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use ottla_protocol::{ApiKey, ErrorCode, Reader, data};
 
+use crate::auth::{Operation, Resource};
+use crate::caller::{Caller, Proof};
 use crate::cluster;
+use crate::envelope;
 use crate::limits;
 use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget};
 use crate::request_context::{PartResult, RequestContext};
+
+const VERSION: i16 = 7;
 
 /// Creates topics with this broker's defaults, or the controller's where this broker sets none.
 /// Internal topics are skipped: FindCoordinator creates them.
@@ -24,15 +34,30 @@ pub(crate) fn create(context: &mut RequestContext, now: Now, names: &[String], b
         ..NewTopic::with_defaults(name)
     });
     let topics = topics.collect();
-    create_topics(context, now, topics, by);
+    let caller = match context.authorizer.is_enabled() {
+        true => Arc::clone(&by.caller),
+        false => Caller::this_node(),
+    };
+    request(context, now, topics, by, caller);
+}
+
+/// Creates an internal topic as this node.
+pub(crate) fn create_internal(
+    context: &mut RequestContext,
+    now: Now,
+    topic: NewTopic,
+    by: &ApiCall,
+) {
+    request(context, now, vec![topic], by, Caller::this_node());
 }
 
 /// Requests the topics that are not being created yet.
-pub(crate) fn create_topics(
+fn request(
     context: &mut RequestContext,
     now: Now,
     mut topics: Vec<NewTopic>,
     by: &ApiCall,
+    caller: Arc<Caller>,
 ) {
     let names = topics.iter().map(|topic| topic.name.clone());
     let client = context.client(by);
@@ -43,9 +68,9 @@ pub(crate) fn create_topics(
     topics.retain(|topic| names.contains(&topic.name));
     let call = ApiCall {
         reply_to: ReplyTarget::Internal,
-        caller: crate::caller::Caller::this_node(),
+        caller,
         key: ApiKey::CreateTopics,
-        version: 7,
+        version: VERSION,
         since: now.mono,
         correlation_id: number,
         listener: 0,
@@ -53,6 +78,9 @@ pub(crate) fn create_topics(
         body: Bytes::new(),
         pins: 0,
     };
+    if context.controller_is_elsewhere && call.caller.proof != Proof::ThisNode {
+        return context.forwarded.add(encoded(call, &topics));
+    }
     let deadline = now.mono.after_ms(limits::INTERNAL_TIMEOUT_MS);
     let pending = context.pending.open(call, Some(deadline));
     let ticket = context.pending.expect(pending);
@@ -63,12 +91,75 @@ pub(crate) fn create_topics(
     context.requests.push_back((ticket, request));
 }
 
+/// Adds the header and the body that a forwarded request needs.
+fn encoded(call: ApiCall, topics: &[NewTopic]) -> ApiCall {
+    let topics = topics.iter().map(|topic| CreatableTopic {
+        name: topic.name.as_str().into(),
+        num_partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        ..CreatableTopic::default()
+    });
+    let request = CreateTopicsRequest {
+        topics: topics.collect(),
+        ..CreateTopicsRequest::default()
+    };
+    let head = ottla_protocol::request(call.key, VERSION, call.correlation_id, None, |_| Ok(()));
+    ApiCall {
+        head: head
+            .expect("a header without a client id fits")
+            .bytes
+            .slice(envelope::LENGTH..),
+        body: data(|w| request.encode(w, VERSION)).expect("valid topic names fit a request"),
+        ..call
+    }
+}
+
+/// Each topic's name with its number of partitions or its error, or the error for all of them.
+type Outcome = Result<Vec<(String, Result<i32, ApiError>)>, ApiError>;
+
 /// Handles the controller's response or a timeout.
 pub(super) fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<PartResult>) {
-    let batch = context.creating.done(pending.call.correlation_id);
-    if let Some(Some(PartResult::Controller(response))) = pending.results.into_iter().next() {
-        report(context, now, response, &batch.client);
-    }
+    let outcome = match pending.results.into_iter().next().flatten() {
+        Some(PartResult::Controller(Response::CreateTopics(results))) => {
+            let results = results.into_iter();
+            Ok(results
+                .map(|(name, it)| (name, it.map(|it| it.partitions)))
+                .collect())
+        }
+        Some(PartResult::Controller(Response::Refused(refusal))) => Err(refusal),
+        _ => Ok(Vec::new()),
+    };
+    complete(context, now, &pending.call, outcome);
+}
+
+/// Handles the end of a forwarded creation.
+pub(super) fn on_forwarded(
+    context: &mut RequestContext,
+    now: Now,
+    call: &ApiCall,
+    body: Result<Bytes, ErrorCode>,
+) {
+    let outcome = body.and_then(|body| {
+        let response = CreateTopicsResponse::decode(&mut Reader::new(&body), VERSION);
+        let topics = response.map_err(|_| ErrorCode::UnknownServerError)?.topics;
+        let results = topics.into_iter().map(|it| {
+            let error = ErrorCode::from_code(it.error_code);
+            let result = match error.unwrap_or(ErrorCode::UnknownServerError) {
+                ErrorCode::None => Ok(it.num_partitions),
+                error => Err((error, it.error_message.unwrap_or_default().into_owned())),
+            };
+            (it.name.into_owned(), result)
+        });
+        Ok(results.collect())
+    });
+    let outcome = outcome.map_err(|error| (error, "forwarding failed".to_owned()));
+    complete(context, now, call, outcome);
+}
+
+/// Logs the outcome, and responds to the Metadata requests that wait for it.
+fn complete(context: &mut RequestContext, now: Now, call: &ApiCall, outcome: Outcome) {
+    let batch = context.creating.done(call.correlation_id);
+    report(context, now, call, outcome, &batch.client);
     for ticket in batch.waiting {
         let known = PartResult::Known(Arc::clone(&context.image));
         if let Some(waited) = context.pending.fill(ticket, known) {
@@ -79,19 +170,19 @@ pub(super) fn finish(context: &mut RequestContext, now: Now, pending: PendingReq
     }
 }
 
-fn report(context: &mut RequestContext, now: Now, response: Response, client: &str) {
-    let results = match response {
-        Response::CreateTopics(results) => results,
-        Response::Refused((code, why)) => {
+fn report(context: &mut RequestContext, now: Now, call: &ApiCall, outcome: Outcome, client: &str) {
+    let results = match outcome {
+        Ok(results) => results,
+        Err((code, why)) => {
             let text = format!("cannot auto-create topics for {client}: {code}: {why}");
             return context.note(Level::Info, text);
         }
-        _ => return,
     };
     for (name, result) in results {
         let text = match result {
-            Ok(created) => {
-                let count = created.partitions;
+            Ok(count) => {
+                let topic = Resource::Topic(&name);
+                context.audit_change(call, Operation::Create, topic, "auto-created");
                 format!("topic {name} was auto-created for {client} (partitions: {count})")
             }
             Err((code, why)) => {

@@ -1,5 +1,7 @@
 //! Code shared by AlterConfigs and IncrementalAlterConfigs: local validation and the round trip to
 //! the controller. Both are represented as a list of resources with their changes.
+//!
+//! Both need AlterConfigs on the topic or group, and otherwise on the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +10,8 @@ use ottla_machine::{Level, NodeId, Ticket};
 use ottla_metadata::{Resource, resource_type};
 use ottla_protocol::ErrorCode;
 
-use super::late;
+use super::{late, take_guard};
+use crate::auth::{self, Audit, Guard, Operation};
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
 
@@ -33,7 +36,8 @@ pub(super) fn submit(
     wanted: Vec<ResourceChanges>,
     validate_only: bool,
 ) -> Ticket {
-    let validated = validate_request(wanted, expected_broker(context, &call));
+    let (guard, node) = (context.guard(&call), expected_broker(context, &call));
+    let validated = validate_request(wanted, node, |it| authorize(&guard, &mut context.audit, it));
     let resources: Vec<ConfigAlteration> = validated.into_iter().filter_map(Result::ok).collect();
     let pending = context.pending.open(call, None);
     if !resources.is_empty() {
@@ -44,18 +48,43 @@ pub(super) fn submit(
         };
         context.requests.push_back((ticket, request));
     }
+    context.pending.settle(pending, PartResult::Guard(guard));
     pending
+}
+
+/// Checks that the caller may alter a resource's configs, and audits a denial.
+pub(super) fn authorize(
+    guard: &Guard,
+    audit: &mut Audit,
+    resource: &Resource,
+) -> Result<(), ApiError> {
+    let target = target(resource);
+    guard
+        .check(audit, Operation::AlterConfigs, target)
+        .map_err(|_| denial(target))
+}
+
+fn target(resource: &Resource) -> auth::Resource<'_> {
+    auth::Resource::of_configs(resource.kind, &resource.name)
+}
+
+fn denial(target: auth::Resource<'_>) -> ApiError {
+    (target.error(), target.error_message().to_owned())
 }
 
 /// Returns each resource's result in request order, and logs the changes.
 pub(super) fn results(
     context: &mut RequestContext,
-    pending: PendingRequest<PartResult>,
+    mut pending: PendingRequest<PartResult>,
     wanted: Vec<ResourceChanges>,
     validate_only: bool,
 ) -> Vec<(Resource, Result<(), ApiError>)> {
     let named: Vec<Resource> = wanted.iter().map(|it| it.resource.clone()).collect();
-    let validated = validate_request(wanted, expected_broker(context, &pending.call));
+    let guard = take_guard(&mut pending.results);
+    let validated = validate_request(wanted, expected_broker(context, &pending.call), |it| {
+        let is_allowed = guard.allows(Operation::AlterConfigs, target(it));
+        is_allowed.then_some(()).ok_or_else(|| denial(target(it)))
+    });
     let (mut replies, otherwise) = match pending.results.into_iter().next().flatten() {
         Some(PartResult::Controller(Response::AlterConfigs(results))) => (results, late()),
         Some(PartResult::Controller(Response::Refused(refusal))) => (Vec::new(), refusal),
@@ -91,14 +120,17 @@ fn note(context: &mut RequestContext, call: &ApiCall, alteration: &ConfigAlterat
         (resource_type::GROUP, name) => format!("group {}", ottla_machine::quoted(name)),
         (_, name) => format!("client metrics {}", ottla_machine::quoted(name)),
     };
-    let text = match keys.as_slice() {
-        [] => format!("all configs of {of} reset by {}", context.client(call)),
-        keys => format!(
-            "{} of {of} changed by {}",
-            keys.join(", "),
-            context.client(call)
-        ),
+    let change = match keys.as_slice() {
+        [] => format!("all configs of {of} reset"),
+        keys => format!("{} of {of} changed", keys.join(", ")),
     };
+    let text = format!("{change} by {}", context.client(call));
+    context.audit_change(
+        call,
+        Operation::AlterConfigs,
+        target(&alteration.resource),
+        &change,
+    );
     context.note(Level::Info, text);
 }
 
@@ -108,10 +140,11 @@ fn expected_broker(context: &RequestContext, call: &ApiCall) -> Option<NodeId> {
     (!is_forwarded).then_some(context.config.node_id)
 }
 
-/// Validates each resource locally, in request order.
+/// Authorizes and then validates each resource, in request order.
 pub(super) fn validate_request(
     wanted: Vec<ResourceChanges>,
     node: Option<NodeId>,
+    mut authorize: impl FnMut(&Resource) -> Result<(), ApiError>,
 ) -> Vec<Result<ConfigAlteration, ApiError>> {
     let mut times: BTreeMap<Resource, usize> = BTreeMap::new();
     for it in &wanted {
@@ -119,6 +152,7 @@ pub(super) fn validate_request(
     }
     let invalid = |why: String| Err((ErrorCode::InvalidRequest, why));
     let validated = wanted.into_iter().map(|it| {
+        authorize(&it.resource)?;
         if times.get(&it.resource) != Some(&1) {
             return invalid("Each resource must appear at most once.".to_owned());
         }

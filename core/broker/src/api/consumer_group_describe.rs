@@ -4,6 +4,8 @@
 //! in a directory written by Kafka are described from their records. A classic group is reported as
 //! not found, and the client falls back to DescribeGroups.
 //!
+//! Needs Describe on each group and on the topics that are assigned to its members.
+//!
 //! Version notes: 1: each member's protocol.
 
 use ottla_coordinator::{ConsumerGroupDescription, ConsumerGroupMember, Request, Response};
@@ -15,9 +17,10 @@ use ottla_protocol::messages::consumer_group_describe_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::describe_groups::{ALL_OPERATIONS, NOT_REQUESTED, why_not};
-use super::group_requests::{code, coordinator_response, refused, submit};
-use super::{Api, ApiOutcome, when_complete};
+use super::describe_groups::why_not;
+use super::group_requests::{code, coordinator_response, submit};
+use super::{Access, Api, ApiOutcome, when_complete};
+use crate::auth::{NOT_REQUESTED, Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -27,6 +30,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 1,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -39,17 +43,17 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let body = call.body.clone();
     let request =
         ConsumerGroupDescribeRequest::decode(&mut Reader::of_request(&body), call.version)?;
+    let guard = context.guard(&call);
     let pending = context.pending.open(call, None);
     for group in &request.group_ids {
-        match group.is_empty() {
-            true => context
-                .pending
-                .settle(pending, refused(ErrorCode::InvalidGroupId)),
-            false => {
-                let describe = Request::DescribeConsumers((**group).into());
-                submit(context, pending, group, describe);
-            }
-        }
+        let permit = guard.group(&mut context.audit, Operation::Describe, group);
+        let permit = permit.and_then(|it| it.non_empty().ok_or(ErrorCode::InvalidGroupId));
+        submit(
+            context,
+            pending,
+            permit,
+            Request::DescribeConsumers((**group).into()),
+        );
     }
     Ok(when_complete(context, now, pending))
 }
@@ -62,10 +66,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     else {
         return Reply::Close;
     };
-    let operations = match request.include_authorized_operations {
-        true => ALL_OPERATIONS,
-        false => NOT_REQUESTED,
-    };
+    let guard = context.guard(&call);
     let mut response = ConsumerGroupDescribeResponse::default();
     for (group_id, outcome) in request.group_ids.into_iter().zip(results) {
         let mut entry = DescribedGroup {
@@ -74,8 +75,25 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         };
         match coordinator_response(outcome, ErrorCode::UnknownServerError) {
             Response::ConsumersDescribed(Ok(described)) => {
-                entry = build_response(context, *described);
-                entry.authorized_operations = operations;
+                let described = build_response(context, *described);
+                let checked = assigned_topics(&described).try_for_each(|name| {
+                    guard.check(
+                        &mut context.audit,
+                        Operation::Describe,
+                        Resource::Topic(name),
+                    )
+                });
+                if let Err(error) = checked {
+                    let why = "The group uses topics that the client may not describe.";
+                    entry.error_code = code(context, call.key, error);
+                    entry.error_message = Some(why.into());
+                } else {
+                    entry = described;
+                    entry.authorized_operations = match request.include_authorized_operations {
+                        true => guard.operations(Resource::Group(&group_id)),
+                        false => NOT_REQUESTED,
+                    };
+                }
             }
             Response::ConsumersDescribed(Err(why)) => {
                 entry.error_code = code(context, call.key, ErrorCode::GroupIdNotFound);
@@ -92,6 +110,13 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         .groups
         .sort_by_key(|entry| !entry.group_id.is_empty());
     context.encode(&call, |w, version| response.encode(w, version))
+}
+
+fn assigned_topics<'a>(group: &'a DescribedGroup<'_>) -> impl Iterator<Item = &'a str> {
+    let members = group.members.iter();
+    let assignments = members.flat_map(|it| [&it.assignment, &it.target_assignment]);
+    let topics = assignments.flat_map(|it| &it.topic_partitions);
+    topics.map(|it| &*it.topic_name)
 }
 
 fn build_response<'a>(

@@ -16,7 +16,8 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, late, when_complete};
+use super::{Access, Api, ApiOutcome, late, when_complete};
+use crate::auth::Operation;
 use crate::connection::Reply;
 use crate::peers::controller;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -50,6 +51,7 @@ const fn api(key: ApiKey, last: i16) -> Api {
         advertised: 0,
         first: 0,
         last,
+        access: Access::Cluster(Operation::ClusterAction),
         start,
         finish,
     }

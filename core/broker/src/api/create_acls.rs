@@ -7,7 +7,8 @@ use ottla_protocol::messages::create_acls_response::AclCreationResult;
 use ottla_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, never};
+use super::{Access, Api, ApiOutcome, never};
+use crate::auth::Operation;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -16,6 +17,7 @@ pub(super) const API: Api = Api {
     advertised: 1,
     first: 1,
     last: 3,
+    access: Access::Cluster(Operation::Alter),
     start,
     finish: never,
 };

@@ -3,6 +3,8 @@
 //! Forwarded to the controller, which responds once the records are committed (`timeout_ms` works
 //! as in CreateTopics). Clients see the new partitions at their next metadata refresh.
 //!
+//! Needs Alter on each topic.
+//!
 //! Version notes: 2: flexible.
 
 use ottla_controller::{ApiError, NewPartitions, Request, Response};
@@ -14,7 +16,8 @@ use ottla_protocol::messages::create_partitions_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, late, when_complete};
+use super::{Access, Api, ApiOutcome, late, take_guard, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -24,6 +27,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 3,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -31,13 +35,24 @@ pub(super) const API: Api = Api {
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = CreatePartitionsRequest::decode(&mut Reader::of_request(&body), call.version)?;
+    let guard = context.guard(&call);
+    let allowed = request.topics.iter().filter(|topic| {
+        let topic = Resource::Topic(&topic.name);
+        guard
+            .check(&mut context.audit, Operation::Alter, topic)
+            .is_ok()
+    });
+    let topics: Vec<NewPartitions> = allowed.map(more).collect();
     let pending = context.pending.open(call, None);
-    let ticket = context.pending.expect(pending);
-    let request = Request::CreatePartitions {
-        topics: request.topics.iter().map(more).collect(),
-        validate_only: request.validate_only,
-    };
-    context.requests.push_back((ticket, request));
+    if !topics.is_empty() || !guard.is_restricted() {
+        let ticket = context.pending.expect(pending);
+        let request = Request::CreatePartitions {
+            topics,
+            validate_only: request.validate_only,
+        };
+        context.requests.push_back((ticket, request));
+    }
+    context.pending.settle(pending, PartResult::Guard(guard));
     Ok(when_complete(context, now, pending))
 }
 
@@ -51,15 +66,21 @@ fn more(wanted: &CreatePartitionsTopic<'_>) -> NewPartitions {
 }
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
-    let PendingRequest { call, results, .. } = pending;
+    let PendingRequest {
+        call, mut results, ..
+    } = pending;
+    let guard = take_guard(&mut results);
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = CreatePartitionsRequest::decode(&mut Reader::of_request(&body), call.version)
     else {
         return Reply::Close;
     };
+    let names = request.topics.iter().map(|topic| topic.name.to_string());
+    let (allowed, denied): (Vec<String>, Vec<String>) =
+        names.partition(|name| guard.allows(Operation::Alter, Resource::Topic(name)));
     let all = |refusal: ApiError| {
-        let named = request.topics.iter().map(|topic| topic.name.to_string());
+        let named = allowed.into_iter();
         named.map(|name| (name, Err(refusal.clone()))).collect()
     };
     let results: Vec<(String, Result<(), ApiError>)> = match results.into_iter().next().flatten() {
@@ -68,7 +89,12 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         _ => all(late()),
     };
     let mut response = CreatePartitionsResponse::default();
-    for (name, result) in results {
+    let denied = denied.into_iter().map(|name| {
+        let topic = Resource::Topic(&name);
+        let error = (topic.error(), topic.error_message().to_owned());
+        (name, Err(error))
+    });
+    for (name, result) in results.into_iter().chain(denied) {
         let (code, why) = result.err().unzip();
         if let Some(code) = code {
             context.counters.error(call.key, code);
@@ -78,6 +104,8 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
             let client = context.client(&call);
             let text = format!("topic {name} was expanded to {count} partitions by {client}");
             context.note(Level::Info, text);
+            let change = format!("expanded to {count} partitions");
+            context.audit_change(&call, Operation::Alter, Resource::Topic(&name), &change);
         }
         response.results.push(CreatePartitionsTopicResult {
             name: name.into(),

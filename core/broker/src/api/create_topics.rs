@@ -4,6 +4,9 @@
 //! `timeout_ms` applies only until the controller starts the request, and this controller starts it
 //! immediately. A duplicate name gets one INVALID_REQUEST result.
 //!
+//! Needs Create on the cluster or on each topic. The response describes a topic only with
+//! DescribeConfigs on it.
+//!
 //! Version notes: 5: the new topic's partition count, replication factor and configs. 7: its id.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +21,8 @@ use ottla_protocol::messages::create_topics_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, auto_create, late, when_complete};
+use super::{Access, Api, ApiOutcome, auto_create, late, take_guard, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget};
@@ -29,6 +33,7 @@ pub(super) const API: Api = Api {
     advertised: 2,
     first: 2,
     last: 7,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -41,16 +46,23 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         .topics
         .iter()
         .filter(|topic| times.get(&*topic.name) == Some(&1));
-    let topics = once.map(new_topic).collect();
+    let guard = context.guard(&call);
+    let allowed = once.filter(|topic| {
+        let checked = guard.topic_or_cluster(&mut context.audit, Operation::Create, &topic.name);
+        checked.is_ok()
+    });
+    let topics: Vec<NewTopic> = allowed.map(new_topic).collect();
     let pending = context.pending.open(call, None);
-    let ticket = context.pending.expect(pending);
-    context.requests.push_back((
-        ticket,
-        Request::CreateTopics {
+    if !topics.is_empty() || !guard.is_restricted() {
+        let ticket = context.pending.expect(pending);
+        let validate_only = request.validate_only;
+        let request = Request::CreateTopics {
             topics,
-            validate_only: request.validate_only,
-        },
-    ));
+            validate_only,
+        };
+        context.requests.push_back((ticket, request));
+    }
+    context.pending.settle(pending, PartResult::Guard(guard));
     Ok(when_complete(context, now, pending))
 }
 
@@ -90,7 +102,10 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<PartRe
         auto_create::finish(context, now, pending);
         return Reply::Silent;
     }
-    let PendingRequest { call, results, .. } = pending;
+    let PendingRequest {
+        call, mut results, ..
+    } = pending;
+    let guard = take_guard(&mut results);
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = CreateTopicsRequest::decode(&mut Reader::of_request(&body), call.version)
@@ -111,14 +126,14 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<PartRe
         if !reported.insert(&*topic.name) {
             continue;
         }
-        let result = if times.get(&*topic.name) == Some(&1) {
+        let resource = Resource::Topic(&topic.name);
+        let result = if times.get(&*topic.name) != Some(&1) {
+            Err((ErrorCode::InvalidRequest, "Duplicate topic name.".into()))
+        } else if !guard.allows_topic_or_cluster(Operation::Create, &topic.name) {
+            Err((resource.error(), "Authorization failed.".into()))
+        } else {
             let refused = || Err(otherwise.clone());
             results.remove(&*topic.name).unwrap_or_else(refused)
-        } else {
-            Err((
-                ErrorCode::InvalidRequest,
-                "Duplicate topic name.".to_owned(),
-            ))
         };
         if let Ok(created) = &result
             && !request.validate_only
@@ -127,8 +142,10 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<PartRe
             let client = context.client(&call);
             let text = format!("topic {name} was created by {client} (partitions: {count})");
             context.note(Level::Info, text);
+            context.audit_change(&call, Operation::Create, resource, "created");
         }
-        let entry = build_response(context, topic, result);
+        let is_described = guard.allows(Operation::DescribeConfigs, resource);
+        let entry = build_response(context, topic, result, is_described);
         response.topics.push(entry);
     }
     context.encode(&call, |w, version| response.encode(w, version))
@@ -138,6 +155,7 @@ fn build_response<'a>(
     context: &mut RequestContext,
     topic: &CreatableTopic<'a>,
     result: Result<CreatedTopic, ApiError>,
+    is_described: bool,
 ) -> CreatableTopicResult<'a> {
     let none = CreatableTopicResult {
         name: topic.name.clone(),
@@ -147,6 +165,11 @@ fn build_response<'a>(
         ..CreatableTopicResult::default()
     };
     match result {
+        Ok(created) if !is_described => CreatableTopicResult {
+            topic_id: created.id,
+            topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
+            ..none
+        },
         Ok(created) => CreatableTopicResult {
             topic_id: created.id,
             num_partitions: created.partitions,

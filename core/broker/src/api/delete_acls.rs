@@ -8,7 +8,8 @@ use ottla_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::create_acls::NO_AUTHORIZER;
-use super::{Api, ApiOutcome, never};
+use super::{Access, Api, ApiOutcome, never};
+use crate::auth::Operation;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -17,6 +18,7 @@ pub(super) const API: Api = Api {
     advertised: 1,
     first: 1,
     last: 3,
+    access: Access::Cluster(Operation::Alter),
     start,
     finish: never,
 };

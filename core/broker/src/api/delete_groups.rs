@@ -1,6 +1,8 @@
 //! DeleteGroups: key 42, versions 0 to 3.
 //!
 //! Sends one coordinator request per group, and responds once the deletions are durable.
+//!
+//! Needs Delete on each group.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,7 +16,8 @@ use ottla_protocol::messages::delete_groups_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::group_requests::{code, coordinator_response, submit, write_deadline};
-use super::{Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -24,6 +27,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 3,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -32,9 +36,11 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let body = call.body.clone();
     let request = DeleteGroupsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let until = write_deadline(context, now);
+    let guard = context.guard(&call);
     let pending = context.pending.open(call, Some(until));
     for group in distinct(request.groups_names) {
-        submit(context, pending, &group, Request::Delete((*group).into()));
+        let permit = guard.group(&mut context.audit, Operation::Delete, &group);
+        submit(context, pending, permit, Request::Delete((*group).into()));
     }
     Ok(when_complete(context, now, pending))
 }
@@ -61,6 +67,14 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
             Response::Refused(error) => error,
             _ => return Reply::Close,
         };
+        if error == ErrorCode::None {
+            context.audit_change(
+                &call,
+                Operation::Delete,
+                Resource::Group(&group_id),
+                "deleted",
+            );
+        }
         response.results.push(DeletableGroupResult {
             group_id,
             error_code: code(context, call.key, error),

@@ -6,6 +6,8 @@
 //! (OFFSET_OUT_OF_RANGE), internal topics (INVALID_TOPIC_EXCEPTION) and compact-only topics
 //! (POLICY_VIOLATION).
 //!
+//! Needs Delete on each topic.
+//!
 //! Version notes: 2: flexible.
 
 use ottla_machine::Now;
@@ -16,7 +18,8 @@ use ottla_protocol::messages::delete_records_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::Query;
 
-use super::{Api, ApiOutcome, refused, submit, when_complete};
+use super::{Access, Api, ApiOutcome, refused, submit, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -27,6 +30,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 2,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -40,8 +44,11 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         found.is_some_and(|found| indexes.any(|index| cluster::has_followers(found, index)))
     });
     let deadline = waits_for_others.then(|| now.mono.after_ms(request.timeout_ms.into()));
+    let guard = context.guard(&call);
     let pending = context.pending.open(call, deadline);
     for topic in &request.topics {
+        let resource = Resource::Topic(&topic.name);
+        let authorized = guard.check(&mut context.audit, Operation::Delete, resource);
         for partition in &topic.partitions {
             let found =
                 cluster::find_by_name(&context.image, &topic.name, partition.partition_index);
@@ -52,7 +59,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
                     before: partition.offset,
                 })
             };
-            submit(context, pending, found, question);
+            submit(context, pending, authorized.and(found), question);
         }
     }
     Ok(when_complete(context, now, pending))
@@ -84,6 +91,18 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         throttle_time_ms: 0,
         topics: topics.collect(),
     };
+    for topic in &response.topics {
+        for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
+            let (index, start) = (it.partition_index, it.low_watermark);
+            let change = format!("deleted the records of partition {index} below offset {start}");
+            context.audit_change(
+                &call,
+                Operation::Delete,
+                Resource::Topic(&topic.name),
+                &change,
+            );
+        }
+    }
     context.encode(&call, |w, version| response.encode(w, version))
 }
 

@@ -3,18 +3,23 @@
 //! Forwarded to the controller, which responds once the records are committed (`timeout_ms` works
 //! as in CreateTopics). The files are removed later. Internal topics may be deleted.
 //!
+//! Needs Delete on the cluster or on each topic. Only Describe reveals whether a denied topic
+//! exists, or the name for its id.
+//!
 //! Version notes: 3 and 4: TOPIC_DELETION_DISABLED if `delete.topic.enable` is false (earlier:
 //! INVALID_REQUEST). 5: error messages. 6: by name or by id.
 
 use ottla_controller::{ApiError, DeletedTopic, Request, Response};
-use ottla_machine::{Level, Now};
+use ottla_machine::{Level, Now, plant};
 use ottla_protocol::messages::DeleteTopicsRequest;
 use ottla_protocol::messages::delete_topics_response::{
     DeletableTopicResult, DeleteTopicsResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::{Api, ApiOutcome, late, when_complete};
+use super::{Access, Api, ApiOutcome, late, when_complete};
+use crate::auth::{Guard, Operation, Resource};
+use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -24,9 +29,12 @@ pub(super) const API: Api = Api {
     advertised: 1,
     first: 1,
     last: 6,
+    access: Access::PerResource,
     start,
     finish,
 };
+
+const UNKNOWN: &str = "The topic does not exist.";
 
 /// Decodes the topics, each with a name or an id.
 fn read(call: &ApiCall) -> Result<Vec<(Option<String>, Uuid)>, DecodeError> {
@@ -54,21 +62,70 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         let refused = all(&call, &(code, why.to_owned()));
         return Ok(ApiOutcome::Now(build_response(context, &call, refused)));
     }
+    let guard = context.guard(&call);
+    let (mut allowed, mut denied) = (Vec::new(), Vec::new());
+    for (name, id) in topics {
+        match authorize(context, &guard, name.as_deref(), id) {
+            Ok(()) => allowed.push((name, id)),
+            Err(result) => denied.push(result),
+        }
+    }
+    if allowed.is_empty() && !denied.is_empty() {
+        return Ok(ApiOutcome::Now(build_response(context, &call, denied)));
+    }
     let pending = context.pending.open(call, None);
     let ticket = context.pending.expect(pending);
-    context
-        .requests
-        .push_back((ticket, Request::DeleteTopics { topics }));
+    let request = Request::DeleteTopics { topics: allowed };
+    context.requests.push_back((ticket, request));
+    let denied = PartResult::Controller(Response::DeleteTopics(denied));
+    context.pending.settle(pending, denied);
     Ok(when_complete(context, now, pending))
+}
+
+/// Returns the result for a topic that the controller must not see.
+fn authorize(
+    context: &mut RequestContext,
+    guard: &Guard,
+    name: Option<&str>,
+    id: Uuid,
+) -> Result<(), DeletedTopic> {
+    // The controller rejects an entry with both a name and an id, or with neither.
+    if guard.allows(Operation::Delete, Resource::Cluster) || name.is_some() != id.is_zero() {
+        return Ok(());
+    }
+    plant!(context.switch, "topic-deleted-by-id-unchecked" => if name.is_none() { return Ok(()) });
+    let result = |name: Option<&str>, code, why: &str| {
+        Err((name.map(str::to_owned), id, Err((code, why.to_owned()))))
+    };
+    let found = cluster::topic(&context.image, name.unwrap_or_default(), id);
+    // An id that is unknown here may be known to the controller, but it cannot be authorized.
+    let Some(known) = name.or(found.map(|it| &*it.name)) else {
+        return result(None, ErrorCode::UnknownTopicId, UNKNOWN);
+    };
+    let topic = Resource::Topic(known);
+    let Err(denied) = guard.check(&mut context.audit, Operation::Delete, topic) else {
+        return Ok(());
+    };
+    match (guard.allows(Operation::Describe, topic), found) {
+        (true, None) => result(name, ErrorCode::UnknownTopicOrPartition, UNKNOWN),
+        (true, Some(_)) => result(Some(known), denied, topic.error_message()),
+        (false, _) => result(name, denied, topic.error_message()),
+    }
 }
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     let PendingRequest { call, results, .. } = pending;
-    let results = match results.into_iter().next().flatten() {
+    let mut parts = results.into_iter();
+    let mut results = match parts.next().flatten() {
         Some(PartResult::Controller(Response::DeleteTopics(results))) => results,
-        Some(PartResult::Controller(Response::Refused(refusal))) => all(&call, &refusal),
-        _ => all(&call, &late()),
+        Some(PartResult::Controller(Response::Refused(refusal))) => {
+            return build_response(context, &call, all(&call, &refusal));
+        }
+        _ => return build_response(context, &call, all(&call, &late())),
     };
+    if let Some(Some(PartResult::Controller(Response::DeleteTopics(denied)))) = parts.next() {
+        results.extend(denied);
+    }
     build_response(context, &call, results)
 }
 
@@ -99,6 +156,7 @@ fn build_response(
                 let name = entry.name.as_deref().unwrap_or_default();
                 let text = format!("topic {name} was deleted by {}", context.client(call));
                 context.note(Level::Info, text);
+                context.audit_change(call, Operation::Delete, Resource::Topic(name), "deleted");
             }
             Err((code, why)) => {
                 context.counters.error(ApiKey::DeleteTopics, code);

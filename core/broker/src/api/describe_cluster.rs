@@ -4,6 +4,8 @@
 //! controller listener (KIP-919). Requesting the other type gets MISMATCHED_ENDPOINT_TYPE. A new
 //! node that does not know its cluster yet returns only itself and no cluster id.
 //!
+//! On the controller listener, it needs Alter on the cluster.
+//!
 //! Version notes: 1: endpoint types. 2: fenced brokers, on request.
 
 use ottla_machine::Now;
@@ -13,8 +15,8 @@ use ottla_protocol::messages::describe_cluster_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, never};
-use crate::auth;
+use super::{Access, Api, ApiOutcome, never};
+use crate::auth::{self, Operation, Resource};
 use crate::cluster;
 use crate::peers::describe_cluster;
 use crate::pending_request::ApiCall;
@@ -25,12 +27,20 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 2,
+    access: Access::Request(authorize),
     start,
     finish: never,
 };
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = describe_cluster::CONTROLLERS;
+
+fn authorize(context: &mut RequestContext, call: &ApiCall) -> Result<(), ErrorCode> {
+    match context.config.is_controller_listener(call.listener) {
+        true => context.authorize(call, Operation::Alter, Resource::Cluster),
+        false => Ok(()),
+    }
+}
 
 fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let request =
@@ -78,7 +88,8 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
         });
         response.brokers = brokers.collect();
         if request.include_cluster_authorized_operations {
-            response.cluster_authorized_operations = auth::CLUSTER_OPERATIONS;
+            response.cluster_authorized_operations =
+                context.guard(&call).operations(Resource::Cluster);
         }
     }
     let reply = context.encode(&call, |w, version| response.encode(w, version));

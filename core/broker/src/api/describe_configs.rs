@@ -4,6 +4,8 @@
 //! cluster-wide broker defaults (4, without a name), client metrics (16) and groups (32). Other
 //! types are rejected.
 //!
+//! Needs DescribeConfigs on the topic or group, and otherwise on the cluster.
+//!
 //! Version notes: 3: the type of each value, and its documentation on request.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +25,8 @@ use ottla_protocol::messages::describe_configs_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::{Api, ApiOutcome, never};
+use super::{Access, Api, ApiOutcome, never};
+use crate::auth::{self, Operation};
 use crate::cluster;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
@@ -33,6 +36,7 @@ pub(super) const API: Api = Api {
     advertised: 1,
     first: 1,
     last: 4,
+    access: Access::PerResource,
     start,
     finish: never,
 };
@@ -52,7 +56,10 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
             resource_type: resource.resource_type,
             ..DescribeConfigsResult::default()
         };
-        match entries(context, &resource) {
+        let target = auth::Resource::of_configs(resource.resource_type, &resource.resource_name);
+        let authorized = context.authorize(&call, Operation::DescribeConfigs, target);
+        let authorized = authorized.map_err(|code| (code, target.error_message().to_owned()));
+        match authorized.and_then(|()| entries(context, &resource)) {
             Ok(entries) => {
                 let keys = resource
                     .configuration_keys

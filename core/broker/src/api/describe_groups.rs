@@ -2,6 +2,8 @@
 //!
 //! Sends one coordinator query per group. An unknown or non-classic group is reported as Dead.
 //!
+//! Needs Describe on each group.
+//!
 //! Version notes: 3: authorized operations. 4: group instance ids. 6: GROUP_ID_NOT_FOUND, with an
 //! error message.
 
@@ -14,7 +16,8 @@ use ottla_protocol::messages::describe_groups_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::group_requests::{code, coordinator_response, submit};
-use super::{Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, when_complete};
+use crate::auth::{NOT_REQUESTED, Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -24,6 +27,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 6,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -31,16 +35,19 @@ pub(super) const API: Api = Api {
 const FIRST_WITH_NOT_FOUND: i16 = 6;
 const FIRST_WITH_OPERATIONS: i16 = 3;
 
-/// Read, Delete, Describe, DescribeConfigs and AlterConfigs: all are allowed without an authorizer.
-pub(super) const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
-pub(super) const NOT_REQUESTED: i32 = i32::MIN;
-
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeGroupsRequest::decode(&mut Reader::of_request(&body), call.version)?;
+    let guard = context.guard(&call);
     let pending = context.pending.open(call, None);
     for group in &request.groups {
-        submit(context, pending, group, Request::Describe((**group).into()));
+        let permit = guard.group(&mut context.audit, Operation::Describe, group);
+        submit(
+            context,
+            pending,
+            permit,
+            Request::Describe((**group).into()),
+        );
     }
     Ok(when_complete(context, now, pending))
 }
@@ -53,6 +60,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         return Reply::Close;
     };
     let requested = version >= FIRST_WITH_OPERATIONS && request.include_authorized_operations;
+    let guard = context.guard(&call);
     let mut response = DescribeGroupsResponse::default();
     for (group_id, outcome) in request.groups.into_iter().zip(results) {
         let mut entry = DescribedGroup {
@@ -63,7 +71,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
             Response::Described(Ok(described)) => {
                 entry = build_response(*described);
                 entry.authorized_operations = if requested {
-                    ALL_OPERATIONS
+                    guard.operations(Resource::Group(&group_id))
                 } else {
                     NOT_REQUESTED
                 };
@@ -74,7 +82,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
                     entry.error_code = code(context, call.key, ErrorCode::GroupIdNotFound);
                     entry.error_message = Some(why_not(&group_id, why, "classic").into());
                 } else if requested {
-                    entry.authorized_operations = ALL_OPERATIONS;
+                    entry.authorized_operations = guard.operations(Resource::Group(&group_id));
                 }
             }
             Response::Refused(error) => entry.error_code = code(context, call.key, error),

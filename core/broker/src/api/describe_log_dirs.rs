@@ -17,7 +17,8 @@ use ottla_protocol::messages::describe_log_dirs_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{PartitionId, Query, ShardCommand};
 
-use super::{Api, ApiOutcome, submit, when_complete};
+use super::{Access, Api, ApiOutcome, submit, when_complete};
+use crate::auth::Operation;
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -28,6 +29,7 @@ pub(super) const API: Api = Api {
     advertised: 1,
     first: 1,
     last: 5,
+    access: Access::Cluster(Operation::Describe),
     start,
     finish,
 };

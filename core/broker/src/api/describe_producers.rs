@@ -2,6 +2,8 @@
 //!
 //! Lists the active producers of a partition and their open transactions. Every replica responds,
 //! because `kafka-transactions.sh find-hanging` queries a broker for all partitions that it hosts.
+//!
+//! Needs Read on each topic.
 
 use ottla_machine::Now;
 use ottla_protocol::messages::DescribeProducersRequest;
@@ -12,7 +14,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{ProducerEntry, Query};
 
 use super::group_requests::code;
-use super::{Api, ApiOutcome, submit, when_complete};
+use super::{Access, Api, ApiOutcome, submit, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -23,6 +26,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 0,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -30,11 +34,19 @@ pub(super) const API: Api = Api {
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeProducersRequest::decode(&mut Reader::of_request(&body), call.version)?;
+    let guard = context.guard(&call);
     let pending = context.pending.open(call, None);
     for topic in &request.topics {
+        let resource = Resource::Topic(&topic.name);
+        let authorized = guard.check(&mut context.audit, Operation::Read, resource);
         for index in &topic.partition_indexes {
             let found = cluster::find_by_name(&context.image, &topic.name, *index);
-            submit(context, pending, found, Ok(Query::Producers));
+            submit(
+                context,
+                pending,
+                authorized.and(found),
+                Ok(Query::Producers),
+            );
         }
     }
     Ok(when_complete(context, now, pending))

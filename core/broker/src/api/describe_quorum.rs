@@ -12,7 +12,8 @@ use ottla_protocol::messages::describe_quorum_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::{Api, ApiOutcome, never};
+use super::{Access, Api, ApiOutcome, never};
+use crate::auth::Operation;
 use crate::pending_request::ApiCall;
 use crate::quorum_view::{QuorumReplica, QuorumView};
 use crate::request_context::RequestContext;
@@ -22,6 +23,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 2,
+    access: Access::Cluster(Operation::Describe),
     start,
     finish: never,
 };

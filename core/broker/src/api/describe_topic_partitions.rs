@@ -2,6 +2,8 @@
 //!
 //! Returns all or the named topics in name order, one page of partitions at a time. The response's
 //! cursor points to the next page. Each partition includes its eligible leader replicas (KIP-966).
+//!
+//! Needs Describe on each topic, and a listing omits the others.
 
 use std::collections::BTreeSet;
 
@@ -14,16 +16,18 @@ use ottla_protocol::messages::describe_topic_partitions_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, never};
+use super::{Access, Api, ApiOutcome, never};
+use crate::auth::{self, Guard, Operation, Resource};
+use crate::cluster;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
-use crate::{auth, cluster};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DescribeTopicPartitions,
     advertised: 0,
     first: 0,
     last: 0,
+    access: Access::PerResource,
     start,
     finish: never,
 };
@@ -39,6 +43,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     let foreign = !named.is_empty() && cursor.is_some() && !named.contains(from);
     let most = context.config.max_request_partition_size_limit;
     let mut page = Page {
+        guard: context.guard(&call),
         listener: call.listener,
         left: request.response_partition_limit.clamp(1, most.max(1)),
         response: DescribeTopicPartitionsResponse::default(),
@@ -48,12 +53,14 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
             page.reject(context, name, ErrorCode::InvalidRequest);
         }
     } else {
-        let all: BTreeSet<&str> = match named.is_empty() {
+        let is_listing = named.is_empty();
+        let all: BTreeSet<&str> = match is_listing {
             true => context.image.topics().map(|topic| &*topic.name).collect(),
             false => named,
         };
         let image = std::sync::Arc::clone(&context.image);
-        let all: Vec<String> = all.range(from..).map(|name| (*name).to_owned()).collect();
+        let mut all: Vec<String> = all.range(from..).map(|name| (*name).to_owned()).collect();
+        all.retain(|name| page.admits(context, name, is_listing));
         for name in &all {
             let first = if *name == from { first } else { 0 };
             match image.topic_named(name) {
@@ -73,6 +80,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
 }
 
 struct Page {
+    guard: Guard,
     /// The listener that received the request.
     listener: u16,
     /// The number of partitions that still fit on the page.
@@ -81,6 +89,18 @@ struct Page {
 }
 
 impl Page {
+    /// Whether the caller may see a topic. A denied one gets an error if the client has named it.
+    fn admits(&mut self, context: &mut RequestContext, name: &str, is_listing: bool) -> bool {
+        let (operation, topic) = (Operation::Describe, Resource::Topic(name));
+        if is_listing {
+            return self.guard.allows(operation, topic);
+        }
+        let checked = self.guard.check(&mut context.audit, operation, topic);
+        checked
+            .map_err(|code| self.reject(context, name, code))
+            .is_ok()
+    }
+
     fn reject(&mut self, context: &mut RequestContext, name: &str, code: ErrorCode) {
         let key = ApiKey::DescribeTopicPartitions;
         context.counters.error(key, code);
@@ -119,7 +139,7 @@ impl Page {
                 topic_id: topic.id,
                 is_internal: cluster::is_internal(&topic.name),
                 partitions: some.collect(),
-                topic_authorized_operations: auth::TOPIC_OPERATIONS,
+                topic_authorized_operations: self.guard.operations(Resource::Topic(&topic.name)),
             });
         self.left -= (upto - first).max(0);
         if upto < end {

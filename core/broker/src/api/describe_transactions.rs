@@ -1,6 +1,8 @@
 //! DescribeTransactions: key 65, version 0.
 //!
 //! Sends one coordinator query per transactional id.
+//!
+//! Needs Describe on each id, and omits the topics that the caller may not describe.
 
 use ottla_coordinator::transaction::{Request, Response, Transaction};
 use ottla_machine::Now;
@@ -8,11 +10,12 @@ use ottla_protocol::messages::DescribeTransactionsRequest;
 use ottla_protocol::messages::describe_transactions_response::{
     DescribeTransactionsResponse, TopicData, TransactionState,
 };
-use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
+use ottla_protocol::{ApiKey, DecodeError, Reader};
 
 use super::group_requests::code;
-use super::transaction_requests::{coordinator_response, refused, submit, write_deadline};
-use super::{Api, ApiOutcome, when_complete};
+use super::transaction_requests::{authorize, coordinator_response, submit, write_deadline};
+use super::{Access, Api, ApiOutcome, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -22,6 +25,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 0,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -30,14 +34,12 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let body = call.body.clone();
     let request =
         DescribeTransactionsRequest::decode(&mut Reader::of_request(&body), call.version)?;
-    let pending = context.pending.open(call, Some(write_deadline(now)));
+    let pending = context
+        .pending
+        .open(call.clone(), Some(write_deadline(now)));
     for id in &request.transactional_ids {
-        match id.is_empty() {
-            true => context
-                .pending
-                .settle(pending, refused(ErrorCode::InvalidRequest)),
-            false => submit(context, pending, id, Request::Describe((**id).into())),
-        }
+        let permit = authorize(context, &call, Operation::Describe, id);
+        submit(context, pending, permit, Request::Describe((**id).into()));
     }
     Ok(when_complete(context, now, pending))
 }
@@ -50,9 +52,10 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     else {
         return Reply::Close;
     };
+    let guard = context.guard(&call);
     let mut response = DescribeTransactionsResponse::default();
     for (transactional_id, outcome) in request.transactional_ids.into_iter().zip(results) {
-        let entry = match coordinator_response(outcome) {
+        let mut entry = match coordinator_response(outcome) {
             Response::Described(transaction) => build_response(&transaction),
             Response::Refused(error) => TransactionState {
                 error_code: code(context, call.key, error),
@@ -60,6 +63,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
             },
             _ => return Reply::Close,
         };
+        entry
+            .topics
+            .retain(|it| guard.allows(Operation::Describe, Resource::Topic(&it.topic)));
         response.transaction_states.push(TransactionState {
             transactional_id,
             ..entry

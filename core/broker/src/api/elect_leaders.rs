@@ -12,7 +12,8 @@ use ottla_protocol::messages::elect_leaders_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, late, when_complete};
+use super::{Access, Api, ApiOutcome, late, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -22,6 +23,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 2,
+    access: Access::Cluster(Operation::Alter),
     start,
     finish,
 };
@@ -102,6 +104,9 @@ fn respond(
         let (code, why) = result.err().unzip();
         if let Some(code) = code {
             context.counters.error(call.key, code);
+        } else {
+            let change = format!("elected a leader for {topic}-{partition_id}");
+            context.audit_change(call, Operation::Alter, Resource::Cluster, &change);
         }
         let entry = PartitionResult {
             partition_id,

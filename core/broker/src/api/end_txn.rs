@@ -3,6 +3,8 @@
 //! Responds once the decision is durable. The markers are written afterwards, and the producer's
 //! next transaction waits for them.
 //!
+//! Needs Write on the transactional id.
+//!
 //! Version notes: 2: PRODUCER_FENCED. 4: TRANSACTION_ABORTABLE. 5: every transaction has its own
 //! epoch, and the response carries the next one (KIP-890).
 
@@ -13,9 +15,10 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::group_requests::code;
 use super::transaction_requests::{
-    coordinator_response, fenced, refused, submit, transaction_version, write_deadline,
+    authorize, coordinator_response, fenced, submit, transaction_version, write_deadline,
 };
-use super::{Api, ApiOutcome, init_producer_id, when_complete};
+use super::{Access, Api, ApiOutcome, init_producer_id, when_complete};
+use crate::auth::Operation;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -25,6 +28,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 5,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -35,16 +39,12 @@ const FIRST_WITH_EPOCHS: i16 = 5;
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = EndTxnRequest::decode(&mut Reader::of_request(&body), version)?;
-    let pending = context.pending.open(call, Some(write_deadline(now)));
     let id = &request.transactional_id;
-    if id.is_empty() {
-        context
-            .pending
-            .settle(pending, refused(ErrorCode::InvalidRequest));
-        return Ok(when_complete(context, now, pending));
-    }
+    let permit = authorize(context, &call, Operation::Write, id);
+    let pending = context.pending.open(call, Some(write_deadline(now)));
     // Only the last epoch needs a new producer id, so other transactions do not use one up.
-    let rotates = version >= FIRST_WITH_EPOCHS && request.producer_epoch >= LAST_EPOCH;
+    let rotates =
+        permit.is_ok() && version >= FIRST_WITH_EPOCHS && request.producer_epoch >= LAST_EPOCH;
     let fresh = rotates.then(|| next_producer_id(context, now)).flatten();
     let end = Request::End {
         id: (**id).into(),
@@ -53,7 +53,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         version: transaction_version(context, version, FIRST_WITH_EPOCHS),
         fresh,
     };
-    submit(context, pending, id, end);
+    submit(context, pending, permit, end);
     Ok(when_complete(context, now, pending))
 }
 

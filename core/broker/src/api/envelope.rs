@@ -1,19 +1,25 @@
-//! Envelope: key 58, version 0, on the controller listener (KIP-590). Kafka brokers use it to
+//! Envelope: key 58, version 0, on the controller listener (KIP-590). Brokers use it to
 //! forward client requests to the controller.
 //!
 //! The inner request is served like a direct one. Its response is wrapped with its header but
 //! without its length. If this node is not the controller, it returns an empty envelope with that
-//! error, and the broker finds the controller and retries. There is no authorizer, so the client's
-//! principal is ignored.
+//! error, and the broker finds the controller and retries.
+//!
+//! The sender needs ClusterAction, and the inner request is authorized as the client that the
+//! envelope names.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::Now;
+use ottla_machine::{Now, plant};
 use ottla_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, RequestHeader};
 
-use super::{Api, ApiOutcome, forwarded, never};
+use super::{Access, Api, ApiOutcome, forwarded, never};
+use crate::auth::Operation;
+use crate::caller::Caller;
+use crate::envelope;
 use crate::pending_request::{ApiCall, ReplyTarget};
 use crate::request_context::RequestContext;
 
@@ -22,6 +28,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 0,
+    access: Access::Cluster(Operation::ClusterAction),
     start,
     finish: never,
 };
@@ -29,11 +36,13 @@ pub(super) const API: Api = Api {
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let reader = &mut Reader::of_request(&call.body);
     let request = EnvelopeRequest::decode(reader, call.version)?;
+    let caller = caller(context, &request);
+    plant!(context.switch, "forwarded-as-the-broker" => let caller = Ok(Arc::clone(&call.caller)));
     let data = match request.request_data {
         Cow::Borrowed(data) => call.body.slice_ref(data),
         Cow::Owned(data) => data.into(),
     };
-    let done = match open(&call, &data) {
+    let done = match caller.and_then(|caller| open(&call, caller, &data)) {
         // A malformed inner request is not the forwarding broker's fault, so its connection stays
         // open.
         Ok(inside) => super::start(context, now, inside).map_err(|_| ErrorCode::UnsupportedVersion),
@@ -49,8 +58,25 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     }))
 }
 
+/// The client on whose behalf the envelope was sent.
+fn caller(
+    context: &RequestContext,
+    request: &EnvelopeRequest<'_>,
+) -> Result<Arc<Caller>, ErrorCode> {
+    // The active controller has the ACLs. The broker retries there, whereas a denial is final.
+    if context.authorizer.is_loading() {
+        return Err(ErrorCode::NotController);
+    }
+    match envelope::read_caller(request) {
+        Ok(caller) => Ok(Arc::new(caller)),
+        // A Kafka broker with a custom principal builder has its own encoding.
+        Err(_) if !context.authorizer.is_enabled() => Ok(Caller::anonymous("")),
+        Err(error) => Err(error),
+    }
+}
+
 /// Decodes the inner request, if it is of an API that brokers forward.
-fn open(envelope: &ApiCall, data: &Bytes) -> Result<ApiCall, ErrorCode> {
+fn open(envelope: &ApiCall, caller: Arc<Caller>, data: &Bytes) -> Result<ApiCall, ErrorCode> {
     let mut reader = Reader::new(data);
     let header = RequestHeader::read(&mut reader).map_err(|_| ErrorCode::UnsupportedVersion)?;
     let version = header.request_api_version;
@@ -69,6 +95,7 @@ fn open(envelope: &ApiCall, data: &Bytes) -> Result<ApiCall, ErrorCode> {
     };
     Ok(ApiCall {
         reply_to,
+        caller,
         key,
         version,
         correlation_id: header.correlation_id,

@@ -4,6 +4,9 @@
 //! available data and waits for `min_bytes` or `max_wait_ms`; see `fetch_session`. The response
 //! consists of header bytes and the batches from the shard, as memory buffers or file ranges.
 //!
+//! A consumer needs Read on each topic, and a follower needs ClusterAction. Every read is
+//! authorized when it is issued, so a session does not outlive a revocation.
+//!
 //! Version notes: 7: sessions. 9: the client's leader epoch. 12: the last fetched epoch, diverging
 //! epochs. 13: topics by id. 15: the replica state in a tagged field. 16: the new leader's
 //! endpoint.
@@ -16,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{NodeId, Now, Offset, Part, Parts};
+use ottla_machine::{NodeId, Now, Offset, Part, Parts, plant};
 use ottla_metadata::Image;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_response::{
@@ -26,10 +29,13 @@ use ottla_protocol::messages::fetch_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Hole, Reader, Records};
 use ottla_shard::{Delivered, Follower, Isolation, ShardCommand, Source};
 
-use super::{Api, ApiOutcome, epoch, isolation, never};
+use super::{Access, Api, ApiOutcome, access, authorize_replica, epoch, isolation, never};
+use crate::auth::{Operation, Resource};
 use crate::cluster::{self, BrokerAddress};
 use crate::connection::Reply;
-use crate::fetch_session::{Fetch, Interest, PartitionFetch, ReadOutcome, Submitted, TopicKey};
+use crate::fetch_session::{
+    Fetch, FetchStatus, Interest, PartitionFetch, ReadOutcome, Submitted, TopicKey,
+};
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 use crate::waiter::Waiter;
@@ -39,6 +45,7 @@ pub(super) const API: Api = Api {
     advertised: 4,
     first: 4,
     last: 18,
+    access: Access::PerResource,
     start,
     finish: never,
 };
@@ -53,6 +60,12 @@ const MOVED: [ErrorCode; 2] = [ErrorCode::NotLeaderOrFollower, ErrorCode::Fenced
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = FetchRequest::decode(&mut Reader::of_request(&body), call.version)?;
+    let claims_replica = replica(&request, call.version).is_some();
+    plant!(context.switch, "replica-id-trusted" => let claims_replica = false);
+    if claims_replica && authorize_replica(context, &call).is_err() {
+        return access::reject(context, &call, ErrorCode::TopicAuthorizationFailed)
+            .map(ApiOutcome::Now);
+    }
     let mut evicted = Vec::new();
     let call_version = call.version;
     let head = ApiCall {
@@ -64,7 +77,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         context.connections.belongs_to(conn, follower.node);
     }
     let source = source(context, &request, call_version);
-    let fetch = read(&context.config, now, head, &request, source);
+    let fetch = read(context, now, head, &request, source);
     let taken = context.sessions.on_fetch(now.mono, fetch, &mut evicted);
     for call in evicted {
         let reply = reject(context, &call, ErrorCode::FetchSessionIdNotFound);
@@ -77,7 +90,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
 }
 
 fn read(
-    config: &crate::config::BrokerConfig,
+    context: &RequestContext,
     now: Now,
     call: ApiCall,
     request: &FetchRequest<'_>,
@@ -118,7 +131,7 @@ fn read(
             .iter()
             .map(move |partition| (key.clone(), partition))
     });
-    let max_bytes = size(request.max_bytes).min(config.fetch_max_bytes);
+    let max_bytes = size(request.max_bytes).min(context.config.fetch_max_bytes);
     Fetch {
         session_id: request.session_id,
         session_epoch: request.session_epoch,
@@ -129,6 +142,7 @@ fn read(
             Some(follower) => Isolation::Replica(follower),
             None => isolation(request.isolation_level),
         },
+        acl_generation: context.authorizer.generation(),
         forgotten: forgotten.collect(),
         wanted,
         call,
@@ -176,6 +190,64 @@ pub(crate) fn reject(context: &mut RequestContext, call: &ApiCall, code: ErrorCo
     context.encode(call, |w, version| response.encode(w, version))
 }
 
+/// Issues at most `most` reads of a session's fetch, for the partitions that its caller may read.
+pub(crate) fn advance(
+    context: &mut RequestContext,
+    now: Now,
+    index: u32,
+    most: usize,
+) -> FetchStatus {
+    let Some(fetch) = context.sessions.fetch(index) else {
+        return FetchStatus::Waiting;
+    };
+    let guard = context.guard(&fetch.call);
+    let is_follower = matches!(fetch.isolation, Isolation::Replica(_));
+    let is_checked = guard.is_restricted();
+    plant!(context.switch, "replica-id-trusted" => let is_checked = is_checked && !is_follower);
+    plant!(context.switch, "fetch-session-not-rechecked" => let is_checked = is_checked && fetch.session_epoch <= 0);
+    let image = &*context.image;
+    let is_allowed = |topic: &TopicKey| {
+        let needed = permission(image, topic, is_follower);
+        needed.is_none_or(|(operation, resource)| guard.allows(operation, resource))
+    };
+    let resolve = |topic: &TopicKey, partition| match is_checked && !is_allowed(topic) {
+        true => Err(ErrorCode::TopicAuthorizationFailed),
+        false => cluster::find(image, topic, partition),
+    };
+    let commands = &mut context.shard_commands;
+    context
+        .sessions
+        .advance(now.mono, index, most, resolve, commands)
+}
+
+/// The permission that a read needs, or `None` if there is no topic with that id.
+fn permission<'a>(
+    image: &'a Image,
+    topic: &'a TopicKey,
+    is_follower: bool,
+) -> Option<(Operation, Resource<'a>)> {
+    Some(match topic {
+        _ if is_follower => (Operation::ClusterAction, Resource::Cluster),
+        TopicKey::Name(name) => (Operation::Read, Resource::Topic(name)),
+        TopicKey::Id(id) => (Operation::Read, Resource::Topic(&image.topic(*id)?.name)),
+    })
+}
+
+/// Audits a response's denied topics. A fetch may try a partition many times, but responds once.
+fn audit_denials(
+    context: &mut RequestContext,
+    call: &ApiCall,
+    topics: &[TopicKey],
+    to_follower: bool,
+) {
+    let guard = context.guard(call);
+    for topic in topics {
+        if let Some((operation, resource)) = permission(&context.image, topic, to_follower) {
+            let _ = guard.check(&mut context.audit, operation, resource);
+        }
+    }
+}
+
 /// Responds to a session's completed fetch.
 pub(crate) fn respond(context: &mut RequestContext, index: u32) {
     let Some((call, session_id, isolation, results)) = context.sessions.results(index) else {
@@ -189,7 +261,7 @@ pub(crate) fn respond(context: &mut RequestContext, index: u32) {
     let mut pieces: Vec<Parts> = Vec::new();
     let mut last: Option<&TopicKey> = None;
     let mut errors = Vec::new();
-    let mut leaders = Vec::new();
+    let (mut leaders, mut denied) = (Vec::new(), Vec::new());
     let to_follower = matches!(isolation, Isolation::Replica(_));
     for interest in results {
         if last != Some(&interest.wanted.topic) {
@@ -199,6 +271,10 @@ pub(crate) fn respond(context: &mut RequestContext, index: u32) {
         let mut entry = build_response(interest, isolation);
         if entry.error_code != 0 {
             errors.extend(ErrorCode::from_code(entry.error_code));
+            let is_denied = entry.error_code == ErrorCode::TopicAuthorizationFailed.code();
+            if is_denied && denied.last() != last {
+                denied.extend(last.cloned());
+            }
             if call.version >= 16 && MOVED.map(ErrorCode::code).contains(&entry.error_code) {
                 let topic = cluster::topic_of(&context.image, &interest.wanted.topic);
                 let index = entry.partition_index;
@@ -227,21 +303,34 @@ pub(crate) fn respond(context: &mut RequestContext, index: u32) {
         }
     }
     response.node_endpoints = leaders.into_iter().map(endpoint).collect();
-    let frame = ottla_protocol::response(call.key, call.version, call.correlation_id, |w| {
-        response.encode(w, call.version)
-    });
-    let bytes = pieces.iter().map(Parts::len).sum();
-    context.counters.fetched(to_follower, bytes);
+    if !denied.is_empty() {
+        audit_denials(context, &call, &denied, to_follower);
+    }
     errors
         .into_iter()
         .for_each(|code| context.counters.error(ApiKey::Fetch, code));
-    context.count_response(&call);
-    let reply = match frame {
-        Ok(frame) => Reply::Parts(fill(frame.bytes, &frame.holes, pieces)),
-        Err(error) => context.on_encode_error(&call, error),
-    };
+    let bytes = pieces.iter().map(Parts::len).sum();
+    context.counters.fetched(to_follower, bytes);
+    let reply = encode(context, &call, &response, pieces);
     context.sessions.finish_fetch(index);
     context.reply(call.reply_to, reply);
+}
+
+/// Encodes a response around its batches.
+fn encode(
+    context: &mut RequestContext,
+    call: &ApiCall,
+    response: &FetchResponse<'_>,
+    pieces: Vec<Parts>,
+) -> Reply {
+    let frame = ottla_protocol::response(call.key, call.version, call.correlation_id, |w| {
+        response.encode(w, call.version)
+    });
+    context.count_response(call);
+    match frame {
+        Ok(frame) => Reply::Parts(fill(frame.bytes, &frame.holes, pieces)),
+        Err(error) => context.on_encode_error(call, error),
+    }
 }
 
 /// The records that a response carries for one partition.

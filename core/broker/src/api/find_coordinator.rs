@@ -4,6 +4,9 @@
 //! `__transaction_state` (transactional ids, type 1). If that topic is missing, it is created and
 //! the client is told to retry. Other types get INVALID_REQUEST.
 //!
+//! Needs Describe on each group or transactional id, and ClusterAction for share keys (type 2). The
+//! node creates the topic as itself, but only for an authorized key.
+//!
 //! Version notes: 1: key types. 4: multiple keys, each with its own error.
 
 use std::borrow::Cow;
@@ -18,7 +21,8 @@ use ottla_protocol::messages::find_coordinator_response::{Coordinator, FindCoord
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::group_requests::code;
-use super::{Api, ApiOutcome, auto_create, group_requests, never, transaction_requests};
+use super::{Access, Api, ApiOutcome, auto_create, group_requests, never, transaction_requests};
+use crate::auth::{Guard, Operation, Resource};
 use crate::cluster::{self, BrokerAddress};
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
@@ -28,6 +32,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 6,
+    access: Access::PerResource,
     start,
     finish: never,
 };
@@ -43,24 +48,44 @@ fn topic_of(kind: i8) -> Option<&'static str> {
     }
 }
 
+/// The permission that a key of a coordinator type needs. Unknown types are rejected anyway.
+fn permission(kind: i8, key: &str) -> Option<(Operation, Resource<'_>)> {
+    match kind {
+        0 => Some((Operation::Describe, Resource::Group(key))),
+        1 => Some((Operation::Describe, Resource::TransactionalId(key))),
+        2 => Some((Operation::ClusterAction, Resource::Cluster)),
+        _ => None,
+    }
+}
+
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = FindCoordinatorRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let kind = request.key_type;
-    let topic = topic_of(kind).and_then(|name| topic(context, now, name, &call));
+    let guard = context.guard(&call);
+    let keys = match call.version {
+        FIRST_WITH_MANY.. => &request.coordinator_keys[..],
+        _ => std::slice::from_ref(&request.key),
+    };
+    let is_allowed = |key: &Cow<'_, str>| {
+        permission(kind, key).is_none_or(|(operation, resource)| guard.allows(operation, resource))
+    };
+    let name = topic_of(kind).filter(|_| keys.iter().any(is_allowed));
+    let topic = name.and_then(|name| topic(context, now, name, &call));
     if let Some(until) = awaited(context, now, topic.as_deref(), &request) {
         context.departures.wait(call, until);
         return Ok(ApiOutcome::Parked);
     }
     let response = if call.version >= FIRST_WITH_MANY {
         let keys = request.coordinator_keys.into_iter();
-        let coordinators = keys.map(|key| find(context, topic.as_deref(), &call, kind, key));
+        let coordinators =
+            keys.map(|key| find(context, &guard, topic.as_deref(), &call, kind, key));
         FindCoordinatorResponse {
             coordinators: coordinators.collect(),
             ..FindCoordinatorResponse::default()
         }
     } else {
-        let found = find(context, topic.as_deref(), &call, kind, request.key);
+        let found = find(context, &guard, topic.as_deref(), &call, kind, request.key);
         FindCoordinatorResponse {
             error_code: found.error_code,
             error_message: found.error_message,
@@ -89,6 +114,7 @@ fn awaited(
 
 fn find<'a>(
     context: &mut RequestContext,
+    guard: &Guard,
     topic: Option<&Topic>,
     call: &ApiCall,
     kind: i8,
@@ -104,7 +130,11 @@ fn find<'a>(
             "Unsupported coordinator key type.",
         )),
     };
-    match found {
+    let authorized = permission(kind, &key).map_or(Ok(()), |(operation, resource)| {
+        let checked = guard.check(&mut context.audit, operation, resource);
+        checked.map_err(|error| (error, resource.error_message()))
+    });
+    match authorized.and(found) {
         Ok(node) => Coordinator {
             key,
             node_id: node.id,
@@ -144,7 +174,9 @@ pub(super) fn topic(
     if found.is_none() {
         let brokers = context.image.brokers().count();
         let topic = internal_topic(name, &context.config.statics.for_cluster_size(brokers));
-        auto_create::create_topics(context, now, topic.into_iter().collect(), by);
+        if let Some(topic) = topic {
+            auto_create::create_internal(context, now, topic, by);
+        }
     }
     found
 }

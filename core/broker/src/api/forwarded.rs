@@ -1,21 +1,19 @@
 //! Client requests that only the controller can serve. If the controller is another node, they are
-//! sent there in the client's version, and its response is passed back. Not an API.
+//! sent there in an envelope, in the client's version and with its principal, and the response is
+//! passed back. The controller authorizes them. Not an API.
 
 mod configs;
 
 use bytes::Bytes;
-use ottla_machine::plant;
-use ottla_protocol::messages::{
-    AddRaftVoterRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest,
-    ElectLeadersRequest, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
-    RemoveRaftVoterRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
-};
-use ottla_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Reader, Writer};
+use ottla_machine::{Now, plant};
+use ottla_protocol::messages::refusal;
+use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Writer};
 
+use super::{access, auto_create};
 use crate::connection::Reply;
+use crate::envelope;
 use crate::forwarding::Forwarded;
-use crate::pending_request::ApiCall;
+use crate::pending_request::{ApiCall, ReplyTarget};
 use crate::request_context::RequestContext;
 
 /// Whether only the controller can serve this API.
@@ -38,16 +36,23 @@ pub(crate) fn is_controller_api(key: ApiKey) -> bool {
     )
 }
 
-/// Checks that a request can be decoded. The controller would close the connection on a malformed
-/// one, which fails the requests of other clients too.
+/// Checks that a request can be decoded. The controller would report a malformed one as an
+/// unsupported version.
 pub(super) fn check_syntax(call: &ApiCall) -> Result<(), DecodeError> {
-    refusal(call.key, call.version, &call.body, 0, &mut Writer::new()).map(drop)
+    refusal::refuse(call.key, call.version, &call.body, 0, &mut Writer::new()).map(drop)
 }
 
 /// Validates a request before it is forwarded. Returns `None` if nothing remains to forward, and
 /// the client has its response.
-pub(crate) fn prepare(context: &mut RequestContext, call: ApiCall) -> Option<Forwarded> {
-    let validated = configs::validate(&call, context.config.node_id);
+pub(crate) fn prepare(context: &mut RequestContext, now: Now, call: ApiCall) -> Option<Forwarded> {
+    let versions = context.controller_versions.as_ref();
+    let is_offered = |(low, high)| (low..=high).contains(&call.version);
+    if versions.is_some_and(|it| !it.offered(call.key).is_some_and(is_offered)) {
+        plant!(context.switch, "forwarded-in-unsupported-version" => return context.forwarded.again(now, call).and_then(|late| { respond(context, now, &late, Err(ErrorCode::RequestTimedOut)); None }));
+        on_unsupported(context, now, &call);
+        return None;
+    }
+    let validated = configs::validate(context, &call);
     plant!(context.switch, "broker-config-forwarded-unvalidated" => let validated = None);
     let Some((rejected, valid)) = validated.filter(|(rejected, _)| !rejected.is_empty()) else {
         return Some(Forwarded::whole(call));
@@ -67,11 +72,56 @@ pub(crate) fn prepare(context: &mut RequestContext, call: ApiCall) -> Option<For
     if valid > 0 {
         return Some(forwarded);
     }
-    let reply = match configs::merge(&forwarded, None) {
-        Some(body) => relay(context, &forwarded.call, &body),
-        None => Reply::Close,
-    };
-    context.reply(forwarded.call.reply_to, reply);
+    match configs::merge(&forwarded, None) {
+        Some(body) => respond(context, now, &forwarded.call, Ok(body)),
+        None => context.reply(forwarded.call.reply_to, Reply::Close),
+    }
+    None
+}
+
+/// The controller has changed since the client negotiated. Like Kafka, this makes it reconnect.
+fn on_unsupported(context: &mut RequestContext, now: Now, call: &ApiCall) {
+    let text = format!(
+        "cannot forward {} to the controller: it does not support version {}, which {} used. The \
+         client is disconnected, so that it negotiates the version again",
+        call.key,
+        call.version,
+        context.client(call)
+    );
+    context.warn_throttled(now, "forwarded version", text);
+    match call.reply_to {
+        ReplyTarget::Internal => respond(context, now, call, Err(ErrorCode::UnsupportedVersion)),
+        reply_to => context.reply(reply_to, Reply::Close),
+    }
+}
+
+/// Handles the controller's Envelope response, or `None` if the call has failed. Returns the body
+/// for the client, `Some(None)` if the request must be retried, and `None` if it has ended here.
+pub(crate) fn on_envelope(
+    context: &mut RequestContext,
+    now: Now,
+    forwarded: &Forwarded,
+    response: Option<Bytes>,
+) -> Option<Option<Bytes>> {
+    let call = &forwarded.call;
+    match response.and_then(|it| envelope::unseal(call, &it)) {
+        Some(Ok(body)) => return Some(complete(forwarded, body)),
+        None | Some(Err(ErrorCode::NotController)) => return Some(None),
+        Some(Err(ErrorCode::UnsupportedVersion)) => on_unsupported(context, now, call),
+        Some(Err(error)) => {
+            let advice = match error {
+                ErrorCode::ClusterAuthorizationFailed => {
+                    "Add this node's principal to super.users on the controllers"
+                }
+                _ => "See the controller's log",
+            };
+            let key = call.key;
+            let text = format!("the controller rejected a forwarded {key}: {error}. {advice}");
+            context.warn_throttled(now, "envelope", text);
+            // The error is about this broker, and would mislead the client.
+            respond(context, now, call, Err(ErrorCode::UnknownServerError));
+        }
+    }
     None
 }
 
@@ -83,61 +133,23 @@ pub(crate) fn complete(forwarded: &Forwarded, body: Bytes) -> Option<Bytes> {
     }
 }
 
-/// A response with a body that is already encoded.
-pub(crate) fn relay(context: &mut RequestContext, call: &ApiCall, body: &[u8]) -> Reply {
-    context.encode(call, |w, _| {
-        w.raw(body);
-        Ok(())
-    })
-}
-
-/// Responds with REQUEST_TIMED_OUT because no controller was found in time. Clients retry that
-/// error.
-pub(crate) fn reject(context: &mut RequestContext, call: &ApiCall) -> Reply {
-    let error = ErrorCode::RequestTimedOut;
-    context.counters.error(call.key, error);
-    let mut read = Ok(());
-    let reply = context.encode(call, |w, version| {
-        let written = refusal(call.key, version, &call.body, error.code(), w);
-        written.unwrap_or_else(|why| {
-            read = Err(why);
+/// Ends a forwarded request with the controller's response body, or with an error. Clients retry
+/// REQUEST_TIMED_OUT, which means that no controller was found in time.
+pub(crate) fn respond(
+    context: &mut RequestContext,
+    now: Now,
+    call: &ApiCall,
+    result: Result<Bytes, ErrorCode>,
+) {
+    if call.reply_to == ReplyTarget::Internal {
+        return auto_create::on_forwarded(context, now, call, result);
+    }
+    let reply = match result {
+        Ok(body) => context.encode(call, |w, _| {
+            w.raw(&body);
             Ok(())
-        })
-    });
-    match read {
-        Ok(()) => reply,
-        Err(_) => Reply::Close,
-    }
-}
-
-fn refusal(
-    key: ApiKey,
-    version: i16,
-    body: &[u8],
-    error: i16,
-    w: &mut Writer,
-) -> Result<Result<(), EncodeError>, DecodeError> {
-    let r = &mut Reader::of_request(body);
-    macro_rules! refused {
-        ($request:ident) => {
-            $request::decode(r, version)?
-                .refused(version, error)
-                .encode(w, version)
-        };
-    }
-    Ok(match key {
-        ApiKey::CreateTopics => refused!(CreateTopicsRequest),
-        ApiKey::DeleteTopics => refused!(DeleteTopicsRequest),
-        ApiKey::AlterConfigs => refused!(AlterConfigsRequest),
-        ApiKey::CreatePartitions => refused!(CreatePartitionsRequest),
-        ApiKey::ElectLeaders => refused!(ElectLeadersRequest),
-        ApiKey::IncrementalAlterConfigs => refused!(IncrementalAlterConfigsRequest),
-        ApiKey::AlterPartitionReassignments => refused!(AlterPartitionReassignmentsRequest),
-        ApiKey::ListPartitionReassignments => refused!(ListPartitionReassignmentsRequest),
-        ApiKey::UnregisterBroker => refused!(UnregisterBrokerRequest),
-        ApiKey::DescribeQuorum => refused!(DescribeQuorumRequest),
-        ApiKey::AddRaftVoter => refused!(AddRaftVoterRequest),
-        ApiKey::RemoveRaftVoter => refused!(RemoveRaftVoterRequest),
-        _ => refused!(UpdateFeaturesRequest),
-    })
+        }),
+        Err(error) => access::reject(context, call, error).unwrap_or(Reply::Close),
+    };
+    context.reply(call.reply_to, reply);
 }

@@ -7,27 +7,47 @@ use ottla_machine::{Now, Ticket, Time};
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_shard::{PartitionId, ShardCommand};
 
+use crate::auth::{Operation, Permit};
+use crate::pending_request::ApiCall;
 use crate::request_context::{PartResult, RequestContext};
 
 /// The topic that stores the groups.
 pub(super) const TOPIC: &str = "__consumer_offsets";
 
-/// Sends a request to a group's coordinator.
-pub(super) fn submit(context: &mut RequestContext, pending: Ticket, group: &str, request: Request) {
-    let topic = context.image.topic_named(TOPIC);
-    let partition = topic.map(|topic| PartitionId {
-        topic_id: topic.id,
-        index: partition_of(group, topic.partitions.len() as i32),
+/// Checks an operation on a group, and audits a denial.
+pub(super) fn authorize<'a>(
+    context: &mut RequestContext,
+    call: &ApiCall,
+    operation: Operation,
+    group: &'a str,
+) -> Result<Permit<'a>, ErrorCode> {
+    context
+        .guard(call)
+        .group(&mut context.audit, operation, group)
+}
+
+/// Sends a request to a group's coordinator, unless its authorization or validation has failed.
+pub(super) fn submit(
+    context: &mut RequestContext,
+    pending: Ticket,
+    group: Result<Permit<'_>, ErrorCode>,
+    request: Request,
+) {
+    let partition = group.and_then(|group| {
+        let topic = context.image.topic_named(TOPIC);
+        let topic = topic.ok_or(ErrorCode::NotCoordinator)?;
+        Ok(PartitionId {
+            topic_id: topic.id,
+            index: partition_of(group.id(), topic.partitions.len() as i32),
+        })
     });
     match partition {
-        Some(partition) => submit_to_partition(context, pending, partition, request),
-        None => context
-            .pending
-            .settle(pending, refused(ErrorCode::NotCoordinator)),
+        Ok(partition) => submit_to_partition(context, pending, partition, request),
+        Err(error) => context.pending.settle(pending, refused(error)),
     }
 }
 
-/// Sends a request to the coordinator of a partition.
+/// Sends a request to the coordinator of a partition. The API must filter the response.
 pub(super) fn submit_to_partition(
     context: &mut RequestContext,
     pending: Ticket,

@@ -3,6 +3,8 @@
 //! Never waits. While the group is loading, it returns success; a later heartbeat reports any
 //! change.
 //!
+//! Needs Read on the group.
+//!
 //! Version notes: 3: static members.
 
 use ottla_coordinator::{Request, Response};
@@ -10,8 +12,9 @@ use ottla_machine::Now;
 use ottla_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::group_requests::{code, coordinator_response, identity, submit};
-use super::{Api, ApiOutcome, when_complete};
+use super::group_requests::{authorize, code, coordinator_response, identity, submit};
+use super::{Access, Api, ApiOutcome, when_complete};
+use crate::auth::Operation;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -21,6 +24,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 4,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -28,6 +32,7 @@ pub(super) const API: Api = Api {
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = HeartbeatRequest::decode(&mut Reader::of_request(&body), call.version)?;
+    let permit = authorize(context, &call, Operation::Read, &request.group_id);
     let pending = context.pending.open(call, None);
     let instance = request.group_instance_id.as_ref();
     let who = identity(
@@ -36,7 +41,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         &request.member_id,
         instance,
     );
-    submit(context, pending, &request.group_id, Request::Heartbeat(who));
+    submit(context, pending, permit, Request::Heartbeat(who));
     Ok(when_complete(context, now, pending))
 }
 

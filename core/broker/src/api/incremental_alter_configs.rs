@@ -17,7 +17,7 @@ use ottla_protocol::messages::incremental_alter_configs_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::config_changes::{self, ResourceChanges, null};
-use super::{Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, when_complete};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -27,6 +27,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 1,
+    access: Access::PerResource,
     start,
     finish,
 };

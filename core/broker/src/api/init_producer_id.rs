@@ -9,6 +9,9 @@
 //! transaction. An empty id gets INVALID_REQUEST, as does a producer id without an epoch or an
 //! epoch without an id.
 //!
+//! Needs Write on the transactional id. Without one, it needs IdempotentWrite, or Write on any
+//! topic.
+//!
 //! Version notes: 3: a producer can resume after an error (KIP-360). 4: PRODUCER_FENCED. 5:
 //! TRANSACTION_ABORTABLE.
 
@@ -19,7 +22,8 @@ use ottla_machine::{Now, ProducerId};
 use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, transaction_requests, when_complete};
+use super::{Access, Api, ApiOutcome, transaction_requests, when_complete};
+use crate::auth::{Operation, Permit, Resource};
 use crate::connection::Reply;
 use crate::limits;
 use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget};
@@ -30,6 +34,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 5,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -40,18 +45,21 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let body = call.body.clone();
     let request = InitProducerIdRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let half = (request.producer_id == -1) != (request.producer_epoch == -1);
-    if half || request.transactional_id.as_deref() == Some("") {
-        let refused = build_response(context, &call, Err(ErrorCode::InvalidRequest));
-        return Ok(ApiOutcome::Now(refused));
-    }
+    let permit = match authorize(context, &call, request.transactional_id.as_deref()) {
+        Ok(permit) if !half => permit,
+        refused => {
+            let error = refused.err().unwrap_or(ErrorCode::InvalidRequest);
+            return Ok(ApiOutcome::Now(build_response(context, &call, Err(error))));
+        }
+    };
     let id = context.producer_ids.take();
     lease(context, now);
-    Ok(match (id, request.transactional_id.as_deref()) {
+    Ok(match (id, permit) {
         (Some(id), None) => ApiOutcome::Now(build_response(context, &call, Ok((id, 0)))),
-        (Some(fresh), Some(id)) => {
+        (Some(fresh), Some(permit)) => {
             let known = (ProducerId(request.producer_id), request.producer_epoch);
             let init = transaction::Request::InitProducerId {
-                id: id.into(),
+                id: permit.id().into(),
                 timeout_ms: request.transaction_timeout_ms,
                 known: (known.1 != -1).then_some(known),
                 fresh,
@@ -59,7 +67,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
             let pending = context
                 .pending
                 .open(call, Some(transaction_requests::write_deadline(now)));
-            transaction_requests::submit(context, pending, id, init);
+            transaction_requests::submit(context, pending, Ok(permit), init);
             when_complete(context, now, pending)
         }
         (None, _) if context.producer_ids.waiting.len() >= limits::WAITING_PRODUCERS => {
@@ -75,6 +83,23 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
             ApiOutcome::Parked
         }
     })
+}
+
+/// Authorizes the producer, and returns the permit for its transactional id if it has one.
+fn authorize<'a>(
+    context: &mut RequestContext,
+    call: &ApiCall,
+    id: Option<&'a str>,
+) -> Result<Option<Permit<'a>>, ErrorCode> {
+    if let Some(id) = id {
+        return transaction_requests::authorize(context, call, Operation::Write, id).map(Some);
+    }
+    let (guard, operation) = (context.guard(call), Operation::IdempotentWrite);
+    if !guard.allows(operation, Resource::Cluster) && !guard.allows_on_some_topic(Operation::Write)
+    {
+        guard.check(&mut context.audit, operation, Resource::Cluster)?;
+    }
+    Ok(None)
 }
 
 fn build_response(

@@ -3,6 +3,8 @@
 //! The response waits for the group's next generation, up to the longest rebalance timeout of its
 //! members.
 //!
+//! Needs Read on the group.
+//!
 //! Version notes: 1: rebalance timeout. 4: a new member must rejoin with its assigned id. 5: static
 //! members. 7: protocol type, and no protocol on error. 9: the leader may skip the assignment.
 
@@ -12,8 +14,9 @@ use ottla_protocol::messages::JoinGroupRequest;
 use ottla_protocol::messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, RequestHeader};
 
-use super::group_requests::{code, coordinator_response, submit};
-use super::{Api, ApiOutcome, when_complete};
+use super::group_requests::{authorize, code, coordinator_response, submit};
+use super::{Access, Api, ApiOutcome, when_complete};
+use crate::auth::Operation;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -23,6 +26,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 9,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -57,13 +61,9 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         requires_member_id: version >= FIRST_WITH_MEMBER_ID_REQUIRED,
         can_skip_assignment: version >= FIRST_WITH_SKIP_ASSIGNMENT,
     };
+    let permit = authorize(context, &call, Operation::Read, &request.group_id);
     let pending = context.pending.open(call, None);
-    submit(
-        context,
-        pending,
-        &request.group_id,
-        Request::Join(Box::new(join)),
-    );
+    submit(context, pending, permit, Request::Join(Box::new(join)));
     Ok(when_complete(context, now, pending))
 }
 

@@ -1,5 +1,7 @@
 //! LeaveGroup: key 13, versions 0 to 5.
 //!
+//! Needs Read on the group.
+//!
 //! Version notes: 3: multiple members by member id or group instance id, each with its own error.
 //! 5: human-readable reasons.
 
@@ -11,8 +13,9 @@ use ottla_protocol::messages::LeaveGroupRequest;
 use ottla_protocol::messages::leave_group_response::{LeaveGroupResponse, MemberResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::group_requests::{code, coordinator_response, submit, write_deadline};
-use super::{Api, ApiOutcome, when_complete};
+use super::group_requests::{authorize, code, coordinator_response, submit, write_deadline};
+use super::{Access, Api, ApiOutcome, when_complete};
+use crate::auth::Operation;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -22,6 +25,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 5,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -32,6 +36,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let (body, version) = (call.body.clone(), call.version);
     let request = LeaveGroupRequest::decode(&mut Reader::of_request(&body), version)?;
     let until = write_deadline(context, now);
+    let permit = authorize(context, &call, Operation::Read, &request.group_id);
     let pending = context.pending.open(call, Some(until));
     let many = request.members.iter();
     let many = many.map(|it| {
@@ -44,7 +49,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     };
     let group = (*request.group_id).into();
     let leave = Request::Leave { group, members };
-    submit(context, pending, &request.group_id, leave);
+    submit(context, pending, permit, leave);
     Ok(when_complete(context, now, pending))
 }
 

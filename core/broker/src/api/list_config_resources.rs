@@ -14,7 +14,8 @@ use ottla_protocol::messages::list_config_resources_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, never};
+use super::{Access, Api, ApiOutcome, never};
+use crate::auth::Operation;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -23,6 +24,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 1,
+    access: Access::Cluster(Operation::DescribeConfigs),
     start,
     finish: never,
 };

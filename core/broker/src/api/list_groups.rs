@@ -2,6 +2,8 @@
 //!
 //! Queries every coordinator on this node, and returns all their groups or the first error.
 //!
+//! Lists the groups that the caller may describe, or all with Describe on the cluster.
+//!
 //! Version notes: 4: states and a state filter. 5: types and a type filter.
 
 use std::sync::Arc;
@@ -14,7 +16,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::PartitionId;
 
 use super::group_requests::{TOPIC, code, coordinator_response, submit_to_partition};
-use super::{Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -24,6 +27,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 5,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -57,10 +61,15 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     let PendingRequest { call, results, .. } = pending;
+    let guard = context.guard(&call);
+    let sees_all = guard.allows(Operation::Describe, Resource::Cluster);
     let mut response = ListGroupsResponse::default();
     for outcome in results {
         match coordinator_response(outcome, ErrorCode::UnknownServerError) {
-            Response::Listed(groups) => {
+            Response::Listed(mut groups) => {
+                groups.retain(|it| {
+                    sees_all || guard.allows(Operation::Describe, Resource::Group(&it.group))
+                });
                 let groups = groups.into_iter().map(|it| ListedGroup {
                     group_id: it.group.to_string().into(),
                     protocol_type: it.protocol_type.to_string().into(),

@@ -11,7 +11,8 @@ use ottla_protocol::messages::list_partition_reassignments_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader};
 
-use super::{Api, ApiOutcome, never};
+use super::{Access, Api, ApiOutcome, never};
+use crate::auth::Operation;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -20,6 +21,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 0,
+    access: Access::Cluster(Operation::Describe),
     start,
     finish: never,
 };

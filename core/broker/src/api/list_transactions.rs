@@ -2,6 +2,8 @@
 //!
 //! Queries every coordinator on this node.
 //!
+//! Lists the transactional ids that the caller may describe.
+//!
 //! Version notes: 1: a filter by duration. 2: a filter by a pattern for the transactional id.
 
 use std::sync::Arc;
@@ -19,7 +21,8 @@ use super::group_requests::code;
 use super::transaction_requests::{
     TOPIC, coordinator_response, refused, submit_to_partition, write_deadline,
 };
-use super::{Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -29,6 +32,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 2,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -81,11 +85,13 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         return Reply::Close;
     };
     let fits = pattern(&request).unwrap_or_default();
+    let guard = context.guard(&call);
+    let is_visible = |id: &str| guard.allows(Operation::Describe, Resource::TransactionalId(id));
     let mut response = ListTransactionsResponse::default();
     for outcome in results {
         match coordinator_response(outcome) {
             Response::Listed(all) => {
-                let all = all.into_iter();
+                let all = all.into_iter().filter(|(id, _)| is_visible(id));
                 let all = all.filter(|(id, _)| fits.as_ref().is_none_or(|it| it.is_match(id)));
                 let all = all.map(|(id, transaction)| TransactionState {
                     transactional_id: id.to_string().into(),

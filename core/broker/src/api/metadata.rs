@@ -4,6 +4,9 @@
 //! image. An unknown topic is created if allowed, and the response waits briefly for it, because
 //! some clients do not retry. A topic that is still missing gets UNKNOWN_TOPIC_OR_PARTITION.
 //!
+//! Needs Describe on each topic, and a listing omits the others. Auto-creation also needs Create on
+//! the topic or the cluster.
+//!
 //! Version notes: 0: an empty list means all topics; 1: null does. 4: the client can forbid
 //! auto-creation. 8: authorized operations. 10 and 11 carry topic ids but cannot look topics up by
 //! them (INVALID_REQUEST); 12 can, and the id takes precedence over the name. 13: a top-level
@@ -11,7 +14,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_machine::{Now, Time};
+use ottla_machine::{Now, Time, plant};
 use ottla_metadata::{Partition, Topic};
 use ottla_protocol::messages::MetadataRequest;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -20,19 +23,21 @@ use ottla_protocol::messages::metadata_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::{Api, ApiOutcome, auto_create};
+use super::{Access, Api, ApiOutcome, auto_create};
+use crate::auth::{self, Guard, Operation, Resource};
+use crate::cluster;
 use crate::connection::Reply;
 use crate::limits;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
 use crate::waiter::Waiter;
-use crate::{auth, cluster};
 
 pub(super) const API: Api = Api {
     key: ApiKey::Metadata,
     advertised: 0,
     first: 0,
     last: 13,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -43,7 +48,8 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let body = call.body.clone();
     let request = MetadataRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let requested = requested(&request, call.version);
-    if let Some(until) = awaited(context, now, requested) {
+    let guard = context.guard(&call);
+    if let Some(until) = awaited(context, &guard, now, requested) {
         context.departures.wait(call, until);
         return Ok(ApiOutcome::Parked);
     }
@@ -55,9 +61,14 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     {
         return Ok(ApiOutcome::Now(no_ids_yet(context, &call, topics)));
     }
-    let creates = request.allow_auto_topic_creation && context.config.auto_create_topics_enable;
-    if let Some(topics) = requested.filter(|_| creates) {
-        let missing = missing(context, topics);
+    if let Some(topics) = requested.filter(|_| creates(context, &request)) {
+        let mut missing = missing(context, topics);
+        let may_create = |name: &String| {
+            plant!(context.switch, "auto-creation-unchecked" => return true);
+            guard.allows(Operation::Describe, Resource::Topic(name))
+                && guard.allows_topic_or_cluster(Operation::Create, name)
+        };
+        missing.retain(may_create);
         auto_create::create(context, now, &missing, &call);
         let batches = context.creating.batches_of(&missing);
         if !batches.is_empty() {
@@ -73,6 +84,17 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     Ok(ApiOutcome::Now(respond(context, &call, &request)))
 }
 
+/// Whether missing topics are created.
+fn creates(context: &RequestContext, request: &MetadataRequest<'_>) -> bool {
+    request.allow_auto_topic_creation && context.config.auto_create_topics_enable
+}
+
+/// The topics that a listing shows to this caller.
+fn visible<'a>(context: &'a RequestContext, guard: &'a Guard) -> impl Iterator<Item = &'a Topic> {
+    let topics = context.image.topics().map(|topic| &**topic);
+    topics.filter(|topic| guard.allows(Operation::Describe, Resource::Topic(&topic.name)))
+}
+
 /// The requested topics, or `None` for all.
 fn requested<'r, 'a>(
     request: &'r MetadataRequest<'a>,
@@ -85,6 +107,7 @@ fn requested<'r, 'a>(
 /// The deadline for electing new leaders, if a leader of these topics appears to have failed.
 fn awaited(
     context: &RequestContext,
+    guard: &Guard,
     now: Now,
     requested: Option<&[MetadataRequestTopic<'_>]>,
 ) -> Option<Time> {
@@ -95,7 +118,8 @@ fn awaited(
     let of = |topic: &Topic| {
         let leaders = topic.partitions.iter().map(|partition| partition.leader);
         let awaited = leaders.filter_map(|leader| departures.until(now.mono, leader));
-        awaited.max()
+        let is_visible = |_: &Time| guard.allows(Operation::Describe, Resource::Topic(&topic.name));
+        awaited.max().filter(is_visible)
     };
     let image = &context.image;
     match requested {
@@ -131,26 +155,25 @@ fn missing(context: &RequestContext, requested: &[MetadataRequestTopic<'_>]) -> 
 }
 
 fn respond(context: &mut RequestContext, call: &ApiCall, request: &MetadataRequest<'_>) -> Reply {
-    let operations = if request.include_topic_authorized_operations {
-        auth::TOPIC_OPERATIONS
-    } else {
-        auth::NOT_REQUESTED
-    };
-    let topics = match requested(request, call.version) {
-        None => context
-            .image
-            .topics()
+    let guard = context.guard(call);
+    let mut topics = match requested(request, call.version) {
+        None => visible(context, &guard)
             .map(|topic| describe(context, call, topic))
             .collect(),
-        Some(topics) => look_up(context, call, topics),
+        Some(topics) => look_up(context, call, &guard, topics, creates(context, request)),
     };
+    for topic in &mut topics {
+        let is_denied = topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
+        let name = topic.name.as_deref().unwrap_or_default();
+        topic.topic_authorized_operations =
+            match request.include_topic_authorized_operations && !is_denied {
+                true => guard.operations(Resource::Topic(name)),
+                false => auth::NOT_REQUESTED,
+            };
+    }
     let mut response = response(context, call, topics);
-    response
-        .topics
-        .iter_mut()
-        .for_each(|topic| topic.topic_authorized_operations = operations);
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = auth::CLUSTER_OPERATIONS;
+        response.cluster_authorized_operations = guard.operations(Resource::Cluster);
     }
     context.encode(call, |w, version| response.encode(w, version))
 }
@@ -189,8 +212,9 @@ pub(crate) fn reject(
     code: ErrorCode,
 ) -> Result<Reply, DecodeError> {
     let request = MetadataRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
+    let guard = context.guard(call);
     let all = || {
-        let topics = context.image.topics();
+        let topics = visible(context, &guard);
         let topics = topics.map(|topic| (Some(topic.name.to_string()), topic.id));
         topics.collect::<Vec<_>>()
     };
@@ -249,7 +273,9 @@ fn error(code: ErrorCode) -> MetadataResponseTopic<'static> {
 fn look_up(
     context: &mut RequestContext,
     call: &ApiCall,
+    guard: &Guard,
     requested: &[MetadataRequestTopic<'_>],
+    creates: bool,
 ) -> Vec<MetadataResponseTopic<'static>> {
     let mut answered: BTreeSet<(Uuid, &str)> = BTreeSet::new();
     let mut topics = Vec::new();
@@ -259,18 +285,29 @@ fn look_up(
         if !answered.insert((wanted.topic_id, name.unwrap_or(""))) {
             continue;
         }
-        let code = match (
-            cluster::topic(&context.image, name.unwrap_or(""), wanted.topic_id),
-            name,
-        ) {
-            (Some(topic), _) => {
+        let (audit, image) = (&mut context.audit, &*context.image);
+        let found = match name {
+            Some(name) => guard.topic(audit, image, Operation::Describe, name),
+            None if by_id => {
+                guard.topic_with_id(audit, image, Operation::Describe, wanted.topic_id)
+            }
+            None => Err(ErrorCode::InvalidRequest),
+        };
+        let code = match (found, name) {
+            (Ok(topic), _) => {
                 topics.push(describe(context, call, topic));
                 continue;
             }
-            (None, None) if by_id => ErrorCode::UnknownTopicId,
-            (None, None) => ErrorCode::InvalidRequest,
-            (None, Some(name)) if !cluster::is_topic_name(name) => ErrorCode::InvalidTopicException,
-            (None, Some(_)) => ErrorCode::UnknownTopicOrPartition,
+            (Err(unknown @ ErrorCode::UnknownTopicOrPartition), Some(name)) => {
+                let created =
+                    creates.then(|| guard.topic_or_cluster(audit, Operation::Create, name));
+                match created {
+                    Some(Err(denied)) => denied,
+                    _ if cluster::is_topic_name(name) => unknown,
+                    _ => ErrorCode::InvalidTopicException,
+                }
+            }
+            (Err(code), _) => code,
         };
         context.counters.error(ApiKey::Metadata, code);
         let name = name.map(|name| name.to_owned().into());

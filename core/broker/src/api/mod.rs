@@ -2,8 +2,9 @@
 //! opens a pending request (or a fetch) and responds when that completes.
 //!
 //! To add an API, add its message specs to the protocol crate, write its file here, and list it in
-//! the modules and in [`TABLE`].
+//! the modules and in [`TABLE`]. `tests/authorization` fails until it covers the new API.
 
+pub(crate) mod access;
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
 pub(crate) mod alter_configs;
@@ -70,6 +71,8 @@ use ottla_machine::{LeaderEpoch, Now, Offset, Ticket};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode};
 use ottla_shard::{Isolation, PartitionId, Query, Refused, ShardCommand};
 
+use self::access::Access;
+use crate::auth::{Guard, Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -96,6 +99,8 @@ pub(crate) struct Api {
     first: i16,
     /// The last version that is advertised and served.
     last: i16,
+    /// The permission that a request needs.
+    access: Access,
     /// Starts a request.
     start: fn(&mut RequestContext, Now, ApiCall) -> Result<ApiOutcome, DecodeError>,
     /// Builds the response to a pending request that has completed or timed out.
@@ -224,7 +229,7 @@ pub(crate) fn overlaps(frame: &[u8]) -> Option<i16> {
     may.contains(&kind).then_some(kind)
 }
 
-/// Starts a request of a served API.
+/// Starts a request of a served API, if its access rule allows that.
 pub(crate) fn start(
     context: &mut RequestContext,
     now: Now,
@@ -232,12 +237,17 @@ pub(crate) fn start(
 ) -> Result<ApiOutcome, DecodeError> {
     let of_controller = context.config.is_controller_listener(call.listener);
     let is_client = !of_controller && call.reply_to.conn().is_some();
-    if is_client && context.controller_is_elsewhere && forwarded::is_controller_api(call.key) {
+    let forwards =
+        is_client && context.controller_is_elsewhere && forwarded::is_controller_api(call.key);
+    let api = find(call.key, of_controller).expect("only served APIs are started");
+    if let Err(error) = api.access.check(context, &call, forwards) {
+        return access::reject(context, &call, error).map(ApiOutcome::Now);
+    }
+    if forwards {
         forwarded::check_syntax(&call)?;
         context.forwarded.add(call);
         return Ok(ApiOutcome::Parked);
     }
-    let api = find(call.key, of_controller).expect("only served APIs are started");
     (api.start)(context, now, call)
 }
 
@@ -260,9 +270,24 @@ fn when_complete(context: &mut RequestContext, now: Now, ticket: Ticket) -> ApiO
     }
 }
 
+/// Removes the guard that `start` has stored as the last result. With it, `finish` reports the same
+/// denials even if the ACLs have changed.
+fn take_guard(results: &mut Vec<Option<PartResult>>) -> Guard {
+    match results.pop() {
+        Some(Some(PartResult::Guard(guard))) => guard,
+        _ => unreachable!("the last result of this API is its guard"),
+    }
+}
+
 /// The `finish` of APIs that never open a pending request.
 fn never(_: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     unreachable!("{} opens no pending request", pending.call.key)
+}
+
+/// Checks that a caller who has sent a replica id is a broker. Kafka reports a denial for each topic.
+fn authorize_replica(context: &mut RequestContext, call: &ApiCall) -> Result<(), ErrorCode> {
+    let checked = context.authorize(call, Operation::ClusterAction, Resource::Cluster);
+    checked.map_err(|_| ErrorCode::TopicAuthorizationFailed)
 }
 
 /// Queries the shard about a partition, unless the lookup or the validation has failed.

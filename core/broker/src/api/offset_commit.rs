@@ -3,13 +3,15 @@
 //! This module checks that the topics exist, and the group coordinator validates the rest. The
 //! response is sent once the commits are durable.
 //!
+//! Needs Read on the group and on each topic.
+//!
 //! Version notes: 2 to 4: per-request retention. 6: leader epochs. 7: static members. 9:
 //! GROUP_ID_NOT_FOUND. 10: topics by id.
 
 use std::sync::Arc;
 
 use ottla_coordinator::{CommitOffsets, NewCommit, OffsetResult, Request, Response};
-use ottla_machine::Now;
+use ottla_machine::{Now, Ticket, plant};
 use ottla_metadata::{Image, Topic};
 use ottla_protocol::messages::OffsetCommitRequest;
 use ottla_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
@@ -21,7 +23,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use super::group_requests::{
     code, coordinator_response, identity, refused, submit, write_deadline,
 };
-use super::{Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, access, take_guard, when_complete};
+use crate::auth::{Guard, Operation, Permit, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -31,6 +34,7 @@ pub(super) const API: Api = Api {
     advertised: 2,
     first: 2,
     last: 10,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -41,18 +45,19 @@ const FIRST_WITH_TOPIC_IDS: i16 = 10;
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = OffsetCommitRequest::decode(&mut Reader::of_request(&body), version)?;
+    let guard = context.guard(&call);
+    let permit = guard.group(&mut context.audit, Operation::Read, &request.group_id);
+    if let Err(error) = permit {
+        return access::reject(context, &call, error).map(ApiOutcome::Now);
+    }
     let until = write_deadline(context, now);
     let pending = context.pending.open(call, Some(until));
     let commits = known_commits(
-        &context.image,
+        context,
+        &guard,
         &request.topics,
         version >= FIRST_WITH_TOPIC_IDS,
     );
-    if commits.is_empty() {
-        // No partition exists, so the coordinator is not called. Each partition gets its own error.
-        context.pending.settle(pending, refused(ErrorCode::None));
-        return Ok(when_complete(context, now, pending));
-    }
     let commit = CommitOffsets {
         identity: identity(
             &request.group_id,
@@ -65,22 +70,44 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         commits,
         transaction: None,
     };
-    let commit = Request::Commit(Box::new(commit));
-    submit(context, pending, &request.group_id, commit);
-    let known = PartResult::Known(Arc::clone(&context.image));
-    context.pending.settle(pending, known);
+    submit_commit(context, pending, guard, permit, commit);
     Ok(when_complete(context, now, pending))
 }
 
-/// The commits for partitions that exist.
+/// Sends the commits to the coordinator, and stores what [`topic_results`] needs.
+pub(super) fn submit_commit(
+    context: &mut RequestContext,
+    pending: Ticket,
+    guard: Guard,
+    group: Result<Permit<'_>, ErrorCode>,
+    commit: CommitOffsets,
+) {
+    match commit.commits.is_empty() {
+        // The coordinator is not called. Each partition gets its own error.
+        true => context.pending.settle(pending, refused(ErrorCode::None)),
+        false => submit(context, pending, group, Request::Commit(Box::new(commit))),
+    }
+    let known = PartResult::Known(Arc::clone(&context.image));
+    context.pending.settle(pending, known);
+    context.pending.settle(pending, PartResult::Guard(guard));
+}
+
+/// The commits for partitions that exist and that the caller may read.
 pub(super) fn known_commits(
-    image: &Image,
+    context: &mut RequestContext,
+    guard: &Guard,
     topics: &[OffsetCommitRequestTopic<'_>],
     by_id: bool,
 ) -> Vec<NewCommit> {
+    let (audit, image) = (&mut context.audit, &*context.image);
     let mut commits = Vec::new();
     for topic in topics {
-        let Ok(known) = find(image, topic, by_id) else {
+        let found = match by_id {
+            true => guard.topic_with_id(audit, image, Operation::Read, topic.topic_id),
+            false => guard.topic(audit, image, Operation::Read, &topic.name),
+        };
+        plant!(context.switch, "committed-topic-unchecked" => let found = found.or_else(|error| image.topic_named(&topic.name).map(|it| &**it).ok_or(error)));
+        let Ok(known) = found else {
             continue;
         };
         for partition in &topic.partitions {
@@ -101,19 +128,26 @@ pub(super) fn known_commits(
     commits
 }
 
+/// Repeats the lookup of [`known_commits`] without auditing it again.
 fn find<'a>(
     image: &'a Image,
+    guard: &Guard,
     topic: &OffsetCommitRequestTopic<'_>,
     by_id: bool,
 ) -> Result<&'a Topic, ErrorCode> {
-    let (found, error) = match by_id {
-        true => (image.topic(topic.topic_id), ErrorCode::UnknownTopicId),
-        false => (
-            image.topic_named(&topic.name),
-            ErrorCode::UnknownTopicOrPartition,
+    let found = match by_id {
+        true => Some(
+            image
+                .topic(topic.topic_id)
+                .ok_or(ErrorCode::UnknownTopicId)?,
         ),
+        false => image.topic_named(&topic.name),
     };
-    found.map(|topic| &**topic).ok_or(error)
+    let name = found.map_or(&*topic.name, |it| &it.name);
+    if !guard.allows(Operation::Read, Resource::Topic(name)) {
+        return Err(ErrorCode::TopicAuthorizationFailed);
+    }
+    Ok(found.ok_or(ErrorCode::UnknownTopicOrPartition)?)
 }
 
 fn has(topic: &Topic, partition: i32) -> bool {
@@ -140,15 +174,16 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     }
 }
 
-/// Builds each partition's result. `results` holds the coordinator's response, then the image at
-/// the time of the request.
+/// Builds each partition's result. `results` holds the coordinator's response, then the image and
+/// the guard at the time of the request.
 pub(super) fn topic_results<'a>(
     context: &mut RequestContext,
     key: ApiKey,
     topics: Vec<OffsetCommitRequestTopic<'a>>,
     by_id: bool,
-    results: Vec<Option<PartResult>>,
+    mut results: Vec<Option<PartResult>>,
 ) -> Option<Vec<OffsetCommitResponseTopic<'a>>> {
+    let guard = take_guard(&mut results);
     let mut results = results.into_iter();
     let outcome = results.next().flatten();
     // A topic that was deleted meanwhile did reach the coordinator, so a group-level error applies
@@ -171,10 +206,8 @@ pub(super) fn topic_results<'a>(
     for topic in topics {
         // A partition that was unknown at the time of the request was not committed, even if it
         // exists now.
-        let unknown = match find(&image, &topic, by_id) {
-            Ok(_) => ErrorCode::UnknownTopicOrPartition,
-            Err(error) => error,
-        };
+        let found = find(&image, &guard, &topic, by_id);
+        let unknown = found.err().unwrap_or(ErrorCode::UnknownTopicOrPartition);
         let mut outcome = OffsetCommitResponseTopic {
             topic_id: topic.topic_id,
             ..OffsetCommitResponseTopic::default()
@@ -188,7 +221,7 @@ pub(super) fn topic_results<'a>(
                 };
                 same && entry.partition == index
             };
-            let known = find(&image, &topic, by_id).is_ok_and(|known| has(known, index));
+            let known = found.is_ok_and(|known| has(known, index));
             let error = match (each.next_if(is_it), all) {
                 (Some(entry), _) => entry.error,
                 (None, Some(all)) if known => all,

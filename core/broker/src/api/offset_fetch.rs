@@ -3,6 +3,8 @@
 //! Sends one coordinator query per group. Unknown groups, topics and partitions get offset -1 and
 //! no error.
 //!
+//! Needs Describe on each group and topic. A request for all topics omits the others.
+//!
 //! Version notes: 2: null means all topics; a group-level error. 5: leader epochs. 7: the client
 //! can require stable offsets. 8: multiple groups. 10: topics by id.
 
@@ -19,7 +21,8 @@ use ottla_protocol::messages::offset_fetch_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
 use super::group_requests::{code, coordinator_response, submit, write_deadline};
-use super::{Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, take_guard, when_complete};
+use crate::auth::{Guard, Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -29,6 +32,7 @@ pub(super) const API: Api = Api {
     advertised: 1,
     first: 1,
     last: 10,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -54,23 +58,32 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let (body, version) = (call.body.clone(), call.version);
     let request = OffsetFetchRequest::decode(&mut Reader::of_request(&body), version)?;
     let until = write_deadline(context, now);
+    let guard = context.guard(&call);
     let pending = context.pending.open(call, Some(until));
     let image = Arc::clone(&context.image);
     let require_stable = request.require_stable;
     for GroupRequest { group, topics } in requested(request, version) {
-        let topics = topics.map(|topics| {
+        let permit = guard.group(&mut context.audit, Operation::Describe, &group);
+        let topics = topics.filter(|_| permit.is_ok()).map(|topics| {
             let known = topics.into_iter();
             let known =
                 known.filter_map(|topic| Some((name_of(&image, &topic)?, topic.partitions)));
-            known.collect()
+            let visible = known.filter(|(name, _)| {
+                let topic = Resource::Topic(name);
+                guard
+                    .check(&mut context.audit, Operation::Describe, topic)
+                    .is_ok()
+            });
+            visible.collect()
         });
         let fetch = Request::FetchOffsets {
             group: Arc::clone(&group),
             topics,
             require_stable,
         };
-        submit(context, pending, &group, fetch);
+        submit(context, pending, permit, fetch);
     }
+    context.pending.settle(pending, PartResult::Guard(guard));
     Ok(when_complete(context, now, pending))
 }
 
@@ -116,7 +129,10 @@ struct TopicResult {
 }
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
-    let PendingRequest { call, results, .. } = pending;
+    let PendingRequest {
+        call, mut results, ..
+    } = pending;
+    let guard = take_guard(&mut results);
     let (body, version) = (call.body.clone(), call.version);
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = OffsetFetchRequest::decode(&mut Reader::of_request(&body), version) else {
@@ -127,7 +143,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     let requested = requested(request, version);
     for (requested, outcome) in requested.iter().zip(results) {
         let entry = match coordinator_response(outcome, ErrorCode::UnknownServerError) {
-            Response::Offsets(offsets) => Ok(build_response(&image, requested, offsets)),
+            Response::Offsets(offsets) => Ok(build_response(&image, &guard, requested, offsets)),
             Response::Refused(error) => Err(error),
             _ => return Reply::Close,
         };
@@ -142,13 +158,16 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     context.encode(&call, |w, version| response.encode(w, version))
 }
 
-/// Merges the fetched offsets with errors for unknown topic ids, in request order.
+/// Merges the fetched offsets with errors for unknown ids and denied topics, in request order.
 fn build_response(
     image: &Image,
+    guard: &Guard,
     requested: &GroupRequest,
     mut offsets: Vec<ottla_coordinator::FetchedTopic>,
 ) -> Vec<TopicResult> {
+    let is_visible = |name: &str| guard.allows(Operation::Describe, Resource::Topic(name));
     let Some(topics) = &requested.topics else {
+        offsets.retain(|(name, _)| is_visible(name));
         let all = offsets.into_iter().map(|(name, partitions)| TopicResult {
             id: image.topic_named(&name).map_or(Uuid::ZERO, |it| it.id),
             name,
@@ -158,14 +177,18 @@ fn build_response(
     };
     let entry = topics.iter().map(|topic| {
         // The topic may have been deleted since the request arrived.
-        let fetched = name_of(image, topic).and_then(|name| {
+        let name = name_of(image, topic);
+        let error = match name.as_deref().is_none_or(is_visible) {
+            true => ErrorCode::UnknownTopicId,
+            false => ErrorCode::TopicAuthorizationFailed,
+        };
+        let fetched = name.and_then(|name| {
             let at = offsets.iter().position(|(of, _)| *of == name)?;
             Some(offsets.remove(at))
         });
         let unknown = || {
             let none = topic.partitions.iter();
-            none.map(|it| (*it, Err(ErrorCode::UnknownTopicId)))
-                .collect()
+            none.map(|it| (*it, Err(error))).collect()
         };
         TopicResult {
             name: Arc::clone(&topic.name),

@@ -6,6 +6,8 @@
 //! response, and any error closes its connection. Consecutive requests on a connection run
 //! concurrently.
 //!
+//! Needs Write on each topic. A transactional batch also needs Write on the transactional id.
+//!
 //! Version notes: librdkafka requires version 0 in ApiVersions, so it is advertised as in Kafka,
 //! but versions 0 to 2 close the connection. 5: log start offset. 8: per-record errors. 10: the new
 //! leader. 11: TRANSACTION_ABORTABLE. 12: partitions join a transaction implicitly. 13: topics by
@@ -21,10 +23,12 @@ use ottla_protocol::messages::produce_response::{
     ProduceResponse, TopicProduceResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Records};
+use ottla_record::Header;
 use ottla_shard::{Append, Appended, PartitionId, Refused, ShardCommand, Transactional};
 
 use super::transaction_requests::transaction_version;
-use super::{Api, ApiOutcome, refused, when_complete};
+use super::{Access, Api, ApiOutcome, refused, when_complete};
+use crate::auth::{Guard, Operation, Resource};
 use crate::cluster::{self, BrokerAddress};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -35,6 +39,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 3,
     last: 13,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -47,7 +52,9 @@ const FIRST_WITH_ABORTABLE: i16 = 11;
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version, pins) = (call.body.clone(), call.version, call.pins);
     let request = ProduceRequest::decode(&mut Reader::of_request(&body), version)?;
-    let transaction = request.transactional_id.as_deref().map(|id| Transactional {
+    let guard = context.guard(&call);
+    let authorized = transactional_id(context, &guard, &request);
+    let transaction = authorized.ok().flatten().map(|id| Transactional {
         id: id.into(),
         verify_only: transaction_version(context, version, FIRST_THAT_JOINS) < 2,
     });
@@ -58,11 +65,11 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let counts = request.topic_data.iter().map(|it| it.partition_data.len());
     context.pending.reserve(pending, counts.sum());
     for topic in &request.topic_data {
-        let found = match version {
-            13.. => (context.image.topic(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId),
-            _ => (context.image.topic_named(&topic.name)).ok_or(ErrorCode::UnknownTopicOrPartition),
-        };
-        let found = found.map(|found| &**found);
+        let (audit, image) = (&mut context.audit, &*context.image);
+        let found = authorized.and_then(|_| match version {
+            13.. => guard.topic_with_id(audit, image, Operation::Write, topic.topic_id),
+            _ => guard.topic(audit, image, Operation::Write, &topic.name),
+        });
         for partition in &topic.partition_data {
             let validated = validate_request(found, partition.index, request.acks);
             match (validated, partition.records) {
@@ -92,6 +99,33 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         }
     }
     Ok(when_complete(context, now, pending))
+}
+
+/// The transactional id that the batches may use, or the error for the entire request. The batches
+/// decide whether one is needed, because a client can set their flag without naming an id.
+fn transactional_id<'a>(
+    context: &mut RequestContext,
+    guard: &Guard,
+    request: &'a ProduceRequest<'_>,
+) -> Result<Option<&'a str>, ErrorCode> {
+    let id = request.transactional_id.as_deref();
+    plant!(context.switch, "transactional-id-unchecked" => return Ok(id));
+    if !guard.is_restricted() {
+        return Ok(id);
+    }
+    let mut partitions = request.topic_data.iter().flat_map(|it| &it.partition_data);
+    let is_transactional = partitions.any(|partition| match partition.records {
+        Some(Records::Bytes(bytes)) => Header::parse(bytes).is_ok_and(|it| it.is_transactional()),
+        _ => false,
+    });
+    if !is_transactional {
+        // Without an id, the log rejects any transactional batch that was missed here.
+        return Ok(None);
+    }
+    let id = id.ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
+    let resource = Resource::TransactionalId(id);
+    guard.check(&mut context.audit, Operation::Write, resource)?;
+    Ok(Some(id))
 }
 
 /// Whether acks=all has to wait for another replica of any partition.

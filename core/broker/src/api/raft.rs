@@ -10,10 +10,12 @@
 //! Version notes: see `peers/raft`.
 
 use ottla_machine::Now;
-use ottla_protocol::{ApiKey, DecodeError, ErrorCode};
+use ottla_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
+use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_quorum::PeerResponse;
 
-use super::{Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::peers::raft;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -29,11 +31,16 @@ pub(super) const UPDATE_RAFT_VOTER: Api = api(ApiKey::UpdateRaftVoter, 0, 0);
 pub(super) const FETCH_SNAPSHOT: Api = api(ApiKey::FetchSnapshot, 0, 1);
 
 const fn api(key: ApiKey, first: i16, last: i16) -> Api {
+    let operation = match key {
+        ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => Operation::Alter,
+        _ => Operation::ClusterAction,
+    };
     Api {
         key,
         advertised: first,
         first,
         last,
+        access: Access::Cluster(operation),
         start,
         finish,
     }
@@ -65,12 +72,36 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     Ok(when_complete(context, now, pending))
 }
 
+/// Describes a request that changes the voters, for the audit log.
+fn voter_change(call: &ApiCall) -> Option<String> {
+    let reader = &mut Reader::of_request(&call.body);
+    let (verb, id) = match call.key {
+        ApiKey::AddRaftVoter => (
+            "added",
+            AddRaftVoterRequest::decode(reader, call.version)
+                .ok()?
+                .voter_id,
+        ),
+        ApiKey::RemoveRaftVoter => (
+            "removed",
+            RemoveRaftVoterRequest::decode(reader, call.version)
+                .ok()?
+                .voter_id,
+        ),
+        _ => return None,
+    };
+    Some(format!("{verb} voter {id}"))
+}
+
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     let PendingRequest { call, results, .. } = pending;
     let response = match results.into_iter().next().flatten() {
         Some(PartResult::Raft(response)) => *response,
         _ => PeerResponse::refusal(ErrorCode::RequestTimedOut),
     };
+    if let Some(change) = voter_change(&call).filter(|_| response.error == ErrorCode::None) {
+        context.audit_change(&call, Operation::Alter, Resource::Cluster, &change);
+    }
     context.encode(&call, |w, version| {
         raft::write_response(call.key, &response, w, version)
     })

@@ -7,7 +7,7 @@ use ottla_machine::Now;
 use ottla_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Api, ApiOutcome, never};
+use super::{Access, Api, ApiOutcome, never};
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -16,6 +16,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 1,
+    access: Access::Open,
     start,
     finish: never,
 };

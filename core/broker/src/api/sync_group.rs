@@ -7,6 +7,8 @@
 //! rejoin in any case. The Java consumer fails on COORDINATOR_LOAD_IN_PROGRESS, which Kafka returns
 //! here only since 4.0.
 //!
+//! Needs Read on the group.
+//!
 //! Version notes: 3: static members. 5: protocol type and name in request and response.
 
 use ottla_coordinator::{Request, Response, SyncGroup};
@@ -14,8 +16,9 @@ use ottla_machine::{Now, plant};
 use ottla_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::group_requests::{code, coordinator_response, identity, submit};
-use super::{Api, ApiOutcome, when_complete};
+use super::group_requests::{authorize, code, coordinator_response, identity, submit};
+use super::{Access, Api, ApiOutcome, when_complete};
+use crate::auth::Operation;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -25,6 +28,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 5,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -34,6 +38,7 @@ const FIRST_WITH_PROTOCOL: i16 = 5;
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = SyncGroupRequest::decode(&mut Reader::of_request(&body), version)?;
+    let permit = authorize(context, &call, Operation::Read, &request.group_id);
     let pending = context.pending.open(call, None);
     let entry = request.protocol_type.is_some() && request.protocol_name.is_some();
     if version >= FIRST_WITH_PROTOCOL && !entry {
@@ -58,12 +63,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
             .map(|it| ((*it.member_id).into(), it.assignment.to_vec().into()))
             .collect(),
     };
-    submit(
-        context,
-        pending,
-        &request.group_id,
-        Request::Sync(Box::new(sync)),
-    );
+    submit(context, pending, permit, Request::Sync(Box::new(sync)));
     Ok(when_complete(context, now, pending))
 }
 

@@ -10,7 +10,9 @@ use ottla_metadata::levels::TRANSACTION_VERSION;
 use ottla_protocol::ErrorCode;
 use ottla_shard::{PartitionId, ShardCommand};
 
+use crate::auth::{Operation, Permit};
 use crate::limits;
+use crate::pending_request::ApiCall;
 use crate::request_context::{PartResult, RequestContext};
 
 /// The topic that stores the transactions.
@@ -44,17 +46,35 @@ pub(super) fn coordinator_epoch(image: &Image, id: &str) -> Option<LeaderEpoch> 
     )
 }
 
-/// Sends a request to a transactional id's coordinator.
-pub(super) fn submit(context: &mut RequestContext, pending: Ticket, id: &str, request: Request) {
-    match partition_for(&context.image, id) {
-        Some(partition) => submit_to_partition(context, pending, partition, request),
-        None => context
-            .pending
-            .settle(pending, refused(ErrorCode::NotCoordinator)),
+/// Checks an operation on a transactional id, and then that the id is not empty.
+pub(super) fn authorize<'a>(
+    context: &mut RequestContext,
+    call: &ApiCall,
+    operation: Operation,
+    id: &'a str,
+) -> Result<Permit<'a>, ErrorCode> {
+    let permit = context
+        .guard(call)
+        .transaction(&mut context.audit, operation, id)?;
+    permit.non_empty().ok_or(ErrorCode::InvalidRequest)
+}
+
+/// Sends a request to a transactional id's coordinator, unless its authorization or validation has
+/// failed.
+pub(super) fn submit(
+    context: &mut RequestContext,
+    pending: Ticket,
+    id: Result<Permit<'_>, ErrorCode>,
+    request: Request,
+) {
+    let image = &context.image;
+    match id.and_then(|id| partition_for(image, id.id()).ok_or(ErrorCode::NotCoordinator)) {
+        Ok(partition) => submit_to_partition(context, pending, partition, request),
+        Err(error) => context.pending.settle(pending, refused(error)),
     }
 }
 
-/// Sends a request to the coordinator of a partition.
+/// Sends a request to the coordinator of a partition. The API must filter the response.
 pub(super) fn submit_to_partition(
     context: &mut RequestContext,
     pending: Ticket,

@@ -3,10 +3,12 @@
 //! Like OffsetCommit, but the offsets take effect only when the transaction commits. Until then,
 //! clients that require stable offsets are told to retry.
 //!
+//! Needs Write on the transactional id, and Read on the group and on each topic.
+//!
 //! Version notes: 3: member identity (KIP-447). 5: the group's partition joins the transaction
 //! implicitly (KIP-890). 6: topics by id.
 
-use ottla_coordinator::{CommitOffsets, Request, Response, Transactional};
+use ottla_coordinator::{CommitOffsets, Response, Transactional};
 use ottla_machine::{Now, ProducerId, plant};
 use ottla_protocol::messages::TxnOffsetCommitRequest;
 use ottla_protocol::messages::offset_commit_request::{
@@ -18,10 +20,11 @@ use ottla_protocol::messages::txn_offset_commit_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::group_requests::{identity, refused, submit, write_deadline};
-use super::offset_commit::{known_commits, topic_results};
+use super::group_requests::{identity, write_deadline};
+use super::offset_commit::{known_commits, submit_commit, topic_results};
 use super::transaction_requests::transaction_version;
-use super::{Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, access, when_complete};
+use crate::auth::Operation;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -31,6 +34,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 6,
+    access: Access::PerResource,
     start,
     finish,
 };
@@ -43,15 +47,17 @@ const FIRST_WITH_TOPIC_IDS: i16 = 6;
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = TxnOffsetCommitRequest::decode(&mut Reader::of_request(&body), version)?;
+    let (guard, audit) = (context.guard(&call), &mut context.audit);
+    let permit = guard
+        .transaction(audit, Operation::Write, &request.transactional_id)
+        .and_then(|_| guard.group(audit, Operation::Read, &request.group_id));
+    if let Err(error) = permit {
+        return access::reject(context, &call, error).map(ApiOutcome::Now);
+    }
     let until = write_deadline(context, now);
     let pending = context.pending.open(call, Some(until));
     let topics: Vec<_> = request.topics.into_iter().map(plain).collect();
-    let commits = known_commits(&context.image, &topics, version >= FIRST_WITH_TOPIC_IDS);
-    if commits.is_empty() {
-        // No partition exists, so the coordinator is not called. Each partition gets its own error.
-        context.pending.settle(pending, refused(ErrorCode::None));
-        return Ok(when_complete(context, now, pending));
-    }
+    let commits = known_commits(context, &guard, &topics, version >= FIRST_WITH_TOPIC_IDS);
     let transactional = Transactional {
         id: (*request.transactional_id).into(),
         verify_only: transaction_version(context, version, FIRST_THAT_JOINS) < 2,
@@ -69,10 +75,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         commits,
         transaction: Some((transactional, producer)),
     };
-    let commit = Request::Commit(Box::new(commit));
-    submit(context, pending, &request.group_id, commit);
-    let known = PartResult::Known(std::sync::Arc::clone(&context.image));
-    context.pending.settle(pending, known);
+    submit_commit(context, pending, guard, permit, commit);
     Ok(when_complete(context, now, pending))
 }
 

@@ -8,7 +8,8 @@ use ottla_machine::{Level, NodeId, Now};
 use ottla_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use ottla_protocol::{ApiKey, DecodeError, Reader};
 
-use super::{Api, ApiOutcome, late, when_complete};
+use super::{Access, Api, ApiOutcome, late, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -18,14 +19,17 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 0,
+    access: Access::Cluster(Operation::Alter),
     start,
     finish,
 };
 
+fn decode(call: &ApiCall) -> Result<UnregisterBrokerRequest, DecodeError> {
+    UnregisterBrokerRequest::decode(&mut Reader::of_request(&call.body), call.version)
+}
+
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
-    let body = call.body.clone();
-    let request = UnregisterBrokerRequest::decode(&mut Reader::of_request(&body), call.version)?;
-    let broker = NodeId(request.broker_id);
+    let broker = NodeId(decode(&call)?.broker_id);
     let client = context.client(&call);
     let text = format!("{client} requested to unregister broker {broker}");
     context.note(Level::Info, text);
@@ -48,6 +52,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         context.counters.error(call.key, code);
         response.error_code = code.code();
         response.error_message = Some(why.into());
+    } else if let Ok(request) = decode(&call) {
+        let change = format!("unregistered broker {}", request.broker_id);
+        context.audit_change(&call, Operation::Alter, Resource::Cluster, &change);
     }
     context.encode(&call, |w, version| response.encode(w, version))
 }

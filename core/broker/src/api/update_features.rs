@@ -17,7 +17,8 @@ use ottla_protocol::messages::update_features_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::api_versions::FEATURES;
-use super::{Api, ApiOutcome, late, when_complete};
+use super::{Access, Api, ApiOutcome, late, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
@@ -27,6 +28,7 @@ pub(super) const API: Api = Api {
     advertised: 0,
     first: 0,
     last: 2,
+    access: Access::Cluster(Operation::Alter),
     start,
     finish,
 };
@@ -133,6 +135,8 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         let levels = levels.collect::<Vec<_>>().join(", ");
         let text = format!("features updated by {}: {levels}", context.client(&call));
         context.note(Level::Info, text);
+        let change = format!("updated features: {levels}");
+        context.audit_change(&call, Operation::Alter, Resource::Cluster, &change);
     }
     build_response(context, &call, &request, result)
 }

@@ -8,6 +8,8 @@
 //! next transaction. So a request is dropped if its sender has given up on it, which shows in two
 //! ways: the sender has closed the connection, or has sent markers on a newer one.
 //!
+//! Needs ClusterAction, or Alter on the cluster.
+//!
 //! Version notes: 2: the `transaction.version` of the decision.
 
 use ottla_machine::{NodeId, Now, ProducerId, plant};
@@ -20,7 +22,8 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{EndTransaction, ShardCommand};
 
 use super::group_requests::code;
-use super::{Api, ApiOutcome, refused, when_complete};
+use super::{Access, Api, ApiOutcome, refused, when_complete};
+use crate::auth::{Operation, Resource};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::limits;
@@ -32,9 +35,20 @@ pub(super) const API: Api = Api {
     advertised: 1,
     first: 1,
     last: 2,
+    access: Access::Request(authorize),
     start,
     finish,
 };
+
+fn authorize(context: &mut RequestContext, call: &ApiCall) -> Result<(), ErrorCode> {
+    match context
+        .guard(call)
+        .allows(Operation::Alter, Resource::Cluster)
+    {
+        true => Ok(()),
+        false => context.authorize(call, Operation::ClusterAction, Resource::Cluster),
+    }
+}
 
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);

@@ -18,6 +18,8 @@ impl Session {
             id: 0,
             epoch: 0,
             by_id: fetch.call.version >= 13,
+            owner: fetch.call.caller.principal.clone(),
+            acl_generation: fetch.acl_generation,
             created: now,
             used: now,
             swept: now,
@@ -44,8 +46,8 @@ impl Session {
             self.interests[slot as usize].wanted = wanted.clone();
             self.queue(slot);
         }
-        if self.isolation != fetch.isolation {
-            self.isolation = fetch.isolation;
+        if (self.isolation, self.acl_generation) != (fetch.isolation, fetch.acl_generation) {
+            (self.isolation, self.acl_generation) = (fetch.isolation, fetch.acl_generation);
             self.queue_all();
         }
     }

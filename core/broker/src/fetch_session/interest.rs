@@ -80,7 +80,7 @@ pub(crate) enum ReadOutcome {
     },
     /// The shard returned an error.
     Refused(ErrorCode),
-    /// There is no such topic or partition here.
+    /// There is no such topic or partition here, or the caller may not read it.
     Unknown(ErrorCode),
 }
 

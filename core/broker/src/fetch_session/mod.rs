@@ -25,6 +25,7 @@
 //!   fit stay at the front, so none starves.
 //! - Changes only: an incremental response lists a partition only for data, an error, or a changed
 //!   high watermark or log start offset.
+//! - One principal: a session does not exist for any principal but the one that opened it.
 //! - Follower liveness: a follower's caught-up partitions are reread [`limits::SWEEPS`] times per
 //!   `replica.lag.time.max.ms`, so that the leader knows it still follows. Its other partitions are
 //!   read on every fetch.
@@ -40,6 +41,7 @@ use ottla_machine::{Rng, Switch, Ticket, Time, Timers, plant};
 use ottla_protocol::ErrorCode;
 use slab::Slab;
 
+use crate::caller::Principal;
 use crate::config::BrokerConfig;
 use crate::limits;
 use crate::pending_request::ApiCall;
@@ -66,6 +68,8 @@ pub(crate) struct Fetch {
     pub max_bytes: usize,
     /// The isolation level.
     pub isolation: Isolation,
+    /// The generation of the ACLs. After a change, the session rereads all its partitions.
+    pub acl_generation: u64,
     /// Partitions new to the session or changed.
     pub wanted: Vec<PartitionFetch>,
     /// The partitions to remove from the session.
@@ -80,6 +84,8 @@ struct Session {
     epoch: i32,
     /// Whether its topics are named by id.
     by_id: bool,
+    owner: Principal,
+    acl_generation: u64,
     created: Time,
     used: Time,
     /// When all partitions were last read, to confirm a follower's liveness.
@@ -165,7 +171,7 @@ impl Sessions {
     }
 
     fn full(&mut self, now: Time, fetch: &Fetch, evicted: &mut Vec<ApiCall>) -> u32 {
-        if let Some(index) = self.ids.get(&fetch.session_id).copied() {
+        if let Some(index) = self.named_by(fetch) {
             evicted.extend(self.remove(index));
         }
         let mut session = Session::new(now, fetch, self.switch);
@@ -177,9 +183,8 @@ impl Sessions {
     }
 
     fn incremental(&mut self, now: Time, fetch: &Fetch) -> Result<u32, ErrorCode> {
-        let index = *self
-            .ids
-            .get(&fetch.session_id)
+        let index = self
+            .named_by(fetch)
             .ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let by_id = fetch.call.version >= 13;
         let session = self
@@ -234,6 +239,17 @@ impl Sessions {
             }
         }
         Ok(index)
+    }
+
+    /// The cached session that a fetch names, if it belongs to the same principal.
+    fn named_by(&self, fetch: &Fetch) -> Option<u32> {
+        let index = *self.ids.get(&fetch.session_id)?;
+        (self.sessions.get(index as usize)?.owner == fetch.call.caller.principal).then_some(index)
+    }
+
+    /// The fetch that a session is processing.
+    pub fn fetch(&self, index: u32) -> Option<&Fetch> {
+        Some(&self.sessions.get(index as usize)?.round.as_ref()?.fetch)
     }
 
     fn session(&mut self, index: u32) -> Option<&mut Session> {

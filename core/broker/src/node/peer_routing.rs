@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_channel::Failure;
-use ottla_machine::{Effects, Event, Now, plant};
+use ottla_machine::{Effects, Event, Now};
 use ottla_protocol::ErrorCode;
 use ottla_quorum::{PeerResponse, Unreachable};
 use ottla_shard::ShardCommand;
@@ -12,7 +11,6 @@ use ottla_shard::ShardCommand;
 use crate::Broker;
 use crate::api::forwarded;
 use crate::cluster;
-use crate::connection::Reply;
 use crate::peers::{PeerCall, PeerResult};
 
 impl Broker {
@@ -43,13 +41,16 @@ impl Broker {
         }
         while let Some(call) = self.front_mut().context.forwarded.next(now) {
             match self.metadata_node_mut().remote_controller().cloned() {
-                Some(at) => match forwarded::prepare(&mut self.front_mut().context, call) {
+                Some(at) => match forwarded::prepare(&mut self.front_mut().context, now, call) {
                     Some(it) => self.peers_mut().send(now, &at, PeerCall::Forwarded(it)),
                     None => moved = true,
                 },
                 None if self.metadata_node_mut().leads() => {
                     self.front_mut().context.controller_is_elsewhere = false;
-                    self.front_mut().perform(now, call, fx);
+                    match call.reply_to.conn() {
+                        Some(_) => self.front_mut().perform(now, call, fx),
+                        None => self.front_mut().context.calls.own.push_back(call),
+                    }
                     moved = true;
                 }
                 None => self.front_mut().on_forwarded(now, call, None),
@@ -97,18 +98,12 @@ impl Broker {
                 self.metadata_node_mut()
                     .on_controller(now, ticket, response, fx);
             }
-            // The controller has changed since the client negotiated. Like Kafka, make it
-            // reconnect.
-            PeerResult::Forwarded(it, Err(Failure::Unsupported { .. })) => {
-                plant!(fx, "forwarded-in-unsupported-version" => return self.front_mut().on_forwarded(now, it.call, None));
-                self.learn_controller_versions();
-                self.front_mut()
-                    .context
-                    .reply(it.call.reply_to, Reply::Close);
-            }
             PeerResult::Forwarded(it, result) => {
-                let body = result.ok().and_then(|body| forwarded::complete(&it, body));
-                self.front_mut().on_forwarded(now, it.call, body);
+                self.learn_controller_versions();
+                let context = &mut self.front_mut().context;
+                if let Some(body) = forwarded::on_envelope(context, now, &it, result.ok()) {
+                    self.front_mut().on_forwarded(now, it.call, body);
+                }
             }
             PeerResult::Called(id, body) => self.front_mut().on_called(now, id, body),
             PeerResult::Cluster(from, answer) => self.on_cluster(now, &from, answer, fx),

@@ -32,6 +32,9 @@ impl Broker {
             let why = "no log directory is configured: set log.dirs";
             return self.end(StopReason::Refused(why.to_owned()), fx);
         };
+        if let Err(why) = crate::auth::Authorizer::validate(&start.settings) {
+            return self.end(StopReason::Refused(why), fx);
+        }
         let others = start.dirs.iter().copied().zip(start.dir_names.clone());
         let others = others.skip(1).collect();
         let config = Arc::new(BrokerConfig::new(

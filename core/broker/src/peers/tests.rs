@@ -18,7 +18,7 @@ const RELEASES: [(ApiKey, [i16; 3]); 19] = [
     (ApiKey::AddPartitionsToTxn, [5, 5, 5]),
     (ApiKey::WriteTxnMarkers, [1, 1, 1]),
     (ApiKey::DescribeConfigs, [4, 4, 4]),
-    (ApiKey::AlterPartitionReassignments, [0, 0, 1]),
+    (ApiKey::Envelope, [0, 0, 0]),
     (ApiKey::Vote, [1, 2, 2]),
     (ApiKey::BeginQuorumEpoch, [1, 1, 1]),
     (ApiKey::EndQuorumEpoch, [1, 1, 1]),
@@ -220,12 +220,12 @@ fn markers() -> PeerCall {
     )
 }
 
-fn reassignment(version: i16) -> PeerCall {
+fn reassignment() -> PeerCall {
     PeerCall::Forwarded(Forwarded::whole(pending_request::ApiCall {
         reply_to: ReplyTarget::Internal,
         caller: crate::caller::Caller::this_node(),
         key: ApiKey::AlterPartitionReassignments,
-        version,
+        version: 0,
         since: Time::ZERO,
         correlation_id: 1,
         listener: 0,
@@ -305,19 +305,9 @@ fn unsupported_version_is_logged_once_with_the_remedy() {
 }
 
 #[test]
-fn forwarded_request_in_a_version_that_the_controller_lacks_fails_immediately() {
-    let mut pair = Pair::new(0);
-    pair.ask(reassignment(1));
-    assert!(matches!(
-        pair.answered(),
-        Some(PeerResult::Forwarded(_, Err(Failure::Unsupported { .. })))
-    ));
-}
-
-#[test]
 fn slow_requests_share_no_connection_with_urgent_ones() {
     let mut pair = Pair::new(0);
-    let slow = [reassignment(0), add_voter(), markers(), metadata_fetch()];
+    let slow = [reassignment(), add_voter(), markers(), metadata_fetch()];
     let urgent = [vote(false), heartbeat(), alter_partition()];
     slow.into_iter()
         .chain(urgent)

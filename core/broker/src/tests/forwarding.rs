@@ -28,7 +28,7 @@ fn forward(harness: &mut Harness, conn: Conn, frame: &[u8]) -> Option<Forwarded>
     front.on_received(now, conn, Bytes::copy_from_slice(frame));
     front.work(now, &mut harness.fx);
     let call = front.context.forwarded.next(now)?;
-    forwarded::prepare(&mut front.context, call)
+    forwarded::prepare(&mut front.context, now, call)
 }
 
 /// Resource type and name, config name and value.

@@ -171,6 +171,9 @@ impl Harness {
             .expect("it fits");
         self.next_offset += 1;
         let image = Arc::new(self.fold.image().clone());
+        if image.acls().changed_since(self.front.context.image.acls()) || self.next_offset == 1 {
+            self.front.context.authorizer.on_acls(image.acls().clone());
+        }
         self.front.on_image(self.now, image);
     }
 

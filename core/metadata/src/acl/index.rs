@@ -105,6 +105,12 @@ pub struct Acls {
     by_resource: Map<ResourceType, Trie<Patterns>>,
 }
 
+impl std::fmt::Debug for Acls {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} ACLs", self.len())
+    }
+}
+
 impl Acls {
     /// The number of ACLs.
     pub fn len(&self) -> usize {

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use ottla_controller::{ApiError, ConfigAlteration, ConfigChange};
-use ottla_machine::NodeId;
+use ottla_metadata::Resource;
 use ottla_metadata::config::check_broker;
 use ottla_metadata::resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 use ottla_protocol::messages::{
@@ -18,10 +18,14 @@ use ottla_protocol::{ApiKey, ErrorCode, Reader, data};
 use crate::api::{alter_configs, config_changes, incremental_alter_configs};
 use crate::forwarding::{Forwarded, Rejected};
 use crate::pending_request::ApiCall;
+use crate::request_context::RequestContext;
 
 /// The resources that this broker rejects, and the number of the others. `None` if the request is
 /// of another API.
-pub(super) fn validate(call: &ApiCall, node: NodeId) -> Option<(Vec<Rejected>, usize)> {
+pub(super) fn validate(
+    context: &mut RequestContext,
+    call: &ApiCall,
+) -> Option<(Vec<Rejected>, usize)> {
     let (wanted, _) = match call.key {
         ApiKey::AlterConfigs => alter_configs::read(call).ok()?,
         ApiKey::IncrementalAlterConfigs => incremental_alter_configs::read(call).ok()?,
@@ -29,7 +33,13 @@ pub(super) fn validate(call: &ApiCall, node: NodeId) -> Option<(Vec<Rejected>, u
     };
     let resources: Vec<_> = wanted.iter().map(|it| it.resource.clone()).collect();
     let total = resources.len();
-    let results = config_changes::validate_request(wanted, Some(node));
+    // The controller authorizes all resources. Those that are validated here are authorized first.
+    let guard = context.guard(call);
+    let authorize = |resource: &Resource| match resource.kind {
+        BROKER => config_changes::authorize(&guard, &mut context.audit, resource),
+        _ => Ok(()),
+    };
+    let results = config_changes::validate_request(wanted, Some(context.config.node_id), authorize);
     let results = resources.into_iter().zip(results).enumerate();
     let rejected = results.filter_map(|(index, (resource, result))| {
         let refusal = result.and_then(|it| validate_values(&it)).err()?;

@@ -1,0 +1,194 @@
+//! The audit log: one line for each login, denial and administrative change, such as
+//!
+//! ```text
+//! audit: event=denied principal="User:bob" address=10.0.0.7 api=Produce operation=Write resource="Topic:orders" reason=no-matching-acl
+//! ```
+//!
+//! Lines are queued here, and the front writes them to the node's log. Strings are quoted and
+//! escaped, so a client cannot forge a line or a field. Callers must not pass secrets.
+//!
+//! - Separate budgets: each kind of event has its own number of lines per window, so a flood of
+//!   denials displaces no change. The end of a window reports how many lines were dropped.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use ottla_machine::{Emit, Inspect, Level, Time};
+use ottla_protocol::ApiKey;
+
+use super::resource::{Operation, Resource};
+use crate::caller::{Caller, Proof};
+use crate::limits;
+
+/// A kind of event. Its value is its index in [`EVENTS`].
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Denied,
+    Changed,
+    Login,
+    LoginFailed,
+}
+
+/// The name of each kind of event, and its lines per window.
+const EVENTS: [(&str, u64); 4] = [
+    ("denied", limits::AUDITED_FAILURES),
+    ("changed", limits::AUDITED_SUCCESSES),
+    ("login", limits::AUDITED_SUCCESSES),
+    ("login-failed", limits::AUDITED_FAILURES),
+];
+
+/// An operation that a request performs or attempts.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Action<'a> {
+    pub caller: &'a Caller,
+    pub key: ApiKey,
+    pub operation: Operation,
+    pub resource: Resource<'a>,
+}
+
+/// The queued lines and the counts behind the rate limit and the metrics.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Audit {
+    is_enabled: bool,
+    lines: Vec<String>,
+    /// The events of each kind in this window, including the dropped ones.
+    counts: [u64; EVENTS.len()],
+    window_end: Option<Time>,
+    dropped: u64,
+    denials: BTreeMap<ApiKey, u64>,
+}
+
+impl Audit {
+    /// Creates a log. Unless `is_enabled`, it omits the changes of anonymous callers.
+    pub fn new(is_enabled: bool) -> Audit {
+        Audit {
+            is_enabled,
+            ..Audit::default()
+        }
+    }
+
+    /// Includes the changes of anonymous callers, because some listener authenticates.
+    #[allow(dead_code, reason = "for authentication")]
+    pub fn enable(&mut self) {
+        self.is_enabled = true;
+    }
+
+    /// Logs a successful login, with further fields such as the mechanism.
+    #[allow(dead_code, reason = "for authentication")]
+    pub fn login(&mut self, caller: &Caller, fields: &[(&str, &str)]) {
+        self.add(Event::Login, caller, |line| write_fields(line, fields));
+    }
+
+    /// Logs a failed login. `caller` is the connection's identity so far; the claimed user and the
+    /// reason belong in `fields`.
+    #[allow(dead_code, reason = "for authentication")]
+    pub fn login_failed(&mut self, caller: &Caller, fields: &[(&str, &str)]) {
+        self.add(Event::LoginFailed, caller, |line| {
+            write_fields(line, fields)
+        });
+    }
+
+    /// Logs and counts a denial. `reason` returns the fields that explain it.
+    pub(super) fn denied(&mut self, action: Action<'_>, reason: impl FnOnce() -> String) {
+        *self.denials.entry(action.key).or_default() += 1;
+        self.add(Event::Denied, action.caller, |line| {
+            write_action(line, action, &reason());
+        });
+    }
+
+    /// Logs an administrative change.
+    pub(super) fn changed(&mut self, action: Action<'_>, reason: &str, change: &str) {
+        if self.is_enabled || matches!(action.caller.proof, Proof::Credential | Proof::Token) {
+            self.add(Event::Changed, action.caller, |line| {
+                write_action(line, action, reason);
+                write_fields(line, &[("change", change)]);
+            });
+        }
+    }
+
+    fn add(&mut self, event: Event, caller: &Caller, rest: impl FnOnce(&mut String)) {
+        let (name, budget) = EVENTS[event as usize];
+        let count = &mut self.counts[event as usize];
+        *count += 1;
+        if *count > budget {
+            self.dropped += 1;
+            return;
+        }
+        let principal = escaped(caller.principal.as_str());
+        let address = caller.address.map(|it| it.to_string());
+        let address = address.as_deref().unwrap_or("unknown");
+        let mut line = format!("audit: event={name} principal={principal} address={address}");
+        if caller.proof == Proof::Token {
+            line.push_str(" token=true");
+        }
+        rest(&mut line);
+        self.lines.push(line);
+    }
+
+    /// Writes the queued lines, and ends the window if it is due.
+    pub fn flush(&mut self, now: Time, fx: &mut impl Emit) {
+        if !self.lines.is_empty() {
+            let end = now.after_ms(limits::AUDIT_WINDOW_MS);
+            self.window_end.get_or_insert(end);
+            for line in self.lines.drain(..) {
+                fx.note(Level::Info, line);
+            }
+        }
+        if self.window_end.take_if(|end| *end <= now).is_none() {
+            return;
+        }
+        for (count, (name, budget)) in std::mem::take(&mut self.counts).into_iter().zip(EVENTS) {
+            if count > budget {
+                let lines = count - budget;
+                let text = format!("audit: event=dropped kind={name} lines={lines}");
+                fx.note(Level::Warn, text);
+            }
+        }
+    }
+
+    /// When `flush` is due next.
+    pub fn deadline(&self) -> Option<Time> {
+        match self.lines.is_empty() {
+            true => self.window_end,
+            false => Some(Time::ZERO),
+        }
+    }
+
+    /// Reports metrics.
+    pub fn inspect(&self, out: &mut dyn Inspect) {
+        for (key, count) in &self.denials {
+            let labels = [("api", key.name())];
+            out.counter("ottla_authorization_denials_total", &labels, *count);
+        }
+        if self.is_enabled || self.dropped > 0 {
+            out.counter("ottla_audit_lines_dropped_total", &[], self.dropped);
+        }
+    }
+}
+
+fn write_action(line: &mut String, action: Action<'_>, reason: &str) {
+    let (key, operation) = (action.key.name(), action.operation);
+    let (kind, name) = action.resource.parts();
+    let resource = escaped(&format!("{kind:?}:{name}"));
+    // Writing to a string cannot fail.
+    let _ = write!(
+        line,
+        " api={key} operation={operation:?} resource={resource} {reason}"
+    );
+}
+
+fn write_fields(line: &mut String, fields: &[(&str, &str)]) {
+    for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
+        let _ = write!(line, " {name}={}", escaped(value));
+    }
+}
+
+/// Like [`ottla_machine::quoted`], but long enough for any topic name and the usual distinguished
+/// names, which an audit line must identify exactly.
+pub(super) fn escaped(text: &str) -> String {
+    let mut chars = text.chars();
+    let shown = chars.by_ref().take(limits::AUDITED_CHARS);
+    let shown: String = shown.flat_map(char::escape_debug).collect();
+    let rest = if chars.next().is_some() { ".." } else { "" };
+    format!("\"{shown}{rest}\"")
+}
