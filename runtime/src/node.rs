@@ -499,6 +499,7 @@ fn start_command(
             &configuration.listeners.controller_name,
             &configuration.listeners.controller,
         ),
+        security: Arc::default(),
         dirs: storage.dirs(),
         dir_names: storage.names(),
         quorum: configuration.quorum.settings.clone(),

@@ -153,6 +153,13 @@ pub const HELP: &[(&str, &str)] = &[
         "Partitions in all fetch sessions"),
     ("ottla_fetch_session_evictions_total",
         "Fetch sessions evicted from the cache"),
+    // Authentication
+    ("ottla_authentications_total",
+        "Logins and expired sessions of a secured listener, by outcome"),
+    ("ottla_unauthenticated_connections",
+        "Open connections that have not authenticated yet"),
+    ("ottla_unauthenticated_bytes_held",
+        "Request memory charged to connections that have not authenticated yet"),
     // Memory and process
     ("ottla_request_bytes_held",
         "Memory held by requests in progress"),

@@ -53,6 +53,7 @@ pub fn start(script: &Script, node: NodeId, seed: [u8; 32]) -> StartBroker {
             .map(address)
             .collect(),
         controller: address(("CONTROLLER", CONTROLLER_PORT)),
+        security: Arc::default(),
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
         quorum: quorum(script, node),

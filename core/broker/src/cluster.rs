@@ -10,6 +10,7 @@ use ottla_shard::PartitionId;
 use crate::config::BrokerConfig;
 use crate::fetch_session::TopicKey;
 use crate::request_context::RequestContext;
+use crate::security_config::Destination;
 
 /// The topics that clients may not write to.
 const INTERNAL: [&str; 3] = [
@@ -206,8 +207,8 @@ pub(crate) fn node(context: &RequestContext, listener: u16, id: i32) -> Option<B
     })
 }
 
-/// A broker's address on `inter.broker.listener.name`. The default is this node's first listener
-/// or, if it has none, that broker's first.
+/// A broker's address on this node's inter-broker listener. Without security settings, the default
+/// is this node's first listener or, if it has none, that broker's first.
 pub(crate) fn inter_broker_endpoint(
     config: &BrokerConfig,
     image: &Image,
@@ -215,7 +216,8 @@ pub(crate) fn inter_broker_endpoint(
 ) -> Option<Endpoint> {
     let first = config.listeners.first().map(|listener| &*listener.name);
     let name = config.statics.configured("inter.broker.listener.name");
-    let name = name.or(first);
+    let route = config.security.route(Destination::Broker);
+    let name = route.map(|it| &*it.listener).or(name).or(first);
     let broker = image.broker(node)?;
     let mut endpoints = broker.endpoints.iter();
     let at = endpoints.find(|at| name.is_none_or(|name| at.name.eq_ignore_ascii_case(name)))?;

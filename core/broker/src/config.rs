@@ -6,6 +6,7 @@ use ottla_machine::NodeId;
 use ottla_metadata::config::StaticConfig;
 
 use crate::limits;
+use crate::security_config::SecurityConfig;
 
 /// A client listener. Its index in the list is the value of `Peer::listener`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +39,8 @@ pub struct BrokerConfig {
     /// `None` leaves the choice to the controller.
     pub default_replication_factor: Option<i16>,
     pub delete_topic_enable: bool,
+    /// How listeners and outgoing connections authenticate.
+    pub security: Arc<SecurityConfig>,
     /// All static settings, for DescribeConfigs.
     pub statics: Arc<StaticConfig>,
 }
@@ -54,7 +57,11 @@ impl BrokerConfig {
     }
 
     /// Builds the typed configuration. `node.id` must be set.
-    pub fn new(statics: Arc<StaticConfig>, listeners: Vec<ListenerAddress>) -> BrokerConfig {
+    pub fn new(
+        statics: Arc<StaticConfig>,
+        listeners: Vec<ListenerAddress>,
+        security: Arc<SecurityConfig>,
+    ) -> BrokerConfig {
         let size = |name: &str| usize::try_from(statics.integer(name)).ok();
         let int = |name: &str| i32::try_from(statics.integer(name)).unwrap_or(i32::MAX);
         BrokerConfig {
@@ -80,6 +87,7 @@ impl BrokerConfig {
                 .explicit("default.replication.factor")
                 .map(|it| it.parse().unwrap_or(i16::MAX)),
             delete_topic_enable: statics.is("delete.topic.enable"),
+            security,
             statics,
         }
     }

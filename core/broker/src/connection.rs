@@ -24,6 +24,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use ottla_machine::{NodeId, Parts, Switch, Time, Want, plant};
 
+use crate::admission::Admission;
 use crate::caller::Caller;
 use crate::counters::Client;
 use crate::limits;
@@ -80,6 +81,10 @@ pub(crate) struct Connection {
     pub broker: Option<NodeId>,
     /// The identity of the peer.
     pub caller: Arc<Caller>,
+    /// Which of its requests may run.
+    pub admission: Admission,
+    /// The software name and version that the peer has sent before its login.
+    pub software: Option<Box<str>>,
     /// The peer's address, for log messages.
     pub peer: Box<str>,
     /// The name under which its responses are counted, once the client has identified itself.
@@ -131,6 +136,8 @@ impl Connection {
             of_node: false,
             broker: None,
             caller: Caller::anonymous(&peer),
+            admission: Admission::Granted,
+            software: None,
             peer,
             client: None,
             client_id: Box::default(),
@@ -164,18 +171,23 @@ impl Connection {
         if self.ended || self.receiving.is_some() {
             return None;
         }
+        let read_ahead = match self.admission {
+            Admission::Unauthenticated if self.is_busy() => return None,
+            Admission::Unauthenticated => 0,
+            _ => limits::READ_AHEAD.of(self.switch),
+        };
         let (least, ahead) = match self.frame_length() {
             None if self.large => (4, 0),
-            None => (4, limits::READ_AHEAD.of(self.switch)),
+            None => (4, read_ahead),
             Some(length) if length <= 0 || length > most => return None,
             Some(length) if 4 + length as usize <= self.input.len() => {
                 let buffered = self.input.len();
                 if !self.watches_close || buffered >= limits::CLOSE_WATCH_BYTES {
                     return None;
                 }
-                (buffered + 1, buffered + limits::READ_AHEAD.of(self.switch))
+                (buffered + 1, buffered + read_ahead)
             }
-            Some(length) => (4 + length as usize, limits::READ_AHEAD.of(self.switch)),
+            Some(length) => (4 + length as usize, read_ahead),
         };
         let want = Want {
             carry: self.input.clone(),
@@ -220,7 +232,9 @@ impl Connection {
         if self.ended {
             return (released, 0);
         }
-        self.pinned = bytes.len();
+        if self.admission != Admission::Unauthenticated {
+            self.pinned = bytes.len();
+        }
         self.buffer = bytes.len();
         self.input = bytes;
         self.input.advance(self.carry_taken);
@@ -252,7 +266,7 @@ impl Connection {
         if self.input.len() < whole {
             return NextFrame::Nothing;
         }
-        let overlapping = overlaps(&self.input[4..whole]);
+        let overlapping = overlaps(&self.input[4..whole]).filter(|_| self.admission.is_admitted());
         let together = overlapping.is_some()
             && self.overlapping == overlapping
             && self.working < limits::OVERLAP.of(self.switch);

@@ -7,11 +7,14 @@
 //!   except that one connection at a time may finish a partial frame; otherwise partial frames
 //!   could deadlock. Only a connection with a partial frame may exceed the budget, because
 //!   finishing the frame frees memory for the others.
+//! - Login budget: connections that have not authenticated use a budget of their own; see
+//!   `admission`.
 //! - One send: a connection's output in one turn is one `Send`.
 //! - Draining: during shutdown no connection is read, and each closes after its last pending
 //!   response.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_machine::{
@@ -20,6 +23,8 @@ use ottla_machine::{
 };
 
 use crate::Broker;
+use crate::admission::{Admission, LoginBudget};
+use crate::caller::Caller;
 use crate::config::BrokerConfig;
 use crate::connection::{Connection, NextFrame, OutputState, Reply};
 use crate::counters::Client;
@@ -47,6 +52,7 @@ pub(crate) struct Connections {
     held: usize,
     most_held: usize,
     most_frame: i32,
+    logins: LoginBudget,
     most: usize,
     idle_ms: i64,
     bytes_in: u64,
@@ -73,6 +79,7 @@ impl Connections {
             held: 0,
             most_held: config.queued_max_request_bytes,
             most_frame: config.socket_request_max_bytes,
+            logins: LoginBudget::new(&config.security),
             most: config.max_connections,
             idle_ms: match config.connections_max_idle_ms {
                 negative if negative < 0 => i64::MAX,
@@ -112,6 +119,50 @@ impl Connections {
     pub fn identify(&mut self, conn: Conn, client_id: &str) {
         if let Some(connection) = self.all.get_mut(&conn) {
             connection.client_id = client_id.into();
+        }
+    }
+
+    /// Sets which of a connection's requests may run.
+    pub fn admit(&mut self, conn: Conn, admission: Admission) {
+        if let Some(connection) = self.all.get_mut(&conn) {
+            connection.admission = admission;
+        }
+        if admission.is_admitted() {
+            self.logins.release(conn);
+        }
+    }
+
+    /// Sets the sender of a connection's further requests.
+    pub fn set_caller(&mut self, conn: Conn, caller: Arc<Caller>) {
+        if let Some(connection) = self.all.get_mut(&conn) {
+            connection.caller = caller;
+        }
+    }
+
+    /// Takes the name that [`Connections::defer_name`] has held back.
+    pub fn take_deferred_name(&mut self, conn: Conn) -> Option<Box<str>> {
+        self.all.get_mut(&conn)?.software.take()
+    }
+
+    /// Holds back the name of a peer that has not authenticated, so that it creates no metrics.
+    /// Returns whether the peer is one.
+    pub fn defer_name(&mut self, conn: Conn, name: &str) -> bool {
+        let connection = self.all.get_mut(&conn);
+        let connection = connection.filter(|it| it.admission == Admission::Unauthenticated);
+        connection
+            .map(|it| it.software = Some(name.into()))
+            .is_some()
+    }
+
+    /// Closes a connection immediately.
+    pub fn abort(&mut self, conn: Conn, fx: &mut Effects<Broker>) {
+        if let Some(connection) = self.all.get_mut(&conn).filter(|it| !it.ended) {
+            connection.ended = true;
+            // `settle` must neither send on the connection nor close it again.
+            if connection.dirty {
+                self.dirty.retain(|it| *it != conn);
+            }
+            fx.close(conn, CloseMode::Now);
         }
     }
 
@@ -181,6 +232,7 @@ impl Connections {
         };
         self.idle.set(conn, None);
         self.awaited.remove(&conn);
+        self.logins.release(conn);
         if self.exceeding == Some(conn) {
             self.exceeding = None;
         }
@@ -216,6 +268,9 @@ impl Connections {
     /// The next request of a connection, with its response slot.
     pub fn take(&mut self, conn: Conn, overlaps: impl Fn(&[u8]) -> Option<i16>) -> NextFrame {
         match self.all.get_mut(&conn) {
+            Some(connection) if connection.admission == Admission::Unauthenticated => {
+                connection.take(self.logins.max_frame(connection.listener), overlaps)
+            }
             Some(connection) => connection.take(self.most_frame, overlaps),
             None => NextFrame::Nothing,
         }
@@ -305,6 +360,16 @@ impl Connections {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
         };
+        if connection.admission == Admission::Unauthenticated {
+            if let Some((want, charge)) =
+                connection.want(self.logins.max_frame(connection.listener))
+            {
+                connection.on_receive_issued(0, now.mono);
+                fx.receive(conn, want);
+                self.charge_login(now, conn, charge, fx);
+            }
+            return;
+        }
         if self.exceeding == Some(conn) && connection.receive_charge() == 0 {
             self.exceeding = None;
         }
@@ -330,6 +395,26 @@ impl Connections {
         self.held = others + charge;
         connection.on_receive_issued(charge, now.mono);
         fx.receive(conn, want);
+    }
+
+    fn charge_login(&mut self, now: Now, conn: Conn, bytes: usize, fx: &mut Effects<Broker>) {
+        self.logins.charge(conn, bytes);
+        while let Some(largest) = self.logins.evict() {
+            let peer = self.all.get(&largest).map_or("", |it| &it.peer);
+            let text = format!(
+                "closed the connection from {peer}: it holds the most memory of the connections \
+                 that have not logged in, and their budget is used up"
+            );
+            if let Some(text) = self.repeated.line(now.mono, "login budget", text) {
+                fx.note(Level::Warn, text);
+            }
+            self.abort(largest, fx);
+        }
+    }
+
+    /// The bytes that are charged to connections that have not authenticated.
+    pub fn login_bytes(&self) -> usize {
+        self.logins.held()
     }
 
     /// Ends the turn: sends output, resumes reading, and closes idle or stalled connections.

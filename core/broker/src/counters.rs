@@ -77,11 +77,16 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    /// A request was started.
-    pub fn request(&mut self, key: ApiKey, client: Option<&str>, bytes: usize) {
+    /// Counts a request without its client id, which an unauthenticated peer could choose freely.
+    pub fn unattributed_request(&mut self, key: ApiKey, bytes: usize) {
         let of = self.apis.entry(key).or_default();
         of.requests += 1;
         of.bytes += bytes as u64;
+    }
+
+    /// A request was started.
+    pub fn request(&mut self, key: ApiKey, client: Option<&str>, bytes: usize) {
+        self.unattributed_request(key, bytes);
         let client = client.unwrap_or("");
         if let Some(count) = self.clients.get_mut(client) {
             *count += 1;

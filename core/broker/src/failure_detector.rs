@@ -10,6 +10,8 @@
 //!   nothing.
 //! - Any listener: one listener that still responds saves the broker: clients may be writing
 //!   through it.
+//! - Secured listeners: of those, only the inter-broker listener is probed, because the node has
+//!   credentials for no other. A rejected login or TLS handshake proves nothing.
 //! - Heartbeats win: a heartbeat ends the suspicion, and no probe for a suspicion is sent right
 //!   after one.
 
@@ -17,6 +19,8 @@ use std::collections::BTreeMap;
 
 use ottla_machine::{Conn, Endpoint, NodeId, Switch, Time, plant};
 use ottla_metadata::{Broker, Image};
+
+use crate::security_config::{Destination, SecurityConfig, SecurityProtocol};
 
 /// The client id of controllers' probes. They must not use up faults that are meant for clients.
 pub(crate) const PROBE_CLIENT: &str = "ottla-controller-probe";
@@ -34,7 +38,7 @@ const HEARTBEAT_GRACE_MS: i64 = 200;
 const SUSPICION_MS: i64 = 2_000;
 
 /// Kafka's number for the PLAINTEXT security protocol.
-const PLAINTEXT: i16 = 0;
+const PLAINTEXT: i16 = SecurityProtocol::Plaintext as i16;
 
 /// A request to one address of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +46,8 @@ pub(crate) struct Probe {
     pub broker: NodeId,
     pub broker_epoch: i64,
     pub address: Endpoint,
+    /// Whether the address is that of the secured inter-broker listener.
+    pub is_secured: bool,
     /// The suspicion that the probe is to confirm, by the time at which it began.
     suspicion: Option<Time>,
 }
@@ -57,7 +63,7 @@ pub(crate) enum ProbeResult {
     Refused,
     /// The connection broke. A process that is ending can still accept connections.
     Dropped,
-    /// There was no response in time.
+    /// There was no response in time, or the login or TLS handshake was rejected.
     Silent,
 }
 
@@ -67,6 +73,8 @@ pub(crate) struct FailureDetector {
     brokers: BTreeMap<NodeId, Monitored>,
     /// The connection on which each broker sent its last heartbeat, while it is open.
     heartbeat_connections: BTreeMap<Conn, NodeId>,
+    /// The name and protocol of the secured listener to which this node can connect.
+    secured: Option<(String, i16)>,
     /// No probe is due before this.
     due: Option<Time>,
     switch: Switch,
@@ -83,6 +91,7 @@ struct Monitored {
 
 #[derive(Clone, Debug)]
 struct Address {
+    is_secured: bool,
     trusted_until: Time,
     probe_at: Time,
     failures: u32,
@@ -92,8 +101,11 @@ struct Address {
 
 impl FailureDetector {
     /// Creates a detector that monitors no broker yet.
-    pub fn new(switch: Switch) -> FailureDetector {
+    pub fn new(security: &SecurityConfig, switch: Switch) -> FailureDetector {
+        let route = security.route(Destination::Broker);
+        let route = route.filter(|it| it.protocol.is_secured() && it.problem.is_none());
         FailureDetector {
+            secured: route.map(|it| (it.listener.clone(), it.protocol.code())),
             switch,
             ..FailureDetector::default()
         }
@@ -108,7 +120,7 @@ impl FailureDetector {
         for broker in image.brokers().filter(|it| !it.fenced && it.id != own) {
             self.brokers.entry(broker.id).or_insert_with(|| {
                 self.due = Some(now);
-                Monitored::new(now, broker)
+                Monitored::new(now, broker, self.secured.as_ref())
             });
         }
     }
@@ -156,6 +168,7 @@ impl FailureDetector {
                     broker: *id,
                     broker_epoch: monitored.epoch,
                     address: endpoint.clone(),
+                    is_secured: address.is_secured,
                     suspicion: monitored.suspicion.filter(|_| address.needs_refusal),
                 });
             }
@@ -184,15 +197,21 @@ impl FailureDetector {
 }
 
 impl Monitored {
-    fn new(now: Time, broker: &Broker) -> Monitored {
+    fn new(now: Time, broker: &Broker, secured: Option<&(String, i16)>) -> Monitored {
         let listeners = broker.endpoints.iter();
-        let listeners = listeners.filter(|it| it.security_protocol == PLAINTEXT);
+        let listeners = listeners.filter(|it| match secured {
+            Some((name, protocol)) if *protocol == it.security_protocol => {
+                name.eq_ignore_ascii_case(&it.name)
+            }
+            _ => it.security_protocol == PLAINTEXT,
+        });
         let addresses = listeners.map(|it| {
             let endpoint = Endpoint {
                 host: (&*it.host).into(),
                 port: it.port,
             };
             let address = Address {
+                is_secured: it.security_protocol != PLAINTEXT,
                 trusted_until: Time::ZERO,
                 probe_at: now,
                 failures: 0,

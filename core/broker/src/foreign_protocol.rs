@@ -1,6 +1,8 @@
 //! Recognizes other protocols sent to a listener by mistake, from the four bytes that would be a
 //! Kafka frame's length.
 
+use crate::security_config::SecurityProtocol;
+
 /// A protocol that a client uses instead of Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ForeignProtocol {
@@ -33,16 +35,17 @@ impl ForeignProtocol {
     }
 
     /// The problem and its remedy, for the log.
-    pub fn why(self) -> &'static str {
+    pub fn why(self, expected: SecurityProtocol) -> String {
         match self {
             ForeignProtocol::Http => {
                 "it sent an HTTP request to a Kafka listener; point browsers and health checks at \
                  the --metrics address"
+                    .to_owned()
             }
-            ForeignProtocol::Tls => {
-                "it started a TLS handshake on a PLAINTEXT listener; set \
-                 security.protocol=PLAINTEXT in the client"
-            }
+            ForeignProtocol::Tls => format!(
+                "it started a TLS handshake on a {expected} listener; set \
+                 security.protocol={expected} in the client"
+            ),
         }
     }
 }

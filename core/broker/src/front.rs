@@ -12,15 +12,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_controller::Response;
 use ottla_machine::{
-    Conn, Effects, Emit, Inspect, Note, Now, Peer, Rng, Spend, Switch, Ticket, Time, sometimes,
+    Conn, Effects, Emit, Inspect, Note, Now, Peer, Rng, Spend, Switch, Ticket, Time, TlsFailure,
+    sometimes,
 };
 use ottla_metadata::Image;
-use ottla_protocol::{ApiKey, ErrorCode, Reader, RequestHeader};
+use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_quorum::PeerResponse;
 use ottla_shard::{ShardCommand, ShardReply};
 
 use crate::Broker;
 use crate::api::{self, ApiOutcome};
+use crate::authentication::Authenticator;
 use crate::config::BrokerConfig;
 use crate::connection::NextFrame;
 use crate::fetch_session::FetchStatus;
@@ -31,6 +33,7 @@ use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget, RequestId};
 use crate::reconfiguration;
 use crate::request_context::{PartResult, RequestContext};
 use crate::request_faults::{FaultOutcome, RequestFault, RequestFaults};
+use crate::request_header;
 use crate::waiter::Waiter;
 
 /// The client-facing side of the broker.
@@ -38,6 +41,8 @@ use crate::waiter::Waiter;
 pub(crate) struct Front {
     /// The state available to the APIs.
     pub context: RequestContext,
+    /// The logins and sessions of secured listeners.
+    pub authenticator: Authenticator,
     /// Whether client requests are served: from the end of startup until shutdown.
     serving: bool,
     /// Whether the controller listener is served: in a multi-node cluster, from the end of the boot
@@ -74,8 +79,14 @@ impl Front {
             commands: limits::COMMANDS_AT_ONCE.of(switch),
             batches: limits::BATCHES_AT_ONCE.of(switch),
         };
+        let authenticator = Authenticator::new(rng.child(1));
+        let mut context = RequestContext::new(config, cluster_id, image, rng, switch);
+        if context.config.security.is_secured() {
+            context.audit.enable();
+        }
         Front {
-            context: RequestContext::new(config, cluster_id, image, rng, switch),
+            context,
+            authenticator,
             serving: false,
             serves_nodes: false,
             faults: None,
@@ -87,12 +98,15 @@ impl Front {
     /// Starts serving other nodes, which the quorum needs before clients can be served.
     pub fn serve_nodes(&mut self, now: Now, fx: &mut Effects<Broker>) {
         self.serves_nodes = true;
+        let of_nodes = |listener| self.context.config.is_controller_listener(listener);
+        self.authenticator.on_serving(&self.context, now, of_nodes);
         self.context.connections.read_nodes(now, fx);
     }
 
     /// Starts serving clients, including those that connected during startup.
     pub fn serve(&mut self, now: Now, fx: &mut Effects<Broker>) {
         self.serving = true;
+        self.authenticator.on_serving(&self.context, now, |_| true);
         self.context.connections.read_all(now, fx);
     }
 
@@ -143,10 +157,24 @@ impl Front {
     pub fn on_opened(&mut self, now: Now, conn: Conn, peer: Peer, fx: &mut Effects<Broker>) {
         let listener = peer.listener;
         self.context.connections.on_opened(now, conn, peer, fx);
+        self.authenticator
+            .on_opened(&mut self.context, conn, listener);
         let of_node = self.context.config.is_controller_listener(listener);
         if self.serving || (self.serves_nodes && of_node) {
+            self.authenticator.start_timeout(&self.context, now, conn);
             self.context.connections.read(now, conn, fx);
         }
+    }
+
+    /// Handles a completed TLS handshake, with the user name of the peer's certificate.
+    pub fn on_secured(&mut self, conn: Conn, user: Option<&str>) {
+        self.authenticator.on_secured(&mut self.context, conn, user);
+    }
+
+    /// Handles a TLS failure, before the close that it causes.
+    pub fn on_tls_failed(&mut self, conn: Conn, failure: TlsFailure) {
+        self.authenticator
+            .on_tls_failed(&mut self.context, conn, &failure.to_string());
     }
 
     /// Handles received bytes.
@@ -166,6 +194,7 @@ impl Front {
             let now = self.context.counters.now;
             self.context.departures.miss(now, broker);
         }
+        self.authenticator.forget(conn);
         for waiting in self.context.connections.on_closed(conn) {
             match waiting {
                 Waiter::Session(index) => self.context.sessions.on_closed(index),
@@ -284,6 +313,7 @@ impl Front {
 
     /// Starts ready requests and advances fetches. Called until no message is left to deliver.
     pub fn work(&mut self, now: Now, fx: &mut Effects<Broker>) {
+        self.authenticator.resume(&mut self.context, now);
         while (self.serving || self.serves_nodes) && self.left.requests > 0 {
             let Some(conn) = self.context.connections.next_runnable() else {
                 break;
@@ -296,6 +326,10 @@ impl Front {
         self.retry_after_election(now, fx);
         self.serve_own(now);
         self.fetches(now);
+        self.write_log(now, fx);
+    }
+
+    fn write_log(&mut self, now: Now, fx: &mut Effects<Broker>) {
         for Note { level, text } in self.context.notes.drain(..) {
             fx.note(level, text);
         }
@@ -321,6 +355,12 @@ impl Front {
                 }
                 NextFrame::BadLength(length) => {
                     sometimes!(fx, "a frame announced an impossible length");
+                    if self
+                        .authenticator
+                        .on_bad_length(&mut self.context, now, conn, length)
+                    {
+                        return;
+                    }
                     let most = self.context.config.socket_request_max_bytes;
                     let why = format!(
                         "invalid request size of {length} bytes; the size must be from 1 to \
@@ -340,24 +380,30 @@ impl Front {
         let Some(protocol) = ForeignProtocol::of(length.to_be_bytes()) else {
             return false;
         };
-        let peer = self.context.connections.get(conn).map(|it| &*it.peer);
+        let Some(connection) = self.context.connections.get(conn) else {
+            return false;
+        };
+        let expected = self.context.config.security.protocol(connection.listener);
         let text = format!(
             "closed the connection from {}: {}",
-            peer.unwrap_or_default(),
-            protocol.why()
+            connection.peer,
+            protocol.why(expected)
         );
         self.context.warn_throttled(now, protocol.name(), text);
         true
     }
 
     fn start(&mut self, now: Now, conn: Conn, slot: u64, frame: Bytes, fx: &mut Effects<Broker>) {
-        let call = match self.read_header(conn, slot, &frame) {
-            Ok(call) => call,
-            Err(why) => {
-                let connections = &mut self.context.connections;
-                return connections.malformed(conn, Some(slot), &why, fx);
-            }
+        let context = &mut self.context;
+        let call = if self.authenticator.screens(conn) {
+            self.authenticator
+                .on_frame(context, now, (conn, slot), &frame, fx)
+        } else {
+            let call = request_header::read(context, conn, slot, &frame);
+            let malformed = |why: String| context.connections.malformed(conn, Some(slot), &why, fx);
+            call.map_err(malformed).ok()
         };
+        let Some(call) = call else { return };
         let outcome = match &mut self.faults {
             Some(faults) => faults.apply(now, &mut self.context, call),
             None => FaultOutcome::Proceed(call),
@@ -408,45 +454,6 @@ impl Front {
                 connections.malformed(conn, Some(slot), &why, fx);
             }
         }
-    }
-
-    fn read_header(&mut self, conn: Conn, slot: u64, frame: &Bytes) -> Result<ApiCall, String> {
-        let found = self.context.connections.get(conn);
-        let connection = found.expect("a frame comes from an open connection");
-        let (listener, pins) = (connection.listener, connection.buffer);
-        let caller = Arc::clone(&connection.caller);
-        let of_controller = self.context.config.is_controller_listener(listener);
-        let mut reader = Reader::new(frame);
-        let header = RequestHeader::read(&mut reader)
-            .map_err(|error| format!("its request header is malformed: {error}"))?;
-        let key = ApiKey::from_i16(header.request_api_key)
-            .filter(|key| api::serves(*key, header.request_api_version, of_controller));
-        let Some(key) = key else {
-            return Err(format!(
-                "API key {} version {} is not supported on this listener",
-                header.request_api_key, header.request_api_version
-            ));
-        };
-        if connection.client.is_none() {
-            let name = header.client_id.as_deref().unwrap_or("");
-            self.context.name(ReplyTarget::Slot(conn, slot), name);
-            self.context.connections.identify(conn, name);
-        }
-        self.context
-            .counters
-            .request(key, header.client_id.as_deref(), frame.len());
-        Ok(ApiCall {
-            reply_to: ReplyTarget::Slot(conn, slot),
-            caller,
-            key,
-            version: header.request_api_version,
-            since: self.context.counters.now,
-            correlation_id: header.correlation_id,
-            listener,
-            head: frame.slice(..reader.position()),
-            body: frame.slice(reader.position()..),
-            pins,
-        })
     }
 
     fn fetches(&mut self, now: Now) {
@@ -509,7 +516,9 @@ impl Front {
 
     /// Ends the turn by sending the completed responses.
     pub fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
+        self.authenticator.settle(&mut self.context, now, fx);
         self.context.connections.settle(now, fx);
+        self.write_log(now, fx);
     }
 
     /// The next deadline.
@@ -523,6 +532,7 @@ impl Front {
                 .connections
                 .deadline()
                 .filter(|_| self.serving || self.serves_nodes),
+            self.authenticator.deadline(),
             self.context.pending.deadline(),
             self.context.sessions.deadline(),
             self.context.calls.deadline(),
@@ -539,6 +549,7 @@ impl Front {
     /// Panics if an invariant is violated.
     pub fn check(&self) {
         self.context.connections.check();
+        self.authenticator.check(&self.context);
         self.context.pending.check();
         self.context.sessions.check();
     }
@@ -547,6 +558,7 @@ impl Front {
     pub fn inspect(&self, out: &mut dyn Inspect) {
         self.context.counters.inspect(out);
         self.context.connections.inspect(out);
+        self.authenticator.inspect(&self.context, out);
         self.context.audit.inspect(out);
         let (sessions, partitions, evicted) = self.context.sessions.counts();
         out.gauge("ottla_fetch_sessions", &[], sessions as i64);

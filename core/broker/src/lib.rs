@@ -10,8 +10,10 @@
 //!   undelivered, in either direction.
 #![forbid(unsafe_code)]
 
+mod admission;
 mod api;
 mod auth;
+mod authentication;
 mod auto_creation;
 mod boot;
 mod caller;
@@ -43,6 +45,8 @@ mod quorum_view;
 mod reconfiguration;
 mod request_context;
 mod request_faults;
+mod request_header;
+mod security_config;
 #[cfg(test)]
 mod tests;
 mod waiter;
@@ -55,3 +59,4 @@ pub use ottla_log::{LogPhase, ProducerView};
 pub use ottla_shard::{LOGS, PartitionId, ReplicaView};
 pub use quorum_view::{QuorumNode, QuorumReplica, QuorumView};
 pub use request_faults::{FAULT_EXEMPT_CLIENT_ID, FaultAction, RequestFault};
+pub use security_config::{Destination, Route, SecurityConfig, SecurityProtocol, SecuritySources};

@@ -25,6 +25,22 @@ pub const REQUESTS_AT_ONCE: Limit = Limit::new("requests at once", 256, 1);
 /// then.
 pub const HELD_BYTES: usize = 512 << 20;
 
+/// Request bytes held by all connections that have not authenticated. A login takes under 1 KiB, or
+/// a few KiB with an OAuth token.
+pub const UNAUTHENTICATED_BYTES: usize = 16 << 20;
+
+/// ApiVersions requests before a login. A client needs a second one if its first is too new.
+pub const API_VERSIONS_BEFORE_LOGIN: u8 = 4;
+
+/// The minimum time between two re-authentications of a connection, as in Kafka.
+pub const REAUTHENTICATION_INTERVAL_MS: i64 = 1_000;
+
+/// SCRAM keys of delegation tokens that are derived per turn. Each takes about 2 ms.
+pub const DERIVATIONS_PER_TURN: usize = 1;
+
+/// Cached SCRAM keys of delegation tokens, about 4 MiB.
+pub const TOKEN_KEYS: usize = 10_000;
+
 /// A connection is closed if its frame is incomplete after this long and blocks reads of others.
 pub const FRAME_STALL_MS: i64 = 30_000;
 

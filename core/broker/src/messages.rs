@@ -5,9 +5,11 @@ use std::sync::Arc;
 use ottla_machine::{Dir, Time};
 use ottla_metadata::config::StaticConfig;
 pub use ottla_quorum::QuorumSettings;
+use ottla_sasl::{BearerToken, Jwks};
 
 use crate::config::ListenerAddress;
 use crate::request_faults::RequestFault;
+use crate::security_config::{Destination, SecurityConfig};
 
 /// A command to a broker.
 #[derive(Clone, Debug)]
@@ -34,6 +36,22 @@ pub enum BrokerCommand {
         /// The client id in its requests.
         client_id: String,
     },
+    /// Replaces the keys with which a listener verifies OAUTHBEARER tokens. See
+    /// [`SecurityConfig::jwks_listeners`].
+    Jwks {
+        /// The listener's index.
+        listener: u16,
+        /// The provider's keys.
+        keys: Jwks,
+    },
+    /// Replaces the token with which this node logs in to other nodes. See
+    /// [`SecurityConfig::route`].
+    OAuthToken {
+        /// The connections that use the token.
+        to: Destination,
+        /// The token.
+        token: BearerToken,
+    },
 }
 
 /// A broker's startup parameters.
@@ -47,6 +65,9 @@ pub struct StartBroker {
     pub controller: ListenerAddress,
     /// The quorum's other nodes and timeouts.
     pub quorum: QuorumSettings,
+    /// How listeners and outgoing connections authenticate. It must be the default, which is
+    /// PLAINTEXT, or be built from the fields above.
+    pub security: Arc<SecurityConfig>,
     /// The driver's handles of the log directories. The first one holds the metadata log.
     pub dirs: Vec<Dir>,
     /// Their display names.

@@ -43,6 +43,7 @@ use ottla_replicated::Runtime;
 use crate::boot::Booted;
 use crate::config::ListenerAddress;
 use crate::peers::PeerCall;
+use crate::security_config::SecurityConfig;
 use acls::AclFeed;
 use alter_partition::{Altered, IsrProposals};
 use history::SnapshotCheck;
@@ -94,6 +95,7 @@ pub(crate) struct MetadataNodeSettings {
     pub(crate) root: ottla_machine::Dir,
     pub(crate) statics: Arc<StaticConfig>,
     pub(crate) listeners: Vec<ListenerAddress>,
+    pub(crate) security: Arc<SecurityConfig>,
     pub(crate) controller_endpoint: VoterEndpoint,
     pub(crate) quorum: QuorumSettings,
 }

@@ -34,8 +34,8 @@ use ottla_channel::ConnectionIds;
 use ottla_controller::{Response, refusal};
 use ottla_log::{LogJob, Rewrite};
 use ottla_machine::{
-    Dir, Effect, Effects, Emit, Event, Fault, Inspect, Level, Machine, Names, Now, Op, Output,
-    Time, plant, sometimes,
+    CloseReason, Dir, Effect, Effects, Emit, Event, Fault, Inspect, Level, Machine, Names, Now, Op,
+    Output, Time, plant, sometimes,
 };
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
@@ -148,6 +148,10 @@ impl Broker {
             BrokerCommand::Fail(fault) => self.front_mut().fail(*fault),
             BrokerCommand::Heal => self.front_mut().heal(),
             BrokerCommand::Disconnect { client_id } => self.front_mut().disconnect(&client_id, fx),
+            BrokerCommand::Jwks { listener, keys } => {
+                self.front_mut().authenticator.set_jwks(listener, keys);
+            }
+            BrokerCommand::OAuthToken { to, token } => self.on_oauth_token(to, token),
         }
     }
 
@@ -265,9 +269,12 @@ impl Broker {
         match event {
             Event::Opened(conn, peer) => front.on_opened(now, conn, peer, fx),
             Event::Received(conn, bytes) => front.on_received(now, conn, bytes),
-            Event::Secured(..) => {}
+            Event::Secured(conn, user) => front.on_secured(conn, user.as_deref()),
             Event::Sent(conn, to) => front.on_sent(now, conn, to),
-            Event::Closed(conn, _) => {
+            Event::Closed(conn, why) => {
+                if let CloseReason::Tls(failure) = why {
+                    front.on_tls_failed(conn, failure);
+                }
                 front.on_closed(conn);
                 self.detector.on_closed(now.mono, conn);
             }
@@ -543,6 +550,7 @@ mod failover;
 mod monitoring;
 mod peer_routing;
 mod replication;
+mod security;
 mod shutdown;
 mod startup;
 mod status_log;

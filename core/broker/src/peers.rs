@@ -5,6 +5,7 @@
 //! connections. The outputs are socket effects and the result of each call.
 //!
 //! - Isolation: a slow request never delays a vote, a heartbeat or an ISR change; see [`lane`].
+//! - Security: every connection uses the transport and login of the listener that it targets.
 //! - Negotiation: every request uses the newest version that both nodes support.
 
 pub(crate) mod controller;
@@ -17,6 +18,7 @@ pub(crate) mod raft;
 mod raft_request;
 mod replica_session;
 pub(crate) mod replicas;
+mod security;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transactions;
@@ -38,6 +40,7 @@ use ottla_machine::{
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, EncodeError, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse, Unreachable};
+use ottla_sasl::BearerToken;
 use ottla_shard::{FetchRound, Fetched, Follower, PartitionId};
 
 use self::end_offsets::EndOffsetsRequest;
@@ -45,6 +48,7 @@ use self::lane::Lane;
 use self::log_bounds::LogBounds;
 use self::replica_session::{ReplicaFetch, ReplicaSession};
 use self::replicas::FetchSettings;
+use self::security::PeerSecurity;
 use self::transactions::TransactionRequest;
 use crate::Broker;
 use crate::boot::cluster_discovery::ClusterReport;
@@ -53,6 +57,7 @@ use crate::failure_detector::{PROBE_CLIENT, Probe, ProbeResult};
 use crate::forwarding::Forwarded;
 use crate::limits;
 use crate::pending_request::RequestId;
+use crate::security_config::{Destination, SecurityConfig};
 
 /// A request to another node.
 #[derive(Clone, Debug)]
@@ -204,6 +209,7 @@ pub(crate) struct Peers {
     cluster_id: Arc<str>,
     client_id: Arc<str>,
     fetches: FetchSettings,
+    security: PeerSecurity,
     /// The fetch session with each leader.
     sessions: BTreeMap<NodeId, ReplicaSession>,
     /// The broker epoch and address of each leader at its last fetch.
@@ -237,6 +243,7 @@ impl Peers {
             cluster_id,
             client_id,
             fetches,
+            security: PeerSecurity::default(),
             sessions: BTreeMap::new(),
             leaders: BTreeMap::new(),
             restarted: Vec::new(),
@@ -250,6 +257,24 @@ impl Peers {
             has_input: false,
             switch,
         }
+    }
+
+    /// Sets the transports and logins. Call this before the first request.
+    pub fn secure(&mut self, config: &SecurityConfig) {
+        self.security = PeerSecurity::new(config);
+    }
+
+    /// Replaces the OAuth token for the next logins and re-authentications.
+    pub fn set_token(&mut self, to: Destination, token: BearerToken) {
+        let Some(credentials) = self.security.set_token(to, token) else {
+            return;
+        };
+        for ((_, lane), channel) in &mut self.channels {
+            if lane.destination() == Some(to) {
+                channel.set_credentials(credentials.clone());
+            }
+        }
+        self.has_input = true;
     }
 
     /// Sets the cluster id for all further requests.
@@ -267,16 +292,19 @@ impl Peers {
         plant!(self.switch, "late-marker-applied" => let timeout_ms = if lane == Lane::Markers { 5_000 } else { timeout_ms });
         plant!(self.switch, "markers-need-version-2" => let versions = if lane == Lane::Markers { 2..=2 } else { versions });
         plant!(self.switch, "auto-join-needs-version-1" => let versions = if what.key() == ApiKey::AddRaftVoter { 1..=1 } else { versions });
-        let settings = || ChannelSettings {
-            to: to.clone(),
-            client_id: match lane {
-                Lane::Probes => PROBE_CLIENT.into(),
-                _ => Arc::clone(&self.client_id),
-            },
-            software_version: env!("CARGO_PKG_VERSION").into(),
-            pipelined,
-            transport: ottla_machine::Transport::Plaintext,
-            login: None,
+        let settings = || {
+            let (transport, login) = self.security.of(lane);
+            ChannelSettings {
+                to: to.clone(),
+                client_id: match lane {
+                    Lane::Probes | Lane::SecuredProbes => PROBE_CLIENT.into(),
+                    _ => Arc::clone(&self.client_id),
+                },
+                software_version: env!("CARGO_PKG_VERSION").into(),
+                pipelined,
+                transport,
+                login,
+            }
         };
         let channel = self.channels.entry((to.clone(), lane)).or_insert_with(|| {
             self.created += 1;
@@ -359,8 +387,11 @@ impl Peers {
     }
 
     /// Takes the result of the next completed call.
-    pub fn next_result(&mut self, fx: &mut impl Emit) -> Option<PeerResult> {
+    pub fn next_result(&mut self, now: Now, fx: &mut impl Emit) -> Option<PeerResult> {
         let Completed { call, result, .. } = self.ended.pop()?;
+        if let Err(failure) = result {
+            self.log_security_failure(now, &call, failure, fx);
+        }
         if let Err(Failure::Unsupported { offered }) = result {
             if let PeerCall::Raft(number, request) = &call.what
                 && let Some(response) = raft::without_pre_vote(request, offered)
@@ -421,6 +452,21 @@ impl Peers {
                 PeerResult::Probed(probe, probes::read_result(result))
             }
         })
+    }
+
+    fn log_security_failure(
+        &mut self,
+        now: Now,
+        call: &PeerEnvelope,
+        failure: Failure,
+        fx: &mut impl Emit,
+    ) {
+        let lane = Lane::of(&call.what);
+        let channel = self.channels.get(&(call.to.clone(), lane));
+        let error = channel.and_then(Channel::login_error);
+        if let Some(text) = (self.security).warning(now.mono, (&call.to, lane), failure, error) {
+            fx.note(Level::Warn, text);
+        }
     }
 
     /// Logs, once for each peer and API, that the two nodes have no version in common.

@@ -199,7 +199,9 @@ impl RequestContext {
 
     /// Sets the name under which the responses on a request's connection are counted.
     pub fn name(&mut self, reply_to: ReplyTarget, name: &str) {
-        if let Some(conn) = reply_to.conn() {
+        if let Some(conn) = reply_to.conn()
+            && !self.connections.defer_name(conn, name)
+        {
             let client = self.counters.client(name);
             self.connections.name(conn, client);
         }

@@ -113,6 +113,7 @@ fn start(settings: &[(&str, &str)], port: u16, life: u8) -> StartBroker {
         settings: Arc::new(config),
         listeners: vec![at("PLAINTEXT", port)],
         controller: at("CONTROLLER", 9093),
+        security: Arc::default(),
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
         quorum: ottla_broker::QuorumSettings::default(),

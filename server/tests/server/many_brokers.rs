@@ -177,6 +177,7 @@ fn start(number: u8, port: u16, root: Dir) -> StartBroker {
         settings: Arc::new(settings),
         listeners: vec![at("PLAINTEXT", port)],
         controller: at("CONTROLLER", 9093),
+        security: Arc::default(),
         dirs: vec![root],
         dir_names: vec!["data".to_owned()],
         quorum: ottla_broker::QuorumSettings::default(),

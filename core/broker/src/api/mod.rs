@@ -167,6 +167,8 @@ static TABLE: &[Api] = &[
 /// The APIs of the controller listener: the quorum's, those of other nodes, and admin requests.
 static OF_CONTROLLER: &[Api] = &[
     raft::FETCH,
+    sasl_handshake::API,
+    sasl_authenticate::API,
     api_versions::API,
     create_topics::API,
     delete_topics::API,

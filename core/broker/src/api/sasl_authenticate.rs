@@ -1,7 +1,7 @@
 //! SaslAuthenticate: key 36, versions 0 to 2.
 //!
-//! No listener authenticates yet, so this returns ILLEGAL_SASL_STATE, like SaslHandshake. The
-//! client's data is neither inspected nor stored.
+//! `authentication` handles the requests of a login. Any other one gets ILLEGAL_SASL_STATE here,
+//! and the client's data is neither inspected nor stored.
 //!
 //! Version notes: 1: session lifetime.
 
@@ -27,7 +27,10 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     SaslAuthenticateRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
     let code = ErrorCode::IllegalSaslState;
     context.counters.error(ApiKey::SaslAuthenticate, code);
-    let why = "This listener does not authenticate its clients.";
+    let why = match context.config.security.protocol(call.listener).uses_sasl() {
+        true => "SaslAuthenticate request received after successful authentication",
+        false => "This listener does not authenticate its clients.",
+    };
     let response = SaslAuthenticateResponse {
         error_code: code.code(),
         error_message: Some(why.into()),

@@ -1,7 +1,8 @@
 //! SaslHandshake: key 17, versions 0 and 1.
 //!
-//! No listener authenticates yet, so this returns ILLEGAL_SASL_STATE, as Kafka's PLAINTEXT
-//! listeners do. The client may continue unauthenticated.
+//! `authentication` handles the requests of a login. Any other one gets ILLEGAL_SASL_STATE here, as
+//! in Kafka: the listener has no SASL, or the session cannot be renewed now. The client may
+//! continue.
 
 use ottla_machine::Now;
 use ottla_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};

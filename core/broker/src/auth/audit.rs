@@ -68,20 +68,17 @@ impl Audit {
     }
 
     /// Includes the changes of anonymous callers, because some listener authenticates.
-    #[allow(dead_code, reason = "for authentication")]
     pub fn enable(&mut self) {
         self.is_enabled = true;
     }
 
     /// Logs a successful login, with further fields such as the mechanism.
-    #[allow(dead_code, reason = "for authentication")]
     pub fn login(&mut self, caller: &Caller, fields: &[(&str, &str)]) {
         self.add(Event::Login, caller, |line| write_fields(line, fields));
     }
 
     /// Logs a failed login. `caller` is the connection's identity so far; the claimed user and the
     /// reason belong in `fields`.
-    #[allow(dead_code, reason = "for authentication")]
     pub fn login_failed(&mut self, caller: &Caller, fields: &[(&str, &str)]) {
         self.add(Event::LoginFailed, caller, |line| {
             write_fields(line, fields)

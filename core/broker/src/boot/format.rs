@@ -19,14 +19,14 @@ pub struct FreshFile {
     pub bytes: Bytes,
 }
 
-/// The files of a fresh directory, in the order in which they must become durable. `features` are
-/// the values of the bootstrap feature records; `now` is wall time in milliseconds. With
+/// The files of a fresh directory, in the order in which they must become durable. `records` are
+/// the values of the bootstrap records; `now` is wall time in milliseconds. With
 /// `catching_up` the node starts without the right to vote.
 pub fn fresh_files(
     meta: &MetaProperties,
     endpoint: Option<VoterEndpoint>,
     catching_up: bool,
-    features: Vec<Bytes>,
+    records: Vec<Bytes>,
     now: i64,
 ) -> Vec<FreshFile> {
     let top = |name: &str, bytes: Bytes| FreshFile {
@@ -36,7 +36,7 @@ pub fn fresh_files(
     };
     let bootstrap = Snapshot {
         voters: VoterSet::default(),
-        values: features,
+        values: records,
     };
     let zero = endpoint.map(|endpoint| FreshFile {
         in_metadata_dir: true,

@@ -21,6 +21,7 @@ mod additional_dirs;
 pub mod clean_shutdown;
 pub(crate) mod cluster_discovery;
 mod format;
+pub(crate) mod initial_users;
 mod meta_properties;
 #[cfg(test)]
 mod tests;
@@ -80,8 +81,8 @@ pub struct BootSettings {
     pub needs_discovery: bool,
     /// Whether this is a multi-node cluster, whose controller needs to know what survived a crash.
     pub is_multi_node: bool,
-    /// The values of the bootstrap feature records.
-    pub features: Vec<Bytes>,
+    /// The first records of a new cluster: its feature levels and SCRAM users.
+    pub bootstrap_records: Vec<Bytes>,
 }
 
 /// The state of the log directories after a successful boot.
@@ -346,7 +347,7 @@ impl Boot {
                 Ok(snapshot) => Ok(snapshot.values),
                 Err(why) => Err(format!("{BOOTSTRAP} {why}")),
             },
-            Loading::Failed(Fault::Gone) => Ok(self.settings.features.clone()),
+            Loading::Failed(Fault::Gone) => Ok(self.settings.bootstrap_records.clone()),
             other => Err(format!(
                 "cannot read {BOOTSTRAP}: {}",
                 disk_error::of_load(&other)
@@ -484,16 +485,16 @@ impl Boot {
         };
         // Only a node that founds a cluster as its sole voter knows that it has lost nothing.
         let catching_up = self.settings.needs_discovery && endpoint.is_none();
-        let features = self.settings.features.clone();
-        self.fresh = format::fresh_files(&meta, endpoint, catching_up, features, now.wall.0).into();
+        let records = self.settings.bootstrap_records.clone();
+        self.fresh = format::fresh_files(&meta, endpoint, catching_up, records, now.wall.0).into();
         self.meta = Some(meta);
         self.format_next(fx)
     }
 
     fn format_next(&mut self, fx: &mut impl Emit) -> BootProgress {
         let Some(file) = self.fresh.pop_front() else {
-            let features = self.settings.features.clone();
-            return self.ready(true, Offset(0), Ok(features), fx);
+            let records = self.settings.bootstrap_records.clone();
+            return self.ready(true, Offset(0), Ok(records), fx);
         };
         let dir = if file.in_metadata_dir {
             self.metadata_dir

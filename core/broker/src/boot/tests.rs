@@ -44,7 +44,7 @@ fn settings() -> BootSettings {
             host: "localhost".to_owned(),
             port: 9093,
         }),
-        features: ottla_controller::feature_values(ottla_controller::FRESH_FEATURES),
+        bootstrap_records: ottla_controller::feature_values(ottla_controller::FRESH_FEATURES),
     }
 }
 
@@ -134,7 +134,10 @@ fn judge(disk: &Disk) -> Option<MetaProperties> {
     let zero = snapshot(ZERO);
     assert_eq!(zero.voters.voters[0].directory_id, meta.directory_id);
     assert_eq!(zero.voters.voters[0].id, meta.node_id);
-    assert_eq!(snapshot("bootstrap.checkpoint").values, settings().features);
+    assert_eq!(
+        snapshot("bootstrap.checkpoint").values,
+        settings().bootstrap_records
+    );
     Some(meta)
 }
 
@@ -262,8 +265,12 @@ fn durable_epoch_survives_a_crash() {
 #[test]
 fn bootstrap_records_are_read_at_every_start() {
     let (disk, booted) = formatted();
-    assert_eq!(booted.bootstrap, Ok(settings().features));
-    let with_users = [settings().features, vec![Bytes::from_static(b"a user")]].concat();
+    assert_eq!(booted.bootstrap, Ok(settings().bootstrap_records));
+    let with_users = [
+        settings().bootstrap_records,
+        vec![Bytes::from_static(b"a user")],
+    ]
+    .concat();
     let snapshot = Snapshot {
         values: with_users.clone(),
         ..Snapshot::default()

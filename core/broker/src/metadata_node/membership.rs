@@ -329,6 +329,7 @@ impl Membership {
 
     fn controller_node(&self, settings: &MetadataNodeSettings) -> ControllerNode {
         let at = &settings.controller_endpoint;
+        let listener = settings.listeners.len() as u16;
         ControllerNode {
             id: self.node,
             incarnation: self.incarnation,
@@ -336,7 +337,7 @@ impl Membership {
                 name: at.name.clone(),
                 host: at.host.clone(),
                 port: at.port,
-                security_protocol: 0,
+                security_protocol: settings.security.protocol(listener).code(),
             }],
             features: features(),
         }
@@ -344,16 +345,16 @@ impl Membership {
 
     fn registration(&self, settings: &MetadataNodeSettings) -> Registration {
         let booted = &settings.booted;
-        let endpoint = |at: &ListenerAddress| Endpoint {
+        let endpoint = |(listener, at): (u16, &ListenerAddress)| Endpoint {
             name: at.name.clone(),
             host: at.host.clone(),
             port: at.port,
-            security_protocol: 0,
+            security_protocol: settings.security.protocol(listener).code(),
         };
         Registration {
             id: self.node,
             incarnation: self.incarnation,
-            endpoints: settings.listeners.iter().map(endpoint).collect(),
+            endpoints: (0..).zip(&settings.listeners).map(endpoint).collect(),
             features: features(),
             rack: settings
                 .statics

@@ -20,7 +20,9 @@ impl Broker {
             let cluster_id = context.cluster_id.clone();
             let switch = context.switch;
             let rng = Rng::new(seed).child(5);
-            self.peers = Some(Peers::new(cluster_id, client_id, settings, rng, switch));
+            let mut peers = Peers::new(cluster_id, client_id, settings, rng, switch);
+            peers.secure(&context.config.security);
+            self.peers = Some(peers);
         }
     }
 

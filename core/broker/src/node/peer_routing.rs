@@ -68,7 +68,7 @@ impl Broker {
             moved = true;
         }
         self.probe_brokers(now);
-        while let Some(answered) = self.peers.as_mut().and_then(|it| it.next_result(fx)) {
+        while let Some(answered) = self.peers.as_mut().and_then(|it| it.next_result(now, fx)) {
             self.on_peer_result(now, answered, fx);
             moved = true;
         }

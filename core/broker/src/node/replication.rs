@@ -9,6 +9,7 @@ use super::Broker;
 use crate::cluster;
 use crate::peers::PeerCall;
 use crate::peers::log_bounds::LogBounds;
+use crate::security_config::Destination;
 
 impl Broker {
     /// Sends a replica fetch to its leader, or fails it if the leader's address is unknown.
@@ -27,8 +28,25 @@ impl Broker {
                 self.peers_mut().send(now, &at, call);
             }
             None => {
+                self.warn_of_missing_listener(now, fetch.leader);
                 self.command_shard(now, ShardCommand::Fetched(fetch.leader, fetch.number, None))
             }
+        }
+    }
+
+    /// Warns if the inter-broker traffic was moved to a secured listener before all brokers had it.
+    fn warn_of_missing_listener(&mut self, now: Now, leader: NodeId) {
+        let context = &mut self.front_mut().context;
+        let route = context.config.security.route(Destination::Broker);
+        if let Some(route) = route.filter(|it| it.protocol.is_secured())
+            && context.image.broker(leader).is_some()
+        {
+            let text = format!(
+                "cannot replicate from broker {leader}, because it has no listener {}: add the \
+                 listener to every broker before you make it the inter-broker listener",
+                route.listener
+            );
+            context.warn_throttled(now, "inter-broker listener", text);
         }
     }
 

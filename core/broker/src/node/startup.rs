@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_log::Progress;
 use ottla_machine::{Dir, DiskOutput, Effects, Emit, Fault, Level, Now, Op, Rng, plant, sometimes};
 use ottla_quorum::VoterEndpoint;
@@ -10,7 +11,7 @@ use ottla_shard::ShardCommand;
 
 use super::NodeState;
 use crate::Broker;
-use crate::boot::{Boot, BootProgress, BootSettings, Booted};
+use crate::boot::{Boot, BootProgress, BootSettings, Booted, initial_users};
 use crate::config::{BrokerConfig, ListenerAddress};
 use crate::failure_detector::FailureDetector;
 use crate::front::Front;
@@ -27,7 +28,10 @@ impl Broker {
         self.shard_fx = fx.inner();
         self.spare_fx = fx.inner();
         self.quorum_contact = QuorumContact::new(&start.quorum);
-        self.detector = FailureDetector::new(fx.switch());
+        self.detector = FailureDetector::new(&start.security, fx.switch());
+        for warning in start.security.warnings() {
+            fx.note(Level::Warn, warning.clone());
+        }
         let Some(root) = start.dirs.first().copied() else {
             let why = "no log directory is configured: set log.dirs";
             return self.end(StopReason::Refused(why.to_owned()), fx);
@@ -40,6 +44,7 @@ impl Broker {
         let config = Arc::new(BrokerConfig::new(
             Arc::clone(&start.settings),
             start.listeners.clone(),
+            Arc::clone(&start.security),
         ));
         let rng = Rng::new(start.seed);
         let is_static = !start.quorum.voters.is_empty();
@@ -53,7 +58,7 @@ impl Broker {
             endpoint: (!is_static).then(|| endpoint(&start.controller)),
             needs_discovery,
             is_multi_node: start.quorum.is_multi_node(),
-            features: ottla_controller::feature_values(ottla_controller::FRESH_FEATURES),
+            bootstrap_records: bootstrap_records(&start),
         };
         self.front = Some(Front::new(
             config,
@@ -162,6 +167,7 @@ impl Broker {
             root: start.dirs[0],
             statics: Arc::clone(&start.settings),
             listeners: start.listeners.clone(),
+            security: Arc::clone(&start.security),
             controller_endpoint: endpoint(&start.controller),
             quorum: start.quorum.clone(),
         };
@@ -191,8 +197,19 @@ impl Broker {
         self.state = NodeState::Serving;
         self.on_image(now, Arc::clone(&self.image));
         self.front_mut().serve(now, fx);
+        self.warn_of_ignored_users(fx);
         fx.reply(BrokerReply::Ready);
     }
+}
+
+/// The first records of a new cluster. Only a controller can need the users.
+fn bootstrap_records(start: &StartBroker) -> Vec<Bytes> {
+    let mut records = ottla_controller::feature_values(ottla_controller::FRESH_FEATURES);
+    if start.quorum.controller {
+        let rng = Rng::new(start.seed).child(6);
+        records.extend(initial_users::records(&start.security.initial_users, rng));
+    }
+    records
 }
 
 /// `cluster.id`. Compose files pass an unset variable as an empty one.

@@ -67,6 +67,7 @@ fn starting(settings: &[(&str, &str)], seed: u64) -> StartBroker {
         settings: Arc::new(statics),
         listeners: vec![at("PLAINTEXT", 9092)],
         controller: at("CONTROLLER", 9093),
+        security: Arc::default(),
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
         quorum: QuorumSettings::default(),

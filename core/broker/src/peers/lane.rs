@@ -9,6 +9,7 @@ use ottla_quorum::PeerRequest;
 
 use super::PeerCall;
 use super::transactions::TransactionRequest;
+use crate::security_config::Destination;
 
 /// One of the connections to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +36,8 @@ pub(super) enum Lane {
     Verifications,
     /// Checks whether a broker is listening.
     Probes,
+    /// The same on the inter-broker listener, if that is secured.
+    SecuredProbes,
     /// End offset lookups for consumer lag, which can wait for a flush.
     Metrics,
 }
@@ -65,8 +68,28 @@ impl Lane {
             PeerCall::Replicate(..) | PeerCall::Bounds(_) => Lane::Replicas,
             PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => Lane::Markers,
             PeerCall::Called(_, TransactionRequest::AddPartition(_)) => Lane::Verifications,
+            PeerCall::Probe(probe) if probe.is_secured => Lane::SecuredProbes,
             PeerCall::Probe(_) => Lane::Probes,
             PeerCall::EndOffsets(_) => Lane::Metrics,
+        }
+    }
+
+    /// The listener that the lane connects to. `None` for any PLAINTEXT listener.
+    pub fn destination(self) -> Option<Destination> {
+        match self {
+            Lane::Metadata
+            | Lane::Elections
+            | Lane::Voters
+            | Lane::Heartbeats
+            | Lane::Isr
+            | Lane::Controller
+            | Lane::Forwarded => Some(Destination::Controller),
+            Lane::Replicas
+            | Lane::Markers
+            | Lane::Verifications
+            | Lane::SecuredProbes
+            | Lane::Metrics => Some(Destination::Broker),
+            Lane::Probes => None,
         }
     }
 

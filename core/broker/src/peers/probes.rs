@@ -46,8 +46,9 @@ pub(super) fn read_result(result: Result<(i16, Bytes), Failure>) -> ProbeResult 
         Err(Failure::TimedOut | Failure::QueueFull) => ProbeResult::Silent,
         Err(Failure::Unsupported { .. } | Failure::Malformed) => ProbeResult::Stranger,
         Err(Failure::Tls(failure)) if failure.is_transient() => ProbeResult::Dropped,
+        // Some process is alive there. Probing continues, because the credentials can be repaired.
         Err(Failure::Tls(_) | Failure::LoginRejected | Failure::UnsupportedMechanism) => {
-            ProbeResult::Stranger
+            ProbeResult::Silent
         }
     }
 }

@@ -144,7 +144,7 @@ impl Pair {
     /// Returns the next ended call, and collects what it logs.
     fn answered(&mut self) -> Option<PeerResult> {
         let mut fx = Effects::new();
-        let answered = self.peers.next_result(&mut fx);
+        let answered = self.peers.next_result(self.now, &mut fx);
         fx.drain().for_each(|effect| self.perform(effect));
         answered
     }

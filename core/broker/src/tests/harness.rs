@@ -24,9 +24,9 @@ use ottla_shard::{
     ShardCommand, ShardReply, WatchKey,
 };
 
-use crate::Broker;
 use crate::config::{BrokerConfig, ListenerAddress};
 use crate::front::Front;
+use crate::{Broker, QuorumSettings, SecurityConfig, SecuritySources};
 
 /// The log directories; the second one is offline.
 pub const DIRS: [(Dir, &str); 2] = [(Dir(1), "/one"), (Dir(2), "/two")];
@@ -91,6 +91,13 @@ impl Harness {
     }
 
     pub fn with(settings: &[(&str, &str)]) -> Harness {
+        let mut harness = Harness::starting(settings);
+        harness.front.serve(harness.now, &mut harness.fx);
+        harness
+    }
+
+    /// A front that accepts connections, but does not serve them yet.
+    pub fn starting(settings: &[(&str, &str)]) -> Harness {
         let mut statics = StaticConfig::new();
         for (name, value) in [("node.id", "1")].iter().chain(settings) {
             statics.set(name, value).expect("a valid setting");
@@ -101,7 +108,18 @@ impl Harness {
             port,
         };
         let listeners = vec![listener("PLAINTEXT", 9092), listener("OTHER", 9093)];
-        let config = Arc::new(BrokerConfig::new(Arc::new(statics), listeners));
+        let security = SecurityConfig::new(SecuritySources {
+            settings: &statics,
+            listeners: &["PLAINTEXT", "OTHER"],
+            controller_listener: "CONTROLLER",
+            quorum: &QuorumSettings {
+                open: true,
+                ..QuorumSettings::default()
+            },
+            jaas_file: None,
+        });
+        let security = Arc::new(security.expect("valid security settings"));
+        let config = Arc::new(BrokerConfig::new(Arc::new(statics), listeners, security));
         let image = Arc::new(ImageBuilder::new().image().clone());
         let mut harness = Harness {
             front: Front::new(
@@ -133,7 +151,6 @@ impl Harness {
         };
         harness.register();
         harness.front.context.log_dirs = DIRS.map(|(dir, name)| (dir, name.into())).to_vec();
-        harness.front.serve(harness.now, &mut harness.fx);
         harness
     }
 

@@ -1,0 +1,40 @@
+//! The node's side of authentication: the owner's key sets and tokens, and warnings at startup.
+
+use ottla_machine::{Effects, Emit, Level, quoted};
+use ottla_sasl::BearerToken;
+
+use crate::Broker;
+use crate::security_config::{Destination, INITIAL_USERS};
+
+impl Broker {
+    /// How many tokens on a listener have named a key that its JWKS lacks. When this grows, the
+    /// provider may have rotated its keys. Any client can cause that, so the owner must limit how
+    /// often it fetches them.
+    pub fn unknown_key_ids(&self, listener: u16) -> u64 {
+        let front = self.front.as_ref();
+        front.map_or(0, |it| it.authenticator.unknown_key_ids(listener))
+    }
+
+    pub(super) fn on_oauth_token(&mut self, to: Destination, token: BearerToken) {
+        self.connect();
+        self.peers_mut().set_token(to, token);
+    }
+
+    /// Warns if none of the initial users exists, which leaves their clients unable to log in.
+    pub(super) fn warn_of_ignored_users(&self, fx: &mut Effects<Broker>) {
+        let users = self.start.iter().flat_map(|it| &it.security.initial_users);
+        let mut credentials =
+            (users.clone()).map(|it| self.image.scram_credential(&it.name, it.mechanism.code()));
+        if let Some(first) = users.clone().next()
+            && credentials.all(|it| it.is_none())
+        {
+            let text = format!(
+                "{INITIAL_USERS} applies only when a cluster is created, and this cluster has no \
+                 {} user {}: create users with kafka-configs.sh, and remove the setting",
+                first.mechanism.name(),
+                quoted(&first.name)
+            );
+            fx.note(Level::Warn, text);
+        }
+    }
+}
