@@ -7,6 +7,11 @@ use std::fmt;
 pub struct Error(String);
 
 impl Error {
+    /// An error whose cause already names its object.
+    pub(crate) fn plain(cause: String) -> Error {
+        Error(cause)
+    }
+
     pub(crate) fn new(object: impl fmt::Display, cause: impl fmt::Display) -> Error {
         Error(format!("{object}: {cause}"))
     }

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{ServerName, UnixTime};
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
 use rustls::{CertificateError, ClientConfig, ServerConfig};
 
@@ -143,7 +144,8 @@ impl Tls {
             return Ok(());
         };
         let leaf = identity.leaf();
-        let name = ServerName::try_from(host.trim_matches(['[', ']']));
+        let host = host.trim_matches(['[', ']']);
+        let name = ServerName::try_from(host);
         let name = name.map_err(|_| Error::new(format!("{host:?}"), "not a valid host name"))?;
         if Trust::verify_host(self.trust.as_deref(), &leaf.der, &name).is_ok() {
             return Ok(());
@@ -266,7 +268,14 @@ impl Tls {
             }
         };
         let resolver = Arc::new(SingleCertAndKey::from(identity.key.clone()));
-        Ok(Arc::new(builder.with_cert_resolver(resolver)))
+        let mut config = builder.with_cert_resolver(resolver);
+        // A resumed session skips verification and yields new tickets, so a client could outlive
+        // its certificate indefinitely.
+        if self.client_auth != ClientAuth::None {
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+        }
+        Ok(Arc::new(config))
     }
 
     /// Checks that a node with the configuration `peer` accepts our certificate.
@@ -331,7 +340,7 @@ fn build_client(
 }
 
 fn snapshot(usage: Usage, lookup: Lookup<'_>) -> Result<Snapshot, Error> {
-    // A broker also has client configurations, for a listener that it connects to but does not have.
+    // A broker is only a client of a controller listener, and it reloads that keystore too.
     const RELOADING: &[&str] = &["ssl.allow.dn.changes", "ssl.allow.san.changes"];
     match usage {
         Usage::Client => Snapshot::read(lookup, &[LIBRDKAFKA_SETTINGS, RELOADING]),

@@ -135,6 +135,12 @@ impl Trust {
         let Ok(parsed) = Certificate::parse(leaf) else {
             return error;
         };
+        if matches!(
+            error,
+            rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. })
+        ) {
+            return error;
+        }
         let mut issuers = issuers.iter().filter_map(|it| Certificate::parse(it).ok());
         let defect = parsed.defect(true);
         match defect.or_else(|| issuers.find_map(|it| it.defect(false))) {
@@ -175,7 +181,7 @@ impl Trust {
 }
 
 fn rejection(cause: String) -> rustls::Error {
-    CertificateError::Other(OtherError(Arc::new(Error::new("rejected", cause)))).into()
+    CertificateError::Other(OtherError(Arc::new(Error::plain(cause)))).into()
 }
 
 /// Verifies servers for a client.
