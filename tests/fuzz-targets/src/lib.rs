@@ -14,6 +14,7 @@ mod directory;
 mod files;
 mod messages;
 mod node;
+mod pki;
 #[path = "../../../core/protocol/tests/protocol/recode.rs"]
 mod recode;
 mod requests;
@@ -61,6 +62,31 @@ pub const TARGETS: &[Target] = &[
         name: "unpack",
         run: batches::decompressed,
         memory: |len| batches::MEMORY + 4 * len as u64,
+    },
+    Target {
+        name: "jks",
+        run: pki::jks,
+        memory: |len| 65_536 + 256 * len as u64,
+    },
+    Target {
+        name: "pem",
+        run: pki::pem,
+        memory: |len| 65_536 + 256 * len as u64,
+    },
+    Target {
+        name: "pkcs12",
+        run: pki::pkcs12,
+        memory: |len| 65_536 + 256 * len as u64,
+    },
+    Target {
+        name: "name",
+        run: pki::name,
+        memory: |len| 4_096 + 128 * len as u64,
+    },
+    Target {
+        name: "mapping",
+        run: pki::mapping,
+        memory: |len| (16 << 20) + 65_536 * len as u64,
     },
     Target {
         name: "files",
