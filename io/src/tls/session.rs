@@ -130,7 +130,7 @@ impl Session {
 
     /// Continues the handshake with one read. Returns whether there was any input.
     pub(crate) fn handshake(&mut self, stream: &TcpStream, scratch: &mut Scratch) -> bool {
-        if !self.fetch(stream, scratch, PROTOCOL_READ_BYTES) {
+        if !self.read_socket(stream, scratch, PROTOCOL_READ_BYTES) {
             return false;
         }
         let mut input = &scratch.ciphertext[..];
@@ -158,7 +158,7 @@ impl Session {
             while into.len() < limit
                 && self.end.is_none()
                 && !scratch.is_exhausted()
-                && self.fetch(stream, scratch, limit - into.len() + READ_SLACK)
+                && self.read_socket(stream, scratch, limit - into.len() + READ_SLACK)
             {
                 self.decrypt(&scratch.ciphertext, into, limit);
             }
@@ -170,7 +170,7 @@ impl Session {
     }
 
     /// Reads up to `most` bytes of ciphertext into `scratch`. Returns whether there were any.
-    fn fetch(&mut self, stream: &TcpStream, scratch: &mut Scratch, most: usize) -> bool {
+    fn read_socket(&mut self, stream: &TcpStream, scratch: &mut Scratch, most: usize) -> bool {
         scratch.ciphertext.clear();
         scratch.ciphertext.reserve(most);
         match stream.try_read_buf(&mut (&mut scratch.ciphertext).limit(most)) {

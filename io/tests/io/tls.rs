@@ -283,19 +283,22 @@ fn certificate_without_a_user_exchanges_no_data() {
         server(ca.issue("localhost"), Some(&ca), ALL_VERSIONS),
         config.clone(),
     );
-    let (mut node, address) = Node::server(keys, Offload::to(0));
-    let mut client = Node::client(config);
-    client.connect(OUTBOUND, "localhost", address.port());
-    client.send(OUTBOUND, b"x");
-    client.receive(OUTBOUND, 1);
-    let conn = node.accept(1);
-    node.send(conn, b"secret");
-    assert_eq!(node.closed(), CloseReason::Tls(TlsFailure::NoUser));
-    assert!(node.logged()[0].ends_with("(no rule matches)"));
-    assert!(matches!(
-        client.closed(),
-        CloseReason::Eof | CloseReason::Reset
-    ));
+    for sends in [false, true] {
+        let (mut node, address) = Node::server(keys.clone(), Offload::to(0));
+        let mut stream = dial(address);
+        let conn = node.accept(1);
+        if sends {
+            node.send(conn, b"secret");
+        }
+        let mut tls =
+            ClientConnection::new(config.clone(), "localhost".try_into().unwrap()).unwrap();
+        // This data arrives together with the end of the handshake.
+        tls.writer().write_all(b"x").unwrap();
+        tls.complete_io(&mut stream).unwrap();
+        assert_eq!(node.closed(), CloseReason::Tls(TlsFailure::NoUser));
+        assert!(node.logged()[0].ends_with("(no rule matches)"));
+        assert!(StreamOwned::new(tls, stream).read(&mut [0]).is_err());
+    }
 }
 
 #[test]

@@ -25,7 +25,8 @@ fn io_contains_no_kafka_terms() {
     let mut violations = Vec::new();
     for source in sources("io/src", ".rs") {
         for (at, line) in source.text.lines().enumerate() {
-            // The Unix epoch is not a Kafka term.
+            // The Unix epoch and the method of `BufRead` are not Kafka terms.
+            let line = line.replace("reader.consume(", "");
             let low = line.replace("UNIX_EPOCH", "").to_lowercase();
             let found = low
                 .split(|c: char| !c.is_alphabetic())
