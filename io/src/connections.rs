@@ -15,6 +15,7 @@ use ottla_driver::CallId;
 use ottla_machine::Conn;
 
 use crate::files::Finished;
+use crate::linger::Lingering;
 use crate::notifier::{Notifier, Ready};
 use crate::socket::{Gate, Link, Socket, Workspace};
 use crate::transfer::{Transfer, transferred};
@@ -48,11 +49,14 @@ pub(crate) struct Connections {
     ready: Arc<Ready<Conn>>,
     work: Workspace,
     sockets: ByConn<Socket>,
+    lingering: Lingering,
 }
 
 impl Drop for Connections {
     fn drop(&mut self) {
-        self.sockets.values_mut().for_each(Socket::close);
+        for (_, socket) in self.sockets.drain() {
+            socket.close(&mut self.lingering);
+        }
     }
 }
 
@@ -63,6 +67,7 @@ impl Connections {
             ready: Ready::new(notifier),
             work: Workspace::default(),
             sockets: ByConn::default(),
+            lingering: Lingering::default(),
         }
     }
 
@@ -82,8 +87,8 @@ impl Connections {
 
     /// Closes a connection. Its pending calls never complete.
     pub(crate) fn close(&mut self, conn: Conn) {
-        if let Some(mut socket) = self.sockets.remove(&conn) {
-            socket.close();
+        if let Some(socket) = self.sockets.remove(&conn) {
+            socket.close(&mut self.lingering);
         }
     }
 
@@ -111,6 +116,8 @@ impl Connections {
         if let Some(socket) = self.sockets.get_mut(&conn) {
             socket.is_deferred &= deferred.is_none();
             socket.poll(&mut self.work, into);
+        } else {
+            self.lingering.poll(conn);
         }
         let completed = into[before..].iter();
         Some((conn, completed.map(|(_, done)| transferred(done)).sum()))

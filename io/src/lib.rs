@@ -39,6 +39,7 @@ mod files;
 mod handle;
 mod host;
 mod lanes;
+mod linger;
 mod listen;
 mod load;
 mod lock;

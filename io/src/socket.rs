@@ -13,6 +13,7 @@ use ottla_machine::Conn;
 
 use crate::arena::Arena;
 use crate::files::Finished;
+use crate::linger::Lingering;
 use crate::notifier::locked;
 use crate::stream::{TcpStream, disconnect};
 use crate::tls::{Scratch, Session};
@@ -111,11 +112,13 @@ impl Socket {
         (self.link, calls.collect())
     }
 
-    pub(crate) fn close(&mut self) {
-        if let Some(session) = &mut self.link.session {
-            session.close(&self.link.stream);
+    pub(crate) fn close(self, lingering: &mut Lingering) {
+        let Link { stream, session } = self.link;
+        if session.is_some_and(|mut it| it.close(&stream)) {
+            lingering.add(self.conn, stream, self.waker);
+        } else {
+            disconnect(&stream);
         }
-        disconnect(&self.link.stream);
     }
 
     /// Makes a call, and returns its result unless it has to wait.

@@ -28,6 +28,12 @@ pub(crate) fn disconnect(stream: &impl AsFd) {
     let _ = rustix::net::shutdown(stream, Shutdown::Both);
 }
 
+/// Sends the end of the stream after the unsent data, and keeps accepting input.
+pub(crate) fn finish_output(stream: &impl AsFd) {
+    // This fails only if the connection has already ended.
+    let _ = rustix::net::shutdown(stream, Shutdown::Write);
+}
+
 /// Makes a listener that is about to be closed refuse connections, even if a forked child has a
 /// copy of its descriptor.
 pub(crate) fn stop_listening(listener: &impl AsFd) {

@@ -34,6 +34,8 @@ mod event_thread;
 mod files;
 #[path = "../../src/handle.rs"]
 mod handle;
+#[path = "../../src/linger.rs"]
+mod linger;
 #[path = "../../turmoil/src/listen.rs"]
 mod listen;
 #[path = "../../src/load.rs"]

@@ -342,15 +342,17 @@ impl Session {
     }
 
     /// Prepares the socket for closing. Sends close_notify, unless output is being discarded or the
-    /// socket is full.
-    pub(crate) fn close(&mut self, stream: &TcpStream) {
-        if self.is_established && !self.tls.wants_write() {
+    /// socket is full. Returns whether the close is orderly and the peer may still send.
+    pub(crate) fn close(&mut self, stream: &TcpStream) -> bool {
+        let is_orderly = self.is_established && !self.tls.wants_write();
+        if is_orderly {
             self.tls.send_close_notify();
             self.flush(stream);
         }
         // Unread input, such as session tickets or the peer's close_notify, would turn the close
         // into a reset, which discards the output that the kernel still holds.
         read_now(stream, &mut [0; PROTOCOL_READ_BYTES]);
+        is_orderly && self.end.is_none()
     }
 }
 

@@ -493,3 +493,20 @@ fn slow_reader_gets_a_large_cold_range_and_then_close_notify() {
         assert!(got == contents);
     }
 }
+
+#[test]
+fn close_notify_that_arrives_after_a_close_loses_no_output() {
+    let keys = Keys::matching(ALL_VERSIONS);
+    let (mut node, address) = Node::server(keys.clone(), Offload::to(0));
+    let stream = dial(address);
+    let conn = node.accept(1);
+    let mut peer = handshake(&keys, stream);
+    assert_eq!(node.next(), TestEvent::Secured(conn, None));
+    // This exceeds the peer's receive buffer, so the sender's kernel holds the rest.
+    node.act(TestEffect::Send(conn, Bytes::from(vec![7; 300_000]).into()));
+    node.act(TestEffect::Close(conn, CloseMode::Drained));
+    assert_eq!(node.closed(), CloseReason::Requested);
+    peer.conn.send_close_notify();
+    peer.flush().unwrap();
+    assert_eq!(peer.read_to_end(&mut Vec::new()).unwrap(), 300_000);
+}

@@ -27,6 +27,8 @@ mod event_thread;
 mod files;
 #[path = "../../src/handle.rs"]
 mod handle;
+#[path = "../../src/linger.rs"]
+mod linger;
 mod listen;
 #[path = "../../src/load.rs"]
 mod load;

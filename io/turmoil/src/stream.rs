@@ -214,4 +214,6 @@ pub(crate) fn send_range(
 /// Simulated sockets have no copies in other processes, so dropping one is enough.
 pub(crate) fn disconnect(_: &TcpStream) {}
 
+pub(crate) fn finish_output(_: &TcpStream) {}
+
 pub(crate) fn stop_listening(_: &TcpListener) {}
