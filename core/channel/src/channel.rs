@@ -65,6 +65,8 @@ pub struct Channel<C> {
     settings: ChannelSettings,
     state: ChannelState,
     login: Login,
+    /// The end of the node's throttle time, until a poll has seen it pass.
+    throttled_until: Option<Time>,
     rng: Rng,
     /// The number of failures since the last response.
     failures: u32,
@@ -86,6 +88,7 @@ impl<C: OutboundRequest> Channel<C> {
             settings,
             state: ChannelState::Disconnected(Time::ZERO),
             login: Login::default(),
+            throttled_until: None,
             rng,
             failures: 0,
             outcome: None,
@@ -167,8 +170,28 @@ impl<C: OutboundRequest> Channel<C> {
         {
             self.failures = 0; // old failures must not lengthen the next backoff
         }
-        let until = now.mono.after_ms(call.timeout_ms());
+        let until = self.unthrottled_at(now.mono).after_ms(call.timeout_ms());
         self.waiting.push_back(Queued { call, until });
+    }
+
+    /// Sends nothing on the open connection for the throttle time of a response (KIP-219). The node
+    /// has muted the connection for that long, so the timeouts of all calls are extended.
+    pub fn throttle(&mut self, now: Time, ms: i64) {
+        let until = now.after_ms(ms);
+        let added = until.since(self.unthrottled_at(now));
+        if added.is_zero() || !matches!(self.state, ChannelState::Open(..)) {
+            return;
+        }
+        self.throttled_until = Some(until);
+        self.login.extend_attempt(added);
+        let in_flight = self.sent.iter_mut().map(|sent| &mut sent.waiting);
+        for call in self.waiting.iter_mut().chain(in_flight) {
+            call.until = call.until.after(added);
+        }
+    }
+
+    fn unthrottled_at(&self, now: Time) -> Time {
+        self.throttled_until.map_or(now, |until| until.max(now))
     }
 
     /// Handles an established connection.
@@ -245,6 +268,7 @@ impl<C: OutboundRequest> Channel<C> {
         completed: &mut Vec<Completed<C>>,
     ) {
         self.expire(now, fx, completed);
+        self.throttled_until.take_if(|until| *until <= now.mono);
         match self.state {
             ChannelState::Disconnected(until) if until <= now.mono && self.needs_connection() => {
                 let conn = ids.allocate();
@@ -259,6 +283,7 @@ impl<C: OutboundRequest> Channel<C> {
             ChannelState::Negotiating(conn, _, version) if self.correlation_id == 0 => {
                 self.send_api_versions(conn, version, fx);
             }
+            ChannelState::Open(..) if self.throttled_until.is_some() => {}
             ChannelState::Open(conn, _) => match self.log_in(now, fx) {
                 Ok(true) => self.send(now, conn, fx, completed),
                 Ok(false) => {}
@@ -280,7 +305,9 @@ impl<C: OutboundRequest> Channel<C> {
             ChannelState::Connecting(_, until) | ChannelState::Negotiating(_, until, _) => {
                 Some(until)
             }
-            ChannelState::Open(..) => self.login.deadline(!self.sent.is_empty()),
+            ChannelState::Open(..) => {
+                (self.throttled_until).or(self.login.deadline(!self.sent.is_empty()))
+            }
         };
         late.into_iter().chain(step).min()
     }
@@ -545,6 +572,7 @@ impl<C: OutboundRequest> Channel<C> {
         self.state = ChannelState::Disconnected(now.mono.after_ms(backoff_ms / 2 + jitter_ms));
         self.failures += 1;
         self.login.on_disconnected();
+        self.throttled_until = None;
         self.input = Bytes::new();
         self.is_receiving = false;
         self.correlation_id = 0;

@@ -13,6 +13,7 @@
 //! session.
 
 use std::fmt;
+use std::time::Duration;
 
 use ottla_machine::{Now, Rng, Time};
 use ottla_protocol::messages::{
@@ -111,6 +112,12 @@ impl Login {
     /// When the attempt in progress times out.
     pub fn attempt_deadline(&self) -> Option<Time> {
         self.attempt.as_ref().map(|attempt| attempt.until)
+    }
+
+    pub fn extend_attempt(&mut self, by: Duration) {
+        if let Some(attempt) = &mut self.attempt {
+            attempt.until = attempt.until.after(by);
+        }
     }
 
     pub fn deadline(&self, are_calls_in_flight: bool) -> Option<Time> {

@@ -1,5 +1,7 @@
 //! Tests a channel against a fake node that decodes its requests like a broker.
 
+mod login;
+
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
