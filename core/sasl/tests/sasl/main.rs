@@ -1,0 +1,5 @@
+//! Tests the mechanisms, JWT validation and the configuration parsers.
+
+mod configuration;
+mod exchanges;
+mod jwt;
