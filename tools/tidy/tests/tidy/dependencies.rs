@@ -21,6 +21,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("core/replicated", 2),
     ("core/driver", 2),
     ("core/channel", 2),
+    ("oauth", 2),
     ("core/quorum", 3),
     ("core/replica", 3),
     ("core/controller", 3),
