@@ -18,6 +18,7 @@ mod pki;
 #[path = "../../../core/protocol/tests/protocol/recode.rs"]
 mod recode;
 mod requests;
+mod sasl;
 mod session;
 
 use std::path::PathBuf;
@@ -117,6 +118,21 @@ pub const TARGETS: &[Target] = &[
         name: "client",
         run: client::client,
         memory: |_| client::MEMORY,
+    },
+    Target {
+        name: "sasl",
+        run: sasl::messages,
+        memory: |len| 65_536 + 512 * len as u64,
+    },
+    Target {
+        name: "jwt",
+        run: sasl::jwt,
+        memory: |len| 65_536 + 512 * len as u64,
+    },
+    Target {
+        name: "jaas",
+        run: sasl::jaas,
+        memory: |len| 65_536 + 512 * len as u64,
     },
 ];
 
