@@ -88,11 +88,9 @@ impl DelegationToken {
         self.expires.min(self.max_expires) < now
     }
 
-    /// Whether `principal` is the owner, the requester or a renewer.
-    pub fn is_managed_by(&self, principal: &str) -> bool {
-        let mut principals = [&self.owner, &self.requester]
-            .into_iter()
-            .chain(&self.renewers);
-        principals.any(|it| it == principal)
+    /// The owner, the requester and the renewers.
+    pub fn principals(&self) -> impl Iterator<Item = &str> {
+        let principals = [&self.owner, &self.requester].into_iter();
+        principals.chain(&self.renewers).map(String::as_str)
     }
 }

@@ -23,6 +23,8 @@ use crate::{
 
 /// Config resource types.
 pub mod resource_type {
+    use crate::config::Scope;
+
     /// A topic, by its name.
     pub const TOPIC: i8 = 2;
     /// A broker, by its id. The empty name means the cluster-wide default.
@@ -33,6 +35,17 @@ pub mod resource_type {
     pub const CLIENT_METRICS: i8 = 16;
     /// A group.
     pub const GROUP: i8 = 32;
+
+    /// The part of the catalog that defines the configs of a resource type.
+    pub fn scope(kind: i8) -> Option<Scope> {
+        match kind {
+            TOPIC => Some(Scope::Topic),
+            BROKER => Some(Scope::Broker),
+            CLIENT_METRICS => Some(Scope::ClientMetrics),
+            GROUP => Some(Scope::Group),
+            _ => None,
+        }
+    }
 }
 
 /// A config resource.

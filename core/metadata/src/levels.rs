@@ -19,8 +19,12 @@ pub const READABLE: RangeInclusive<i16> = 7..=33;
 
 /// 3.4-IV0: brokers may come from ZooKeeper.
 const MIGRATION: i16 = 8;
+/// 3.5-IV2: SCRAM credentials.
+pub const SCRAM: i16 = 11;
 /// 3.6-IV1: records may be a transaction.
 pub const TRANSACTIONS: i16 = 13;
+/// 3.6-IV2: delegation tokens.
+pub const DELEGATION_TOKENS: i16 = 14;
 /// 3.7-IV0: controllers register.
 const CONTROLLERS: i16 = 15;
 /// 3.7-IV2: replicas are in known directories.
@@ -29,6 +33,8 @@ const DIRECTORIES: i16 = 17;
 const ELIGIBLE: i16 = 23;
 /// 4.3-IV0: directories may be cordoned.
 const CORDONED: i16 = 30;
+/// 4.4-IV1: the host of an ACL may be a CIDR range.
+pub const CIDR_ACLS: i16 = 32;
 
 /// Encodes a record at this `metadata.version`, without newer fields. Level 0 means none is
 /// finalized yet. Returns `None` if nothing remains.

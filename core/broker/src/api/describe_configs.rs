@@ -68,7 +68,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
                 entry.configs = entries
                     .into_iter()
                     .filter(|entry| {
-                        keys.is_none_or(|keys| keys.iter().any(|key| *key == entry.key.name))
+                        keys.is_none_or(|keys| keys.iter().any(|key| *key == entry.name))
                     })
                     .map(|entry| describe(entry, synonyms, documentation))
                     .collect();
@@ -152,14 +152,14 @@ fn describe(
 ) -> DescribeConfigsResourceResult<'static> {
     let chain = entry.synonyms.into_iter().filter(|_| synonyms);
     DescribeConfigsResourceResult {
-        name: entry.key.name.into(),
+        name: entry.name,
         value: entry.value.map(Into::into),
         read_only: entry.read_only,
         config_source: entry.source.code(),
         is_sensitive: entry.key.is_sensitive(),
         synonyms: chain
             .map(|synonym| DescribeConfigsSynonym {
-                name: synonym.name.into(),
+                name: synonym.name,
                 value: synonym.value.map(Into::into),
                 source: synonym.source.code(),
             })

@@ -103,6 +103,18 @@ pub struct AclFilter {
 }
 
 impl AclFilter {
+    /// Returns an error message if the filter has an unknown code.
+    pub fn check(&self) -> Result<(), &'static str> {
+        if self.resource_type == ResourceType::Unknown || self.pattern_type == PatternType::Unknown
+        {
+            return Err("Unknown patternFilter.");
+        }
+        if self.operation == Operation::Unknown || self.permission == Permission::Unknown {
+            return Err("Unknown entryFilter.");
+        }
+        Ok(())
+    }
+
     /// Whether the filter selects `acl`.
     pub fn matches(&self, acl: &Acl) -> bool {
         (self.resource_type == ResourceType::Any || self.resource_type == acl.resource_type)

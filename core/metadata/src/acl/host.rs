@@ -12,7 +12,7 @@ pub enum Host {
     Any,
     /// One address. An IPv4-mapped address is in its IPv4 form.
     Address(IpAddr),
-    /// A CIDR range: an address, and the number of leading bits that must be equal (KIP-1276).
+    /// A CIDR range: an address, and the number of leading bits that must be equal.
     Range(IpAddr, u8),
     /// Anything else, such as a host name. As in Kafka, it matches no client.
     Other,

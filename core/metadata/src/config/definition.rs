@@ -132,7 +132,7 @@ pub struct Definition {
     pub mode: UpdateMode,
     /// Kafka does not document it and reports it only if it is set.
     pub internal: bool,
-    /// It requests TLS, SASL or ACLs, which Ottla lacks, so setting it stops startup.
+    /// It configures TLS, SASL or ACLs, so it must never be ignored silently.
     pub security: bool,
     /// Its effect in Ottla. Read it through [`Definition::documentation`].
     pub(super) description: Option<&'static str>,

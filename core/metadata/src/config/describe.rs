@@ -4,9 +4,11 @@
 //! synonym. As in Kafka, a value that comes only from a setting in hours therefore has no synonyms
 //! and is reported as a default.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::check::printed;
+use super::keys::{UNKNOWN_KEY, broker_key};
 use super::{
     ConfigSource, Definition, Layers, Scope, StaticConfig, UpdateMode, broker_names, definitions,
     lookup, topic_synonyms,
@@ -16,7 +18,7 @@ use super::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synonym {
     /// The key it is set under.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// The value as it was set; `None` if it is sensitive.
     pub value: Option<String>,
     /// Where it is set.
@@ -26,7 +28,9 @@ pub struct Synonym {
 /// The description of one config.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigEntry {
-    /// The key.
+    /// The name that it is set under, which may have a listener prefix.
+    pub name: Cow<'static, str>,
+    /// The definition.
     pub key: &'static Definition,
     /// The effective value; `None` if it is null or sensitive.
     pub value: Option<String>,
@@ -53,7 +57,7 @@ fn topic_entry(key: &'static Definition, layers: &Layers<'_>) -> ConfigEntry {
     let mut synonyms = Vec::new();
     if layers.topic.is_some_and(|own| own.contains_key(key.name)) {
         synonyms.push(Synonym {
-            name: key.name,
+            name: key.name.into(),
             value: value.clone(),
             source: ConfigSource::Topic,
         });
@@ -62,6 +66,7 @@ fn topic_entry(key: &'static Definition, layers: &Layers<'_>) -> ConfigEntry {
         synonyms.extend(chain(first, layers));
     }
     ConfigEntry {
+        name: key.name.into(),
         key,
         source: synonyms
             .first()
@@ -72,12 +77,15 @@ fn topic_entry(key: &'static Definition, layers: &Layers<'_>) -> ConfigEntry {
     }
 }
 
-/// Every key of this broker. Internal keys only where they are set.
+/// Every key of this broker. Internal, prefixed and unknown keys only where they are set.
 pub fn describe_broker(layers: &Layers<'_>) -> Vec<ConfigEntry> {
     definitions(Scope::Broker)
         .iter()
         .map(|key| broker_entry(key, chain(key.name, layers)))
         .filter(|entry| !entry.key.internal || entry.source != ConfigSource::Default)
+        .chain(uncataloged(&broker_layers(layers), |key| {
+            chain(key.name, layers)
+        }))
         .collect()
 }
 
@@ -88,13 +96,58 @@ pub fn describe_cluster(cluster: &BTreeMap<String, String>) -> Vec<ConfigEntry> 
         .filter_map(|key| {
             let text = cluster.get(key.name)?;
             let only = Synonym {
-                name: key.name,
+                name: key.name.into(),
                 value: shown(key, text),
                 source: ConfigSource::DynamicDefaultBroker,
             };
             Some(broker_entry(key, vec![only]))
         })
+        .chain(uncataloged(
+            &[(Some(cluster), ConfigSource::DynamicDefaultBroker)],
+            |_| Vec::new(),
+        ))
         .collect()
+}
+
+/// The values that one source sets, if any.
+type Layer<'a> = (Option<&'a BTreeMap<String, String>>, ConfigSource);
+
+fn broker_layers<'a>(layers: &Layers<'a>) -> [Layer<'a>; 3] {
+    [
+        (layers.broker, ConfigSource::DynamicBroker),
+        (layers.cluster, ConfigSource::DynamicDefaultBroker),
+        (Some(layers.statics.all()), ConfigSource::StaticBroker),
+    ]
+}
+
+/// Describes the broker keys that have a listener prefix, followed by their `inherited` synonyms,
+/// and the unknown keys that Kafka has stored for its plugins.
+fn uncataloged(
+    layers: &[Layer<'_>],
+    inherited: impl Fn(&'static Definition) -> Vec<Synonym>,
+) -> Vec<ConfigEntry> {
+    let names = layers
+        .iter()
+        .filter_map(|layer| layer.0)
+        .flat_map(BTreeMap::keys);
+    let names: BTreeSet<&String> = names
+        .filter(|it| lookup(Scope::Broker, it).is_none())
+        .collect();
+    let entries = names.into_iter().map(|name| {
+        let key = broker_key(name).unwrap_or(&UNKNOWN_KEY);
+        let own = layers.iter().filter_map(|(values, source)| {
+            Some(Synonym {
+                name: name.clone().into(),
+                value: shown(key, (*values)?.get(name)?),
+                source: *source,
+            })
+        });
+        ConfigEntry {
+            name: name.clone().into(),
+            ..broker_entry(key, own.chain(inherited(key)).collect())
+        }
+    });
+    entries.collect()
 }
 
 /// Every key of a group.
@@ -105,13 +158,13 @@ pub fn describe_group(own: &BTreeMap<String, String>, statics: &StaticConfig) ->
         let of_broker = fallback.and_then(|broker| {
             let set = statics.configured(broker.name);
             Some(Synonym {
-                name: broker.name,
+                name: broker.name.into(),
                 value: Some(set.or(broker.default())?.to_owned()),
                 source: set.map_or(ConfigSource::Default, |_| ConfigSource::StaticBroker),
             })
         });
         let of_key = key.default().map(|value| Synonym {
-            name: key.name,
+            name: key.name.into(),
             value: Some(value.to_owned()),
             source: ConfigSource::Default,
         });
@@ -145,13 +198,14 @@ fn own_entry(
     otherwise: Option<Synonym>,
 ) -> ConfigEntry {
     let set = own.get(key.name).map(|value| Synonym {
-        name: key.name,
+        name: key.name.into(),
         value: Some(value.clone()),
         source,
     });
     let synonyms: Vec<Synonym> = set.into_iter().chain(otherwise).collect();
     let effective = synonyms.first();
     ConfigEntry {
+        name: key.name.into(),
         key,
         value: effective
             .and_then(|it| it.value.as_deref())
@@ -170,6 +224,7 @@ fn broker_entry(key: &'static Definition, synonyms: Vec<Synonym>) -> ConfigEntry
         None => key.default().map(str::to_owned),
     };
     ConfigEntry {
+        name: key.name.into(),
         key,
         value,
         source: effective.map_or(ConfigSource::Default, |first| first.source),
@@ -186,18 +241,13 @@ fn shown(key: &Definition, text: &str) -> Option<String> {
 fn chain(name: &'static str, layers: &Layers<'_>) -> Vec<Synonym> {
     let names = broker_names(name);
     let mut all = Vec::new();
-    let dynamic = [
-        (layers.broker, ConfigSource::DynamicBroker),
-        (layers.cluster, ConfigSource::DynamicDefaultBroker),
-        (Some(layers.statics.all()), ConfigSource::StaticBroker),
-    ];
-    for (layer, source) in dynamic {
+    for (layer, source) in broker_layers(layers) {
         let Some(values) = layer else { continue };
         for name in &names {
             if let (Some(text), Some(key)) = (values.get(*name), lookup(Scope::Broker, name)) {
                 let value = shown(key, text);
                 all.push(Synonym {
-                    name: key.name,
+                    name: key.name.into(),
                     value,
                     source,
                 });
@@ -209,7 +259,7 @@ fn chain(name: &'static str, layers: &Layers<'_>) -> Vec<Synonym> {
             && let Some(text) = key.default()
         {
             all.push(Synonym {
-                name: key.name,
+                name: key.name.into(),
                 value: shown(key, text),
                 source: ConfigSource::Default,
             });

@@ -70,7 +70,7 @@ impl Definition {
             return self.document_default_of(topic);
         }
         if self.security {
-            return "Ottla does not support TLS, SASL or ACLs. A value other than the default \
+            return "Ottla does not support this security setting. A value other than the default \
                     stops startup."
                 .to_owned();
         }

@@ -196,6 +196,12 @@ impl StaticConfig {
         users.map(trimmed).filter(|user| !user.is_empty())
     }
 
+    /// The key that signs delegation tokens. `None` if tokens are disabled.
+    pub fn token_secret_key(&self) -> Option<&str> {
+        self.text("delegation.token.secret.key")
+            .filter(|key| !key.is_empty())
+    }
+
     /// Whether `cordoned.log.dirs` keeps new partitions away from a log directory.
     pub fn cordons(&self, dir: &str) -> bool {
         let cordoned = self.list("cordoned.log.dirs");

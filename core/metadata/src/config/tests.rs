@@ -227,12 +227,6 @@ fn dynamic_broker_configs_are_validated() {
         ("num.network.threads", "2", false, "refused"),
         ("cordoned.log.dirs", "*", true, "refused"),
         ("ssl.keystore.location", "/x", false, "refused"),
-        (
-            "listener.name.a.ssl.keystore.location",
-            "/x",
-            false,
-            "refused",
-        ),
         ("leader.replication.throttled.rate", "5", true, "taken"),
         ("no.such.key", "5", true, "unknown"),
     ] {
@@ -260,20 +254,20 @@ fn groups_stay_within_the_bounds_of_their_brokers() {
             &describe_group(own, &statics),
             "consumer.session.timeout.ms",
         );
-        let chain = found.synonyms.iter().map(|it| (it.name, it.source));
+        let chain = found.synonyms.into_iter().map(|it| (it.name, it.source));
         (found.value, found.source, chain.collect::<Vec<_>>())
     };
     let configured = (
-        "group.consumer.session.timeout.ms",
+        "group.consumer.session.timeout.ms".into(),
         ConfigSource::StaticBroker,
     );
     let value = Some("50000".to_owned());
     assert_eq!(
         shown(&none),
-        (value, ConfigSource::StaticBroker, vec![configured])
+        (value, ConfigSource::StaticBroker, vec![configured.clone()])
     );
     let value = Some("45000".to_owned());
-    let own = ("consumer.session.timeout.ms", ConfigSource::Group);
+    let own = ("consumer.session.timeout.ms".into(), ConfigSource::Group);
     assert_eq!(
         shown(&set),
         (value, ConfigSource::Group, vec![own, configured])

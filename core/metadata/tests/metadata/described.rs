@@ -24,7 +24,7 @@ type Synonym = (String, Option<String>, i8);
 
 fn describe(entry: &ConfigEntry, version: i16, synonyms: bool) -> DescribedConfig {
     let chain = entry.synonyms.iter();
-    let chain = chain.map(|one| (one.name.to_owned(), one.value.clone(), one.source.code()));
+    let chain = chain.map(|one| (one.name.to_string(), one.value.clone(), one.source.code()));
     (
         entry.key.name.to_owned(),
         entry.value.clone(),

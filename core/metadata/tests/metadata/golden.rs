@@ -189,7 +189,7 @@ fn kill_leaves_the_registration_and_leaders_in_place() {
 }
 
 #[test]
-fn features_and_unserved_records_are_retained() {
+fn features_and_security_records_are_retained() {
     let fold = replayed(CLEAN);
     let image = fold.image();
     assert_eq!(image.feature("metadata.version"), 30);
@@ -198,7 +198,8 @@ fn features_and_unserved_records_are_retained() {
     assert_eq!(image.feature("nothing.of.that.name"), 0);
     let cluster = image.config(&Resource::cluster()).unwrap();
     assert_eq!(cluster["min.insync.replicas"], "1");
-    assert!(!image.acls().is_empty());
+    assert!(!image.acls().is_empty() && !image.quotas().is_empty());
+    assert!(image.scram_users().count() > 0);
     for record in [11, 14, 18] {
         assert!(
             image.retained().any(|(kept, _)| kept.record == record),

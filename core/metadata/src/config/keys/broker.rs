@@ -15,8 +15,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "alter.log.dirs.replication.quota.window.num" Int "11" [1..] Low readonly;
     "alter.log.dirs.replication.quota.window.size.seconds" Int "1" [1..] Low readonly;
     "authorizer.class.name" String "" any Low readonly security
-        => "Ottla has no authorizer, so naming one stops startup. An empty value passed with \
-            `--override` makes the node ignore all security settings.";
+        => "Enables ACLs. The only supported class is \
+            `org.apache.kafka.metadata.authorizer.StandardAuthorizer`.";
     "auto.create.topics.enable" Boolean "true" any High readonly
         => "Creates a missing topic when a client requests its metadata.";
     "auto.leader.rebalance.enable" Boolean "true" any High readonly
@@ -46,7 +46,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "connection.failed.authentication.delay.ms" Int "100" [0..] Low readonly;
     "connections.max.idle.ms" Long "600000" any Medium readonly
         => "Closes connections that have been idle for this long.";
-    "connections.max.reauth.ms" Long "0" any Medium readonly security;
+    "connections.max.reauth.ms" Long "0" any Medium readonly security
+        => "Closes a SASL connection that has not re-authenticated within this time. 0 sets no \
+            limit other than the lifetime of a token.";
     "controlled.shutdown.enable" Boolean "true" any Medium readonly;
     "controller.listener.names" List required any High readonly
         => "The names in `listeners` that belong to the controller and do not serve clients.";
@@ -79,10 +81,14 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "create.topic.policy.class.name" Class null any Low readonly;
     "default.replication.factor" Int "1" any Medium readonly
         => "The replication factor of topics that are created without one.";
-    "delegation.token.expiry.check.interval.ms" Long "3600000" [1..] Low readonly security;
-    "delegation.token.expiry.time.ms" Long "86400000" [1..] Medium readonly security;
-    "delegation.token.max.lifetime.ms" Long "604800000" [1..] Medium readonly security;
-    "delegation.token.secret.key" Password null any Medium readonly security;
+    "delegation.token.expiry.check.interval.ms" Long "3600000" [1..] Low readonly security
+        => "How often the controller removes expired delegation tokens.";
+    "delegation.token.expiry.time.ms" Long "86400000" [1..] Medium readonly security
+        => "How long a delegation token is valid unless it is renewed.";
+    "delegation.token.max.lifetime.ms" Long "604800000" [1..] Medium readonly security
+        => "The age beyond which a delegation token cannot be renewed.";
+    "delegation.token.secret.key" Password null any Medium readonly security
+        => "Enables delegation tokens and signs them. Use the same key on every node.";
     "delete.records.purgatory.purge.interval.requests" Int "1" any Medium readonly;
     "delete.topic.enable" Boolean "true" any High readonly
         => "Allows clients to delete topics.";
@@ -189,8 +195,7 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "leader.replication.throttled.rate" Long null [0..] Medium cluster internal
         => "The bytes per second that this broker sends to throttled replicas.";
     "listener.security.protocol.map" String "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT" any Low broker
-        => "The security protocol of each listener, as `NAME:PROTOCOL`. Ottla supports only \
-            `PLAINTEXT`.";
+        => "The security protocol of each listener, as `NAME:PROTOCOL`.";
     "listeners" List "PLAINTEXT://:9092" any High broker
         => "The addresses to listen on, as `NAME://HOST:PORT`. An empty host means all \
             interfaces.";
@@ -380,8 +385,12 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "replication.quota.window.size.seconds" Int "1" [1..] Low readonly;
     "request.timeout.ms" Int "30000" any High readonly;
     "sasl.client.callback.handler.class" Class null any Medium readonly security;
-    "sasl.enabled.mechanisms" List "GSSAPI" any Medium broker security;
-    "sasl.jaas.config" Password null any Medium broker security;
+    "sasl.enabled.mechanisms" List "GSSAPI" any Medium broker security
+        => "The SASL mechanisms that a listener accepts: `PLAIN`, `SCRAM-SHA-256`, \
+            `SCRAM-SHA-512` or `OAUTHBEARER`. Ottla does not support `GSSAPI`.";
+    "sasl.jaas.config" Password null any Medium broker security
+        => "The JAAS entry of one listener and mechanism, set as \
+            `listener.name.LISTENER.MECHANISM.sasl.jaas.config`.";
     "sasl.kerberos.kinit.cmd" String "/usr/bin/kinit" any Medium broker security;
     "sasl.kerberos.min.time.before.relogin" Long "60000" any Medium broker security;
     "sasl.kerberos.principal.to.local.rules" List "DEFAULT" any Medium broker security;
@@ -398,13 +407,17 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "sasl.login.refresh.window.jitter" Double "0.05" any Medium broker security;
     "sasl.login.retry.backoff.max.ms" Long "10000" any Low readonly security;
     "sasl.login.retry.backoff.ms" Long "100" any Low readonly security;
-    "sasl.mechanism.controller.protocol" String "GSSAPI" any High readonly security;
-    "sasl.mechanism.inter.broker.protocol" String "GSSAPI" any Medium broker security;
+    "sasl.mechanism.controller.protocol" String "GSSAPI" any High readonly security
+        => "The SASL mechanism that this node logs in to controllers with.";
+    "sasl.mechanism.inter.broker.protocol" String "GSSAPI" any Medium broker security
+        => "The SASL mechanism that this node logs in to brokers with.";
     "sasl.oauthbearer.allow.unsigned.tokens" Boolean "false" any Low readonly security
         => "Accepts unsigned OAUTHBEARER tokens, with which any client can claim any name. For \
             tests only. Kafka does not have this setting.";
-    "sasl.oauthbearer.allow.unverified.audience" Boolean "false" any Medium readonly security;
-    "sasl.oauthbearer.allow.unverified.issuer" Boolean "false" any Medium readonly security;
+    "sasl.oauthbearer.allow.unverified.audience" Boolean "false" any Medium readonly security
+        => "Allows OAUTHBEARER without `sasl.oauthbearer.expected.audience`.";
+    "sasl.oauthbearer.allow.unverified.issuer" Boolean "false" any Medium readonly security
+        => "Allows OAUTHBEARER without `sasl.oauthbearer.expected.issuer`.";
     "sasl.oauthbearer.assertion.algorithm" String "RS256" [anycase "ES256" "RS256"] Medium readonly security;
     "sasl.oauthbearer.assertion.claim.aud" String null any Medium readonly security;
     "sasl.oauthbearer.assertion.claim.exp.seconds" Int "300" [0..86400] Low readonly security;
@@ -418,18 +431,24 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "sasl.oauthbearer.assertion.template.file" String null any Medium readonly security;
     "sasl.oauthbearer.client.credentials.client.id" String null any Medium readonly security;
     "sasl.oauthbearer.client.credentials.client.secret" Password null any Medium readonly security;
-    "sasl.oauthbearer.clock.skew.seconds" Int "30" any Low readonly security;
-    "sasl.oauthbearer.expected.audience" List "" any High readonly security;
-    "sasl.oauthbearer.expected.issuer" String null any High readonly security;
+    "sasl.oauthbearer.clock.skew.seconds" Int "30" any Low readonly security
+        => "The tolerance for the times in an OAUTHBEARER token.";
+    "sasl.oauthbearer.expected.audience" List "" any High readonly security
+        => "The `aud` claim of a token must contain one of these values.";
+    "sasl.oauthbearer.expected.issuer" String null any High readonly security
+        => "The `iss` claim of a token must have this value.";
     "sasl.oauthbearer.jwks.endpoint.refresh.ms" Long "3600000" any Low readonly security;
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" Long "10000" any Low readonly security;
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" Long "100" any Low readonly security;
-    "sasl.oauthbearer.jwks.endpoint.url" String null any Medium readonly security;
+    "sasl.oauthbearer.jwks.endpoint.url" String null any Medium readonly security
+        => "The URL of the public keys that verify OAUTHBEARER tokens.";
     "sasl.oauthbearer.jwt.retriever.class" Class "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever" any Medium readonly security;
     "sasl.oauthbearer.jwt.validator.class" Class "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator" any Medium readonly security;
     "sasl.oauthbearer.scope" String null any Medium readonly security;
-    "sasl.oauthbearer.scope.claim.name" String "scope" any Low readonly security;
-    "sasl.oauthbearer.sub.claim.name" String "sub" any Low readonly security;
+    "sasl.oauthbearer.scope.claim.name" String "scope" any Low readonly security
+        => "The claim that holds the scopes of a token.";
+    "sasl.oauthbearer.sub.claim.name" String "sub" any Low readonly security
+        => "The claim that holds the user name of a token.";
     "sasl.oauthbearer.token.endpoint.url" String null any Medium readonly security;
     "sasl.scram.initial.users" Password null any Medium readonly security
         => "The SCRAM users that a new cluster starts with, each in the syntax of \
@@ -438,8 +457,11 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "Closes a connection that has not authenticated within this time. Kafka does not have \
             this setting.";
     "sasl.server.callback.handler.class" Class null any Medium readonly security;
-    "sasl.server.max.receive.size" Int "524288" any Medium readonly security;
-    "security.inter.broker.protocol" String "PLAINTEXT" [of "PLAINTEXT" "SSL" "SASL_PLAINTEXT" "SASL_SSL"] Medium readonly security;
+    "sasl.server.max.receive.size" Int "524288" any Medium readonly security
+        => "The largest request that a SASL listener accepts before authentication.";
+    "security.inter.broker.protocol" String "PLAINTEXT" [of "PLAINTEXT" "SSL" "SASL_PLAINTEXT" "SASL_SSL"] Medium readonly security
+        => "Selects the inter-broker listener by its protocol, if `inter.broker.listener.name` is \
+            not set.";
     "security.providers" String null any Low readonly security;
     "server.max.startup.time.ms" Long "9223372036854775807" [0..] Medium readonly internal;
     "share.coordinator.append.linger.ms" Int "-1" [-1..] Medium readonly;
@@ -463,28 +485,45 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "socket.request.max.bytes" Int "104857600" [1..] High readonly
         => "The largest request that the broker accepts.";
     "socket.send.buffer.bytes" Int "102400" any High readonly;
-    "ssl.allow.dn.changes" Boolean "false" any Low readonly security;
-    "ssl.allow.san.changes" Boolean "false" any Low readonly security;
-    "ssl.cipher.suites" List "" any Medium broker security;
-    "ssl.client.auth" String "none" [of "required" "requested" "none"] Medium broker security;
-    "ssl.enabled.protocols" List "TLSv1.2,TLSv1.3" any Medium broker security;
-    "ssl.endpoint.identification.algorithm" String "https" any Low broker security;
+    "ssl.allow.dn.changes" Boolean "false" any Low readonly security
+        => "Allows a reloaded certificate to have another distinguished name.";
+    "ssl.allow.san.changes" Boolean "false" any Low readonly security
+        => "Allows a reloaded certificate to have other subject alternative names.";
+    "ssl.cipher.suites" List "" any Medium broker security
+        => "The allowed TLS cipher suites. Empty means all that Ottla supports.";
+    "ssl.client.auth" String "none" [of "required" "requested" "none"] Medium broker security
+        => "Whether a TLS listener requests or requires a client certificate. On `SASL_SSL` it \
+            applies only with a listener prefix.";
+    "ssl.enabled.protocols" List "TLSv1.2,TLSv1.3" any Medium broker security
+        => "The allowed TLS versions.";
+    "ssl.endpoint.identification.algorithm" String "https" any Low broker security
+        => "An empty value stops this node from checking the host name in other nodes' \
+            certificates.";
     "ssl.engine.factory.class" Class null any Low broker security;
-    "ssl.key.password" Password null any Medium broker security;
+    "ssl.key.password" Password null any Medium broker security
+        => "The password of the private key.";
     "ssl.keymanager.algorithm" String "SunX509" any Medium broker security;
-    "ssl.keystore.certificate.chain" Password null any Medium broker security;
-    "ssl.keystore.key" Password null any Medium broker security;
-    "ssl.keystore.location" String null any Medium broker security;
-    "ssl.keystore.password" Password null any Medium broker security;
+    "ssl.keystore.certificate.chain" Password null any Medium broker security
+        => "The certificate chain in PEM format, instead of a keystore file.";
+    "ssl.keystore.key" Password null any Medium broker security
+        => "The private key in PEM format, instead of a keystore file.";
+    "ssl.keystore.location" String null any Medium broker security
+        => "The PEM, PKCS#12 or JKS file with the private key and its certificate chain.";
+    "ssl.keystore.password" Password null any Medium broker security
+        => "The password of the keystore file.";
     "ssl.keystore.type" String "JKS" any Medium broker security;
-    "ssl.principal.mapping.rules" String "DEFAULT" any Low readonly security;
+    "ssl.principal.mapping.rules" String "DEFAULT" any Low readonly security
+        => "The rules that map the distinguished name of a client certificate to a user name.";
     "ssl.protocol" String "TLSv1.3" any Medium broker security;
     "ssl.provider" String null any Medium broker security;
     "ssl.secure.random.implementation" String null any Low broker security;
     "ssl.trustmanager.algorithm" String "PKIX" any Medium broker security;
-    "ssl.truststore.certificates" Password null any Medium broker security;
-    "ssl.truststore.location" String null any Medium broker security;
-    "ssl.truststore.password" Password null any Medium broker security;
+    "ssl.truststore.certificates" Password null any Medium broker security
+        => "The trusted certificates in PEM format, instead of a truststore file.";
+    "ssl.truststore.location" String null any Medium broker security
+        => "The PEM, PKCS#12 or JKS file with the trusted certificates.";
+    "ssl.truststore.password" Password null any Medium broker security
+        => "The password of the truststore file.";
     "ssl.truststore.type" String "JKS" any Medium broker security;
     "super.users" String "" any Medium readonly security
         => "The principals that may do everything, separated by semicolons, such as \

@@ -78,6 +78,12 @@ pub fn lookup(scope: Scope, name: &str) -> Option<&'static Definition> {
 /// Starts the key of a setting that applies to one listener.
 pub(super) const LISTENER_PREFIX: &str = "listener.name.";
 
+/// Stands in for a broker key that only a Kafka plugin knows. Its value may be a password.
+pub(super) const UNKNOWN_KEY: Definition = {
+    const ROWS: &[Definition] = keys! { Broker "" Password null any Low readonly; };
+    ROWS[0]
+};
+
 /// Replaces a sensitive value in messages and dumps.
 pub const HIDDEN: &str = "[hidden]";
 
