@@ -134,16 +134,10 @@ fn clear_elr(draft: &mut Draft, topic_name: &str) {
 }
 
 fn scope(resource: &Resource) -> Result<Scope, ApiError> {
-    match resource.kind {
-        resource_type::TOPIC => Ok(Scope::Topic),
-        resource_type::BROKER => Ok(Scope::Broker),
-        resource_type::GROUP => Ok(Scope::Group),
-        resource_type::CLIENT_METRICS => Ok(Scope::ClientMetrics),
-        other => Err((
-            ErrorCode::InvalidRequest,
-            format!("Unknown resource type {other}"),
-        )),
-    }
+    resource_type::scope(resource.kind).ok_or_else(|| {
+        let why = format!("Unknown resource type {}", resource.kind);
+        (ErrorCode::InvalidRequest, why)
+    })
 }
 
 /// The value after a change; `None` resets it to its default.

@@ -18,7 +18,7 @@ use crate::{
     Request, Response, allocate_producer_ids, alter_configs, alter_partition,
     alter_partition_reassignments, assign_replicas_to_dirs, balance, bootstrap, broker_heartbeat,
     create_partitions, create_topics, delete_topics, elect_leaders, fail_directories, limits,
-    register_broker, register_controller, unregister_broker, update_features,
+    register_broker, register_controller, security, unregister_broker, update_features,
 };
 
 /// The controller's hard state: the metadata up to the end of the log.
@@ -187,6 +187,7 @@ impl Controller {
                 let updated = update_features::decide(draft, ctx, &updates, kraft_version, &quorum);
                 Response::UpdateFeatures(updated)
             }
+            Request::Security(request) => security::decide(draft, &mut soft.rng, ctx, request),
             other => unreachable!("{other:?} is not an admin request"),
         }
     }
@@ -221,6 +222,7 @@ impl Replicated for Controller {
         if self.image().brokers().any(|broker| broker.id != view.node) {
             balance::begin(&mut soft, &DecisionContext { now, view }, &mut deadlines);
         }
+        security::tokens::begin(self.image(), &DecisionContext { now, view }, &mut deadlines);
         (soft, deadlines)
     }
 
@@ -256,6 +258,12 @@ impl Replicated for Controller {
                 if self.is_ready() {
                     balance::decide(&mut draft, &ctx, election, &mut decision.timers);
                 }
+            }
+            Cause::Expired(Timer::TokenExpiry) if self.is_ready() => {
+                security::tokens::remove_expired(&mut draft, &ctx, &mut decision.timers);
+            }
+            Cause::Expired(Timer::TokenExpiry) => {
+                decision.timers.push(security::tokens::next_removal(&ctx));
             }
             Cause::Returned(never) => match never {},
             Cause::Computed(never) => match never {},

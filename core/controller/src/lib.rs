@@ -1,6 +1,7 @@
-//! The controller decides cluster metadata: brokers, topics and partition leadership. It is
-//! replicated state. Requests arrive through `ottla_replicated::Runtime`, records go to the
-//! metadata log, and its state is the replay of that log up to its end.
+//! The controller decides cluster metadata: brokers, topics, partition leadership, ACLs,
+//! credentials and quotas. It is replicated state. Requests arrive through
+//! `ottla_replicated::Runtime`, records go to the metadata log, and its state is the replay of that
+//! log up to its end.
 //!
 //! | leader term | request | becomes |
 //! |---|---|---|
@@ -56,6 +57,8 @@ mod placement;
 mod reassignment;
 mod register_broker;
 mod register_controller;
+mod security;
+mod security_messages;
 mod sessions;
 mod soft;
 mod topic_name;
@@ -69,9 +72,14 @@ pub use controller::Controller;
 pub use features::{FRESH_FEATURES, READABLE_FEATURES};
 pub use internal_topics::internal_topic;
 pub use messages::{
-    ApiError, ConfigAlteration, ConfigChange, CreatedTopic, DeletedTopic, ElectionResult,
-    ElectionType, FeatureChange, FeatureUpdate, Heartbeat, HeartbeatReply, IsrChange, IsrState,
-    NewPartitions, NewTopic, QuorumMembers, Reassignment, Registration, Request, Response, refusal,
+    ApiError, ConfigAlteration, ConfigChange, CreatedTopic, DeletedAcls, DeletedTopic,
+    ElectionResult, ElectionType, FeatureChange, FeatureUpdate, Heartbeat, HeartbeatReply,
+    IsrChange, IsrState, NewPartitions, NewTopic, QuorumMembers, Reassignment, Registration,
+    Request, Response, refusal,
+};
+pub use security_messages::{
+    CreatedToken, NewToken, QuotaAlteration, QuotaValue, SaltedPassword, ScramAlteration,
+    SecurityRequest, TokenChange,
 };
 pub use soft::ControllerSoftState;
 pub use topic_name::check_topic_name;

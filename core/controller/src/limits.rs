@@ -14,6 +14,22 @@ pub const PARTITIONS_PER_REQUEST: usize = 10_000;
 /// Configs that one request may change, for the same reason. This is Kafka's limit on records.
 pub const CONFIGS_PER_REQUEST: usize = 10_000;
 
+/// ACLs, SCRAM credentials or quotas that one request may change: Kafka's limit on records.
+pub const SECURITY_CHANGES_PER_REQUEST: usize = 10_000;
+
+/// ACLs in one DeleteAcls response, which repeats an ACL for each filter that selects it.
+pub const LISTED_ACL_DELETIONS: usize = 10 * SECURITY_CHANGES_PER_REQUEST;
+
+/// Delegation tokens in a cluster. Any user may create them, and a renewal computes the HMAC of
+/// each one to find its token.
+pub const DELEGATION_TOKENS: usize = 10_000;
+
+/// Expired delegation tokens that one round removes, as in Kafka.
+pub const TOKEN_REMOVALS: usize = 1_000;
+
+/// The longest string that Kafka reads from a record.
+pub const STRING_BYTES: usize = i16::MAX as usize;
+
 /// Automatic leader elections per round, as in Kafka.
 pub const ELECTIONS: usize = 1_000;
 

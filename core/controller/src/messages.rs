@@ -1,13 +1,17 @@
 //! Controller requests and responses. They own their data, because a response may wait for the high
 //! watermark.
 
+use std::fmt;
 use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
-use ottla_metadata::{ControllerNode, Endpoint, FeatureRange, Resource};
+use ottla_metadata::acl::Acl;
+use ottla_metadata::{ControllerNode, DelegationToken, Endpoint, FeatureRange, Resource};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_replicated::AppendRejection;
+
+use crate::security_messages::{CreatedToken, SecurityRequest};
 
 /// An error code and message.
 pub type ApiError = (ErrorCode, String);
@@ -80,6 +84,8 @@ pub enum Request {
     },
     /// Removes a broker permanently.
     UnregisterBroker(NodeId),
+    /// Changes ACLs, SCRAM credentials, client quotas or delegation tokens.
+    Security(SecurityRequest),
     /// Reports failed log directories.
     FailDirectories {
         /// The broker.
@@ -128,6 +134,7 @@ impl Request {
                 | Request::ElectLeaders { .. }
                 | Request::AlterPartitionReassignments { .. }
                 | Request::UnregisterBroker(_)
+                | Request::Security(_)
                 | Request::UpdateFeatures { .. }
         )
     }
@@ -147,6 +154,7 @@ impl Request {
             Request::CreateTopics { validate_only, .. }
             | Request::CreatePartitions { validate_only, .. }
             | Request::AlterConfigs { validate_only, .. }
+            | Request::Security(SecurityRequest::AlterClientQuotas { validate_only, .. })
             | Request::UpdateFeatures { validate_only, .. } => *validate_only,
             _ => false,
         }
@@ -209,6 +217,18 @@ pub enum Response {
     AlterPartition(Result<Vec<IsrState>, ApiError>),
     /// Returns the leased ids.
     AllocateProducerIds(Result<Range<i64>, ApiError>),
+    /// Results in request order.
+    CreateAcls(Vec<Result<(), ApiError>>),
+    /// The result for each filter, in request order.
+    DeleteAcls(Vec<DeletedAcls>),
+    /// The result for each distinct user.
+    AlterScramCredentials(Vec<(String, Result<(), ApiError>)>),
+    /// Results in request order.
+    AlterClientQuotas(Vec<Result<(), ApiError>>),
+    /// The new delegation token.
+    CreateToken(CreatedToken),
+    /// The delegation token that was renewed or expired, with its new expiry.
+    ChangeToken(DelegationToken),
     /// The entire request was rejected.
     Refused(ApiError),
 }
@@ -352,8 +372,8 @@ pub struct ConfigAlteration {
     pub changes: Vec<(String, ConfigChange)>,
 }
 
-/// A change to one config.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A change to one config. `Debug` omits the value, which may be a password.
+#[derive(Clone, PartialEq, Eq)]
 pub enum ConfigChange {
     /// Sets the value.
     Set(String),
@@ -363,6 +383,17 @@ pub enum ConfigChange {
     Append(String),
     /// Removes entries from a list.
     Subtract(String),
+}
+
+impl fmt::Debug for ConfigChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            ConfigChange::Set(_) => "Set(..)",
+            ConfigChange::Delete => "Delete",
+            ConfigChange::Append(_) => "Append(..)",
+            ConfigChange::Subtract(_) => "Subtract(..)",
+        })
+    }
 }
 
 /// A request to change a feature level.
@@ -400,6 +431,9 @@ pub struct CreatedTopic {
 
 /// The result of a topic deletion, with the name and id if known.
 pub type DeletedTopic = (Option<String>, Uuid, Result<(), ApiError>);
+
+/// The ACLs that one filter deleted.
+pub type DeletedAcls = Result<Vec<Acl>, ApiError>;
 
 /// The client error for a rejected append to the metadata log.
 pub fn refusal(rejection: AppendRejection) -> ApiError {

@@ -17,7 +17,7 @@ pub struct ControllerView {
     pub with_broker: bool,
     /// The node's settings.
     pub statics: Arc<StaticConfig>,
-    /// Generates topic ids and replica placements.
+    /// Generates ids and replica placements.
     pub rng: Rng,
     /// The simulator's planted bug and limits.
     pub switch: Switch,
@@ -30,6 +30,8 @@ pub enum Timer {
     Session(NodeId),
     /// The next round of automatic elections.
     Elect(ElectionType),
+    /// The next removal of expired delegation tokens.
+    TokenExpiry,
 }
 
 /// Deadlines to set or cancel.

@@ -158,7 +158,7 @@ fn validate_only_changes_nothing() {
     };
     let said = vec![("t".to_owned(), Ok(()))];
     assert_eq!(world.send(request), Response::CreatePartitions(said));
-    assert_eq!(world.log.batches, []);
+    assert!(world.log.batches.is_empty());
 }
 
 #[test]

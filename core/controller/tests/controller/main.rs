@@ -12,5 +12,6 @@ mod isr;
 mod placement;
 mod random_walk;
 mod reassignments;
+mod security;
 mod topics;
 mod world;
