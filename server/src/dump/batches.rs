@@ -161,6 +161,8 @@ fn print_record<W: Write>(
         let kind = control_kind(record.key).map_err(|why: Malformed| why.to_string());
         Some(kind.and_then(|kind| internal_records::control(kind, record.value)))
     } else {
+        let is_secret = || internal_records::is_secret_metadata(record.key, record.value);
+        let topic = topic.or_else(|| is_secret().then_some(InternalTopic::Metadata));
         topic.map(|topic| {
             let decoded = topic.decode(record.key, record.value);
             decoded.map_err(|why| why.to_string())

@@ -1,5 +1,8 @@
-//! Decodes control records and the records of Kafka's internal topics.
+//! Decodes control records and the records of Kafka's internal topics. Secrets in the metadata are
+//! hidden, because dumps end up in bug reports.
 
+use ottla_metadata::config::{HIDDEN, is_sensitive};
+use ottla_metadata::resource_type;
 use ottla_protocol::messages::MetadataRecord;
 use ottla_protocol::messages::coordinator_record::{GroupRecord, ShareRecord, TransactionRecord};
 use ottla_protocol::messages::kraft_version_record::KRaftVersionRecord;
@@ -42,7 +45,7 @@ impl InternalTopic {
         let key = key.unwrap_or_default();
         match self {
             InternalTopic::Metadata => {
-                MetadataRecord::decode(value.unwrap_or_default()).map(into_value)
+                MetadataRecord::decode(value.unwrap_or_default()).map(without_secrets)
             }
             InternalTopic::Groups => GroupRecord::decode(key, value).map(into_value),
             InternalTopic::Transactions => TransactionRecord::decode(key, value).map(into_value),
@@ -75,6 +78,63 @@ pub fn control(kind: i16, value: Option<&[u8]>) -> Result<Value, String> {
     decoded.map_err(|why| why.to_string())
 }
 
+/// Whether a record of an unknown topic is a metadata record with secrets. The segment may have
+/// been copied out of its directory.
+pub fn is_secret_metadata(key: Option<&[u8]>, value: Option<&[u8]>) -> bool {
+    let record = MetadataRecord::decode(value.unwrap_or_default());
+    key.is_none() && record.is_ok_and(|record| !secret_fields(&record).is_empty())
+}
+
+/// The fields that hold a SCRAM salt or key, or the value of a sensitive config.
+fn secret_fields(record: &MetadataRecord<'_>) -> &'static [&'static str] {
+    match record {
+        MetadataRecord::UserScramCredential(_) => &["salt", "stored_key", "server_key"],
+        MetadataRecord::Config(config) if config.value.is_some() => {
+            let scope = resource_type::scope(config.resource_type);
+            let is_public = scope.is_some_and(|scope| !is_sensitive(scope, &config.name));
+            if is_public { &[] } else { &["value"] }
+        }
+        _ => &[],
+    }
+}
+
+fn without_secrets(record: MetadataRecord<'_>) -> Value {
+    let secrets = secret_fields(&record);
+    let mut value = record.to_value();
+    if let Value::Struct(_, fields) = &mut value {
+        for (_, field) in fields.iter_mut().filter(|(name, _)| secrets.contains(name)) {
+            *field = HIDDEN.to_value();
+        }
+    }
+    value
+}
+
 fn into_value(record: impl ToValue) -> Value {
     record.to_value()
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::messages::ConfigRecord;
+
+    use super::*;
+
+    #[test]
+    fn sensitive_and_unknown_config_values_are_hidden() {
+        for (name, is_shown) in [
+            ("listener.name.a.ssl.keystore.location", true),
+            ("listener.name.a.ssl.keystore.password", false),
+            ("listener.name.a.plain.sasl.jaas.config", false),
+            ("plugin.token", false),
+        ] {
+            let record = MetadataRecord::Config(ConfigRecord {
+                resource_type: resource_type::BROKER,
+                resource_name: "1".into(),
+                name: name.into(),
+                value: Some("hunter2".into()),
+            });
+            let line = without_secrets(record).to_line();
+            assert_eq!(line.contains("hunter2"), is_shown, "{line}");
+        }
+    }
 }

@@ -294,3 +294,19 @@ fn exit_code_distinguishes_intact_corrupt_and_invalid_usage() {
         assert_eq!((code, out.as_str()), (2, ""), "{arguments:?} {errors}");
     }
 }
+
+#[test]
+fn scram_keys_are_hidden_even_in_a_copied_segment() {
+    let dir = unpacked(EXPECTED[0]);
+    let segments = files(dir.path(), "__cluster_metadata-0", "log");
+    let copy = dir.path().join(segments[0].file_name().expect("a file"));
+    fs::copy(&segments[0], &copy).expect("the copy");
+    for file in [segments[0].clone(), copy] {
+        let lines = lines(&[file]);
+        let mut records = of(&lines, "record").map(|line| &line["record"]);
+        let user = records.find(|record| record["type"] == "UserScramCredentialRecord");
+        for field in ["salt", "stored_key", "server_key"] {
+            assert_eq!(user.expect("a SCRAM user")[field], "[hidden]");
+        }
+    }
+}
