@@ -114,10 +114,6 @@ def test_acls_are_switched_off(tools: Tools, at: list[str], what: str) -> None:
 
 # Not served yet: each tool ends at once and says which request the node does not know.
 UNSERVED = {
-    "quotas": [CONFIGS, "--describe", "--entity-type", "clients", "--entity-name", "a"],
-    "other quotas": [CONFIGS, "--alter", "--entity-type", "clients", "--entity-name", "a", "--add-config", "producer_byte_rate=5"],
-    "users": [CONFIGS, "--describe", "--entity-type", "users", "--entity-name", "a"],
-    "tokens": ["DelegationTokenCommand", "--describe"],
     "share groups": ["consumer.group.ShareGroupCommand", "--describe", "--group", "a"],
     "streams groups": ["streams.StreamsGroupCommand", "--describe", "--group", "a"],
 }
@@ -125,12 +121,8 @@ UNSERVED = {
 
 @pytest.mark.ottla_only
 @pytest.mark.parametrize("what", UNSERVED)
-def test_what_is_not_served(tools: Tools, at: list[str], what: str, tmp_path: Path) -> None:
+def test_what_is_not_served(tools: Tools, at: list[str], what: str) -> None:
     main, *arguments = UNSERVED[what]
-    if what == "tokens":
-        # this tool wants a file
-        (tmp_path / "client").write_text("client.id=a\n")
-        arguments += ["--command-config", str(tmp_path / "client")]
     said = tools(main, *at, *arguments, ok=False, seconds=30)
     text = said["out"] + said["err"]
     # Of share groups, this tool exits with 0 whatever happens.

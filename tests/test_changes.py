@@ -340,7 +340,7 @@ def test_kafkajs_changes(broker: brokers.Broker, raw: Connection, topic: str) ->
 
 
 @pytest.mark.ottla_only
-def test_what_is_not_served_is_said_at_once(broker: brokers.Broker) -> None:
+def test_security_apis_respond_without_security_settings(broker: brokers.Broker) -> None:
     of = confluent_kafka.admin
     admin = of.AdminClient({"bootstrap.servers": broker.address})
     every = of.AclBindingFilter(of.ResourceType.ANY, "t", of.ResourcePatternType.ANY, "User:a", "*", of.AclOperation.ANY,
@@ -348,16 +348,10 @@ def test_what_is_not_served_is_said_at_once(broker: brokers.Broker) -> None:
     [deleted] = admin.delete_acls([every]).values()
     [user] = admin.alter_user_scram_credentials([of.UserScramCredentialDeletion("a", of.ScramMechanism.SCRAM_SHA_256)]).values()
     error = confluent_kafka.KafkaError
-    for asked, code in ((deleted, error.SECURITY_DISABLED), (user, error._UNSUPPORTED_FEATURE)):
+    for asked, code in ((deleted, error.SECURITY_DISABLED), (user, error.RESOURCE_NOT_FOUND)):
         with pytest.raises(confluent_kafka.KafkaException) as refused:
             asked.result(30)
         assert refused.value.args[0].code() == code
-    other = kafka.admin.KafkaAdminClient(bootstrap_servers=broker.address)
-    try:
-        with pytest.raises(kafka.errors.IncompatibleBrokerVersion):
-            other.describe_user_scram_credentials()
-    finally:
-        other.close()
 
 
 def test_kafka_python_moves(broker: brokers.Broker, topic: str) -> None:

@@ -9,10 +9,13 @@ use ottla_controller::ApiError;
 use ottla_machine::{Now, Time};
 use ottla_metadata::Resource;
 use ottla_protocol::messages::{
-    AddRaftVoterResponse, AlterConfigsResponse, AlterPartitionReassignmentsResponse,
-    CreatePartitionsResponse, CreateTopicsResponse, DeleteTopicsResponse, DescribeQuorumResponse,
-    ElectLeadersResponse, IncrementalAlterConfigsResponse, ListPartitionReassignmentsResponse,
-    RemoveRaftVoterResponse, UnregisterBrokerResponse, UpdateFeaturesResponse,
+    AddRaftVoterResponse, AlterClientQuotasResponse, AlterConfigsResponse,
+    AlterPartitionReassignmentsResponse, AlterUserScramCredentialsResponse, CreateAclsResponse,
+    CreateDelegationTokenResponse, CreatePartitionsResponse, CreateTopicsResponse,
+    DeleteAclsResponse, DeleteTopicsResponse, DescribeQuorumResponse, ElectLeadersResponse,
+    ExpireDelegationTokenResponse, IncrementalAlterConfigsResponse,
+    ListPartitionReassignmentsResponse, RemoveRaftVoterResponse, RenewDelegationTokenResponse,
+    UnregisterBrokerResponse, UpdateFeaturesResponse,
 };
 use ottla_protocol::{ApiKey, ErrorCode, Reader};
 
@@ -136,6 +139,13 @@ pub(crate) fn is_not_controller(call: &ApiCall, body: &[u8]) -> bool {
         ApiKey::AddRaftVoter => whole!(AddRaftVoterResponse),
         ApiKey::RemoveRaftVoter => whole!(RemoveRaftVoterResponse),
         ApiKey::DescribeQuorum => whole!(DescribeQuorumResponse),
+        ApiKey::CreateAcls => any!(CreateAclsResponse, results),
+        ApiKey::DeleteAcls => any!(DeleteAclsResponse, filter_results),
+        ApiKey::AlterClientQuotas => any!(AlterClientQuotasResponse, entries),
+        ApiKey::AlterUserScramCredentials => any!(AlterUserScramCredentialsResponse, results),
+        ApiKey::CreateDelegationToken => whole!(CreateDelegationTokenResponse),
+        ApiKey::RenewDelegationToken => whole!(RenewDelegationTokenResponse),
+        ApiKey::ExpireDelegationToken => whole!(ExpireDelegationTokenResponse),
         _ => false,
     }
 }

@@ -4,6 +4,7 @@ use ottla_machine::plant;
 use ottla_protocol::messages::{DescribeLogDirsResponse, FetchRequest, refusal};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
+use super::security_requests::{refuse_quotas, refuse_users};
 use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, ReplyTarget};
@@ -68,6 +69,8 @@ pub(crate) fn reject(
             ApiKey::DescribeLogDirs if version < 3 => {
                 Ok(DescribeLogDirsResponse::default().encode(w, version))
             }
+            ApiKey::AlterClientQuotas => refuse_quotas(call, code, w),
+            ApiKey::AlterUserScramCredentials => refuse_users(call, code, w),
             _ => refusal::refuse(key, version, &call.body, code, w),
         };
         written.unwrap_or_else(|why| {

@@ -1,17 +1,24 @@
 //! DeleteAcls: key 31, versions 1 to 3.
 //!
-//! There is no authorizer: SECURITY_DISABLED for each filter, as for DescribeAcls.
+//! Forwarded to the controller, which returns the deleted ACLs once their removal is committed. If
+//! the controller has no authorizer, each filter gets SECURITY_DISABLED.
 
+use ottla_controller::{ApiError, DeletedAcls, Response, SecurityRequest};
 use ottla_machine::Now;
-use ottla_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
+use ottla_metadata::acl::{Acl, AclFilter, PatternType, Permission, ResourceType};
+use ottla_protocol::messages::delete_acls_response::{
+    DeleteAclsFilterResult, DeleteAclsMatchingAcl,
+};
 use ottla_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
-use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
+use ottla_protocol::{ApiKey, DecodeError, Reader};
 
-use super::create_acls::NO_AUTHORIZER;
-use super::{Access, Api, ApiOutcome, never};
-use crate::auth::Operation;
-use crate::pending_request::ApiCall;
-use crate::request_context::RequestContext;
+use super::create_acls::no_authorizer;
+use super::security_requests::{error_fields, outcome, per_entry, submit};
+use super::{Access, Api, ApiOutcome};
+use crate::auth::{Operation, Resource};
+use crate::connection::Reply;
+use crate::pending_request::{ApiCall, PendingRequest};
+use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DeleteAcls,
@@ -20,26 +27,75 @@ pub(super) const API: Api = Api {
     last: 3,
     access: Access::Cluster(Operation::Alter),
     start,
-    finish: never,
+    finish,
 };
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
-    let body = call.body.clone();
-    let request = DeleteAclsRequest::decode(&mut Reader::of_request(&body), call.version)?;
-    let code = ErrorCode::SecurityDisabled;
-    let refused = request.filters.iter().map(|_| {
-        context.counters.error(call.key, code);
-        DeleteAclsFilterResult {
-            error_code: code.code(),
-            error_message: Some(NO_AUTHORIZER.into()),
-            ..DeleteAclsFilterResult::default()
-        }
+fn read(call: &ApiCall) -> Result<Vec<AclFilter>, DecodeError> {
+    let request = DeleteAclsRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
+    let filters = request.filters.into_iter().map(|it| AclFilter {
+        resource_type: ResourceType::from_code(it.resource_type_filter),
+        resource_name: it.resource_name_filter.map(String::from),
+        pattern_type: PatternType::from_code(it.pattern_type_filter),
+        principal: it.principal_filter.map(String::from),
+        host: it.host_filter.map(String::from),
+        operation: Operation::from_code(it.operation),
+        permission: Permission::from_code(it.permission_type),
     });
-    let response = DeleteAclsResponse {
-        filter_results: refused.collect(),
-        ..DeleteAclsResponse::default()
-    };
-    Ok(ApiOutcome::Now(
-        context.encode(&call, |w, version| response.encode(w, version)),
-    ))
+    Ok(filters.collect())
+}
+
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
+    let filters = read(&call)?;
+    Ok(match context.authorizer.is_enabled() {
+        true => submit(context, call, SecurityRequest::DeleteAcls(filters)),
+        false => ApiOutcome::Now(respond(context, &call, filters.len(), Err(no_authorizer()))),
+    })
+}
+
+fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
+    let (call, results) = outcome(pending, |response| match response {
+        Response::DeleteAcls(results) => Some(results),
+        _ => None,
+    });
+    read(&call).map_or(Reply::Close, |filters| {
+        respond(context, &call, filters.len(), results)
+    })
+}
+
+fn respond(
+    context: &mut RequestContext,
+    call: &ApiCall,
+    filters: usize,
+    results: Result<Vec<DeletedAcls>, ApiError>,
+) -> Reply {
+    let mut response = DeleteAclsResponse::default();
+    for result in per_entry(results, filters) {
+        let (error_code, error_message) =
+            error_fields(context, call, result.as_ref().err().cloned());
+        let deleted = result.unwrap_or_default();
+        for acl in &deleted {
+            let change = format!("deleted ACL {acl}");
+            context.audit_change(call, Operation::Alter, Resource::Cluster, &change);
+        }
+        response.filter_results.push(DeleteAclsFilterResult {
+            error_code,
+            error_message,
+            matching_acls: deleted.into_iter().map(describe).collect(),
+        });
+    }
+    context.encode(call, |w, version| response.encode(w, version))
+}
+
+fn describe(acl: Acl) -> DeleteAclsMatchingAcl<'static> {
+    DeleteAclsMatchingAcl {
+        error_code: 0,
+        error_message: None,
+        resource_type: acl.resource_type.code(),
+        resource_name: acl.resource_name.into(),
+        pattern_type: acl.pattern_type.code(),
+        principal: acl.principal.into(),
+        host: acl.host.into(),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    }
 }

@@ -81,7 +81,7 @@ fn open(envelope: &ApiCall, caller: Arc<Caller>, data: &Bytes) -> Result<ApiCall
     let header = RequestHeader::read(&mut reader).map_err(|_| ErrorCode::UnsupportedVersion)?;
     let version = header.request_api_version;
     let key = ApiKey::from_i16(header.request_api_key).ok_or(ErrorCode::UnsupportedVersion)?;
-    if !is_forwardable(key) {
+    if !forwarded::is_controller_api(key) {
         return Err(ErrorCode::InvalidRequest);
     }
     if !super::serves(key, version, true) {
@@ -103,8 +103,4 @@ fn open(envelope: &ApiCall, caller: Arc<Caller>, data: &Bytes) -> Result<ApiCall
         body: data.slice(reader.position()..),
         ..envelope.clone()
     })
-}
-
-fn is_forwardable(key: ApiKey) -> bool {
-    forwarded::is_controller_api(key) || matches!(key, ApiKey::CreateAcls | ApiKey::DeleteAcls)
 }

@@ -7,9 +7,11 @@
 pub(crate) mod access;
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
+pub(crate) mod alter_client_quotas;
 pub(crate) mod alter_configs;
 pub(crate) mod alter_partition_reassignments;
 pub(crate) mod alter_replica_log_dirs;
+pub(crate) mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
 pub(crate) mod auto_create;
 pub(crate) mod config_changes;
@@ -17,6 +19,7 @@ pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod controller_apis;
 pub(crate) mod create_acls;
+pub(crate) mod create_delegation_token;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
 pub(crate) mod delete_acls;
@@ -24,17 +27,21 @@ pub(crate) mod delete_groups;
 pub(crate) mod delete_records;
 pub(crate) mod delete_topics;
 pub(crate) mod describe_acls;
+pub(crate) mod describe_client_quotas;
 pub(crate) mod describe_cluster;
 pub(crate) mod describe_configs;
+pub(crate) mod describe_delegation_token;
 pub(crate) mod describe_groups;
 pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_producers;
 pub(crate) mod describe_quorum;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
+pub(crate) mod describe_user_scram_credentials;
 pub(crate) mod elect_leaders;
 pub(crate) mod end_txn;
 pub(crate) mod envelope;
+pub(crate) mod expire_delegation_token;
 pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
 pub(crate) mod forwarded;
@@ -57,9 +64,12 @@ pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod partition_calls;
 pub(crate) mod produce;
 pub(crate) mod raft;
+pub(crate) mod renew_delegation_token;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
+pub(crate) mod security_requests;
 pub(crate) mod sync_group;
+pub(crate) mod token_requests;
 pub(crate) mod transaction_requests;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
@@ -143,12 +153,20 @@ static TABLE: &[Api] = &[
     describe_log_dirs::API,
     sasl_authenticate::API,
     create_partitions::API,
+    create_delegation_token::API,
+    renew_delegation_token::API,
+    expire_delegation_token::API,
+    describe_delegation_token::API,
     delete_groups::API,
     elect_leaders::API,
     incremental_alter_configs::API,
     alter_partition_reassignments::API,
     list_partition_reassignments::API,
     offset_delete::API,
+    describe_client_quotas::API,
+    alter_client_quotas::API,
+    describe_user_scram_credentials::API,
+    alter_user_scram_credentials::API,
     describe_quorum::API,
     update_features::API,
     describe_cluster::API,
@@ -172,15 +190,21 @@ static OF_CONTROLLER: &[Api] = &[
     api_versions::API,
     create_topics::API,
     delete_topics::API,
+    describe_acls::API,
     create_acls::API,
     delete_acls::API,
     describe_configs::API,
     alter_configs::API,
     create_partitions::API,
+    create_delegation_token::API,
+    renew_delegation_token::API,
+    expire_delegation_token::API,
     elect_leaders::API,
     incremental_alter_configs::API,
     alter_partition_reassignments::API,
     list_partition_reassignments::API,
+    alter_client_quotas::API,
+    alter_user_scram_credentials::API,
     raft::VOTE,
     raft::BEGIN_QUORUM_EPOCH,
     raft::END_QUORUM_EPOCH,

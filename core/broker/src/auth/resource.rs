@@ -13,10 +13,8 @@ pub(crate) enum Resource<'a> {
     Group(&'a str),
     TransactionalId(&'a str),
     /// A delegation token, by its id.
-    #[allow(dead_code, reason = "for the delegation token APIs")]
     DelegationToken(&'a str),
     /// A principal, such as `User:alice`.
-    #[allow(dead_code, reason = "for the delegation token APIs")]
     User(&'a str),
 }
 

@@ -48,5 +48,6 @@ mod produces;
 mod random_walks;
 mod reassignments;
 mod recorded;
+mod security_apis;
 mod topics;
 mod transactions;

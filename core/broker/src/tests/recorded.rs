@@ -114,6 +114,30 @@ fn decode(key: ApiKey, version: i16, r: &mut Reader<'_>) -> Result<(), DecodeErr
         ApiKey::ConsumerGroupDescribe => {
             ConsumerGroupDescribeResponse::decode(r, version).map(drop)
         }
+        other => decode_security(other, version, r),
+    }
+}
+
+fn decode_security(key: ApiKey, version: i16, r: &mut Reader<'_>) -> Result<(), DecodeError> {
+    match key {
+        ApiKey::DescribeClientQuotas => DescribeClientQuotasResponse::decode(r, version).map(drop),
+        ApiKey::AlterClientQuotas => AlterClientQuotasResponse::decode(r, version).map(drop),
+        ApiKey::DescribeUserScramCredentials => {
+            DescribeUserScramCredentialsResponse::decode(r, version).map(drop)
+        }
+        ApiKey::AlterUserScramCredentials => {
+            AlterUserScramCredentialsResponse::decode(r, version).map(drop)
+        }
+        ApiKey::CreateDelegationToken => {
+            CreateDelegationTokenResponse::decode(r, version).map(drop)
+        }
+        ApiKey::RenewDelegationToken => RenewDelegationTokenResponse::decode(r, version).map(drop),
+        ApiKey::ExpireDelegationToken => {
+            ExpireDelegationTokenResponse::decode(r, version).map(drop)
+        }
+        ApiKey::DescribeDelegationToken => {
+            DescribeDelegationTokenResponse::decode(r, version).map(drop)
+        }
         other => panic!("{other} is served: its answers must be read here"),
     }
 }

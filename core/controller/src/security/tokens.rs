@@ -4,7 +4,7 @@
 //!   stored.
 //! - A token never outlives its maximum lifetime, and an expired token is never extended.
 
-use ottla_machine::{Rng, Time, WallMs, plant};
+use ottla_machine::{Rng, Time, WallMs};
 use ottla_metadata::levels::{DELEGATION_TOKENS, METADATA_VERSION};
 use ottla_metadata::{DelegationToken, Image};
 use ottla_protocol::messages::{MetadataRecord, RemoveDelegationTokenRecord};
@@ -135,7 +135,6 @@ fn find(
 }
 
 fn check_unexpired(token: &DelegationToken, ctx: &DecisionContext<'_>) -> Result<(), ApiError> {
-    plant!(ctx.view.switch, "expired-token-renewed" => return Ok(()));
     if token.is_expired(ctx.now.wall) {
         let why = "The delegation token has expired.";
         return Err((ErrorCode::DelegationTokenExpired, why.to_owned()));
