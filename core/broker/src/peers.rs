@@ -9,6 +9,7 @@
 //! - Negotiation: every request uses the newest version that both nodes support.
 
 pub(crate) mod controller;
+mod denials;
 pub(crate) mod describe_cluster;
 pub(crate) mod end_offsets;
 mod lane;
@@ -220,6 +221,7 @@ pub(crate) struct Peers {
     by_conn: BTreeMap<Conn, Key>,
     /// The APIs of each peer whose lack of a common version has been logged.
     unsupported: BTreeSet<(Endpoint, i16)>,
+    denials: denials::Denials,
     /// The number of channels that have been created.
     created: u64,
     names: ConnectionIds,
@@ -250,6 +252,7 @@ impl Peers {
             channels: BTreeMap::new(),
             by_conn: BTreeMap::new(),
             unsupported: BTreeSet::new(),
+            denials: denials::Denials::default(),
             created: 0,
             names: ConnectionIds::default(),
             ended: Vec::new(),
@@ -400,6 +403,9 @@ impl Peers {
                 return Some(PeerResult::Raft(*number, Ok(response)));
             }
             self.log_unsupported(&call, offered, fx);
+        }
+        if let Ok((version, body)) = &result {
+            (self.denials).on_response(&call.to, call.key(), (*version, body), fx);
         }
         Some(match (call.what, result) {
             (PeerCall::Raft(number, PeerRequest::Fetch { .. }), Err(Failure::Refused)) => {

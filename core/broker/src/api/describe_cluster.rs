@@ -49,12 +49,17 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     let own_type = if of_controllers { CONTROLLERS } else { BROKERS };
     let mut response = DescribeClusterResponse {
         controller_id: -1,
-        endpoint_type: own_type,
+        // Version 0 has no endpoint type, and can encode only the default.
+        endpoint_type: if call.version == 0 { BROKERS } else { own_type },
         cluster_authorized_operations: auth::NOT_REQUESTED,
         ..DescribeClusterResponse::default()
     };
     let refused = match request.endpoint_type {
         known if known == own_type => None,
+        _ if call.version == 0 => Some((
+            ErrorCode::InvalidRequest,
+            "This is a controller listener, which needs version 1 or later.",
+        )),
         CONTROLLERS => Some((
             ErrorCode::MismatchedEndpointType,
             "This is a broker listener, but the request is for controller endpoints.",

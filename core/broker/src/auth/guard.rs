@@ -223,6 +223,9 @@ impl Guard {
     /// The audit fields that name the rule that allows a change. `None` if no rule is needed.
     pub(super) fn grant(&self, operation: Operation, resource: Resource<'_>) -> Option<String> {
         let subject = self.0.as_ref()?;
+        if matches!(resource, Resource::DelegationToken(_)) {
+            return Some("reason=token-owner-or-renewer".to_owned());
+        }
         let decisions = [resource, Resource::Cluster].map(|it| subject.decide(operation, it));
         let allowing = decisions.into_iter().find(|it| subject.passes(*it));
         // The change itself may have removed the ACL.

@@ -308,7 +308,9 @@ impl Membership {
                     self.node
                 ));
             }
+            // A denial is retried, so that a mistaken ACL change does not stop every broker.
             ErrorCode::DuplicateBrokerRegistration
+            | ErrorCode::ClusterAuthorizationFailed
             | ErrorCode::RequestTimedOut
             | ErrorCode::UnknownServerError => return self.on_no_response(now),
             // The broker was unregistered while it ran, or another process has taken its id.

@@ -1,6 +1,7 @@
 //! Runs a whole node on a simulated disk, without clients: startup and shutdown with power loss at
 //! every moment, failing operations and foreign directories. `shutdown` adds clients.
 
+mod authorizer;
 mod controlled_shutdown;
 mod directories;
 mod early_connections;

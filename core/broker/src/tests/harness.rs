@@ -73,6 +73,8 @@ pub struct Harness {
     pub held: Option<VecDeque<ShardReply>>,
     /// If set, the error with which the shard rejects every append, read and offset query.
     pub refuses: Option<ErrorCode>,
+    /// The number of commands that the shard has received.
+    pub commands: usize,
     pub forgotten: Vec<Ticket>,
     pub reads: Vec<Read>,
     pub delivered: Vec<ottla_shard::Delivered>,
@@ -139,6 +141,7 @@ impl Harness {
             clients: BTreeMap::new(),
             held: None,
             refuses: None,
+            commands: 0,
             forgotten: Vec::new(),
             reads: Vec::new(),
             delivered: Vec::new(),
@@ -346,6 +349,7 @@ impl Harness {
             let mut any = false;
             while let Some(ask) = self.front.next_shard_command(&mut self.fx) {
                 any = true;
+                self.commands += 1;
                 let tells = self.shard(ask);
                 match &mut self.held {
                     Some(held) => held.extend(tells),

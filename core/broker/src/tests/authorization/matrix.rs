@@ -1,0 +1,202 @@
+//! Sends every version of every API that either listener serves: without ACLs, and with one grant
+//! at a time.
+
+use ottla_controller::Response;
+use ottla_metadata::acl::Operation::*;
+use ottla_metadata::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
+use ottla_protocol::{ApiKey, ErrorCode};
+use ottla_shard::{Answer, ShardReply};
+
+use super::requests::{Case, Grant, TOPIC_ID, case};
+use super::*;
+use crate::api;
+use crate::auth::Authorizer;
+use crate::tests::harness::{opened, request};
+
+#[derive(Clone, Copy, Debug)]
+struct Target {
+    key: ApiKey,
+    version: i16,
+    of_controller: bool,
+}
+
+fn targets() -> Vec<(Target, Case)> {
+    let mut all = Vec::new();
+    for key in (0..=i16::from(u8::MAX)).filter_map(ApiKey::from_i16) {
+        for version in ottla_protocol::versions(key) {
+            let listeners = [false, true].into_iter();
+            for of_controller in listeners.filter(|it| api::serves(key, version, *it)) {
+                let target = Target {
+                    key,
+                    version,
+                    of_controller,
+                };
+                all.push((target, case(key, version, of_controller)));
+            }
+        }
+    }
+    all
+}
+
+fn populated(settings: &[(&str, &str)]) -> Harness {
+    let mut harness = secured(settings);
+    assert_eq!(harness.topic("t", 1), TOPIC_ID);
+    harness.topic("__consumer_offsets", 1);
+    harness.topic("__transaction_state", 1);
+    harness
+}
+
+struct Outcome {
+    /// The response in its `Debug` form. Empty if the request still waits.
+    response: String,
+    /// Whether anything reached the shard, the controller, the quorum or the failure detector.
+    had_effect: bool,
+}
+
+impl Outcome {
+    /// The first authorization error in the response.
+    fn denial(&self) -> Option<i16> {
+        let fields = self.response.split(", ").flat_map(|it| it.split(" }"));
+        let codes = fields.filter(|it| !it.contains("topic_config_error_code"));
+        let mut codes = codes.filter_map(|it| it.rsplit_once("error_code: ")?.1.parse().ok());
+        let denials = [
+            TOPIC_DENIED,
+            GROUP_DENIED,
+            CLUSTER_DENIED,
+            TRANSACTION_DENIED,
+        ];
+        codes.find(|it| denials.contains(it))
+    }
+
+    fn check(&self, target: Target, expected: Option<i16>, acls: &[Grant]) {
+        let context = format!("{target:?} with {acls:?}: {}", self.response);
+        if target.key == ApiKey::DescribeLogDirs && target.version < 3 {
+            // These versions have no error code.
+            return assert_eq!(
+                self.response.contains("results: []"),
+                expected.is_some(),
+                "{context}"
+            );
+        }
+        assert_eq!(self.denial(), expected, "{context}");
+        assert!(self.had_effect || !self.response.is_empty(), "{context}");
+    }
+}
+
+fn run(harness: &mut Harness, target: Target, case: &Case) -> Outcome {
+    let Target { key, version, .. } = target;
+    let conn = harness.connect_to(if target.of_controller { CONTROLLER } else { 0 });
+    (harness.commands, harness.held) = (0, Some(Default::default()));
+    let frame = request(key, version, 42, |w, _| {
+        w.raw(&case.body);
+        Ok(())
+    });
+    harness.send(conn, &frame);
+    let context = &mut harness.front.context;
+    let mut had_effect = context.raft.drain(..).count() + context.heartbeats.drain(..).count() > 0;
+    had_effect |= harness.commands > 0 || !harness.requests.is_empty();
+    for reply in harness.held.iter_mut().flatten() {
+        use ottla_coordinator::Response::{Offsets, OffsetsDeleted};
+        // These APIs report denied topics only if the group has no error.
+        match (reply, key) {
+            (ShardReply::Answer(_, it), ApiKey::OffsetFetch) => {
+                *it = Answer::Group(Offsets(Vec::new()))
+            }
+            (ShardReply::Answer(_, it), ApiKey::OffsetDelete) => {
+                *it = Answer::Group(OffsetsDeleted(Ok(Vec::new())))
+            }
+            _ => {}
+        }
+    }
+    harness.release(false);
+    while !harness.requests.is_empty() {
+        harness.controller(|_| Response::Refused((ErrorCode::PolicyViolation, String::new())));
+    }
+    let frames = harness.frames(conn);
+    let response = frames
+        .first()
+        .map(|frame| (case.show)(opened(key, version, frame).1.rest(), version));
+    harness.hang_up(conn);
+    Outcome {
+        response: response.unwrap_or_default(),
+        had_effect,
+    }
+}
+
+#[test]
+fn user_without_acls_changes_nothing_and_learns_nothing() {
+    let (mut full, mut empty) = (populated(&[]), secured(&[]));
+    for (target, case) in targets() {
+        let [with, without] = [&mut full, &mut empty].map(|it| run(it, target, &case));
+        with.check(target, case.needs.first().map(|it| it.error), &[]);
+        assert!(case.is_listing || !with.had_effect, "{target:?}");
+        assert!(!without.had_effect, "{target:?}");
+        // ApiVersions reports the metadata offset.
+        if !case.by_id && target.key != ApiKey::ApiVersions {
+            assert_eq!(with.response, without.response, "{target:?}");
+        }
+    }
+}
+
+#[test]
+fn only_super_users_pass_until_the_metadata_has_caught_up() {
+    let everyone = ("allow.everyone.if.no.acl.found", "true");
+    for (super_users, passes) in [("User:admin", false), ("User:admin; User:ANONYMOUS", true)] {
+        let mut harness = populated(&[everyone, ("super.users", super_users)]);
+        let context = &mut harness.front.context;
+        context.authorizer = Authorizer::new(&context.config.statics, context.switch);
+        for (target, case) in targets() {
+            let expected = case.needs.first().map(|it| it.error).filter(|_| !passes);
+            run(&mut harness, target, &case).check(target, expected, &[]);
+        }
+    }
+}
+
+fn satisfies((operation, resource): Grant, needed: Grant) -> bool {
+    let implies = matches!(
+        (operation, needed.0),
+        (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs)
+    );
+    resource == needed.1 && (operation == needed.0 || implies)
+}
+
+#[test]
+fn each_api_needs_exactly_kafkas_grants() {
+    let operations = [
+        Read,
+        Write,
+        Create,
+        Delete,
+        Alter,
+        Describe,
+        ClusterAction,
+        DescribeConfigs,
+        AlterConfigs,
+        IdempotentWrite,
+    ];
+    let kinds = [Topic, Group, TransactionalId, Cluster];
+    let all: Vec<Grant> = kinds
+        .iter()
+        .flat_map(|kind| operations.map(|it| (it, *kind)))
+        .collect();
+    let mut harness = populated(&[]);
+    for (target, case) in targets() {
+        let mut try_with = |grants: Vec<Grant>| {
+            let acls: Vec<Acl> = grants.iter().map(|it| allow(it.0, it.1)).collect();
+            harness.set_acls(&acls);
+            let is_met = |needed: &Grant| grants.iter().any(|it| satisfies(*it, *needed));
+            let unmet = case.needs.iter().find(|it| !it.any_of.iter().any(is_met));
+            run(&mut harness, target, &case).check(target, unmet.map(|it| it.error), &grants);
+        };
+        for (at, need) in case.needs.iter().enumerate() {
+            let suffices = |grant: &Grant| need.any_of.iter().any(|it| satisfies(*grant, *it));
+            let (sufficient, useless): (Vec<Grant>, _) = all.iter().copied().partition(suffices);
+            try_with(useless);
+            for grant in sufficient {
+                let mut grants: Vec<Grant> = case.needs.iter().map(|it| it.any_of[0]).collect();
+                grants[at] = grant;
+                try_with(grants);
+            }
+        }
+    }
+}

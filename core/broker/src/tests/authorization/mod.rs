@@ -1,0 +1,84 @@
+//! Authorization. `matrix` checks every API against the cases in `requests`, and the other modules
+//! check what needs more than one request.
+
+/// A message with default values in the omitted fields.
+macro_rules! message {
+    ($($path:ident)::+ { $($field:ident: $value:expr),* $(,)? }) => {{
+        #[allow(clippy::needless_update)]
+        let message = $($path)::+ { $($field: $value,)* ..Default::default() };
+        message
+    }};
+}
+
+mod audit;
+mod clients;
+mod forwarding;
+mod matrix;
+mod requests;
+
+use ottla_machine::{LeaderEpoch, Offset};
+use ottla_metadata::ImageBuilder;
+use ottla_metadata::acl::{Acl, Acls, Operation, PatternType, Permission, ResourceType};
+use ottla_protocol::Uuid;
+use ottla_protocol::messages::MetadataRecord;
+
+use super::harness::Harness;
+
+/// The controller listener is numbered after the client listeners.
+const CONTROLLER: u16 = 2;
+
+/// The principal of the harness's connections.
+const CLIENT: &str = "User:ANONYMOUS";
+
+const TOPIC_DENIED: i16 = 29;
+const GROUP_DENIED: i16 = 30;
+const CLUSTER_DENIED: i16 = 31;
+const TRANSACTION_DENIED: i16 = 53;
+
+/// A broker with an authorizer and without ACLs.
+fn secured(settings: &[(&str, &str)]) -> Harness {
+    let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    Harness::with(&[&[("authorizer.class.name", class)], settings].concat())
+}
+
+/// An ACL that allows the client an operation. Each resource type has one name in these tests.
+fn allow(operation: Operation, resource_type: ResourceType) -> Acl {
+    let name = match resource_type {
+        ResourceType::Topic => "t",
+        ResourceType::Group => "g",
+        ResourceType::TransactionalId => "x",
+        _ => "kafka-cluster",
+    };
+    Acl {
+        resource_type,
+        resource_name: name.to_owned(),
+        pattern_type: PatternType::Literal,
+        principal: CLIENT.to_owned(),
+        host: "*".to_owned(),
+        operation,
+        permission: Permission::Allow,
+    }
+}
+
+fn index(acls: &[Acl]) -> Acls {
+    let mut builder = ImageBuilder::new();
+    for (at, acl) in (0u8..).zip(acls) {
+        let record = MetadataRecord::AccessControlEntry(acl.record(Uuid([at + 1; 16])));
+        let value = record.encode(record.write_version()).expect("a record");
+        let applied = builder.apply(Offset(at.into()), LeaderEpoch(1), &value);
+        applied.expect("an ACL");
+    }
+    builder.image().acls().clone()
+}
+
+impl Harness {
+    /// Replaces all ACLs.
+    fn set_acls(&mut self, acls: &[Acl]) {
+        self.front.context.authorizer.on_acls(index(acls));
+    }
+
+    fn audit_lines(&self) -> Vec<&str> {
+        let notes = self.notes.iter().map(String::as_str);
+        notes.filter(|it| it.starts_with("audit: ")).collect()
+    }
+}

@@ -1,0 +1,756 @@
+//! A request of every API, with the permissions that Kafka requires for it. The requests name the
+//! topic `t`, the group `g` and the transactional id `x`.
+
+use bytes::Bytes;
+use ottla_metadata::acl::Operation::{self, *};
+use ottla_metadata::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
+use ottla_metadata::resource_type;
+use ottla_protocol::messages::*;
+use ottla_protocol::{ApiKey, Reader, Records, Uuid, data};
+
+use super::{CLUSTER_DENIED, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED};
+use crate::tests::harness::batch;
+
+/// The id that the harness derives from the name `t`.
+pub const TOPIC_ID: Uuid = Uuid(*b"\x01t\0\0\0\0\0\0\0\0\0\0\0\0\0\0");
+
+pub type Grant = (Operation, ResourceType);
+
+/// One requirement: any of these grants, or else this error.
+pub struct Need {
+    pub any_of: Vec<Grant>,
+    pub error: i16,
+}
+
+pub struct Case {
+    pub body: Bytes,
+    /// The requirements, in the order in which they are checked.
+    pub needs: Vec<Need>,
+    /// Whether the request names its topic by id. As in Kafka, an unknown id has its own error.
+    pub by_id: bool,
+    /// Whether it lists what the coordinators have, and filters that.
+    pub is_listing: bool,
+    /// Decodes a response body into its `Debug` form.
+    pub show: fn(&[u8], i16) -> String,
+}
+
+impl Case {
+    fn needs(self, operation: Operation, resource: ResourceType) -> Case {
+        self.needs_any(&[(operation, resource)])
+    }
+
+    /// The first grant determines the error.
+    fn needs_any(mut self, grants: &[Grant]) -> Case {
+        let error = match grants[0].1 {
+            Topic => TOPIC_DENIED,
+            Group => GROUP_DENIED,
+            TransactionalId => TRANSACTION_DENIED,
+            _ => CLUSTER_DENIED,
+        };
+        let any_of = grants.to_vec();
+        self.needs.push(Need { any_of, error });
+        self
+    }
+
+    fn by_id(self, by_id: bool) -> Case {
+        Case { by_id, ..self }
+    }
+
+    fn listing(self) -> Case {
+        let is_listing = true;
+        Case { is_listing, ..self }
+    }
+}
+
+macro_rules! case {
+    ($version:expr, $request:ident $fields:tt, $response:ident) => {
+        Case {
+            body: data(|w| message!($request $fields).encode(w, $version)).expect("a request"),
+            needs: Vec::new(),
+            by_id: false,
+            is_listing: false,
+            show: |body, version| {
+                let response = $response::decode(&mut Reader::new(body), version);
+                format!("{:?}", response.expect("a response"))
+            },
+        }
+    };
+}
+
+/// The case for an API version on a listener.
+pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Case {
+    let kinds = [
+        of_nodes,
+        of_cluster,
+        of_topic_admin,
+        of_partitions,
+        of_groups,
+        of_offsets,
+        of_transactions,
+    ];
+    let found = match (key, of_controller) {
+        (ApiKey::Fetch, true) => Some(fetch(version).by_id(false).needs(ClusterAction, Cluster)),
+        (ApiKey::DescribeCluster, true) => Some(
+            case!(version, DescribeClusterRequest {}, DescribeClusterResponse)
+                .needs(Alter, Cluster),
+        ),
+        _ => kinds.iter().find_map(|kind| kind(key, version)),
+    };
+    found.unwrap_or_else(|| panic!("add a case for {key} to tests/authorization/requests.rs"))
+}
+
+fn of_nodes(key: ApiKey, v: i16) -> Option<Case> {
+    let case = match key {
+        ApiKey::Vote => case!(v, VoteRequest {}, VoteResponse),
+        ApiKey::BeginQuorumEpoch => case!(v, BeginQuorumEpochRequest {}, BeginQuorumEpochResponse),
+        ApiKey::EndQuorumEpoch => case!(v, EndQuorumEpochRequest {}, EndQuorumEpochResponse),
+        ApiKey::FetchSnapshot => case!(v, FetchSnapshotRequest {}, FetchSnapshotResponse),
+        ApiKey::UpdateRaftVoter => case!(v, UpdateRaftVoterRequest {}, UpdateRaftVoterResponse),
+        ApiKey::AlterPartition => case!(v, AlterPartitionRequest {}, AlterPartitionResponse),
+        ApiKey::Envelope => case!(v, EnvelopeRequest {}, EnvelopeResponse),
+        ApiKey::BrokerHeartbeat => case!(v, BrokerHeartbeatRequest {}, BrokerHeartbeatResponse),
+        ApiKey::BrokerRegistration => {
+            case!(v, BrokerRegistrationRequest {}, BrokerRegistrationResponse)
+        }
+        ApiKey::AllocateProducerIds => case!(
+            v,
+            AllocateProducerIdsRequest {},
+            AllocateProducerIdsResponse
+        ),
+        ApiKey::ControllerRegistration => case!(
+            v,
+            ControllerRegistrationRequest {},
+            ControllerRegistrationResponse
+        ),
+        ApiKey::AssignReplicasToDirs => case!(
+            v,
+            AssignReplicasToDirsRequest {},
+            AssignReplicasToDirsResponse
+        ),
+        ApiKey::AddPartitionsToTxn if v >= 4 => case!(
+            v,
+            AddPartitionsToTxnRequest {
+                transactions: vec![message!(
+                    add_partitions_to_txn_request::AddPartitionsToTxnTransaction {
+                        transactional_id: "x".into(),
+                    }
+                )],
+            },
+            AddPartitionsToTxnResponse
+        ),
+        _ => return None,
+    };
+    Some(case.needs(ClusterAction, Cluster))
+}
+
+fn of_cluster(key: ApiKey, v: i16) -> Option<Case> {
+    let (operation, case) = match key {
+        ApiKey::ApiVersions => return Some(case!(v, ApiVersionsRequest {}, ApiVersionsResponse)),
+        ApiKey::SaslHandshake => {
+            return Some(case!(v, SaslHandshakeRequest {}, SaslHandshakeResponse));
+        }
+        ApiKey::SaslAuthenticate => {
+            return Some(case!(
+                v,
+                SaslAuthenticateRequest {},
+                SaslAuthenticateResponse
+            ));
+        }
+        ApiKey::DescribeCluster => {
+            return Some(case!(v, DescribeClusterRequest {}, DescribeClusterResponse));
+        }
+        ApiKey::DescribeAcls => (
+            Describe,
+            case!(v, DescribeAclsRequest {}, DescribeAclsResponse),
+        ),
+        ApiKey::CreateAcls => (
+            Alter,
+            case!(
+                v,
+                CreateAclsRequest {
+                    creations: vec![Default::default()]
+                },
+                CreateAclsResponse
+            ),
+        ),
+        ApiKey::DeleteAcls => (
+            Alter,
+            case!(
+                v,
+                DeleteAclsRequest {
+                    filters: vec![Default::default()]
+                },
+                DeleteAclsResponse
+            ),
+        ),
+        ApiKey::DescribeLogDirs => (
+            Describe,
+            case!(
+                v,
+                DescribeLogDirsRequest { topics: None },
+                DescribeLogDirsResponse
+            ),
+        ),
+        ApiKey::DescribeQuorum => (
+            Describe,
+            case!(v, DescribeQuorumRequest {}, DescribeQuorumResponse),
+        ),
+        ApiKey::UpdateFeatures => (
+            Alter,
+            case!(v, UpdateFeaturesRequest {}, UpdateFeaturesResponse),
+        ),
+        ApiKey::UnregisterBroker => (
+            Alter,
+            case!(v, UnregisterBrokerRequest {}, UnregisterBrokerResponse),
+        ),
+        ApiKey::AddRaftVoter => (
+            Alter,
+            case!(v, AddRaftVoterRequest {}, AddRaftVoterResponse),
+        ),
+        ApiKey::RemoveRaftVoter => (
+            Alter,
+            case!(v, RemoveRaftVoterRequest {}, RemoveRaftVoterResponse),
+        ),
+        ApiKey::ListConfigResources => (
+            DescribeConfigs,
+            case!(
+                v,
+                ListConfigResourcesRequest {},
+                ListConfigResourcesResponse
+            ),
+        ),
+        ApiKey::AlterPartitionReassignments => (
+            Alter,
+            case!(
+                v,
+                AlterPartitionReassignmentsRequest {},
+                AlterPartitionReassignmentsResponse
+            ),
+        ),
+        ApiKey::ListPartitionReassignments => (
+            Describe,
+            case!(
+                v,
+                ListPartitionReassignmentsRequest {},
+                ListPartitionReassignmentsResponse
+            ),
+        ),
+        ApiKey::ElectLeaders => (
+            Alter,
+            case!(
+                v,
+                ElectLeadersRequest {
+                    topic_partitions: Some(vec![message!(
+                        elect_leaders_request::TopicPartitions {
+                            topic: "t".into(),
+                            partitions: vec![0]
+                        }
+                    )]),
+                },
+                ElectLeadersResponse
+            ),
+        ),
+        ApiKey::AlterReplicaLogDirs => (
+            Alter,
+            case!(
+                v,
+                AlterReplicaLogDirsRequest {
+                    dirs: vec![message!(
+                        alter_replica_log_dirs_request::AlterReplicaLogDir {
+                            path: "/one".into(),
+                            topics: vec![message!(
+                                alter_replica_log_dirs_request::AlterReplicaLogDirTopic {
+                                    name: "t".into(),
+                                    partitions: vec![0]
+                                }
+                            )],
+                        }
+                    )],
+                },
+                AlterReplicaLogDirsResponse
+            ),
+        ),
+        _ => return None,
+    };
+    Some(case.needs(operation, Cluster))
+}
+
+fn of_topic_admin(key: ApiKey, v: i16) -> Option<Case> {
+    Some(match key {
+        ApiKey::CreateTopics => case!(
+            v,
+            CreateTopicsRequest {
+                topics: vec![message!(create_topics_request::CreatableTopic {
+                    name: "t".into()
+                })],
+            },
+            CreateTopicsResponse
+        )
+        .needs_any(&[(Create, Topic), (Create, Cluster)]),
+        ApiKey::DeleteTopics => case!(
+            v,
+            DeleteTopicsRequest {
+                topic_names: vec!["t".into()],
+                topics: from(
+                    v,
+                    6,
+                    vec![message!(delete_topics_request::DeleteTopicState {
+                        topic_id: TOPIC_ID
+                    })]
+                ),
+            },
+            DeleteTopicsResponse
+        )
+        .needs_any(&[(Delete, Topic), (Delete, Cluster)])
+        .by_id(v >= 6),
+        ApiKey::CreatePartitions => case!(
+            v,
+            CreatePartitionsRequest {
+                topics: vec![message!(create_partitions_request::CreatePartitionsTopic {
+                    name: "t".into()
+                })],
+            },
+            CreatePartitionsResponse
+        )
+        .needs(Alter, Topic),
+        ApiKey::DescribeConfigs => case!(
+            v,
+            DescribeConfigsRequest {
+                resources: CONFIGS
+                    .map(|(kind, name)| message!(
+                        describe_configs_request::DescribeConfigsResource {
+                            resource_type: kind,
+                            resource_name: name.into(),
+                            configuration_keys: Some(vec!["none".into()]),
+                        }
+                    ))
+                    .into(),
+            },
+            DescribeConfigsResponse
+        )
+        .on_configs(DescribeConfigs),
+        ApiKey::AlterConfigs => case!(
+            v,
+            AlterConfigsRequest {
+                resources: CONFIGS
+                    .map(
+                        |(kind, name)| message!(alter_configs_request::AlterConfigsResource {
+                            resource_type: kind,
+                            resource_name: name.into(),
+                        })
+                    )
+                    .into(),
+            },
+            AlterConfigsResponse
+        )
+        .on_configs(AlterConfigs),
+        ApiKey::IncrementalAlterConfigs => case!(
+            v,
+            IncrementalAlterConfigsRequest {
+                resources: CONFIGS
+                    .map(|(kind, name)| message!(
+                        incremental_alter_configs_request::AlterConfigsResource {
+                            resource_type: kind,
+                            resource_name: name.into(),
+                        }
+                    ))
+                    .into(),
+            },
+            IncrementalAlterConfigsResponse
+        )
+        .on_configs(AlterConfigs),
+        ApiKey::Metadata => case!(
+            v,
+            MetadataRequest {
+                topics: Some(vec![message!(metadata_request::MetadataRequestTopic {
+                    name: Some("t".into())
+                })]),
+            },
+            MetadataResponse
+        )
+        .needs(Describe, Topic),
+        ApiKey::DescribeTopicPartitions => case!(
+            v,
+            DescribeTopicPartitionsRequest {
+                topics: vec![message!(describe_topic_partitions_request::TopicRequest {
+                    name: "t".into()
+                })],
+            },
+            DescribeTopicPartitionsResponse
+        )
+        .needs(Describe, Topic),
+        _ => return None,
+    })
+}
+
+const CONFIGS: [(i8, &str); 4] = [
+    (resource_type::TOPIC, "t"),
+    (resource_type::GROUP, "g"),
+    (resource_type::BROKER, "1"),
+    (resource_type::CLIENT_METRICS, "m"),
+];
+
+impl Case {
+    fn on_configs(self, operation: Operation) -> Case {
+        let kinds = [Topic, Group, Cluster].into_iter();
+        kinds.fold(self, |case, kind| case.needs(operation, kind))
+    }
+}
+
+/// The value of a field that exists from version `first` on.
+fn from<T: Default>(version: i16, first: i16, value: T) -> T {
+    if version >= first {
+        value
+    } else {
+        T::default()
+    }
+}
+
+/// The value of a field that exists below version `end`.
+fn below<T: Default>(version: i16, end: i16, value: T) -> T {
+    if version < end { value } else { T::default() }
+}
+
+fn fetch(v: i16) -> Case {
+    case!(
+        v,
+        FetchRequest {
+            topics: vec![message!(fetch_request::FetchTopic {
+                topic: "t".into(),
+                topic_id: TOPIC_ID,
+                partitions: [Default::default()].into(),
+            })],
+        },
+        FetchResponse
+    )
+    .by_id(v >= 13)
+}
+
+fn of_partitions(key: ApiKey, v: i16) -> Option<Case> {
+    let records = batch(b"value");
+    Some(match key {
+        ApiKey::Fetch => fetch(v).needs(Read, Topic),
+        ApiKey::Produce => case!(
+            v,
+            ProduceRequest {
+                acks: 1,
+                topic_data: vec![message!(produce_request::TopicProduceData {
+                    name: "t".into(),
+                    topic_id: TOPIC_ID,
+                    partition_data: [message!(produce_request::PartitionProduceData {
+                        records: Some(Records::Bytes(&records))
+                    })]
+                    .into(),
+                })],
+            },
+            ProduceResponse
+        )
+        .needs(Write, Topic)
+        .by_id(v >= 13),
+        ApiKey::ListOffsets => case!(
+            v,
+            ListOffsetsRequest {
+                replica_id: -1,
+                topics: vec![message!(list_offsets_request::ListOffsetsTopic {
+                    name: "t".into(),
+                    partitions: vec![Default::default()]
+                })],
+            },
+            ListOffsetsResponse
+        )
+        .needs(Describe, Topic),
+        ApiKey::OffsetForLeaderEpoch => case!(
+            v,
+            OffsetForLeaderEpochRequest {
+                topics: vec![message!(
+                    offset_for_leader_epoch_request::OffsetForLeaderTopic {
+                        topic: "t".into(),
+                        partitions: vec![Default::default()]
+                    }
+                )],
+            },
+            OffsetForLeaderEpochResponse
+        )
+        .needs_any(&[(Describe, Topic), (ClusterAction, Cluster)]),
+        ApiKey::DeleteRecords => case!(
+            v,
+            DeleteRecordsRequest {
+                topics: vec![message!(delete_records_request::DeleteRecordsTopic {
+                    name: "t".into(),
+                    partitions: vec![Default::default()]
+                })],
+            },
+            DeleteRecordsResponse
+        )
+        .needs(Delete, Topic),
+        ApiKey::DescribeProducers => case!(
+            v,
+            DescribeProducersRequest {
+                topics: vec![message!(describe_producers_request::TopicRequest {
+                    name: "t".into(),
+                    partition_indexes: vec![0]
+                })],
+            },
+            DescribeProducersResponse
+        )
+        .needs(Read, Topic),
+        ApiKey::WriteTxnMarkers => case!(
+            v,
+            WriteTxnMarkersRequest {
+                markers: vec![message!(write_txn_markers_request::WritableTxnMarker {
+                    topics: vec![message!(
+                        write_txn_markers_request::WritableTxnMarkerTopic {
+                            name: "t".into(),
+                            partition_indexes: vec![0]
+                        }
+                    )],
+                })],
+            },
+            WriteTxnMarkersResponse
+        )
+        .needs_any(&[(ClusterAction, Cluster), (Alter, Cluster)]),
+        _ => return None,
+    })
+}
+
+fn of_groups(key: ApiKey, v: i16) -> Option<Case> {
+    let (operation, case) = match key {
+        ApiKey::ListGroups => {
+            return Some(case!(v, ListGroupsRequest {}, ListGroupsResponse).listing());
+        }
+        // As in Kafka with this protocol disabled, every request is rejected as unsupported.
+        ApiKey::ConsumerGroupHeartbeat => {
+            return Some(case!(
+                v,
+                ConsumerGroupHeartbeatRequest {},
+                ConsumerGroupHeartbeatResponse
+            ));
+        }
+        ApiKey::FindCoordinator => (
+            Describe,
+            case!(
+                v,
+                FindCoordinatorRequest {
+                    key: below(v, 4, "g".into()),
+                    coordinator_keys: from(v, 4, vec!["g".into()]),
+                },
+                FindCoordinatorResponse
+            ),
+        ),
+        ApiKey::JoinGroup => (
+            Read,
+            case!(
+                v,
+                JoinGroupRequest {
+                    group_id: "g".into()
+                },
+                JoinGroupResponse
+            ),
+        ),
+        ApiKey::Heartbeat => (
+            Read,
+            case!(
+                v,
+                HeartbeatRequest {
+                    group_id: "g".into()
+                },
+                HeartbeatResponse
+            ),
+        ),
+        ApiKey::LeaveGroup => (
+            Read,
+            case!(
+                v,
+                LeaveGroupRequest {
+                    group_id: "g".into()
+                },
+                LeaveGroupResponse
+            ),
+        ),
+        ApiKey::SyncGroup => (
+            Read,
+            case!(
+                v,
+                SyncGroupRequest {
+                    group_id: "g".into(),
+                    protocol_type: Some("consumer".into()),
+                    protocol_name: Some("range".into()),
+                },
+                SyncGroupResponse
+            ),
+        ),
+        ApiKey::DescribeGroups => (
+            Describe,
+            case!(
+                v,
+                DescribeGroupsRequest {
+                    groups: vec!["g".into()]
+                },
+                DescribeGroupsResponse
+            ),
+        ),
+        ApiKey::ConsumerGroupDescribe => (
+            Describe,
+            case!(
+                v,
+                ConsumerGroupDescribeRequest {
+                    group_ids: vec!["g".into()]
+                },
+                ConsumerGroupDescribeResponse
+            ),
+        ),
+        ApiKey::DeleteGroups => (
+            Delete,
+            case!(
+                v,
+                DeleteGroupsRequest {
+                    groups_names: vec!["g".into()]
+                },
+                DeleteGroupsResponse
+            ),
+        ),
+        _ => return None,
+    };
+    Some(case.needs(operation, Group))
+}
+
+fn of_offsets(key: ApiKey, v: i16) -> Option<Case> {
+    Some(match key {
+        ApiKey::OffsetCommit => case!(
+            v,
+            OffsetCommitRequest {
+                group_id: "g".into(),
+                topics: vec![message!(offset_commit_request::OffsetCommitRequestTopic {
+                    name: "t".into(),
+                    topic_id: TOPIC_ID,
+                    partitions: vec![Default::default()],
+                })],
+            },
+            OffsetCommitResponse
+        )
+        .needs(Read, Group)
+        .needs(Read, Topic),
+        ApiKey::TxnOffsetCommit => case!(
+            v,
+            TxnOffsetCommitRequest {
+                transactional_id: "x".into(),
+                group_id: "g".into(),
+                topics: vec![message!(
+                    txn_offset_commit_request::TxnOffsetCommitRequestTopic {
+                        name: "t".into(),
+                        topic_id: TOPIC_ID,
+                        partitions: vec![Default::default()],
+                    }
+                )],
+            },
+            TxnOffsetCommitResponse
+        )
+        .needs(Write, TransactionalId)
+        .needs(Read, Group)
+        .needs(Read, Topic),
+        ApiKey::OffsetDelete => case!(
+            v,
+            OffsetDeleteRequest {
+                group_id: "g".into(),
+                topics: vec![message!(offset_delete_request::OffsetDeleteRequestTopic {
+                    name: "t".into(),
+                    partitions: vec![Default::default()]
+                })],
+            },
+            OffsetDeleteResponse
+        )
+        .needs(Delete, Group)
+        .needs(Read, Topic),
+        ApiKey::OffsetFetch => case!(
+            v,
+            OffsetFetchRequest {
+                group_id: below(v, 8, "g".into()),
+                topics: Some(below(
+                    v,
+                    8,
+                    vec![message!(offset_fetch_request::OffsetFetchRequestTopic {
+                        name: "t".into(),
+                        partition_indexes: vec![0]
+                    })]
+                )),
+                groups: from(
+                    v,
+                    8,
+                    vec![message!(offset_fetch_request::OffsetFetchRequestGroup {
+                        group_id: "g".into(),
+                        topics: Some(vec![message!(
+                            offset_fetch_request::OffsetFetchRequestTopics {
+                                name: "t".into(),
+                                topic_id: TOPIC_ID,
+                                partition_indexes: vec![0],
+                            }
+                        )]),
+                    })]
+                ),
+            },
+            OffsetFetchResponse
+        )
+        .needs(Describe, Group)
+        .needs(Describe, Topic),
+        _ => return None,
+    })
+}
+
+fn of_transactions(key: ApiKey, v: i16) -> Option<Case> {
+    Some(match key {
+        ApiKey::InitProducerId => case!(
+            v,
+            InitProducerIdRequest {
+                transactional_id: Some("x".into())
+            },
+            InitProducerIdResponse
+        )
+        .needs(Write, TransactionalId),
+        ApiKey::EndTxn => case!(
+            v,
+            EndTxnRequest {
+                transactional_id: "x".into(),
+                producer_epoch: i16::MAX
+            },
+            EndTxnResponse
+        )
+        .needs(Write, TransactionalId),
+        ApiKey::AddOffsetsToTxn => case!(
+            v,
+            AddOffsetsToTxnRequest {
+                transactional_id: "x".into(),
+                group_id: "g".into()
+            },
+            AddOffsetsToTxnResponse
+        )
+        .needs(Write, TransactionalId)
+        .needs(Read, Group),
+        ApiKey::AddPartitionsToTxn => case!(
+            v,
+            AddPartitionsToTxnRequest {
+                v3_and_below_transactional_id: "x".into(),
+                v3_and_below_topics: vec![message!(
+                    add_partitions_to_txn_request::AddPartitionsToTxnTopic {
+                        name: "t".into(),
+                        partitions: vec![0]
+                    }
+                )],
+            },
+            AddPartitionsToTxnResponse
+        )
+        .needs(Write, TransactionalId)
+        .needs(Write, Topic),
+        ApiKey::DescribeTransactions => case!(
+            v,
+            DescribeTransactionsRequest {
+                transactional_ids: vec!["x".into()]
+            },
+            DescribeTransactionsResponse
+        )
+        .needs(Describe, TransactionalId),
+        ApiKey::ListTransactions => {
+            case!(v, ListTransactionsRequest {}, ListTransactionsResponse).listing()
+        }
+        _ => return None,
+    })
+}
