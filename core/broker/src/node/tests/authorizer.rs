@@ -9,7 +9,7 @@ const STANDARD: (&str, &str) = (
 );
 
 #[test]
-fn unusable_authorizer_settings_stop_the_start() {
+fn unknown_authorizer_class_stops_the_start() {
     let other = starting(&[(CLASS, "com.example.Authorizer")], 1);
     World::with(empty(), 1, other).refused(&[CLASS, "com.example.Authorizer", STANDARD.1]);
 }

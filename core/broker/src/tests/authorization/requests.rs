@@ -82,6 +82,7 @@ pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Case {
     let kinds = [
         of_nodes,
         of_cluster,
+        of_users,
         of_topic_admin,
         of_partitions,
         of_groups,
@@ -273,6 +274,67 @@ fn of_cluster(key: ApiKey, v: i16) -> Option<Case> {
         _ => return None,
     };
     Some(case.needs(operation, Cluster))
+}
+
+fn of_users(key: ApiKey, v: i16) -> Option<Case> {
+    Some(match key {
+        ApiKey::DescribeClientQuotas => case!(
+            v,
+            DescribeClientQuotasRequest {},
+            DescribeClientQuotasResponse
+        )
+        .needs(DescribeConfigs, Cluster),
+        ApiKey::AlterClientQuotas => case!(
+            v,
+            AlterClientQuotasRequest {
+                entries: vec![Default::default()]
+            },
+            AlterClientQuotasResponse
+        )
+        .needs(AlterConfigs, Cluster),
+        ApiKey::DescribeUserScramCredentials => case!(
+            v,
+            DescribeUserScramCredentialsRequest {},
+            DescribeUserScramCredentialsResponse
+        )
+        .needs(Describe, Cluster),
+        ApiKey::AlterUserScramCredentials => case!(
+            v,
+            AlterUserScramCredentialsRequest {
+                deletions: vec![Default::default()]
+            },
+            AlterUserScramCredentialsResponse
+        )
+        .needs(Alter, Cluster),
+        _ => return of_tokens(key, v),
+    })
+}
+
+/// These APIs reject an anonymous client whatever its ACLs are.
+fn of_tokens(key: ApiKey, v: i16) -> Option<Case> {
+    Some(match key {
+        ApiKey::CreateDelegationToken => case!(
+            v,
+            CreateDelegationTokenRequest {},
+            CreateDelegationTokenResponse
+        ),
+        ApiKey::RenewDelegationToken => case!(
+            v,
+            RenewDelegationTokenRequest {},
+            RenewDelegationTokenResponse
+        ),
+        ApiKey::ExpireDelegationToken => case!(
+            v,
+            ExpireDelegationTokenRequest {},
+            ExpireDelegationTokenResponse
+        ),
+        ApiKey::DescribeDelegationToken => case!(
+            v,
+            DescribeDelegationTokenRequest {},
+            DescribeDelegationTokenResponse
+        ),
+        _ => return None,
+    })
 }
 
 fn of_topic_admin(key: ApiKey, v: i16) -> Option<Case> {
