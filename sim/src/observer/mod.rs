@@ -138,6 +138,8 @@ pub struct PartitionTruth {
     /// new leader's fetch responses may report a lower one until its followers have fetched.
     /// A deposed leader that commits more makes the new one lag again.
     pub current_since: Option<Nanos>,
+    /// The nodes that acted as its leader, in any epoch, after their last turn.
+    acting: [bool; MAX_NODES],
     /// The highest log start offset that a leader has had.
     pub highest_start: i64,
     /// Whether an unclean election, which its settings allow, may have replaced committed data.
@@ -146,6 +148,26 @@ pub struct PartitionTruth {
     pub expirable_below: i64,
     /// The offset below which a new replica may have missed expired tombstones and markers.
     pub missed_below: i64,
+}
+
+impl PartitionTruth {
+    /// Records a high watermark that the current leader, or a deposed one, has reached.
+    fn commit(
+        &mut self,
+        partition: Partition,
+        leader: &NodeView<'_>,
+        high_watermark: i64,
+        is_current: bool,
+    ) -> Option<ClusterEvent> {
+        if high_watermark <= self.log.end() || self.unclean {
+            return None;
+        }
+        let batches = self.log.extend(leader.media, high_watermark);
+        if !is_current {
+            self.current_since = None;
+        }
+        (!batches.is_empty()).then_some(ClusterEvent::Committed(partition, batches))
+    }
 }
 
 /// The ground truth of a run.
@@ -259,10 +281,26 @@ impl Observer {
         Ok(())
     }
 
+    /// Observes the high watermark of a replica that does not lead. A leader can advance it and
+    /// then resign, or lose the replica, within one turn.
+    pub fn observe_follower(
+        &mut self,
+        node: &NodeView<'_>,
+        (partition, high_watermark): (Partition, i64),
+        events: &mut Vec<ClusterEvent>,
+    ) {
+        if let Some(truth) = self.partitions.get_mut(&partition)
+            && std::mem::take(&mut truth.acting[index(node.id)])
+        {
+            events.extend(truth.commit(partition, node, high_watermark, false));
+        }
+    }
+
     /// The node's process has ended.
     pub fn on_death(&mut self, node: NodeId) {
         for partition in self.partitions.values_mut() {
             partition.established.take_if(|(leader, _)| *leader == node);
+            partition.acting[index(node)] = false;
         }
     }
 
@@ -293,6 +331,7 @@ impl Observer {
                     log: CommittedLog::new(format!("{}-{index}", topic.name)),
                     established: None,
                     current_since: None,
+                    acting: [false; MAX_NODES],
                     highest_start: 0,
                     unclean: false,
                     expirable_below: 0,
@@ -330,15 +369,9 @@ impl Observer {
         if replica.leader_epoch == current && replica.high_watermark >= truth.log.end() {
             truth.current_since.get_or_insert(now);
         }
-        if replica.high_watermark > truth.log.end() && !truth.unclean {
-            let batches = truth.log.extend(node.media, replica.high_watermark);
-            if replica.leader_epoch != current {
-                truth.current_since = None;
-            }
-            if !batches.is_empty() {
-                events.push(ClusterEvent::Committed(partition, batches));
-            }
-        }
+        truth.acting[index(node.id)] = true;
+        let is_current = replica.leader_epoch == current;
+        events.extend(truth.commit(partition, node, replica.high_watermark, is_current));
     }
 
     /// One line about an event, for the trace.

@@ -1,5 +1,6 @@
 //! Acknowledged and fetched batches stay in the log. Every fetch is checked, and so is the final
-//! read. If a fetch of a corrupt segment fails, the records from there on are not checked.
+//! read. If a fetch of a corrupt segment fails, the records from there on are not checked. Nor
+//! is a partition after an unclean election that its topic allows.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -59,7 +60,11 @@ impl AckedDurability {
 
     fn over(&self, scene: &Scene<'_>) -> Verdict {
         for (partition, book) in &scene.ledger.books {
-            if scene.ledger.may_be_deleted(&partition.topic) || scene.is_refused(*partition) {
+            let truth = scene.observer.partitions.get(partition);
+            if scene.ledger.may_be_deleted(&partition.topic)
+                || scene.is_refused(*partition)
+                || truth.is_some_and(|it| it.unclean)
+            {
                 continue;
             }
             let end = self.refused.get(partition).copied().unwrap_or(i64::MAX);

@@ -11,6 +11,7 @@ use crate::draw::Domain;
 use crate::history::{Death, Seen};
 use crate::observer::{ClusterEvent, Guarantee, ReplicaState};
 use crate::oracle::{Verdict, Violation, step_budget};
+use crate::places::Partition;
 use crate::script::Nanos;
 use crate::topology::{index, node_of};
 use crate::trace::{Hash, Lane, Lines};
@@ -32,6 +33,8 @@ struct Watcher<'a> {
     lines: &'a mut Lines,
     /// The last state of each replica that the turn has touched.
     replicas: Vec<ReplicaState>,
+    /// The high watermarks of those that do not lead, including any that are being deleted.
+    followers: Vec<(Partition, i64)>,
     verdict: Verdict,
 }
 
@@ -74,9 +77,14 @@ impl Watch for Watcher<'_> {
     fn settled(&mut self, broker: &Broker, spent: Spent) -> bool {
         self.lines.cursors(self.at, self.node, broker.touched());
         for replica in broker.touched() {
-            let id = (replica.id.topic_id.0, replica.id.index);
-            self.replicas
-                .retain(|it| (it.partition.topic, it.partition.index) != id);
+            let partition = Partition {
+                topic: replica.id.topic_id.0,
+                index: replica.id.index,
+            };
+            if replica.leaving || replica.is_open() && replica.leader_epoch.is_none() {
+                self.followers.push((partition, replica.high_watermark.0));
+            }
+            self.replicas.retain(|it| it.partition != partition);
             self.replicas.extend(ReplicaState::of(&replica));
         }
         self.stepped(spent)
@@ -152,12 +160,13 @@ impl World {
             hash: &mut self.hash,
             lines: &mut self.lines,
             replicas: Vec::new(),
+            followers: Vec::new(),
             verdict: Ok(()),
         };
         let clocks = self.clock.now(id, now, process.origin);
         let turned = process.turn(clocks, &mut self.around.outside(now, life), &mut watcher);
         let sweeps = process.turns.is_multiple_of(SWEEP);
-        let (replicas, verdict) = (watcher.replicas, watcher.verdict);
+        let (replicas, followers, verdict) = (watcher.replicas, watcher.followers, watcher.verdict);
         self.note_failures();
         if self.node(id).replayed.is_some() {
             self.update_replayed(id);
@@ -176,7 +185,7 @@ impl World {
                 format!("logs {:?}: {}", note.level, note.text)
             });
         }
-        self.observe(id, &replicas);
+        self.observe(id, &replicas, &followers);
         self.judge(id, |oracles, stage| oracles.settled(stage, &replicas));
         if sweeps {
             self.judge(id, |oracles, stage| oracles.sweep(stage));
@@ -184,7 +193,7 @@ impl World {
         self.after_turn(id, turned);
     }
 
-    fn observe(&mut self, id: NodeId, replicas: &[ReplicaState]) {
+    fn observe(&mut self, id: NodeId, replicas: &[ReplicaState], followers: &[(Partition, i64)]) {
         if self.observer.guarantee != Guarantee::Full {
             return;
         }
@@ -200,6 +209,10 @@ impl World {
                 oracle: "controller",
                 what: format!("the committed metadata cannot be replayed: {what}"),
             });
+        }
+        for follower in followers {
+            self.observer
+                .observe_follower(&view, *follower, &mut events);
         }
         for event in &events {
             self.excuse_unclean_election(id, event);
