@@ -5,6 +5,7 @@ mod authorizer;
 mod controlled_shutdown;
 mod directories;
 mod early_connections;
+mod secured_cluster;
 mod shutdown;
 mod snapshots;
 mod status_log;
@@ -40,6 +41,8 @@ struct World {
     /// Whether connections to other nodes are refused. Otherwise those nodes do not respond.
     refuses: bool,
     clients: BTreeMap<Conn, Client>,
+    /// If the node is in a cluster: the effects on its connections to and from other nodes.
+    outbox: Option<Vec<Effect<Broker>>>,
     /// The next socket events.
     events: VecDeque<Event<Broker>>,
     /// The flush lane's syncs, while they are held back.
@@ -103,6 +106,7 @@ impl World {
             notes: Vec::new(),
             refuses: false,
             clients: BTreeMap::new(),
+            outbox: None,
             events: VecDeque::new(),
             held: None,
             moments: None,

@@ -158,22 +158,40 @@ impl SecurityConfig {
                 ));
             }
         }
-        let is_ignored =
-            |key: &str, prefix: &str| key.ends_with(jaas::SETTING) && !prefix.contains('.');
-        let prefixed = settings
-            .listener_keys()
-            .map(|(key, prefix, _)| (key, prefix));
+        let prefixed = settings.listener_keys().filter(|(.., it)| it.security);
+        let prefixed = prefixed.map(|(key, prefix, _)| (key, Some(prefix)));
         let bare = settings
             .configured(jaas::SETTING)
-            .map(|_| (jaas::SETTING, ""));
-        for (key, _) in prefixed.chain(bare).filter(|(key, it)| is_ignored(key, it)) {
-            warnings.push(format!(
-                "{key} is ignored, as in Kafka: set listener.name.LISTENER.MECHANISM.{} instead",
-                jaas::SETTING
-            ));
+            .map(|_| (jaas::SETTING, None));
+        for (key, prefix) in prefixed.chain(bare) {
+            let split = prefix.and_then(|it| it.rsplit_once('.'));
+            let split = split.filter(|(_, it)| is_mechanism(it));
+            let listener = split.map(|(listener, _)| listener).or(prefix);
+            if listener.is_some_and(|it| !self.knows(settings, it)) {
+                warnings.push(format!(
+                    "{key} is ignored, because its prefix names no listener or no supported \
+                     mechanism: check the spelling"
+                ));
+            } else if key.ends_with(jaas::SETTING) && split.is_none() {
+                warnings.push(format!(
+                    "{key} is ignored, as in Kafka: set listener.name.LISTENER.MECHANISM.{}",
+                    jaas::SETTING
+                ));
+            }
         }
         warnings
     }
+
+    /// Whether this node has the listener, or shares its settings with a node that may have it.
+    fn knows(&self, settings: &StaticConfig, listener: &str) -> bool {
+        let mut own = self.listeners.iter();
+        own.any(|it| it.name.eq_ignore_ascii_case(listener))
+            || matches!(protocol::mapped(settings, listener), Ok(Some(_)))
+    }
+}
+
+fn is_mechanism(name: &str) -> bool {
+    Mechanism::from_name(&name.to_ascii_uppercase()).is_some()
 }
 
 fn listeners(

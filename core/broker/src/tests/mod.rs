@@ -32,6 +32,7 @@ macro_rules! answered {
 
 mod admin_changes;
 mod apis;
+mod authentication;
 mod authorization;
 mod configs;
 mod connections;

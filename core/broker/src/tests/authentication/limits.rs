@@ -1,0 +1,157 @@
+//! The time, memory and metrics that a peer gets before it has authenticated.
+
+use ottla_machine::Rng;
+
+use super::*;
+use crate::limits;
+
+const MAX_RECEIVE_SIZE: i32 = 512 << 10;
+
+#[test]
+fn timeout_covers_the_tls_handshake_and_the_login_together() {
+    let mut harness = secured(&[(MAP, "OTHER:SASL_SSL,CONTROLLER:SSL")]);
+    let [silent, slow] = [(); 2].map(|()| harness.connect_to(SECURED));
+    harness.pass_ms(TIMEOUT_MS - 1);
+    harness.front.on_secured(slow, None);
+    harness.handshake(slow, 1, PLAIN);
+    assert!(!harness.closed(silent) && !harness.closed(slow));
+    assert_eq!(harness.front.deadline(), Some(harness.now.mono.after_ms(1)));
+    harness.pass_ms(1);
+    assert!(harness.closed(silent) && harness.closed(slow));
+    assert_eq!(harness.outcomes("timed_out"), 2);
+    assert_eq!(harness.page()["ottla_unauthenticated_connections"], 0);
+}
+
+#[test]
+fn timeout_starts_when_the_listener_is_served() {
+    let mut harness = Harness::starting(&settings(&[]));
+    let [client, silent] = [(); 2].map(|()| harness.connect_to(SECURED));
+    let node = harness.connect_to(CONTROLLER);
+    harness.pass_ms(2 * TIMEOUT_MS);
+    harness.front.serve_nodes(harness.now, &mut harness.fx);
+    harness.pass_ms(TIMEOUT_MS - 1);
+    assert!(!harness.closed(node));
+    harness.front.serve(harness.now, &mut harness.fx);
+    harness.pass_ms(TIMEOUT_MS - 1);
+    assert!(harness.closed(node) && !harness.closed(silent));
+    assert_eq!(harness.log_in(client, &alice()), Ok(0));
+    harness.pass_ms(1);
+    assert!(harness.closed(silent) && !harness.closed(client));
+}
+
+#[test]
+fn oversized_frame_is_not_read() {
+    let mut harness = secured(&[]);
+    for length in [MAX_RECEIVE_SIZE + 1, i32::MAX, -1, 0] {
+        let conn = harness.connect_to(SECURED);
+        harness.send(conn, &length.to_be_bytes());
+        assert!(harness.closed(conn) && harness.client(conn).want.is_none());
+    }
+    let warning = ["closed the connection", "sasl.server.max.receive.size"];
+    assert_eq!(harness.lines_with(&warning), 1);
+}
+
+#[test]
+fn tls_client_on_a_sasl_plaintext_listener_gets_the_right_advice() {
+    let mut harness = secured(&[]);
+    let conn = harness.connect_to(SECURED);
+    harness.send(conn, &[0x16, 3, 1, 2]);
+    assert_eq!(
+        harness.lines_with(&["TLS", "security.protocol=SASL_PLAINTEXT"]),
+        1
+    );
+}
+
+#[test]
+fn unfinished_frames_block_neither_logins_nor_authenticated_clients() {
+    let mut harness = secured(&[("queued.max.request.bytes", "100000")]);
+    let established = harness.try_login(&alice()).unwrap();
+    let hoarders: Vec<Conn> = (0..50).map(|_| harness.connect_to(SECURED)).collect();
+    for conn in &hoarders {
+        harness.send(*conn, &MAX_RECEIVE_SIZE.to_be_bytes());
+        let held = harness.page()["ottla_unauthenticated_bytes_held"];
+        assert!(held as usize <= limits::UNAUTHENTICATED_BYTES);
+    }
+    assert!(harness.closed(hoarders[0]) && !harness.closed(hoarders[49]));
+    assert_eq!(harness.page()["ottla_request_bytes_held"], 0);
+    assert!(harness.can_produce(established));
+    let newcomer = harness.try_login(&alice()).unwrap();
+    assert!(harness.can_produce(newcomer));
+    harness.pass_ms(TIMEOUT_MS);
+    assert_eq!(harness.page()["ottla_unauthenticated_bytes_held"], 0);
+}
+
+#[test]
+fn api_versions_cannot_be_repeated_without_end() {
+    let mut harness = secured(&[]);
+    let conn = harness.connect_to(SECURED);
+    harness.send(conn, &api_versions_frame().repeat(100));
+    harness.pass_ms(FAILURE_DELAY_MS);
+    assert_eq!(
+        harness.frames(conn).len(),
+        usize::from(limits::API_VERSIONS_BEFORE_LOGIN)
+    );
+    assert!(harness.closed(conn));
+}
+
+#[test]
+fn client_names_appear_in_metrics_only_after_a_login() {
+    let mut harness = secured(&[]);
+    let has = |harness: &Harness, name| harness.page().keys().any(|key| key.contains(name));
+    let conn = harness.connect_to(SECURED);
+    harness.send(conn, &api_versions_frame());
+    harness.frames(conn);
+    assert!(
+        harness
+            .try_login(&password(PLAIN, "alice", "wrong"))
+            .is_err()
+    );
+    assert!(!has(&harness, " tests") && !has(&harness, " software 1"));
+    assert_eq!(harness.log_in(conn, &alice()), Ok(0));
+    assert!(harness.can_produce(conn));
+    assert!(has(&harness, " tests") && has(&harness, " software 1 Produce"));
+}
+
+#[test]
+fn shutdown_does_not_wait_for_logins() {
+    let mut harness = secured(&[]);
+    let [idle, failed] = [(); 2].map(|()| harness.connect_to(SECURED));
+    harness.send(failed, &handshake_frame(1, "GSSAPI"));
+    harness.front.stop();
+    harness.pass_ms(FAILURE_DELAY_MS);
+    assert!(harness.closed(idle) && harness.closed(failed) && harness.front.has_no_clients());
+}
+
+#[test]
+fn corrupted_frames_without_a_valid_password_never_reach_the_shard() {
+    let frames = [
+        api_versions_frame(),
+        handshake_frame(0, "PLAIN"),
+        handshake_frame(1, "PLAIN"),
+        handshake_frame(1, SCRAM.name()),
+        token_frame(b"\0alice\0wrong"),
+        token_frame(b"n,,n=bob,r=nonce"),
+        token_frame(b""),
+        produce_frame(b"value"),
+    ];
+    let (mut harness, mut rng) = (secured(&[]), Rng::new([5; 32]));
+    for _ in 0..500 {
+        let conn = harness.connect_to(SECURED);
+        for _ in 0..5 {
+            let mut frame = frames[rng.below(frames.len() as u64) as usize].clone();
+            if rng.below(4) == 0 {
+                let at = rng.below(frame.len() as u64) as usize;
+                frame[at] = rng.next_u64() as u8;
+            }
+            harness.send(conn, &frame);
+        }
+        harness.pass_ms(TIMEOUT_MS);
+        assert!(harness.closed(conn));
+        harness.clients.remove(&conn);
+    }
+    assert_eq!(
+        (harness.appended(), harness.outcomes("authenticated")),
+        (0, 0)
+    );
+    assert_eq!(harness.page()["ottla_unauthenticated_bytes_held"], 0);
+}
