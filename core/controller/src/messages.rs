@@ -226,9 +226,9 @@ pub enum Response {
     /// Results in request order.
     AlterClientQuotas(Vec<Result<(), ApiError>>),
     /// The new delegation token.
-    CreateToken(CreatedToken),
+    CreateToken(Box<CreatedToken>),
     /// The delegation token that was renewed or expired, with its new expiry.
-    ChangeToken(DelegationToken),
+    ChangeToken(Box<DelegationToken>),
     /// The entire request was rejected.
     Refused(ApiError),
 }

@@ -70,7 +70,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     let (call, result) = outcome(pending, |response| match response {
-        Response::CreateToken(created) => Some(created),
+        Response::CreateToken(created) => Some(*created),
         _ => None,
     });
     let response = match &result {

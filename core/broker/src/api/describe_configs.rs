@@ -67,9 +67,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
                     .filter(|keys| !keys.is_empty());
                 entry.configs = entries
                     .into_iter()
-                    .filter(|entry| {
-                        keys.is_none_or(|keys| keys.iter().any(|key| *key == entry.name))
-                    })
+                    .filter(|entry| keys.is_none_or(|keys| keys.contains(&entry.name)))
                     .map(|entry| describe(entry, synonyms, documentation))
                     .collect();
             }

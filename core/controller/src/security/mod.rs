@@ -32,13 +32,13 @@ pub(crate) fn decide(
             check_size(size).map(|()| Response::AlterClientQuotas(quotas::alter(draft, &entities)))
         }
         SecurityRequest::CreateToken(token) => {
-            tokens::create(draft, rng, ctx, token).map(Response::CreateToken)
+            tokens::create(draft, rng, ctx, token).map(|it| Response::CreateToken(Box::new(it)))
         }
         SecurityRequest::RenewToken(change) => {
-            tokens::renew(draft, ctx, &change).map(Response::ChangeToken)
+            tokens::renew(draft, ctx, &change).map(|it| Response::ChangeToken(Box::new(it)))
         }
         SecurityRequest::ExpireToken(change) => {
-            tokens::expire(draft, ctx, &change).map(Response::ChangeToken)
+            tokens::expire(draft, ctx, &change).map(|it| Response::ChangeToken(Box::new(it)))
         }
     };
     response.unwrap_or_else(Response::Refused)

@@ -320,7 +320,7 @@ fn create_token(world: &mut World, owner: &str) -> Result<CreatedToken, ApiError
         max_lifetime_ms: i64::MAX,
     };
     match world.send(Request::Security(SecurityRequest::CreateToken(token))) {
-        Response::CreateToken(created) => Ok(created),
+        Response::CreateToken(created) => Ok(*created),
         Response::Refused(error) => Err(error),
         other => panic!("{other:?}"),
     }

@@ -75,7 +75,7 @@ impl Rule {
 
 /// The rules of one resource pattern by principal. Each list is sorted, so that the deciding ACL
 /// does not depend on the order of replay.
-type Rules = Map<String, Vec<Rule>>;
+type Rules = Trie<Vec<Rule>>;
 
 fn rules_for<'a>(rules: &'a Rules, principal: &str) -> impl Iterator<Item = &'a Rule> {
     let lists = [rules.get(principal), rules.get(WILDCARD_PRINCIPAL)];
@@ -199,13 +199,13 @@ impl Acls {
             return probed;
         }
         let is_overruled = |acl: &Acl| {
-            let is_literal = acl.pattern_type == PatternType::Literal;
-            // A deny of the prefix `*` does not cover the wildcard, but one of the empty prefix does.
+            // The wildcard acts like the empty prefix.
             let name = match acl.is_for_all_resources() {
                 true => "",
                 false => &acl.resource_name,
             };
-            let is_literal = is_literal && !acl.is_for_all_resources();
+            let is_literal =
+                acl.pattern_type == PatternType::Literal && !acl.is_for_all_resources();
             names.prefixes(name).any(|(patterns, is_whole)| {
                 denies(&patterns.prefixed) || is_literal && is_whole && denies(&patterns.literal)
             })
@@ -249,10 +249,11 @@ impl Acls {
         crate::map::update(&mut self.by_resource, &acl.resource_type, |names| {
             let patterns = names.entry(&acl.resource_name);
             let rules = patterns.rules_mut(acl.pattern_type);
-            crate::map::update(rules, &acl.principal, |list| {
-                change(list);
-                !list.is_empty()
-            });
+            let list = rules.entry(&acl.principal);
+            change(list);
+            if list.is_empty() {
+                rules.remove(&acl.principal);
+            }
             if patterns.literal.is_empty() && patterns.prefixed.is_empty() {
                 names.remove(&acl.resource_name);
             }

@@ -64,6 +64,10 @@ impl<V: Clone + Default> Trie<V> {
         path.filter_map(|(node, rest)| Some((node.value.as_ref()?, rest.is_empty())))
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.value.is_none() && self.0.children.is_empty()
+    }
+
     pub fn get(&self, key: &str) -> Option<&V> {
         let (node, _) = self.path(key.as_bytes()).find(|it| it.1.is_empty())?;
         node.value.as_ref()
@@ -142,7 +146,7 @@ mod tests {
                 assert_eq!(trie.get(key), None);
                 assert!(left.iter().all(|key| trie.get(key) == Some(&key.len())));
             }
-            assert!(trie.0.children.is_empty());
+            assert!(trie.is_empty());
         }
     }
 
