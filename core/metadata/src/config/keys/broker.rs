@@ -43,7 +43,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "compression.type" String "producer" [of "uncompressed" "zstd" "lz4" "snappy" "gzip" "producer"] High cluster;
     "compression.zstd.level" Int "3" [-131072..22] Medium cluster;
     "config.providers" List "" any Low cluster;
-    "connection.failed.authentication.delay.ms" Int "100" [0..] Low readonly;
+    "connection.failed.authentication.delay.ms" Int "100" [0..] Low readonly
+        => "Delays the response to a failed login, which slows down password guessing.";
     "connections.max.idle.ms" Long "600000" any Medium readonly
         => "Closes connections that have been idle for this long.";
     "connections.max.reauth.ms" Long "0" any Medium readonly security
