@@ -1,8 +1,8 @@
 //! The sender of a request, as its connection or its envelope has established it. Authorization,
 //! quotas and the audit log all use this identity.
 
+use core::net::{IpAddr, SocketAddr};
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// Kafka's `KafkaPrincipal`, such as `User:alice`.

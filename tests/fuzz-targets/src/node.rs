@@ -88,6 +88,7 @@ fn start(incarnation: u8, overrides: &[(&str, i64)]) -> StartBroker {
         settings: Arc::new(settings),
         listeners: vec![at("PLAINTEXT", 9092)],
         controller: at("CONTROLLER", 9093),
+        security: Arc::default(),
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
         quorum: ottla_broker::QuorumSettings::default(),
