@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use crate::builder::Builder;
 use crate::link::Owner;
 
-/// Manages topics, configs, groups, reassignments and transactions. Each call is one of the
+/// Manages topics, configs, groups, ACLs, reassignments and transactions. Each call is one of the
 /// structs in this module, and is retried for up to `default.api.timeout.ms`.
 ///
 /// Clones share one client, and any thread may use it.
@@ -55,8 +55,10 @@ operations! {
     "abort_transaction" AbortTransaction,
     "alter_configs" AlterConfigs,
     "alter_group_offsets" AlterGroupOffsets,
+    "create_acls" CreateAcls,
     "create_partitions" CreatePartitions,
     "create_topic" CreateTopic,
+    "delete_acls" DeleteAcls,
     "delete_group" DeleteGroup,
     "delete_group_offsets" DeleteGroupOffsets,
     "delete_records" DeleteRecords,
@@ -69,6 +71,7 @@ operations! {
     "describe_transaction" DescribeTransaction,
     "elect_leaders" ElectLeaders,
     "fence_producer" FenceProducer,
+    "list_acls" ListAcls,
     "list_group_offsets" ListGroupOffsets,
     "list_groups" ListGroups,
     "list_offsets" ListOffsets,

@@ -1,23 +1,28 @@
 //! Collects the settings of a client.
 
+use std::error::Error;
 use std::fmt::Display;
 use std::marker::PhantomData;
 
+use ottla_client_core::Token;
 use ottla_machine::Level;
 
 use crate::runtime::Runtime;
+use crate::security::Source;
+use crate::token_requests::{Requester, TokenRequests};
 
 /// Receives a client's log messages.
 pub(crate) type Log = Box<dyn FnMut(Level, &str) + Send>;
 
-/// Configures a producer, a consumer or an admin client. `build` validates the settings and returns
-/// immediately; the client connects in the background.
+/// Configures a producer, a consumer or an admin client. `build` validates the settings and reads
+/// the TLS files; the client connects in the background.
 pub struct Builder<C> {
     pub(crate) settings: Vec<(String, String)>,
     pub(crate) runtime: Option<Runtime>,
     pub(crate) log: Log,
     pub(crate) topics: Option<Vec<String>>,
     pub(crate) listens: bool,
+    pub(crate) tokens: Option<Source>,
     client: PhantomData<fn() -> C>,
 }
 
@@ -33,6 +38,7 @@ impl<C> Builder<C> {
             }),
             topics: None,
             listens: false,
+            tokens: None,
             client: PhantomData,
         }
     }
@@ -40,6 +46,25 @@ impl<C> Builder<C> {
     /// Sets one of the [`SETTINGS`](crate::SETTINGS), such as `linger.ms`.
     pub fn set(mut self, name: &str, value: impl Display) -> Builder<C> {
         self.settings.push((name.into(), value.to_string()));
+        self
+    }
+
+    /// Supplies the tokens for SASL/OAUTHBEARER. The client calls `provider` on a thread of its own,
+    /// at the start and before each token expires, so it may block. Its error appears in the
+    /// client's errors and log.
+    pub fn token_provider(
+        mut self,
+        mut provider: impl FnMut() -> Result<Token, Box<dyn Error + Send + Sync>> + Send + 'static,
+    ) -> Builder<C> {
+        let provider = move || provider().map_err(|why| why.to_string());
+        self.tokens = Some(Source::Function(Box::new(provider)));
+        self
+    }
+
+    /// Like [`Builder::token_provider`], for a provider that is async or tied to a thread. The
+    /// application waits for `requests` and responds to each. Every client needs its own.
+    pub fn token_requests(mut self, requests: &TokenRequests) -> Builder<C> {
+        self.tokens = Some(Source::Requests(Requester(requests.clone())));
         self
     }
 

@@ -77,7 +77,7 @@ impl Machine for Hosted {
             return waiters.into_iter().for_each(Waker::wake);
         };
         state.is_woken = false;
-        state.client.settle(now, &mut self.fx);
+        let provider = state.settle(now, &mut self.fx);
         let has_progress = forward(&mut self.fx, &mut state, fx);
         let left = state
             .alarm
@@ -96,7 +96,7 @@ impl Machine for Hosted {
             self.deadline = Some(Time::ZERO);
         }
         drop(state);
-        waiters.into_iter().for_each(Waker::wake);
+        waiters.into_iter().chain(provider).for_each(Waker::wake);
     }
 
     fn deadline(&self) -> Option<Time> {

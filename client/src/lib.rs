@@ -19,7 +19,9 @@ mod message;
 mod producer;
 mod queued_send;
 mod runtime;
+mod security;
 mod state;
+mod token_requests;
 mod transaction;
 
 pub use admin::Admin;
@@ -31,10 +33,11 @@ pub use message::Message;
 pub use ottla_client_core::{
     Batch, Chunk, ConsumerRecord, Entry, Error, ErrorCode, ErrorKind, Iter, Offset, Outcome,
     Outgoing, PartitionStatus, Partitioner, Polled, Rebalance, RecordHeader, Recovery, SETTINGS,
-    Setting, Slice, Span, Start, Status, TopicPartition,
+    Setting, Slice, Span, Start, Status, Token, TopicPartition,
 };
 pub use ottla_machine::Level;
 pub use producer::Producer;
 pub use queued_send::QueuedSend;
 pub use runtime::Runtime;
+pub use token_requests::TokenRequests;
 pub use transaction::{Ended, Transaction};

@@ -15,6 +15,7 @@ use crate::blocking::Blocking;
 use crate::builder::{Builder, Log};
 use crate::hosted::Hosted;
 use crate::runtime::{Runtime, is_client_thread};
+use crate::security::{self, TokenSupply};
 use crate::state::{Output, Shared, State, locked};
 
 /// How long dropping a client that was not closed may block.
@@ -247,7 +248,7 @@ pub(crate) struct Owner {
 }
 
 impl Owner {
-    pub(crate) fn start<C>(builder: Builder<C>, role: Role) -> Result<Arc<Owner>, Error> {
+    pub(crate) fn start<C>(mut builder: Builder<C>, role: Role) -> Result<Arc<Owner>, Error> {
         let broken =
             |why: String| Error::new(ErrorKind::Broken, format!("cannot start the client: {why}"));
         let config = Config::parse(
@@ -256,6 +257,7 @@ impl Owner {
                 .iter()
                 .map(|(name, value)| (&**name, &**value)),
         )?;
+        let sockets = security::sockets(&config.security, &mut builder.log)?;
         let runtime = builder.runtime.map_or_else(Runtime::start, Ok)?;
         if runtime.is_inherited() {
             return Err(Error::invalid(
@@ -264,16 +266,22 @@ impl Owner {
         }
         let mut seed = [0; 32];
         getrandom::fill(&mut seed).map_err(|why| broken(why.to_string()))?;
-        let client = Client::new(role, config.clone(), Rng::new(seed));
-        let shared = Arc::new(Shared(Mutex::new(State::new(client))));
+        let rng = Rng::new(seed);
+        let tokens = TokenSupply::start(&config.security, builder.tokens, rng.child(2))?;
+        let client = Client::new(role, config.clone(), rng);
+        let shared = Arc::new(Shared(Mutex::new(State::new(client, tokens))));
         let log = Arc::new(Mutex::new(builder.log));
         let notes = log.clone();
         let setup = Setup {
-            sockets: ottla_io::tcp(Vec::new()),
+            sockets,
             files: Box::new(NoFiles),
             notes: Box::new(move |Note { level, text }| locked(&notes)(level, &text)),
         };
         let handle = runtime.host().add(Hosted::new(shared.clone()), setup);
+        if let Some(tokens) = &locked(&shared.0).tokens {
+            let commands = handle.commands();
+            tokens.requester.connect(move || _ = commands.send(()));
+        }
         let link = Arc::new(Link {
             shared,
             commands: handle.commands(),

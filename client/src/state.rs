@@ -11,7 +11,9 @@ use std::task::Waker;
 use std::time::Instant;
 
 use ottla_client_core::{Client, Delivered, Error, ErrorKind, Outcome, Reply, Ticket};
+use ottla_machine::{Effects, Machine, Now};
 
+use crate::security::TokenSupply;
 use backlog::Backlog;
 pub(crate) use backlog::Waiting;
 
@@ -91,6 +93,7 @@ impl Failures {
 
 pub(crate) struct State {
     pub(crate) client: Client,
+    pub(crate) tokens: Option<TokenSupply>,
     /// The batches that lack a result, by number.
     completions: BTreeMap<u64, Arc<Completion>>,
     pub(crate) failures: Failures,
@@ -119,9 +122,10 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(crate) fn new(client: Client) -> State {
+    pub(crate) fn new(client: Client, tokens: Option<TokenSupply>) -> State {
         State {
             client,
+            tokens,
             completions: BTreeMap::new(),
             failures: Failures::default(),
             backlog: Backlog::default(),
@@ -180,7 +184,22 @@ impl State {
         for reply in self.client.stop(error) {
             self.on_reply(reply);
         }
-        self.take_waiters()
+        let mut waiters = self.take_waiters();
+        waiters.extend(self.tokens.as_ref().and_then(|it| it.requester.close()));
+        waiters
+    }
+
+    /// Runs the state machine's turn. Returns the token provider, if it has to be woken.
+    pub(crate) fn settle(&mut self, now: Now, fx: &mut Effects<Client>) -> Option<Waker> {
+        if let Some(tokens) = &mut self.tokens {
+            tokens.deliver(now, &mut self.client);
+        }
+        self.client.settle(now, fx);
+        let tokens = self.tokens.as_ref();
+        tokens
+            .filter(|_| self.client.take_token_request())?
+            .requester
+            .request()
     }
 
     pub(crate) fn take_waiters(&mut self) -> Vec<Waker> {

@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::producer::{Compress, Compressed, Producer};
 use crate::reply::{Reply, Ticket};
 use crate::status::Status;
+use crate::tokens::{Token, Tokens};
 
 /// What a client is for. Every client can make admin calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +71,8 @@ struct Parts {
     producer: Option<Producer>,
     consumer: Option<Consumer>,
     admin: Admin,
+    /// Only for OAUTHBEARER.
+    tokens: Option<Tokens>,
 }
 
 impl Client {
@@ -86,6 +89,7 @@ impl Client {
                 producer: (role == Role::Producer).then(|| Producer::new(&config, rng.child(1))),
                 consumer: (role == Role::Consumer).then(|| Consumer::new(&config)),
                 admin: Admin::default(),
+                tokens: config.security.uses_tokens().then(Tokens::default),
             },
             config,
             out: Outputs {
@@ -129,10 +133,26 @@ impl Client {
             producer,
             consumer,
             admin,
+            ..
         } = &self.parts;
         producer.as_ref().is_some_and(|it| it.wants_turn)
             || consumer.as_ref().is_some_and(|it| it.wants_turn)
             || admin.wants_turn
+    }
+
+    /// Whether the last turn has asked for an OAuth token. The owner fetches one, and passes the
+    /// result to [`Client::on_token`].
+    pub fn take_token_request(&mut self) -> bool {
+        let tokens = self.parts.tokens.as_mut();
+        tokens.is_some_and(|it| std::mem::take(&mut it.is_wanted))
+    }
+
+    /// Takes a token, or the reason that there is none, for the next turn. The client asks for the
+    /// token's replacement after `refresh_ms`.
+    pub fn on_token(&mut self, result: Result<Token, String>, refresh_ms: i64) {
+        if let Some(tokens) = &mut self.parts.tokens {
+            tokens.arrived = Some((result, refresh_ms));
+        }
     }
 
     /// What the client is doing, and why it is waiting.
@@ -187,6 +207,7 @@ impl Client {
                 producer,
                 consumer,
                 admin,
+                ..
             } = &mut self.parts;
             producer
                 .iter_mut()
@@ -216,7 +237,13 @@ impl Client {
     fn act(&mut self, now: Now, fx: &mut Effects<Client>) {
         self.sweep(now.mono);
         let (parts, mut cx) = self.split(now, fx);
+        if let Some(tokens) = &mut parts.tokens {
+            tokens.poll(&mut cx, now.wall.0);
+        }
         while let Some(response) = cx.cluster.network.next_response() {
+            cx.cluster
+                .network
+                .throttle(cx.now, &response, response.throttle_ms);
             parts.on_response(&mut cx, &response);
         }
         let mut jobs = Vec::new();
@@ -247,6 +274,7 @@ impl Client {
             producer,
             consumer,
             admin,
+            ..
         } = &mut self.parts;
         if now < *self.sweep_at.get_or_insert(next) || !admin.is_idle() {
             return;

@@ -11,8 +11,10 @@ use ottla_record::Compression;
 use crate::error::Error;
 use crate::limits::{MAX_BYTES, MAX_IN_FLIGHT};
 
+mod security;
 mod table;
 
+pub use security::Security;
 pub use table::{SETTINGS, Setting};
 
 /// How keys are hashed.
@@ -70,6 +72,8 @@ pub struct Config {
     pub max_block_ms: i64,
     /// `max.poll.records`.
     pub max_poll_records: usize,
+    /// The TLS and SASL settings.
+    pub security: Security,
     pub(crate) producer: ProducerConfig,
     pub(crate) consumer: ConsumerConfig,
 }
@@ -119,19 +123,18 @@ impl Config {
     ) -> Result<Config, Error> {
         let mut values = Values(BTreeMap::new());
         for (name, value) in settings {
-            values.0.insert(table::find(name)?.name, value.trim());
+            let name = table::find(name)?.name;
+            let is_verbatim = name == "sasl.password";
+            values
+                .0
+                .insert(name, if is_verbatim { value } else { value.trim() });
         }
-        if !values
-            .text("security.protocol")
-            .eq_ignore_ascii_case("plaintext")
-        {
-            return Err(values.rejected(
-                "security.protocol",
-                "PLAINTEXT, because this client does not support TLS or SASL yet",
-            ));
-        }
+        values.choice("client.dns.lookup", &[("use_all_dns_ips", ())])?;
+        let protocols = security::PROTOCOLS.map(|name| (name, name));
+        let protocol = values.choice("security.protocol", &protocols)?;
         Ok(Config {
-            bootstrap: endpoints(values.text("bootstrap.servers"))?,
+            bootstrap: endpoints(values.text("bootstrap.servers"), protocol)?,
+            security: Security::parse(protocol, &values.0)?,
             client_id: values.name("client.id")?.unwrap_or_default().into(),
             request_timeout_ms: values.ms("request.timeout.ms", 1)?,
             api_timeout_ms: values.ms("default.api.timeout.ms", 1)?,
@@ -313,10 +316,12 @@ impl Values<'_> {
     }
 }
 
-fn endpoints(list: &str) -> Result<Vec<Endpoint>, Error> {
+fn endpoints(list: &str, protocol: &str) -> Result<Vec<Endpoint>, Error> {
     let addresses = list.split([',', ' ', '\n', '\r', '\t']);
     let addresses = addresses.filter(|address| !address.is_empty());
-    let all: Vec<Endpoint> = addresses.map(endpoint).collect::<Result<_, _>>()?;
+    let all: Vec<Endpoint> = addresses
+        .map(|it| endpoint(it, protocol))
+        .collect::<Result<_, _>>()?;
     match all.is_empty() {
         true => Err(Error::invalid(
             "bootstrap.servers is empty: list at least one broker as HOST:PORT",
@@ -325,13 +330,16 @@ fn endpoints(list: &str) -> Result<Vec<Endpoint>, Error> {
     }
 }
 
-fn endpoint(text: &str) -> Result<Endpoint, Error> {
+fn endpoint(text: &str, protocol: &str) -> Result<Endpoint, Error> {
     const DEFAULT_PORT: &str = "9092";
     let rejected =
         |why: &str| Error::invalid(format!("bootstrap.servers has {}, {why}", quoted(text)));
     let address = match text.split_once("://") {
-        Some((scheme, address)) if scheme.eq_ignore_ascii_case("plaintext") => address,
-        Some(_) => return Err(rejected("but this client supports only PLAINTEXT")),
+        Some((scheme, address)) if scheme.eq_ignore_ascii_case(protocol) => address,
+        Some(_) => {
+            let why = format!("but security.protocol is {protocol}: make them agree");
+            return Err(rejected(&why));
+        }
         None => text,
     };
     let (host, port) = match address.strip_prefix('[').and_then(|it| it.split_once(']')) {

@@ -23,6 +23,8 @@ pub enum ErrorKind {
     Network,
     /// The producer cannot accept a record without waiting.
     Full,
+    /// A TLS handshake or a SASL login was rejected, or there is no OAuth token.
+    Authentication,
 }
 
 impl ErrorKind {
@@ -36,6 +38,7 @@ impl ErrorKind {
             ErrorKind::Broken => "broken",
             ErrorKind::Network => "network",
             ErrorKind::Full => "full",
+            ErrorKind::Authentication => "authentication",
         }
     }
 }
@@ -117,7 +120,8 @@ impl Error {
     pub fn kafka(what: &str, code: i16, detail: Option<&str>) -> Error {
         let known = ErrorCode::from_code(code);
         let name = known.map_or_else(|| format!("error code {code}"), |it| it.to_string());
-        let parts = [what, &name, detail.unwrap_or_default()];
+        let advice = known.and_then(acl_advice).unwrap_or_default();
+        let parts = [what, &name, detail.unwrap_or_default(), advice];
         let parts: Vec<&str> = parts.into_iter().filter(|it| !it.is_empty()).collect();
         let message = parts.join(": ");
         let code = known.unwrap_or(ErrorCode::UnknownServerError);
@@ -128,6 +132,14 @@ impl Error {
                 false => Recovery::Fatal,
             },
             ..Error::new(ErrorKind::Kafka, message)
+        }
+    }
+
+    /// An error of kind [`ErrorKind::Authentication`], with the broker's code if there is one.
+    pub(crate) fn authentication(code: Option<ErrorCode>, message: String) -> Error {
+        Error {
+            code,
+            ..Error::new(ErrorKind::Authentication, message)
         }
     }
 
@@ -209,6 +221,11 @@ impl Error {
         ])
     }
 
+    /// Whether authentication or authorization has failed.
+    pub(crate) fn is_denial(&self) -> bool {
+        self.kind == ErrorKind::Authentication || self.code.and_then(acl_advice).is_some()
+    }
+
     /// Whether the coordinator should be looked up again.
     pub(crate) fn suspects_coordinator(&self) -> bool {
         matches!(self.kind, ErrorKind::Network | ErrorKind::TimedOut)
@@ -234,6 +251,19 @@ impl Error {
     pub fn message(&self) -> &str {
         &self.message
     }
+}
+
+/// What to do about an authorization error.
+fn acl_advice(code: ErrorCode) -> Option<&'static str> {
+    Some(match code {
+        ErrorCode::TopicAuthorizationFailed => "check this user's ACLs for the topic",
+        ErrorCode::GroupAuthorizationFailed => "check this user's ACLs for the group",
+        ErrorCode::TransactionalIdAuthorizationFailed => {
+            "check this user's ACLs for the transactional id"
+        }
+        ErrorCode::ClusterAuthorizationFailed => "check this user's ACLs for the cluster",
+        _ => return None,
+    })
 }
 
 impl fmt::Display for Error {

@@ -29,9 +29,10 @@ mod offsets;
 mod producer;
 mod reply;
 mod status;
+mod tokens;
 
 pub use client::{Client, Product, Role, Work};
-pub use config::{Config, SETTINGS, Setting};
+pub use config::{Config, SETTINGS, Security, Setting};
 pub use consumer::{
     Batch, Chunk, Consumer, ConsumerRecord, Entry, Iter, Polled, Rebalance, Slice, Span,
 };
@@ -42,3 +43,4 @@ pub use ottla_record::RecordHeader;
 pub use producer::{Outgoing, Partitioner, Producer, Queued};
 pub use reply::{Delivered, Reply, Stored, Ticket};
 pub use status::{PartitionStatus, Status};
+pub use tokens::Token;

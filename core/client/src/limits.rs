@@ -44,3 +44,20 @@ pub const MAX_ADMIN_CALLS: usize = 1_000;
 
 /// How often unchanged offsets are committed again, so that they do not expire.
 pub const OFFSET_RENEWAL_MS: i64 = 3_600_000;
+
+/// After a broker has rejected a login or a TLS handshake, the client does not connect to it for
+/// this long. The delay doubles with each further rejection, up to [`MAX_DENIAL_BACKOFF_MS`].
+pub const DENIAL_BACKOFF_MS: i64 = 1_000;
+
+/// The longest delay after a rejected login or a failed token request.
+pub const MAX_DENIAL_BACKOFF_MS: i64 = 10_000;
+
+/// Calls fail with an authentication error once this many attempts in a row have failed, so that
+/// one misconfigured broker or one lost token request does not fail them.
+pub const AUTHENTICATION_ATTEMPTS: u32 = 3;
+
+/// The delay after the first failed token request. It doubles with each further one.
+pub const TOKEN_BACKOFF_MS: i64 = 100;
+
+/// The longest throttle time that the client honors. Kafka's quota window is 11 seconds by default.
+pub const MAX_THROTTLE_MS: i64 = 300_000;

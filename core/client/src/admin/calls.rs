@@ -180,7 +180,7 @@ impl Pending {
             return Ok(None);
         }
         let Some(targets) = self.targets(cx)? else {
-            return Ok(None);
+            return cx.cluster.denial().map_or(Ok(None), Err);
         };
         self.operation.take();
         if targets.is_empty() {
@@ -317,11 +317,19 @@ impl Pending {
         }
         match self.key() {
             Some(key) => cx.cluster.on_coordinator_error(&key, response.node, &error),
+            // Another broker would forward the retry to the same controller, with the same quota.
+            None if error.is(ErrorCode::ThrottlingQuotaExceeded) => {}
             None => cx.cluster.avoid(response.node),
         }
         self.may_be_written |= !self.in_flight.is_empty();
         self.in_flight.clear();
         cx.back_off(&mut self.backoff, error);
+        // The retry waits here, so that a call that times out meanwhile is known to be unsent.
+        let throttled = cx
+            .cluster
+            .network
+            .throttled_until(response.node, Lane::Admin);
+        self.backoff.until = self.backoff.until.max(throttled.unwrap_or_default());
         Ok(None)
     }
 

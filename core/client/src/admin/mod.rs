@@ -4,6 +4,7 @@
 //!
 //! The structs and their outputs support serde, which is how other languages use them.
 
+mod acls;
 mod calls;
 mod cluster;
 mod configs;
@@ -12,6 +13,7 @@ mod operation;
 mod topics;
 mod transactions;
 
+pub use acls::*;
 pub(crate) use calls::Admin;
 pub use cluster::*;
 pub use configs::*;

@@ -176,8 +176,11 @@ impl Operation for Confirm {
 
     fn read(&self, body: &Body, (): &mut ()) -> Result<(), Error> {
         let response = body.decode(MetadataResponse::decode)?;
-        let count = only(body, &response.topics)?.partitions.len();
+        let topic = only(body, &response.topics)?;
+        let count = topic.partitions.len();
         match self.0.partitions {
+            // A user who may create a topic need not be allowed to describe it.
+            _ if topic.error_code == ErrorCode::TopicAuthorizationFailed.code() => Ok(()),
             0 if count == 0 => Ok(()),
             least @ 1.. if least <= count => Ok(()),
             _ => check(ErrorCode::LeaderNotAvailable.code(), None),

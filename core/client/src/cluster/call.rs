@@ -32,6 +32,10 @@ pub trait Request: Send + 'static {
     fn versions(&self) -> RangeInclusive<i16>;
     /// Encodes the body.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
+    /// The position of `throttle_time_ms` in the response body, if it is fixed.
+    fn throttle_position(&self) -> Option<usize> {
+        None
+    }
 }
 
 macro_rules! requests {
@@ -48,6 +52,14 @@ macro_rules! requests {
             fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
                 <$request>::encode(self, w, version)
             }
+
+            fn throttle_position(&self) -> Option<usize> {
+                match Self::KEY {
+                    ApiKey::Produce | ApiKey::WriteTxnMarkers => None,
+                    ApiKey::OffsetDelete => Some(2),
+                    _ => Some(0),
+                }
+            }
         }
     )*};
 }
@@ -56,11 +68,14 @@ requests! {
     AddOffsetsToTxnRequest<'static>: 2..=4,
     AddPartitionsToTxnRequest<'static>: 2..=3,
     AlterPartitionReassignmentsRequest<'static>: 0..=0,
+    CreateAclsRequest<'static>: 1..=3,
     CreatePartitionsRequest<'static>: 2..=3,
     CreateTopicsRequest<'static>: 5..=7,
+    DeleteAclsRequest<'static>: 1..=3,
     DeleteGroupsRequest<'static>: 1..=2,
     DeleteRecordsRequest<'static>: 1..=2,
     DeleteTopicsRequest<'static>: 4..=5,
+    DescribeAclsRequest<'static>: 1..=3,
     DescribeConfigsRequest<'static>: 2..=4,
     DescribeGroupsRequest<'static>: 4..=5,
     DescribeProducersRequest<'static>: 0..=0,
@@ -114,6 +129,12 @@ impl Call {
             timeout_ms,
             payloads: Vec::new(),
         }
+    }
+
+    /// Reads the throttle time without decoding the response.
+    pub(crate) fn throttle_ms(&self, body: &[u8]) -> Option<i32> {
+        let rest = body.get(self.request.throttle_position()?..)?;
+        rest.first_chunk().copied().map(i32::from_be_bytes)
     }
 
     /// Narrows the versions, where a version changes the meaning of the request.
@@ -190,6 +211,8 @@ pub(crate) struct Response {
     pub(crate) key: ApiKey,
     /// The outcome of an error is unknown if the request was sent.
     pub(crate) body: Result<Body, Error>,
+    /// The throttle time (KIP-219), except of Produce, which has it after its partitions.
+    pub(crate) throttle_ms: i32,
 }
 
 impl Response {

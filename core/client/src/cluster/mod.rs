@@ -9,6 +9,7 @@
 //! | requesting | a response | idle |
 //! | requesting | a failure | backing off, with the next broker |
 
+mod access;
 mod call;
 mod network;
 mod topics;
@@ -16,11 +17,12 @@ mod topics;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Level, Rng, Time};
+use ottla_machine::{Emit, Level, Rng, Time, quoted};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
 };
+use ottla_sasl::BearerToken;
 
 pub use call::{Body, Request};
 pub(crate) use call::{Call, Lane, Response, owned};
@@ -30,7 +32,7 @@ pub(crate) use topics::{Leader, Topics};
 use crate::backoff::Backoff;
 use crate::config::Config;
 use crate::error::{Error, ErrorKind, Outcome};
-use crate::limits::{LOOKUP_TIMEOUT_MS, SILENCE_MS};
+use crate::limits::{AUTHENTICATION_ATTEMPTS, LOOKUP_TIMEOUT_MS, SILENCE_MS};
 use crate::offsets::TopicPartition;
 use network::Network;
 
@@ -56,6 +58,8 @@ pub(crate) struct Cluster {
     pub(crate) version: u64,
     /// An error after which the client cannot continue.
     pub(crate) fatal: Option<Error>,
+    /// The number of Metadata requests that have ended with a [`Cluster::denial`].
+    pub(crate) denials: u64,
     id: Option<String>,
     /// The node for requests that any broker can serve.
     any: i32,
@@ -80,6 +84,7 @@ impl Cluster {
             topics: Topics::default(),
             version: 0,
             fatal: None,
+            denials: 0,
             id: None,
             requested: 0,
             is_requesting: false,
@@ -152,7 +157,34 @@ impl Cluster {
     /// The reason the cluster is unreachable, if it is.
     pub(crate) fn why_unreachable(&self) -> Option<String> {
         let connecting = || (self.version == 0).then(|| "connecting to bootstrap.servers".into());
-        self.backoff.reason().or_else(connecting)
+        let token = || {
+            let is_waiting = self.version == 0 && self.network.awaits_token();
+            is_waiting.then(|| "waiting for an OAuth token from its provider".into())
+        };
+        self.backoff.reason().or_else(token).or_else(connecting)
+    }
+
+    /// The error for everything that waits for metadata, while the client cannot authenticate.
+    pub(crate) fn denial(&self) -> Option<Error> {
+        let attempts = self.network.len().min(AUTHENTICATION_ATTEMPTS as usize);
+        let error = self.backoff.cause.as_ref()?;
+        (error.kind() == ErrorKind::Authentication && attempts <= self.backoff.failures as usize)
+            .then(|| error.clone().with_outcome(Outcome::NotWritten))
+    }
+
+    /// Replaces the OAuth token. With a `failure`, calls fail instead of opening connections.
+    pub(crate) fn set_token(&mut self, token: Option<BearerToken>, failure: Option<Error>) {
+        let has_recovered = failure.is_none();
+        if self.network.set_token(token, failure).is_some() && has_recovered {
+            self.reset_backoff();
+        }
+    }
+
+    fn reset_backoff(&mut self) {
+        self.backoff.reset();
+        for it in self.coordinators.values_mut() {
+            (it.backoff.cause).take_if(|it| it.kind() == ErrorKind::Authentication);
+        }
     }
 
     /// The last failure, if every known address has failed since the last response.
@@ -322,24 +354,12 @@ impl Cluster {
             });
         let metadata = match decoded {
             Ok(metadata) => metadata,
-            Err(error) => {
-                // One failure is routine: it happens whenever a broker restarts.
-                if self.backoff.failures == 5 {
-                    fx.note(
-                        Level::Warn,
-                        format!("cannot reach the cluster, retrying: {error}"),
-                    );
-                }
-                self.backoff.fail(now, config, error);
-                self.avoid(response.node);
-                self.is_wanted = true;
-                return;
-            }
+            Err(error) => return self.on_metadata_failure(now, config, response.node, error, fx),
         };
         let id = metadata.cluster_id.as_deref().unwrap_or_default();
         let known = self.id.get_or_insert_with(|| id.to_owned());
         if known != id {
-            let (known, id) = (ottla_machine::quoted(known), ottla_machine::quoted(id));
+            let (known, id) = (quoted(known), quoted(id));
             self.fatal = Some(Error::new(
                 ErrorKind::Broken,
                 format!(
@@ -363,19 +383,59 @@ impl Cluster {
             self.topics.on_response(now, config, topic, fx);
         }
         (self.version, self.refreshed_at) = (self.requested, now);
-        self.backoff.reset();
+        self.reset_backoff();
+    }
+
+    fn on_metadata_failure(
+        &mut self,
+        now: Time,
+        config: &Config,
+        node: i32,
+        error: Error,
+        fx: &mut dyn Emit,
+    ) {
+        // One failure is routine: it happens whenever a broker restarts.
+        if self.backoff.failures == 5 {
+            fx.note(
+                Level::Warn,
+                format!("cannot reach the cluster, retrying: {error}"),
+            );
+        }
+        self.backoff.fail(now, config, error);
+        self.avoid(node);
+        self.is_wanted = true;
+        if let Some(error) = self.denial() {
+            self.denials += 1;
+            for it in self
+                .coordinators
+                .values_mut()
+                .filter(|it| it.node.is_none())
+            {
+                it.backoff.cause = Some(error.clone());
+            }
+        }
     }
 
     pub(crate) fn on_find_coordinator(&mut self, now: Time, config: &Config, response: &Response) {
-        let mut all = self.coordinators.values_mut();
-        let Some(coordinator) = all.find(|it| it.call == Some(response.id)) else {
+        let mut all = self.coordinators.iter_mut();
+        let Some((key, coordinator)) = all.find(|(_, it)| it.call == Some(response.id)) else {
             return;
         };
         (coordinator.call, coordinator.is_wanted) = (None, false);
         let found = response
             .decode(FindCoordinatorResponse::decode)
             .and_then(|it| {
-                let what = || "cannot find the coordinator".to_owned();
+                let what = || match key {
+                    Key::Group(id) => {
+                        format!("cannot find the coordinator of group {}", quoted(id))
+                    }
+                    Key::Transaction(id) => {
+                        format!(
+                            "cannot find the coordinator of transactional id {}",
+                            quoted(id)
+                        )
+                    }
+                };
                 Error::check(it.error_code, it.error_message.as_deref(), what).map(|()| it)
             });
         match found {

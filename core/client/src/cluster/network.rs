@@ -6,10 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_channel::{Channel, ChannelSettings, Completed, ConnectionIds, Failure, Versions};
 use ottla_machine::{CloseReason, Conn, Effects, Endpoint, Machine, Now, Rng, Time};
+use ottla_sasl::{BearerToken, Credentials};
 
+use super::access::{Access, Failed};
 use super::call::{Body, Call, Lane, Response};
 use crate::config::Config;
 use crate::error::{Error, ErrorKind};
+use crate::limits::MAX_THROTTLE_MS;
 
 /// The node id of the first bootstrap address. The others count down from it.
 pub(crate) const FIRST_BOOTSTRAP: i32 = -1;
@@ -20,6 +23,8 @@ struct Connection {
     active_at: Time,
     /// Whether to close it in the next turn.
     is_dropped: bool,
+    /// Whether the broker has accepted the current connection, or the one that has just failed.
+    was_opened: bool,
 }
 
 pub(crate) struct Network {
@@ -30,6 +35,9 @@ pub(crate) struct Network {
     /// Calls for the next poll, in order.
     queued: Vec<(i32, Lane, Call)>,
     responses: VecDeque<Response>,
+    access: Access,
+    /// Until when each throttled connection sends nothing.
+    throttles: BTreeMap<(i32, Lane), Time>,
     ids: ConnectionIds,
     last_call: u64,
     rng: Rng,
@@ -47,6 +55,8 @@ impl Network {
             connections: BTreeMap::new(),
             queued: Vec::new(),
             responses: VecDeque::new(),
+            access: Access::new(config),
+            throttles: BTreeMap::new(),
             ids: ConnectionIds::default(),
             last_call: 0,
             rng,
@@ -143,8 +153,61 @@ impl Network {
         self.responses.pop_front()
     }
 
+    /// Holds back the connection of a response for its throttle time (KIP-219). The broker mutes
+    /// only that connection, so heartbeats continue while fetches are throttled.
+    pub(crate) fn throttle(&mut self, now: Time, response: &Response, ms: i32) {
+        let key = (response.node, response.lane);
+        if 0 < ms
+            && let Some(connection) = self.connections.get_mut(&key)
+        {
+            let ms = MAX_THROTTLE_MS.min(ms.into());
+            connection.channel.throttle(now, ms);
+            let until = self.throttles.entry(key).or_default();
+            *until = now.after_ms(ms).max(*until);
+            connection.active_at = *until;
+        }
+    }
+
+    /// Until when a connection is throttled, if it is.
+    pub(crate) fn throttled_until(&self, node: i32, lane: Lane) -> Option<Time> {
+        self.throttles.get(&(node, lane)).copied()
+    }
+
+    pub(crate) fn why_throttled(&self, node: i32, lane: Lane) -> Option<String> {
+        self.throttled_until(node, lane)?;
+        Some(format!(
+            "broker {node} is throttling this client, which has exceeded a quota"
+        ))
+    }
+
+    pub(crate) fn awaits_token(&self) -> bool {
+        self.access.awaits_token()
+    }
+
+    /// Whether a broker has rejected the credentials since the last call.
+    pub(crate) fn take_login_rejection(&mut self) -> bool {
+        std::mem::take(&mut self.access.is_login_rejected)
+    }
+
+    /// Replaces the token and the reason that there is no valid one. Returns the previous reason.
+    pub(super) fn set_token(
+        &mut self,
+        token: Option<BearerToken>,
+        failure: Option<Error>,
+    ) -> Option<Error> {
+        let credentials = Credentials::OAuthBearer(token);
+        for connection in self.connections.values_mut() {
+            connection.channel.set_credentials(credentials.clone());
+        }
+        self.access.credentials = Some(credentials);
+        std::mem::replace(&mut self.access.token_failure, failure)
+    }
+
     pub(crate) fn on_opened(&mut self, now: Now, conn: Conn) {
-        self.on_conn(conn, |it, _| it.channel.on_opened(now, conn));
+        self.on_conn(now, conn, |it, _| {
+            it.was_opened = true;
+            it.channel.on_opened(now, conn);
+        });
     }
 
     pub(crate) fn on_received<M: Machine>(
@@ -154,31 +217,33 @@ impl Network {
         bytes: Bytes,
         fx: &mut Effects<M>,
     ) {
-        self.on_conn(conn, |it, completed| {
-            it.active_at = now.mono;
+        self.on_conn(now, conn, |it, completed| {
+            it.active_at = it.active_at.max(now.mono);
             it.channel.on_received(now, conn, bytes, fx, completed);
         });
     }
 
     pub(crate) fn on_closed(&mut self, now: Now, conn: Conn, why: CloseReason) {
-        self.on_conn(conn, |it, completed| {
+        self.on_conn(now, conn, |it, completed| {
             it.channel.on_closed(now, conn, why, completed)
         });
     }
 
     fn on_conn(
         &mut self,
+        now: Now,
         conn: Conn,
         handle: impl FnOnce(&mut Connection, &mut Vec<Completed<Call>>),
     ) {
         let mut all = self.connections.iter_mut();
-        if let Some((&key, connection)) = all.find(|(_, it)| it.channel.conn() == Some(conn)) {
+        if let Some((&key, it)) = all.find(|(_, it)| it.channel.conn() == Some(conn)) {
             let mut completed = Vec::new();
-            handle(connection, &mut completed);
-            respond(
+            handle(it, &mut completed);
+            it.respond(
+                now,
                 key,
-                connection.channel.to(),
                 &mut completed,
+                &mut self.access,
                 &mut self.responses,
             );
         }
@@ -187,11 +252,20 @@ impl Network {
     /// Closes dropped connections, sends the queued calls and expires overdue ones.
     pub(crate) fn poll<M: Machine>(&mut self, now: Now, fx: &mut Effects<M>) {
         let mut completed = Vec::new();
+        self.throttles.retain(|_, until| now.mono < *until);
         self.connections.retain(|&key, it| {
             if it.is_dropped {
+                // The client closes it, so the failure says nothing about the listener.
+                it.was_opened = false;
                 it.channel
                     .fail(now, Failure::Disconnected, fx, &mut completed);
-                respond(key, it.channel.to(), &mut completed, &mut self.responses);
+                it.respond(
+                    now,
+                    key,
+                    &mut completed,
+                    &mut self.access,
+                    &mut self.responses,
+                );
             }
             !it.is_dropped
         });
@@ -199,43 +273,73 @@ impl Network {
             self.enqueue(now, node, lane, call);
         }
         for (&key, it) in &mut self.connections {
+            let would_connect = it.channel.conn().is_none() && !it.channel.is_empty();
+            if would_connect && self.access.token_failure.is_some() {
+                it.channel
+                    .fail(now, Failure::LoginRejected, fx, &mut completed);
+            }
             it.channel.poll(now, &mut self.ids, fx, &mut completed);
-            respond(key, it.channel.to(), &mut completed, &mut self.responses);
+            it.respond(
+                now,
+                key,
+                &mut completed,
+                &mut self.access,
+                &mut self.responses,
+            );
         }
     }
 
     fn enqueue(&mut self, now: Now, node: i32, lane: Lane, call: Call) {
         let Some(to) = self.nodes.get(&node) else {
             let why = format!("broker {node} is not in the cluster's metadata");
-            return self.responses.push_back(Response {
-                id: call.id,
-                node,
-                lane,
-                key: call.request.key(),
-                body: Err(Error::new(ErrorKind::Network, why)),
-            });
+            return self.reject(node, lane, &call, Error::new(ErrorKind::Network, why));
         };
-        let connection = self.connections.entry((node, lane)).or_insert_with(|| {
+        let is_in_use = |it: &Connection| it.channel.conn().is_some() || !it.channel.is_empty();
+        if let Some(error) = self.access.denial(now.mono, node)
+            && !self.connections.get(&(node, lane)).is_some_and(is_in_use)
+        {
+            return self.reject(node, lane, &call, error.clone());
+        }
+        let it = self.connections.entry((node, lane)).or_insert_with(|| {
             let settings = ChannelSettings {
                 to: to.clone(),
                 client_id: self.client_id.clone(),
                 software_version: env!("CARGO_PKG_VERSION").into(),
                 pipelined: true,
-                transport: ottla_machine::Transport::Plaintext,
-                login: None,
+                transport: self.access.transport,
+                login: self.access.credentials.clone(),
             };
             Connection {
                 channel: Channel::new(settings, self.rng.child(call.id)),
                 active_at: now.mono,
                 is_dropped: false,
+                was_opened: false,
             }
         });
-        if connection.channel.is_empty() {
-            connection.active_at = now.mono;
+        if it.channel.is_empty() {
+            it.active_at = it.active_at.max(now.mono);
         }
-        let mut completed = Vec::new();
-        connection.channel.call(now, call, &mut completed);
-        respond((node, lane), to, &mut completed, &mut self.responses);
+        let (key, mut completed) = ((node, lane), Vec::new());
+        it.channel.call(now, call, &mut completed);
+        it.respond(
+            now,
+            key,
+            &mut completed,
+            &mut self.access,
+            &mut self.responses,
+        );
+    }
+
+    /// Fails a call without sending it.
+    fn reject(&mut self, node: i32, lane: Lane, call: &Call, error: Error) {
+        self.responses.push_back(Response {
+            id: call.id,
+            node,
+            lane,
+            key: call.request.key(),
+            body: Err(error),
+            throttle_ms: 0,
+        });
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
@@ -247,73 +351,51 @@ impl Network {
     }
 }
 
-fn respond(
-    (node, lane): (i32, Lane),
-    to: &Endpoint,
-    completed: &mut Vec<Completed<Call>>,
-    responses: &mut VecDeque<Response>,
-) {
-    for Completed {
-        call,
-        result,
-        was_sent,
-    } in completed.drain(..)
-    {
-        let key = call.request.key();
-        let body = result
-            .map(|(version, bytes)| Body {
+impl Connection {
+    /// Turns completed calls into responses.
+    fn respond(
+        &mut self,
+        now: Now,
+        (node, lane): (i32, Lane),
+        completed: &mut Vec<Completed<Call>>,
+        access: &mut Access,
+        responses: &mut VecDeque<Response>,
+    ) {
+        for Completed {
+            call,
+            result,
+            was_sent,
+        } in completed.drain(..)
+        {
+            let key = call.request.key();
+            access.has_response |= result.is_ok();
+            let throttle_ms = result.as_ref().ok().and_then(|it| call.throttle_ms(&it.1));
+            let body = result.map(|(version, bytes)| Body {
                 node,
                 key,
                 version,
                 bytes,
-            })
-            .map_err(|failure| describe(failure, &call, node, to).unknown_if(was_sent));
-        responses.push_back(Response {
-            id: call.id,
-            node,
-            lane,
-            key,
-            body,
-        });
-    }
-}
-
-fn describe(failure: Failure, call: &Call, node: i32, to: &Endpoint) -> Error {
-    let (host, port, key) = (to.host.escape_debug(), to.port, call.request.key());
-    let peer = match node {
-        ..0 => format!("{host}:{port}"),
-        _ => format!("broker {node} at {host}:{port}"),
-    };
-    let network = |message: String| Error::new(ErrorKind::Network, message);
-    match failure {
-        Failure::Refused => network(format!("{peer} refused the connection")),
-        Failure::Disconnected => network(format!("the connection to {peer} failed")),
-        Failure::QueueFull => network(format!("too many requests are waiting for {peer}")),
-        Failure::Tls(why) => network(format!("TLS to {peer} failed: {why}")),
-        Failure::LoginRejected => network(format!("{peer} rejected the SASL login")),
-        Failure::UnsupportedMechanism => {
-            network(format!("{peer} does not offer the SASL mechanism"))
+            });
+            let body = body.map_err(|failure| {
+                let failed = Failed {
+                    node,
+                    channel: &self.channel,
+                    call: &call,
+                    failure,
+                    was_opened: self.was_opened,
+                    was_sent,
+                };
+                access.on_failure(now.mono, &failed).unknown_if(was_sent)
+            });
+            responses.push_back(Response {
+                id: call.id,
+                node,
+                lane,
+                key,
+                body,
+                throttle_ms: throttle_ms.unwrap_or(0),
+            });
         }
-        Failure::TimedOut => {
-            Error::timed_out(&format!("{peer} did not respond to {key} in time"), None)
-        }
-        Failure::Malformed => network(format!(
-            "{peer} sent a malformed or oversized response; check that it is a PLAINTEXT Kafka \
-             listener"
-        )),
-        Failure::Unsupported { offered } => {
-            let (first, last) = (*call.versions.start(), *call.versions.end());
-            if offered.is_some_and(|(lowest, highest)| lowest <= last && first <= highest) {
-                let why = "a string is longer than 32767 bytes, or the request is too large";
-                return Error::invalid(format!("cannot encode the {key} request: {why}"));
-            }
-            let what = format!("{peer} does not serve {key} in versions {first} to {last}");
-            let code = ottla_protocol::ErrorCode::UnsupportedVersion.code();
-            Error::kafka(
-                &what,
-                code,
-                Some("the client needs a broker of Kafka 3.0 or later"),
-            )
-        }
+        self.was_opened &= self.channel.conn().is_some();
     }
 }

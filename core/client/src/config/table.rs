@@ -9,7 +9,7 @@ use crate::error::Error;
 pub struct Setting {
     /// Kafka's name for it.
     pub name: &'static str,
-    /// `all`, `producer` or `consumer`.
+    /// `all`, `producer`, `consumer`, `tls`, `sasl` or `oauth`.
     pub role: &'static str,
     /// The default, which is empty if the setting is not set.
     pub default: &'static str,
@@ -35,7 +35,8 @@ pub const SETTINGS: &[Setting] = settings! {
     "all" "topic.metadata.propagation.max.ms" "3000" "How long a topic may be unknown before the client reports that it does not exist."
     "all" "allow.auto.create.topics" "false" "Whether to ask the broker to create missing topics."
     "all" "buffer.memory" "33554432" "The budget for unacknowledged or prefetched records, in uncompressed bytes."
-    "all" "security.protocol" "PLAINTEXT" "Only `PLAINTEXT` is supported."
+    "all" "client.dns.lookup" "use_all_dns_ips" "Only `use_all_dns_ips` is supported: the client tries every address of a host."
+    "all" "security.protocol" "PLAINTEXT" "`PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`."
     "producer" "acks" "all" "`all` or `1`. `0` is treated as `1`, so that every failure is reported."
     "producer" "enable.idempotence" "true" "Whether retries are stored once. It is off by default if `acks` is not `all`."
     "producer" "linger.ms" "5" "How long a batch waits for more records, unless the application waits for it."
@@ -68,9 +69,68 @@ pub const SETTINGS: &[Setting] = settings! {
     "consumer" "max.partition.fetch.bytes" "1048576" "The size limit per partition in a fetch response. A larger batch is still fetched."
     "consumer" "check.crcs" "true" "Whether to verify the checksums of fetched batches."
     "consumer" "client.rack" "" "Lets the consumer fetch from a replica in this rack."
+    "tls" "ssl.truststore.location" "" "A PEM, PKCS#12 or JKS file with the CAs to trust. The default is the system's roots."
+    "tls" "ssl.truststore.password" "" "The password of the truststore."
+    "tls" "ssl.truststore.certificates" "" "The CAs to trust, as inline PEM."
+    "tls" "ssl.keystore.location" "" "A PEM, PKCS#12 or JKS file with the client's key and certificate, for mutual TLS."
+    "tls" "ssl.keystore.password" "" "The password of the keystore."
+    "tls" "ssl.keystore.key" "" "The client's key, as inline PEM."
+    "tls" "ssl.keystore.certificate.chain" "" "The client's certificate chain, as inline PEM."
+    "tls" "ssl.key.password" "" "The password of the key."
+    "tls" "ssl.ca.location" "" "librdkafka's PEM file or hashed directory with the CAs to trust."
+    "tls" "ssl.ca.pem" "" "The same, inline."
+    "tls" "ssl.certificate.location" "" "librdkafka's PEM file with the client's certificate chain."
+    "tls" "ssl.certificate.pem" "" "The same, inline."
+    "tls" "ssl.key.location" "" "librdkafka's PEM file with the client's key."
+    "tls" "ssl.key.pem" "" "The same, inline."
+    "tls" "ssl.endpoint.identification.algorithm" "https" "An empty value or `none` turns off the check of the broker's host name."
+    "tls" "ssl.enabled.protocols" "TLSv1.2,TLSv1.3" "The TLS versions to offer."
+    "tls" "ssl.cipher.suites" "" "The cipher suites to offer, by their IANA names. The default is all supported ones."
+    "sasl" "sasl.mechanism" "" "`PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512` or `OAUTHBEARER`."
+    "sasl" "sasl.username" "" "The user for PLAIN and SCRAM."
+    "sasl" "sasl.password" "" "The user's password."
+    "sasl" "sasl.jaas.config" "" "Java's login module entry, with `username`, `password` and `tokenauth`, or with `clientId`, `clientSecret`, `scope` and `extension_NAME`."
+    "oauth" "sasl.oauthbearer.token.endpoint.url" "" "The token endpoint for the client credentials grant, or a `file:` URL of a token."
+    "oauth" "sasl.oauthbearer.client.credentials.client.id" "" "The OAuth client id."
+    "oauth" "sasl.oauthbearer.client.credentials.client.secret" "" "The OAuth client secret."
+    "oauth" "sasl.oauthbearer.scope" "" "The scope to request."
+    "oauth" "sasl.oauthbearer.extensions" "" "SASL extensions to send with the token, as `NAME=VALUE,NAME=VALUE`."
+    "oauth" "sasl.oauthbearer.header.urlencode" "false" "Whether to URL-encode the client id and secret, as some providers require."
+    "oauth" "https.ca.location" "" "The CAs to trust for the token endpoint. JAAS options such as `ssl.truststore.location` also set them. The default is the system's roots."
+    "oauth" "sasl.login.connect.timeout.ms" "10000" "The timeout for connecting to the token endpoint."
+    "oauth" "sasl.login.read.timeout.ms" "10000" "The timeout for its response."
+    "oauth" "sasl.login.refresh.window.factor" "0.8" "The part of a token's lifetime after which it is refreshed."
+    "oauth" "sasl.login.refresh.window.jitter" "0.05" "The largest random addition to that factor."
+    "oauth" "sasl.login.refresh.min.period.seconds" "60" "The shortest time until a refresh, if the token lives long enough."
+    "oauth" "sasl.login.refresh.buffer.seconds" "300" "How long before its expiry a token is refreshed at the latest, if it lives long enough."
 };
 
-/// librdkafka's names for the same settings.
+/// Settings that mostly select an implementation in other clients. They are accepted, so that a
+/// provider's snippet works, if their value describes what this client does.
+const COMPATIBLE: &[Setting] = settings! {
+    "tls" "enable.ssl.certificate.verification" "" ""
+    "tls" "security.providers" "" ""
+    "tls" "ssl.ca.certificate.stores" "" ""
+    "tls" "ssl.crl.location" "" ""
+    "tls" "ssl.curves.list" "" ""
+    "tls" "ssl.engine.factory.class" "" ""
+    "tls" "ssl.engine.id" "" ""
+    "tls" "ssl.engine.location" "" ""
+    "tls" "ssl.keymanager.algorithm" "" ""
+    "tls" "ssl.keystore.type" "" ""
+    "tls" "ssl.protocol" "" ""
+    "tls" "ssl.provider" "" ""
+    "tls" "ssl.providers" "" ""
+    "tls" "ssl.secure.random.implementation" "" ""
+    "tls" "ssl.sigalgs.list" "" ""
+    "tls" "ssl.trustmanager.algorithm" "" ""
+    "tls" "ssl.truststore.type" "" ""
+    "oauth" "sasl.login.callback.handler.class" "" ""
+    "oauth" "sasl.oauthbearer.jwt.retriever.class" "" ""
+    "oauth" "sasl.oauthbearer.method" "" ""
+};
+
+/// The names that librdkafka and kafka-python have for the same settings.
 const ALIASES: &[(&str, &str)] = &[
     ("metadata.broker.list", "bootstrap.servers"),
     ("request.required.acks", "acks"),
@@ -82,6 +142,21 @@ const ALIASES: &[(&str, &str)] = &[
     ("compression.codec", "compression.type"),
     ("fetch.wait.max.ms", "fetch.max.wait.ms"),
     ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
+    ("sasl.mechanisms", "sasl.mechanism"),
+    (
+        "sasl.oauthbearer.client.id",
+        "sasl.oauthbearer.client.credentials.client.id",
+    ),
+    (
+        "sasl.oauthbearer.client.secret",
+        "sasl.oauthbearer.client.credentials.client.secret",
+    ),
+    ("sasl.plain.username", "sasl.username"),
+    ("sasl.plain.password", "sasl.password"),
+    ("ssl.cafile", "ssl.ca.location"),
+    ("ssl.certfile", "ssl.certificate.location"),
+    ("ssl.keyfile", "ssl.key.location"),
+    ("ssl.password", "ssl.key.password"),
 ];
 
 /// Looks up a setting by its name or alias, in which `_` may stand for `.`.
@@ -89,7 +164,8 @@ pub(super) fn find(given: &str) -> Result<&'static Setting, Error> {
     let dotted = given.replace('_', ".");
     let alias = ALIASES.iter().find(|(alias, _)| *alias == dotted);
     let name = alias.map_or(&*dotted, |(_, name)| name);
-    if let Some(setting) = SETTINGS.iter().find(|setting| setting.name == name) {
+    let mut all = SETTINGS.iter().chain(COMPATIBLE);
+    if let Some(setting) = all.find(|setting| setting.name == name) {
         return Ok(setting);
     }
     let start: String = name.chars().take(64).collect();
@@ -97,9 +173,7 @@ pub(super) fn find(given: &str) -> Result<&'static Setting, Error> {
         .iter()
         .map(|it| (strsim::levenshtein(it.name, &start), it.name));
     let advice = match distances.min() {
-        _ if matches!(name.split('.').next(), Some("ssl" | "sasl")) => {
-            "this client does not support TLS or SASL yet".to_owned()
-        }
+        _ if name.starts_with("sasl.kerberos.") => "Kerberos is not supported".to_owned(),
         Some((..=3, closest)) => format!("did you mean {closest}?"),
         _ => "docs/client/settings.md lists all settings".to_owned(),
     };

@@ -68,6 +68,8 @@ pub struct Consumer {
     /// The metadata that was last checked for unusable topics, and those topics.
     metadata_version: u64,
     missing_topics: BTreeSet<Arc<str>>,
+    /// The number of the cluster's denials that have been reported.
+    denials: u64,
     /// Fetching resumes when the buffer is below this size.
     resume_bytes: usize,
     /// The error of every call, once the consumer is closing or has been fenced.
@@ -96,6 +98,7 @@ impl Consumer {
             awaits_poll: false,
             metadata_version: 0,
             missing_topics: BTreeSet::new(),
+            denials: 0,
             resume_bytes: config.buffer_memory / 2,
             closed: None,
             closes_after: None,
@@ -192,7 +195,15 @@ impl Consumer {
     /// The offset of the next record to return, once it is known.
     pub fn position(&self, id: &TopicPartition) -> Result<Option<i64>, Error> {
         self.check_open()?;
-        Ok(self.owned(id)?.position.map(|it| it.offset))
+        let partition = self.owned(id)?;
+        let mut errors = self.assignment.error.iter().chain(&partition.backoff.cause);
+        match partition.position {
+            Some(at) => Ok(Some(at.offset)),
+            None => errors
+                .find(|it| it.is_denial())
+                .cloned()
+                .map_or(Ok(None), Err),
+        }
     }
 
     /// Moves positions, and drops the records that were prefetched.

@@ -8,7 +8,7 @@ use ottla_protocol::ApiKey;
 
 use super::assignment::Partition;
 use super::{Consumer, Decode, Decoded};
-use crate::cluster::{Cluster, Response};
+use crate::cluster::{Cluster, Lane, Response};
 use crate::context::{Context, Outputs};
 use crate::error::Error;
 use crate::limits::OFFSET_RENEWAL_MS;
@@ -61,6 +61,12 @@ impl Consumer {
         }
         if self.closed.is_some() {
             return Vec::new();
+        }
+        if std::mem::replace(&mut self.denials, cx.cluster.denials) < cx.cluster.denials
+            && let Some(error) = cx.cluster.denial()
+        {
+            self.assignment.error = Some(error);
+            cx.notify();
         }
         self.report_topics(cx);
         self.positions.poll(cx, &mut self.assignment);
@@ -276,6 +282,7 @@ impl Consumer {
                 None => self.waiting(cluster, it, false),
                 Some(node) => (it.backoff.reason())
                     .or_else(|| self.fetcher.failure(node))
+                    .or_else(|| cluster.network.why_throttled(node, Lane::Fetch))
                     .or_else(|| self.fetcher.silence(node)),
             }
         })
@@ -307,7 +314,8 @@ impl Consumer {
             _ if it.end.is_some_and(|end| end <= it.fetch.offset) => {
                 "at the end of the log, or behind an open transaction".into()
             }
-            _ => "fetching".into(),
+            _ => (source.and_then(|node| cluster.network.why_throttled(node, Lane::Fetch)))
+                .unwrap_or_else(|| "fetching".into()),
         })
     }
 }

@@ -370,7 +370,10 @@ impl Topic {
         }
         cx.cluster.watch(name);
         if cx.cluster.version < *self.awaited.get_or_insert_with(|| cx.cluster.refresh()) {
-            return true;
+            let Some(error) = cx.cluster.denial() else {
+                return true;
+            };
+            self.failure = Some(error);
         }
         if self.count == 0 && self.failure.is_none() {
             self.awaited = Some(cx.cluster.refresh());

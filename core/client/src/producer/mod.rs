@@ -20,10 +20,10 @@ pub use batch::Outgoing;
 pub(crate) use batch::{Compress, Compressed};
 pub use partitioner::Partitioner;
 
-use crate::cluster::{Cluster, Response};
+use crate::cluster::{Cluster, Lane, Response};
 use crate::config::Config;
 use crate::context::{Context, Outputs};
-use crate::error::{Error, Outcome, Recovery};
+use crate::error::{Error, Outcome};
 use crate::offsets::GroupOffsets;
 use crate::status::{PartitionStatus, Status};
 use accumulator::Accumulator;
@@ -241,6 +241,12 @@ impl Producer {
         if let Some(ended) = queue.recover(cx, self.records.settings) {
             return Some(ended);
         }
+        if let Some(error) = cx.cluster.denial()
+            && queue.in_flight == 0
+            && cx.cluster.leader(&queue.id).is_none()
+        {
+            return queue.fail_first(error);
+        }
         if !cx.is_due(queue.batches.front()?.expires_at?) {
             return None;
         }
@@ -260,7 +266,7 @@ impl Producer {
             });
             if let Session::Transactional(transactions) = &mut self.session {
                 transactions.fail(error);
-                *error = transaction::explain(error).with_recovery(Recovery::Abort);
+                *error = transaction::explain(error).with_recovery(transaction::recovery(error));
             }
         }
         self.records.deliver(slot, (batch, result), cx.out);
@@ -317,6 +323,7 @@ fn waiting(cluster: &Cluster, session: &Session, queue: &Queue) -> String {
     let reason = queue
         .backoff
         .reason()
+        .or_else(|| cluster.network.why_throttled(leader?.node, Lane::Produce))
         .or_else(response)
         .or_else(|| session.waiting(cluster));
     reason.unwrap_or_else(|| "waiting for linger.ms or for earlier requests".into())

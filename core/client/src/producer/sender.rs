@@ -92,6 +92,9 @@ impl Sender {
             }
             if let Some(first) = queue.batches.front()
                 && let Some(leader) = cx.cluster.leader(&queue.id)
+                // A throttled batch stays here, where it can grow, and expire without being sent.
+                && (cx.cluster.network.throttled_until(leader.node, Lane::Produce))
+                    .is_none_or(|until| cx.is_due(until))
             {
                 ready.push((first.id.number, slot, leader.node));
             }
@@ -201,6 +204,8 @@ impl Sender {
             .expect("a response has a request");
         *self.load.entry(response.node).or_default() -= 1;
         let decoded = response.decode(ProduceResponse::decode);
+        let throttle_ms = decoded.as_ref().map_or(0, |it| it.throttle_time_ms);
+        cx.cluster.network.throttle(cx.now, response, throttle_ms);
         let topics = decoded.iter().flat_map(|it| &it.responses);
         let entries = topics.flat_map(|topic| {
             let partitions = topic.partition_responses.iter();

@@ -90,6 +90,19 @@ pub(super) fn explain(error: &Error) -> Error {
     }
 }
 
+/// The recovery after an error in an open transaction. As in Java, a denied topic or group only
+/// aborts it, but a producer that may not use its transactional id cannot even abort.
+pub(super) fn recovery(error: &Error) -> Recovery {
+    let fatal = [
+        ErrorCode::TransactionalIdAuthorizationFailed,
+        ErrorCode::ClusterAuthorizationFailed,
+    ];
+    match error.is_any(&fatal) {
+        true => Recovery::Fatal,
+        false => Recovery::Abort,
+    }
+}
+
 impl Transactions {
     pub(super) fn new(id: Arc<str>) -> Transactions {
         Transactions {
@@ -237,6 +250,11 @@ impl Transactions {
     }
 
     fn doom(&mut self, cause: &Error) {
+        if recovery(cause) == Recovery::Fatal {
+            // The commit was rejected or never requested, so its outcome is known.
+            self.phase = Phase::Aborting;
+            return self.give_up(cause.clone());
+        }
         let error = explain(cause).within("the transaction was aborted");
         let error = error
             .with_recovery(Recovery::Abort)
