@@ -129,7 +129,7 @@ export interface AssignmentOptions extends WaitOptions {
 
 /** A failed operation of a client or a broker. A wrong argument is a `TypeError` or a `RangeError` instead. */
 export class KafkaError extends Error {
-  readonly kind: 'invalid' | 'stopped' | 'kafka' | 'timed-out' | 'broken' | 'network' | 'full'
+  readonly kind: 'invalid' | 'stopped' | 'kafka' | 'timed-out' | 'broken' | 'network' | 'full' | 'authentication'
   /** The Kafka error name, such as `TOPIC_ALREADY_EXISTS`, if the broker responded with one. */
   readonly code: string | null
   /** Whether to repeat the call, abort the transaction and start another, or give up. */

@@ -70,8 +70,8 @@ class Admin {
   #link
 
   constructor(...given) {
-    const { logger, servers, settings } = clientOptions('Admin', given)
-    this.#link = new Link(logger, (wakeup) => withGivenNames(settings, () => new native.Admin(wakeup, servers, settings)))
+    const { logger, tokenProvider, servers, settings } = clientOptions('Admin', given)
+    this.#link = new Link(logger, tokenProvider, (wakeup) => withGivenNames(settings, () => new native.Admin(wakeup, servers, settings)))
   }
 
   static {

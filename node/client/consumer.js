@@ -102,11 +102,11 @@ class Consumer {
   #isIterating = false
 
   constructor(...given) {
-    const { logger, servers, settings, group, topics, assign, ...callbacks } = options.clientOptions('Consumer', given, CONSUMER_OPTIONS)
+    const { logger, tokenProvider, servers, settings, group, topics, assign, ...callbacks } = options.clientOptions('Consumer', given, CONSUMER_OPTIONS)
     if (topics && assign) throw new TypeError('options has both topics and assign: a consumer either joins a group or is assigned partitions')
     if (group !== undefined) settings.push({ name: 'group.id', value: group })
     const listens = Object.values(callbacks).some(Boolean)
-    this.#link = new Link(logger, (wakeup) => {
+    this.#link = new Link(logger, tokenProvider, (wakeup) => {
       const consumer = options.withGivenNames(settings, () => new native.Consumer(wakeup, servers, settings, listens))
       try {
         if (topics) consumer.subscribe(topics)

@@ -4,6 +4,7 @@
 const { attempt, closed } = require('../errors.js')
 const native = require('../native.js')
 const { LEVELS } = require('./options.js')
+const { provideToken } = require('./security.js')
 
 const camelCase = (name) => name.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase())
 
@@ -20,6 +21,7 @@ class Link {
   onWake = () => {}
   #wakeup
   #logger
+  #tokenProvider
   /** Functions that poll one task each. */
   #waiting = new Set()
   #isBusy = false
@@ -28,20 +30,29 @@ class Link {
   #lastStatus
 
   /** `start` creates the native client. */
-  constructor(logger, start) {
+  constructor(logger, tokenProvider, start) {
     this.#logger = logger
+    this.#tokenProvider = tokenProvider
     const levels = LEVELS.filter((level) => logger[level])
-    this.#wakeup = new native.Wakeup(() => this.#wake(), levels)
+    this.#wakeup = new native.Wakeup(() => this.#wake(), levels, tokenProvider !== undefined)
     try {
       this.client = attempt(() => start(this.#wakeup))
     } catch (error) {
       this.#wakeup.close()
       throw error
     }
+    // The provider must not run before the client's constructor has returned.
+    if (tokenProvider) queueMicrotask(() => this.#provideTokens())
+  }
+
+  /** The last call of `wantsToken` arranges the next wakeup, even if the provider never settles. */
+  #provideTokens() {
+    while (this.#wakeup.wantsToken()) provideToken(this.#tokenProvider, this.#wakeup)
   }
 
   #wake() {
     const lines = this.#wakeup.acknowledge()
+    if (this.#tokenProvider) this.#provideTokens()
     if (this.#lastStatus === undefined) this.onWake()
     for (const poll of this.#waiting) poll()
     // This comes last, so that a logger that throws cannot stall the client.

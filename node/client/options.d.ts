@@ -1,5 +1,5 @@
-/** The brokers to contact first, as `HOST:PORT`. A string may be a comma-separated list. */
-export type Servers = string | readonly string[]
+/** The brokers to contact first, as `HOST:PORT`. A string may be a comma-separated list. A `Broker` also supplies its security settings. */
+export type Servers = string | readonly string[] | { readonly bootstrap: string; clientSettings(): Record<string, string> }
 
 /** Receives a client's log messages. `console` fits. A level without a method is not logged. */
 export interface Logger {
@@ -8,6 +8,30 @@ export interface Logger {
   warn?(message: string): void
   error?(message: string): void
 }
+
+export type Pem = string | Uint8Array | readonly (string | Uint8Array)[]
+
+export interface SslOptions {
+  /** The CAs to trust instead of the system's roots. */
+  ca?: Pem
+  /** The client's certificate chain, for mutual TLS. */
+  cert?: Pem
+  key?: Pem
+  /** The password of the key. */
+  passphrase?: string
+  /** Verification cannot be turned off. */
+  rejectUnauthorized?: true
+}
+
+export type SaslOptions =
+  | { mechanism: 'plain' | 'scram-sha-256' | 'scram-sha-512'; username: string; password: string }
+  | { mechanism: 'oauthbearer'; oauthBearerProvider?: TokenProvider }
+
+/** An OAuth token. `expiresAt` is in milliseconds since the epoch, and a JWT does not need it. */
+export type Token = string | { value: string; expiresAt?: number | Date; extensions?: Record<string, string> }
+
+/** The client calls this at the start and before each token expires. */
+export type TokenProvider = () => Token | PromiseLike<Token>
 
 /**
  * The settings of every client. `docs/client/settings.md` describes them under Kafka's names, which
@@ -26,7 +50,14 @@ export interface ClientOptions {
   topicMetadataPropagationMaxMs?: number
   allowAutoCreateTopics?: boolean
   bufferMemory?: number
-  securityProtocol?: 'PLAINTEXT'
+  /** The default follows from `ssl` and `sasl`. */
+  securityProtocol?: 'PLAINTEXT' | 'SSL' | 'SASL_PLAINTEXT' | 'SASL_SSL'
+  /** Turns TLS on. `true` trusts the system's roots. */
+  ssl?: boolean | SslOptions
+  /** Turns SASL on. Without `ssl`, the credentials are not encrypted. */
+  sasl?: SaslOptions
+  /** Supplies the tokens for OAUTHBEARER. */
+  tokenProvider?: TokenProvider
 }
 
 export interface ProducerSettings extends ClientOptions {

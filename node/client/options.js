@@ -3,7 +3,7 @@
 const { inspect, types } = require('node:util')
 
 const check = require('../arguments.js')
-const { invalid } = require('../errors.js')
+const { securityOptions } = require('./security.js')
 
 const { count, integerIn, isObject, object, optional, reject, string, timeout } = check
 
@@ -46,6 +46,7 @@ function logger(name, value = DEFAULT_LOGGER) {
 }
 
 function servers(name, value) {
+  if (typeof value?.clientSettings === 'function') return value.bootstrap
   if (Array.isArray(value)) return list(string)(name, value).join()
   return typeof value === 'string' ? value : reject(name, "a string such as 'localhost:9092', or an array of them", value)
 }
@@ -58,14 +59,25 @@ function clientOptions(role, given, checks = {}) {
   const anyObject = (name, value = {}) => (isObject(value) ? value : reject(name, 'an object', value))
   const [address, options] = check.parameters(`new ${role}`, given, { servers, options: anyObject })
   const own = { logger, ...checks }
-  const rest = Object.entries(options).filter(([name, value]) => !Object.hasOwn(own, name) && value !== undefined)
-  const security = rest.find(([name]) => name === 'ssl' || name === 'sasl')
-  if (security) throw invalid(`unknown setting "${security[0]}": this client does not support TLS or SASL yet`)
+  const { ssl, sasl, tokenProvider, ...named } = options
+  const security = securityOptions({ ssl, sasl, tokenProvider })
+  const rest = Object.entries(named).filter(([name, value]) => !Object.hasOwn(own, name) && value !== undefined)
+  const secret = rest.find(([name, value]) => /^(ssl|sasl)/.test(name) && typeof value === 'object')
+  if (secret) throw new TypeError(`options[${inspect(secret[0])}] must be a string`)
   const settings = check.settings('options', Object.fromEntries(rest)).map(({ name, value }) => ({ name: kafkaName(name), value, given: name }))
+  settings.push(...security.settings)
+  const protocol = settings.findLast(({ name }) => /^security[._]protocol$/.test(name))?.value.toUpperCase()
+  if (ssl && protocol?.includes('PLAINTEXT')) throw new TypeError(`options has ssl, but its security protocol is ${protocol}: remove one of them`)
+  if (sasl && protocol?.startsWith('SASL') === false) throw new TypeError(`options has sasl, but its security protocol is ${protocol}: remove one of them`)
+  if (protocol === undefined && security.protocol) settings.push({ name: 'security.protocol', value: security.protocol })
   const repeated = settings.find(({ name }, index) => settings.findIndex((it) => it.name === name) < index)
   if (repeated) throw new TypeError(`options sets ${inspect(repeated.name)} twice: remove one of its names`)
+  if (protocol === undefined && !security.protocol && given[0].clientSettings) {
+    // A secured Broker supplies its CA and its first user. The application's settings take precedence.
+    settings.unshift(...check.settings('clientSettings', given[0].clientSettings()))
+  }
   const values = Object.entries(own).map(([name, it]) => [name, it(`options.${name}`, options[name])])
-  return { ...Object.fromEntries(values), servers: address, settings }
+  return { ...Object.fromEntries(values), servers: address, settings, tokenProvider: security.tokenProvider }
 }
 
 /** Calls a native constructor. Its error, which is JSON, names an unknown setting as the application wrote it. */

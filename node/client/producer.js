@@ -90,8 +90,8 @@ class Producer {
   #outbox
 
   constructor(...given) {
-    const { logger, servers, settings, maxQueuedBytes } = clientOptions('Producer', given, { maxQueuedBytes: optional(positive) })
-    this.#link = new Link(logger, (wakeup) => withGivenNames(settings, () => new native.Producer(wakeup, servers, settings)))
+    const { logger, tokenProvider, servers, settings, maxQueuedBytes } = clientOptions('Producer', given, { maxQueuedBytes: optional(positive) })
+    this.#link = new Link(logger, tokenProvider, (wakeup) => withGivenNames(settings, () => new native.Producer(wakeup, servers, settings)))
     this.#outbox = new Outbox(this.#link, maxQueuedBytes ?? DEFAULT_MAX_QUEUED_BYTES)
   }
 

@@ -98,10 +98,10 @@ def settings(value: object, name: str = "settings") -> Pairs:
         return []
     if not isinstance(value, Mapping):
         reject(name, "a mapping of keys to values", value)
-    return [(string(f"each key in {name}", key), _setting(f"{name}[{key!r}]", it)) for key, it in value.items()]
+    return [(string(f"each key in {name}", key), setting(f"{name}[{key!r}]", it)) for key, it in value.items()]
 
 
-def _setting(name: str, value: object) -> str:
+def setting(name: str, value: object) -> str:
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, os.PathLike):
@@ -156,38 +156,6 @@ def strings(name: str, value: object) -> list[str]:
 
 def integers(name: str, value: object) -> list[int]:
     return [integer(f"each item in {name}", it) for it in items(name, value, "a list of integers")]
-
-
-_CALLBACK_ADVICE = {
-    "on_assign": "did you mean the consumer's argument on_assigned?",
-    "on_revoke": "did you mean the consumer's argument on_revoked?",
-    "on_delivery": "check the Delivery that send returns, or let flush raise",
-    "error_cb": "calls raise their errors, and the logger ottla.client gets the transient ones",
-}
-
-
-def _client_setting(name: str, value: object) -> str:
-    """Reports the callbacks of other clients as unknown, instead of as values of the wrong type."""
-    if name.startswith("on_") or name.endswith("_cb"):
-        advice = _CALLBACK_ADVICE.get(name, "the only callbacks are the consumer's arguments on_assigned, on_revoked and on_lost")
-        raise TypeError(f"unknown setting {name!r}: {advice}")
-    return _setting(name, value)
-
-
-def client_settings(servers: object, named: object, keywords: Mapping[str, object]) -> Pairs:
-    """The settings in the order of their precedence. The last value of each applies."""
-    if named is not None and not isinstance(named, Mapping):
-        reject("settings", "a mapping of Kafka's setting names to values", named)
-    servers = getattr(servers, "bootstrap", servers)
-    if not isinstance(servers, str | list | tuple | Mapping | None):
-        reject("servers", "a str, a list of addresses, a Broker or a Cluster", servers)
-    sources = [servers if isinstance(servers, Mapping) else {"bootstrap.servers": servers}, named or {}, keywords]
-    return [
-        (string("the name of a setting", key), ",".join(strings(key, it)) if isinstance(it, list | tuple) else _client_setting(key, it))
-        for source in sources
-        for key, it in source.items()
-        if it is not None
-    ]
 
 
 def partition(name: str, value: object) -> tuple[str, int]:

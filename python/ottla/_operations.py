@@ -8,6 +8,7 @@ from typing import Any, Generic, Literal, TypeVar, get_args, get_origin
 from ottla import _arguments as check
 from ottla import _ottla
 from ottla.admin_values import (
+    Acl,
     ClusterDescription,
     ConfigEntry,
     GroupDescription,
@@ -246,3 +247,20 @@ def abort_transaction(self: Native, partition: tuple[str, int], *, producer_id: 
         coordinator_epoch=check.integer("coordinator_epoch", coordinator_epoch),
         **_partition(partition),
     )
+
+
+def create_acls(self: Native, acls: Iterable[Acl]) -> Running[None]:
+    """Creates ACLs. The brokers apply them shortly after this returns."""
+    given = check.items("acls", acls, "a list of Acl")
+    fields = [_strings(**it._asdict()) if isinstance(it, Acl) else check.reject("each item in acls", "an Acl", it) for it in given]
+    return Running(self, "create_acls", type(None), acls=fields)
+
+
+def list_acls(self: Native, **fields: str) -> Running[list[Acl]]:
+    """Returns the ACLs that have the given values of `Acl` fields. ``pattern="match"`` finds all that apply to ``name``."""
+    return Running(self, "list_acls", list[Acl], **_strings(**fields))
+
+
+def delete_acls(self: Native, **fields: str) -> Running[list[Acl]]:
+    """Deletes and returns the ACLs that `list_acls` would return. It needs at least one field."""
+    return Running(self, "delete_acls", list[Acl], **_strings(**fields))

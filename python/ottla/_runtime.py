@@ -3,6 +3,7 @@
 import os
 import sys
 import threading
+import time
 import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -19,8 +20,12 @@ CLOSE_SECONDS = 30.0
 HURRIED_CLOSE_SECONDS = 5.0
 """The timeout of `close` after an exception, at garbage collection and at exit."""
 
+TOKEN_EXIT_SECONDS = 1.0
+"""How long the exit waits for token providers that are still running."""
+
 lock = threading.RLock()
 _runtime: _ottla.Runtime | None = None
+_daemons: "weakref.WeakSet[threading.Thread]" = weakref.WeakSet()
 
 
 def logger() -> "Logger":
@@ -44,6 +49,13 @@ def current() -> _ottla.Runtime:
         return _runtime
 
 
+def start_daemon(thread: threading.Thread) -> None:
+    """Starts a thread that ends when its client closes. The exit waits briefly for it."""
+    thread.start()
+    with lock:
+        _daemons.add(thread)
+
+
 def _forward_log(runtime: _ottla.Runtime, log: Callable[[int, str], None]) -> None:
     """Runs on a Python thread, so that the client's threads never wait for the GIL."""
     while (lines := runtime.log_lines(3600)) is not None:
@@ -54,6 +66,11 @@ def _forward_log(runtime: _ottla.Runtime, log: Callable[[int, str], None]) -> No
 def _end_log(runtime: _ottla.Runtime, thread: threading.Thread) -> None:
     """Writes the last lines. A daemon thread that still writes to stderr would abort the interpreter's shutdown."""
     if runtime is _runtime:
+        deadline = time.monotonic() + TOKEN_EXIT_SECONDS
+        with lock:
+            daemons = list(_daemons)
+        for daemon in daemons:
+            daemon.join(max(0, deadline - time.monotonic()))
         runtime.end_log()
         thread.join(HURRIED_CLOSE_SECONDS)
 

@@ -4,8 +4,8 @@ import functools
 from collections.abc import Callable
 from typing import Concatenate, ParamSpec, Self, TypeVar
 
-from ottla import _arguments as check
 from ottla import _operations, _ottla, _runtime
+from ottla._settings import Settings
 from ottla.values import ClientSetting, ClientSettings, Servers, Status
 
 P = ParamSpec("P")
@@ -15,8 +15,11 @@ T = TypeVar("T")
 class BaseAdmin:
     """The methods that never wait."""
 
+    _is_async = False
+
     def __init__(self, servers: Servers | None = None, settings: ClientSettings | None = None, **keywords: ClientSetting) -> None:
-        self._native = _ottla.Admin(_runtime.current(), check.client_settings(servers, settings, keywords))
+        with Settings(servers, settings, keywords).starting(self._is_async) as native:
+            self._native = _ottla.Admin(_runtime.current(), native)
         self._lifetime = _runtime.Lifetime(self, self._native.close())
 
     def status(self) -> Status:
@@ -64,6 +67,9 @@ class Admin(BaseAdmin):
     fence_producer = _method(_operations.fence_producer)
     describe_producers = _method(_operations.describe_producers)
     abort_transaction = _method(_operations.abort_transaction)
+    create_acls = _method(_operations.create_acls)
+    list_acls = _method(_operations.list_acls)
+    delete_acls = _method(_operations.delete_acls)
 
     def close(self) -> None:
         """Fails the calls that are still running, and closes the connections."""

@@ -1,4 +1,4 @@
-"""The results of admin operations."""
+"""The arguments and results of admin operations."""
 
 from typing import NamedTuple
 
@@ -125,3 +125,15 @@ class ProducerDescription(NamedTuple):
     last_timestamp: int
     coordinator_epoch: int
     transaction_start_offset: int | None
+
+
+class Acl(NamedTuple):
+    """An access control entry, such as ``Acl("User:alice", "read", "topic", "orders")``. Kafka's names are in snake case."""
+
+    principal: str
+    operation: str
+    resource_type: str
+    name: str
+    pattern: str = "literal"
+    permission: str = "allow"
+    host: str = "*"

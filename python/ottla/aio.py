@@ -29,6 +29,8 @@ T = TypeVar("T")
 class Producer(_ottla.AsyncProducer, BaseProducer):
     """See `ottla.Producer`. ``await send(...)`` returns a `Delivery`, and awaiting that returns the record's `Position`."""
 
+    _is_async = True
+
     _queue: tuple[asyncio.AbstractEventLoop, asyncio.Lock] | None = None
 
     async def send_arrow(
@@ -124,6 +126,8 @@ class Transaction(BaseTransaction):
 class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
     """See `ottla.Consumer`. Rebalance callbacks may be coroutine functions. Only one task may poll at a time."""
 
+    _is_async = True
+
     async def poll(self, timeout: Duration | None = None, *, max_records: int | None = None) -> Batch[K, V]:
         """See `ottla.Consumer.poll`."""
         return await self._wait_for(self._batch_taker(max_records), check.optional_timeout(timeout)) or self._concatenate([])
@@ -197,6 +201,8 @@ def _method(
 class Admin(BaseAdmin):
     """See `ottla.Admin`. A cancelled operation may still take effect."""
 
+    _is_async = True
+
     list_topics = _method(_operations.list_topics)
     describe_topic = _method(_operations.describe_topic)
     create_topic = _method(_operations.create_topic)
@@ -222,6 +228,9 @@ class Admin(BaseAdmin):
     fence_producer = _method(_operations.fence_producer)
     describe_producers = _method(_operations.describe_producers)
     abort_transaction = _method(_operations.abort_transaction)
+    create_acls = _method(_operations.create_acls)
+    list_acls = _method(_operations.list_acls)
+    delete_acls = _method(_operations.delete_acls)
 
     async def close(self) -> None:
         """See `ottla.Admin.close`."""

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Self
 from ottla import _arguments as check
 from ottla import _ottla, _runtime
 from ottla._ottla import Batch, ConsumerRecord
+from ottla._settings import Settings
 from ottla.values import Assignment, ClientSetting, ClientSettings, Duration, Offsets, Partitions, Servers, Start, Status, TopicPartition
 
 if TYPE_CHECKING:
@@ -31,6 +32,8 @@ RebalanceCallback = Callable[[Any, list[TopicPartition]], object]
 class BaseConsumer(_ottla.Consumer[K, V]):
     """The methods that never wait. Any thread or task may call them."""
 
+    _is_async = False
+
     def __init__(
         self,
         servers: Servers | None = None,
@@ -51,9 +54,10 @@ class BaseConsumer(_ottla.Consumer[K, V]):
             check.optional_function(name, function)
         if topics is not None and assign is not None:
             raise TypeError("a consumer takes either topics= or assign=, not both")
-        pairs = check.client_settings(servers, settings, {"group.id": check.optional_string("group", group), **keywords})
+        given = Settings(servers, settings, {"group.id": check.optional_string("group", group), **keywords})
         listens = any(it is not None for it in self._callbacks.values())
-        self._start(_runtime.current(), pairs, [key_deserializer, value_deserializer], listens)
+        with given.starting(self._is_async) as native:
+            self._start(_runtime.current(), native, [key_deserializer, value_deserializer], listens)
         self._lifetime = _runtime.Lifetime(self, self._close(_runtime.HURRIED_CLOSE_SECONDS))
         if topics is not None:
             self.subscribe(topics)

@@ -6,6 +6,7 @@ from typing import Any, Self
 from ottla import _arguments as check
 from ottla import _ottla, _runtime
 from ottla._ottla import Batch
+from ottla._settings import Settings
 from ottla.values import ArrowTable, ClientSetting, ClientSettings, Data, Duration, Servers, Status
 
 Serializer = Callable[[Any], Data | None]
@@ -13,6 +14,8 @@ Serializer = Callable[[Any], Data | None]
 
 class BaseProducer(_ottla.Producer):
     """The methods that never wait."""
+
+    _is_async = False
 
     def __init__(
         self,
@@ -26,7 +29,7 @@ class BaseProducer(_ottla.Producer):
         check.optional_function("key_serializer", key_serializer)
         check.optional_function("value_serializer", value_serializer)
         self._serializers = key_serializer, value_serializer
-        self._settings = check.client_settings(servers, settings, keywords)
+        self._settings = Settings(servers, settings, keywords)
         self._open()
 
     def status(self) -> Status:
@@ -34,13 +37,14 @@ class BaseProducer(_ottla.Producer):
         return _runtime.status(self._status())
 
     def _open(self) -> None:
-        self._start(_runtime.current(), self._settings, self._serializers != (None, None))
+        with self._settings.starting(self._is_async) as settings:
+            self._start(_runtime.current(), settings, self._serializers != (None, None))
         self._lifetime = _runtime.Lifetime(self, self._close(_runtime.HURRIED_CLOSE_SECONDS))
         _runtime.flush_at_worker_exit(self)
 
     def _restart(self) -> None:
         """The native class calls this in a forked child. A transactional producer would fence its parent."""
-        is_transactional = any(name.replace("_", ".") == "transactional.id" and value for name, value in self._settings)
+        is_transactional = any(name.replace("_", ".") == "transactional.id" and value for name, value in self._settings.pairs)
         with _runtime.lock:
             if self._lifetime.is_inherited and not self._lifetime.is_closed and not is_transactional:
                 self._open()
@@ -65,7 +69,7 @@ class Producer(_ottla.BlockingProducer, BaseProducer):
     :param settings: settings with Kafka's names, such as ``{"linger.ms": 5}``.
     :param key_serializer: converts each key except ``None`` to `bytes` or a `str`.
     :param value_serializer: the same for values, such as `json.dumps`.
-    :param keywords: settings with underscores, such as ``linger_ms=5``.
+    :param keywords: settings with underscores, such as ``linger_ms=5``. ``token_provider`` is a function that returns an OAuth token.
     """
 
     def send_arrow(

@@ -1,7 +1,8 @@
 """The types of arguments and results."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
+from os import PathLike
 from typing import Literal, NamedTuple, Protocol, TypedDict
 
 Data = str | bytes | bytearray | memoryview
@@ -91,7 +92,13 @@ class HasBootstrap(Protocol):
     def bootstrap(self) -> str: ...
 
 
-ClientSetting = Setting | Sequence[str] | None
+Token = str | tuple[str, float | datetime | None] | tuple[str, float | datetime | None, Mapping[str, str]]
+"""An OAuth token, optionally with its expiry in seconds since the epoch and its SASL extensions. A JWT needs no expiry."""
+
+TokenProvider = Callable[[], Token | Awaitable[Token]]
+"""The value of the setting ``token_provider``."""
+
+ClientSetting = Setting | PathLike[str] | Sequence[str] | TokenProvider | Callable[[str], tuple[object, ...]] | None
 """The value of a client's setting. A list is joined with commas, and ``None`` keeps the default."""
 
 ClientSettings = Mapping[str, ClientSetting]

@@ -54,6 +54,7 @@ impl<C: Send> Handle<C> {
             .fold(builder, |builder, it| builder.set(&it.name, &it.value))
             .runtime(&runtime(env)?)
             .log(move |level, text| log.log(level, text));
+        let builder = wakeup.tokens.iter().fold(builder, Builder::token_requests);
         let client = Some(Rc::new(Detached(Some(build(builder).map_err(js)?))));
         Ok(Handle { client, signal })
     }

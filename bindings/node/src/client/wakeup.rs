@@ -1,16 +1,19 @@
-//! Lets a client's thread call JavaScript, when a future may be ready or there is a log message.
+//! Lets a client's thread call JavaScript, when a future may be ready, there is a log message, or
+//! the client needs an OAuth token.
 //!
 //! Invariant: at most one call is queued on the event loop at a time.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Wake, Waker};
+use std::task::{Poll, Wake, Waker};
 
 use napi::bindgen_prelude::Unknown;
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
 use napi::{Env, Status};
 use napi_derive::napi;
-use ottla::client::Level;
+use ottla::client::{Level, Token, TokenRequests};
+
+use crate::values::Pair;
 
 /// Bounds the log messages that wait for a busy event loop.
 const MAX_LOG_LINES: usize = 1000;
@@ -96,20 +99,50 @@ impl Wake for Signal {
 #[napi]
 pub struct Wakeup {
     pub(super) signal: Arc<Signal>,
+    /// Only if the application has a token provider.
+    pub(super) tokens: Option<TokenRequests>,
 }
 
 #[napi]
 impl Wakeup {
     /// Log messages are kept only if their level is in `levels`.
     #[napi(constructor)]
-    pub fn new(callback: Callback, levels: Vec<String>) -> Wakeup {
+    pub fn new(callback: Callback, levels: Vec<String>, provides_tokens: bool) -> Wakeup {
         let signal = Arc::new(Signal {
             callback: Mutex::new(Some(callback)),
             is_pending: AtomicBool::new(false),
             log: Mutex::default(),
             levels,
         });
-        Wakeup { signal }
+        let tokens = provides_tokens.then(TokenRequests::default);
+        Wakeup { signal, tokens }
+    }
+
+    /// Takes the client's request for a token. If there is none, the next one calls the callback.
+    #[napi]
+    pub fn wants_token(&self) -> bool {
+        let mut tokens = self.tokens.iter();
+        tokens.any(|it| it.poll_wanted(&self.signal.waker()) == Poll::Ready(true))
+    }
+
+    /// Hands the client a token.
+    #[napi]
+    pub fn provide_token(&self, value: String, expires_at: Option<f64>, extensions: Vec<Pair>) {
+        let expiry = expires_at.map(|ms| ms as i64).into_iter();
+        let token = expiry.fold(Token::new(&value), Token::expires_at_ms);
+        let token =
+            (extensions.iter()).fold(token, |token, it| token.extension(&it.name, &it.value));
+        if let Some(tokens) = &self.tokens {
+            tokens.respond(Ok(token));
+        }
+    }
+
+    /// Reports that the provider has failed.
+    #[napi]
+    pub fn fail_token(&self, why: String) {
+        if let Some(tokens) = &self.tokens {
+            tokens.respond(Err(why));
+        }
     }
 
     /// Allows the next call, and returns the log messages. The callback starts with this.

@@ -19,6 +19,7 @@ mod producer;
 mod records;
 mod runtime;
 mod signal;
+mod tokens;
 mod transaction;
 mod values;
 
@@ -31,4 +32,5 @@ pub use producer::{AsyncProducer, BlockingProducer, Producer};
 pub use records::{Batch, ConsumerRecord};
 pub use runtime::Runtime;
 pub use signal::Signal;
+pub use tokens::TokenRequests;
 pub use transaction::Transaction;

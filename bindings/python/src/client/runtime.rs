@@ -23,8 +23,11 @@ impl Runtime {
     pub fn configure<C>(&self, builder: Builder<C>, settings: &Settings) -> Builder<C> {
         let log = self.log.clone();
         let builder = builder.runtime(&self.threads);
-        let builder = builder.log(move |level, line| log.push(level, line));
-        let settings = settings.iter();
+        let mut builder = builder.log(move |level, line| log.push(level, line));
+        if let Some(requests) = &settings.1 {
+            builder = builder.token_requests(&requests.get().0);
+        }
+        let settings = settings.0.iter();
         settings.fold(builder, |builder, (name, value)| builder.set(name, value))
     }
 

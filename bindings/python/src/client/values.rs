@@ -7,10 +7,11 @@ use ottla::client::{self, Start, TopicPartition};
 use pyo3::exceptions::{PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 
+use super::tokens::TokenRequests;
 use crate::error::exception;
 
-/// The names and values of settings.
-pub type Settings = Vec<(String, String)>;
+/// The names and values of settings, and the requests for a token provider.
+pub type Settings = (Vec<(String, String)>, Option<Py<TokenRequests>>);
 /// A topic and a partition.
 pub type Partition = (String, i32);
 /// The name of a kind of [`Start`], and its offset or timestamp.
