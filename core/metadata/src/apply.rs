@@ -68,14 +68,7 @@ impl Image {
             R::ClearElr(record) => self.clear_elr(&record.topic_name),
             R::Config(record) => self.configure(record),
             R::FeatureLevel(record) => {
-                match record.feature_level {
-                    0 => self.features.remove_mut(&*record.name),
-                    level => {
-                        let name = record.name.clone().into_owned();
-                        self.features.insert_mut(name, level);
-                        true
-                    }
-                };
+                self.set_feature(&record.name, record.feature_level);
                 Ok(())
             }
             R::ProducerIds(record) => self.lease(record),
@@ -94,6 +87,13 @@ impl Image {
                 self.index_retained(record);
                 Ok(())
             }
+        }
+    }
+
+    fn set_feature(&mut self, name: &str, level: i16) {
+        match level {
+            0 => _ = self.features.remove_mut(name),
+            _ => self.features.insert_mut(name.to_owned(), level),
         }
     }
 

@@ -3,8 +3,8 @@
 //! - Lookups do not allocate.
 //! - An entity, key or value that cannot be enforced is listed, but no lookup finds it.
 
+use core::net::IpAddr;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use ottla_protocol::messages::ClientQuotaRecord;
 

@@ -1,7 +1,7 @@
 //! Parses the host of an ACL. Addresses are compared as numbers, because Java writes IPv6 addresses
 //! uncompressed and most other programs do not.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 
 use super::WILDCARD;
 

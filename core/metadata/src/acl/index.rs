@@ -6,7 +6,7 @@
 //! - An ACL with unknown codes, or a host restriction that cannot be checked, may deny but never
 //!   allows.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 use std::sync::Arc;
 
 use ottla_machine::{Switch, plant};
