@@ -24,8 +24,8 @@
 // Fork: a broker keeps running in the parent. A child can connect to it with a client, but calls on it fail there. A child must
 // not use its parent's clients either, except to free them: only the calls that can wait detect that mistake.
 //
-// Clients: the library never calls the application. A client's objects may be freed in any order. A transaction or an
-// operation keeps its client running until it has ended or is freed.
+// Clients: the library never calls the application, except for a token provider. A client's objects may be freed in any
+// order. A transaction or an operation keeps its client running until it has ended or is freed.
 //
 // Event loops: watch a client's descriptor (ottla_*_fd) for reading. When it is readable, call ottla_*_clear_fd, then
 // ottla_operation_is_done for each of the client's operations, and ottla_consumer_poll with a timeout of 0 until the
@@ -69,6 +69,8 @@ typedef enum OttlaErrorKind {
   OTTLA_ERROR_KIND_NETWORK = 6,
   // The producer cannot accept a record without waiting.
   OTTLA_ERROR_KIND_FULL = 7,
+  // A TLS handshake or a SASL login was rejected, or there is no OAuth token.
+  OTTLA_ERROR_KIND_AUTHENTICATION = 8,
 } OttlaErrorKind;
 
 // What the application should do after an error.
@@ -171,6 +173,9 @@ typedef struct OttlaRecords OttlaRecords;
 
 // The two background threads that any number of clients can share.
 typedef struct OttlaRuntime OttlaRuntime;
+
+// Receives the result of a token provider. It is valid until the provider returns.
+typedef struct OttlaTokenReply OttlaTokenReply;
 
 // A list of topics, sorted by name.
 typedef struct OttlaTopics OttlaTopics;
@@ -374,6 +379,14 @@ typedef struct OttlaLogLine {
   const char* text;
 } OttlaLogLine;
 
+// Supplies an OAuth token: it calls `ottla_token_set` or `ottla_token_fail` before it returns. The
+// client calls it at the start and before each token expires, one call at a time, on a thread that
+// does nothing else. It may block, but it must not unwind.
+typedef void (*OttlaTokenProvider)(void *context, struct OttlaTokenReply *reply);
+
+// Frees the context of a token provider.
+typedef void (*OttlaTokenRelease)(void *context);
+
 // The options of a new producer, consumer or admin client.
 typedef struct OttlaClientOptions {
   // `sizeof(OttlaClientOptions)`.
@@ -386,6 +399,14 @@ typedef struct OttlaClientOptions {
   const struct OttlaRuntime *runtime;
   // A combination of `OTTLA_CLIENT_QUIET` and `OTTLA_CLIENT_REBALANCES`.
   uint32_t flags;
+  // Supplies the tokens for `sasl.mechanism` OAUTHBEARER, or NULL.
+  OttlaTokenProvider token_provider;
+  // The first argument of `token_provider`.
+  void *token_context;
+  // If not NULL, it is called once, on any thread, when the context is no longer needed: after the
+  // client has closed and a running `token_provider` has returned, or if the client cannot be
+  // created. Closing does not wait for this.
+  OttlaTokenRelease token_release;
 } OttlaClientOptions;
 
 // An offset to commit. This struct never grows.
@@ -732,6 +753,19 @@ const struct OttlaLogLine *ottla_log_at(const struct OttlaLogLines *lines, size_
 
 // Frees a list of log lines. Accepts NULL.
 void ottla_log_free(struct OttlaLogLines *lines);
+
+// Sets the result of a token provider. If this fails, so does the provider.
+//
+// `expires_at_ms`: milliseconds since the epoch, or 0 to use the `exp` claim of a JWT.
+// `extensions`: SASL extensions, or NULL.
+struct OttlaError *ottla_token_set(struct OttlaTokenReply *reply,
+                                   const char* token,
+                                   int64_t expires_at_ms,
+                                   const struct OttlaSetting *extensions,
+                                   size_t extensions_len);
+
+// Reports that a token provider has failed. The message appears in the client's errors and log.
+void ottla_token_fail(struct OttlaTokenReply *reply, const char* message);
 
 // Starts a runtime, for `OttlaClientOptions.runtime`.
 //

@@ -13,6 +13,7 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <iterator>
 #include <memory>
 #include <optional>
@@ -124,6 +125,17 @@ public:
     Runtime() : Handle(detail::make<OttlaRuntime>(ottla_runtime_new)) {}
 };
 
+// An OAuth token for SASL/OAUTHBEARER.
+struct Token {
+    std::string value;
+    // Milliseconds since the epoch, or 0 to use the `exp` claim of a JWT.
+    std::int64_t expires_at_ms = 0;
+    // SASL extensions.
+    Settings extensions = {};
+};
+
+using TokenProvider = std::function<Token()>;
+
 struct Options {
     // With nullptr, the client starts its own threads.
     const Runtime *runtime = nullptr;
@@ -131,13 +143,38 @@ struct Options {
     bool quiet = false;
     // Whether a consumer's polls also return the changes of its assignment. See Batch::rebalance.
     bool rebalances = false;
+    // Called at the start and before each token expires, on a thread of its own. It may block and throw. A call can
+    // still be running when the client has closed, so capture by value.
+    TokenProvider token_provider = {};
 };
 
 namespace detail {
 
+// The errors do not show a value, which may be a secret.
+inline std::vector<OttlaSetting> pairs(const Settings &settings) {
+    std::vector<OttlaSetting> all;
+    for (const auto &[key, value] : settings) {
+        if (value.find('\0') != std::string::npos) throw Error("the value of " + key + " contains a NUL: remove it");
+        all.push_back({Text(key).c_str(), value.c_str()});
+    }
+    return all;
+}
+
+inline void provide_token(void *context, OttlaTokenReply *reply) noexcept {
+    try {
+        const Token token = (*static_cast<TokenProvider *>(context))();
+        if (token.value.find('\0') != std::string::npos) throw Error("the token contains a NUL");
+        const auto extensions = pairs(token.extensions);
+        check(ottla_token_set(reply, token.value.c_str(), token.expires_at_ms, extensions.data(), extensions.size()));
+    } catch (const std::exception &error) {
+        ottla_token_fail(reply, error.what());
+    } catch (...) {
+        ottla_token_fail(reply, "the provider threw an exception");
+    }
+}
+
 template <class T, class New> T *client(New create, Text servers, const Settings &settings, const Options &given) {
-    std::vector<OttlaSetting> pairs;
-    for (const auto &[key, value] : settings) pairs.push_back({Text(key).c_str(), Text(value).c_str()});
+    const auto pairs = detail::pairs(settings);
     OttlaClientOptions options{};
     options.size = sizeof options;
     options.settings = pairs.data();
@@ -145,6 +182,11 @@ template <class T, class New> T *client(New create, Text servers, const Settings
     options.runtime = given.runtime ? given.runtime->get() : nullptr;
     if (given.quiet) options.flags |= OTTLA_CLIENT_QUIET;
     if (given.rebalances) options.flags |= OTTLA_CLIENT_REBALANCES;
+    if (given.token_provider) {
+        options.token_provider = provide_token;
+        options.token_context = new TokenProvider(given.token_provider);
+        options.token_release = [](void *context) { delete static_cast<TokenProvider *>(context); };
+    }
     return detail::make<T>(create, servers.c_str(), &options);
 }
 

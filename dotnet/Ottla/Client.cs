@@ -23,6 +23,9 @@ public sealed class Settings : Dictionary<string, string>
 
     /// <summary>Whether the client prints no warnings to standard error.</summary>
     public bool Quiet { get; init; }
+
+    /// <summary>Supplies the tokens for OAUTHBEARER. The client calls it at the start and before each token expires.</summary>
+    public Func<Task<Token>>? TokenProvider { get; init; }
 }
 
 /// <summary>What a client is doing. The strings are for people and may change.</summary>
@@ -60,8 +63,8 @@ public abstract class Client : IAsyncDisposable, IDisposable
         {
             runtime?.DangerousAddRef(ref isReferenced);
             var options = new Native.ClientOptions(sizeof(Native.ClientOptions), arguments.Settings(settings), settings?.Count ?? 0,
-                runtime?.DangerousGetHandle() ?? 0, flags | (settings?.Quiet == true ? Native.Quiet : 0));
-            Interop.Check(create(Interop.Text(servers), options, out var created));
+                runtime?.DangerousGetHandle() ?? 0, flags | (settings?.Quiet == true ? Native.Quiet : 0), 0, 0, 0);
+            Interop.Check(create(Interop.Text(servers), TokenCallback.With(options, settings?.TokenProvider), out var created));
             return created;
         }
         finally

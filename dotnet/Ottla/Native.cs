@@ -16,7 +16,8 @@ internal static unsafe partial class Native
     public readonly record struct Setting(nint Key, nint Value);
     public readonly record struct BrokerOptions(
         nint Size, nint Directory, nint Listen, nint Topics, nint TopicCount, nint Settings, nint SettingCount, nint Nodes);
-    public readonly record struct ClientOptions(nint Size, nint Settings, nint SettingCount, nint Runtime, uint Flags);
+    public readonly record struct ClientOptions(
+        nint Size, nint Settings, nint SettingCount, nint Runtime, uint Flags, nint TokenProvider, nint TokenContext, nint TokenRelease);
     public readonly record struct Header(nint Name, nint Value, nint ValueLength);
     public readonly record struct Message(
         nint Size, nint Key, nint KeyLength, nint Value, nint ValueLength, nint Headers, nint HeaderCount, nint Timestamp, nint Partition);
@@ -41,6 +42,11 @@ internal static unsafe partial class Native
     public static partial nint ottla_error_message(nint error);
     [LibraryImport(Library)]
     public static partial void ottla_error_free(nint error);
+
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_token_set(nint reply, string token, long expiresAtMs, nint extensions, nint count);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial void ottla_token_fail(nint reply, string message);
 
     [LibraryImport(Library)]
     public static partial nint ottla_new(in BrokerOptions options, out BrokerHandle broker);

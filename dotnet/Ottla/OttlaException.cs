@@ -17,6 +17,8 @@ public enum ErrorKind
     Network = 6,
     /// <summary>The client cannot accept more work without waiting.</summary>
     Full = 7,
+    /// <summary>A TLS handshake or a SASL login was rejected, or there is no OAuth token.</summary>
+    Authentication = 8,
 }
 
 /// <summary>What the application should do after an error.</summary>

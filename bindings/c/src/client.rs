@@ -1,7 +1,7 @@
 //! What all clients have in common: options, the runtime and JSON results.
 
-use std::ffi::c_char;
-use std::mem::MaybeUninit;
+use std::ffi::{c_char, c_void};
+use std::mem::{MaybeUninit, offset_of};
 
 use ottla::client::{Builder, Error, ErrorKind, Runtime, Status};
 
@@ -9,6 +9,7 @@ use crate::broker::OttlaSetting;
 use crate::error::{OttlaError, call, release, text};
 use crate::handles::{OttlaJson, OttlaRuntime};
 use crate::pointers::{Growing, Text, array, fill, filled, optional};
+use crate::token::{Callback, OttlaTokenProvider, OttlaTokenRelease};
 
 /// A flag of `OttlaClientOptions`: the client does not print warnings to standard error.
 pub const OTTLA_CLIENT_QUIET: u32 = 1;
@@ -31,11 +32,20 @@ pub struct OttlaClientOptions {
     pub runtime: *const OttlaRuntime,
     /// A combination of `OTTLA_CLIENT_QUIET` and `OTTLA_CLIENT_REBALANCES`.
     pub flags: u32,
+    /// Supplies the tokens for `sasl.mechanism` OAUTHBEARER, or NULL.
+    pub token_provider: OttlaTokenProvider,
+    /// The first argument of `token_provider`.
+    pub token_context: *mut c_void,
+    /// If not NULL, it is called once, on any thread, when the context is no longer needed: after the
+    /// client has closed and a running `token_provider` has returned, or if the client cannot be
+    /// created. Closing does not wait for this.
+    pub token_release: OttlaTokenRelease,
 }
 
 // SAFETY: it is repr(C), starts with its size, and holds only integers and nullable pointers.
 unsafe impl Growing for OttlaClientOptions {
     const NAME: &'static str = "OttlaClientOptions";
+    const EARLIER_SIZES: &[usize] = &[offset_of!(OttlaClientOptions, token_provider)];
 }
 
 /// Applies the options to a new builder, and returns it with the flags.
@@ -48,9 +58,17 @@ pub(crate) unsafe fn configure<C>(
     servers: Text,
     options: *const OttlaClientOptions,
 ) -> Result<(Builder<C>, u32), OttlaError> {
-    let mut builder = builder(servers.read("the list of servers")?);
     // SAFETY: guaranteed by this function's caller.
     let options = unsafe { filled(options) }?;
+    let callback = Callback {
+        provider: options.token_provider,
+        context: options.token_context,
+        release: options.token_release,
+    };
+    let mut builder = builder(servers.read("the list of servers")?);
+    if callback.provider.is_some() {
+        builder = builder.token_provider(move || Ok(callback.fetch()?));
+    }
     if options.flags & !(OTTLA_CLIENT_QUIET | OTTLA_CLIENT_REBALANCES) != 0 {
         let flags = options.flags;
         return Err(OttlaError::invalid(format!(
@@ -60,7 +78,10 @@ pub(crate) unsafe fn configure<C>(
     // SAFETY: guaranteed by this function's caller.
     for setting in unsafe { array(options.settings, options.settings_len, "settings") }? {
         let key = setting.key.read("a setting's key")?;
-        builder = builder.set(key, setting.value.read(&format!("the value of {key}"))?);
+        builder = builder.set(
+            key,
+            setting.value.read_secret(&format!("the value of {key}"))?,
+        );
     }
     // SAFETY: guaranteed by this function's caller.
     if let Some(runtime) = unsafe { optional(options.runtime, "the runtime") }? {

@@ -27,6 +27,8 @@ pub enum OttlaErrorKind {
     Network = 6,
     /// The producer cannot accept a record without waiting.
     Full = 7,
+    /// A TLS handshake or a SASL login was rejected, or there is no OAuth token.
+    Authentication = 8,
 }
 
 /// What the application should do after an error.
@@ -90,6 +92,7 @@ impl From<ottla::Error> for OttlaError {
             ErrorKind::TimedOut => OttlaErrorKind::TimedOut,
             ErrorKind::Network => OttlaErrorKind::Network,
             ErrorKind::Full => OttlaErrorKind::Full,
+            ErrorKind::Authentication => OttlaErrorKind::Authentication,
             _ => OttlaErrorKind::Broken,
         };
         OttlaError {

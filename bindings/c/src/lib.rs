@@ -26,6 +26,7 @@ mod producer;
 mod records;
 mod send;
 mod signal;
+mod token;
 mod topics;
 mod transaction;
 mod wait;

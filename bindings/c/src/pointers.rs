@@ -33,6 +33,14 @@ impl Text {
         self.read_optional(what)?.ok_or_else(missing)
     }
 
+    /// Like `read`, but the error does not show the string.
+    pub fn read_secret(&self, what: &str) -> Result<&str, OttlaError> {
+        match self.read(what) {
+            Err(_) if !self.0.is_null() => Err(OttlaError::invalid(format!("{what} is not UTF-8"))),
+            result => result,
+        }
+    }
+
     /// Reads an optional string.
     pub fn read_optional(&self, what: &str) -> Result<Option<&str>, OttlaError> {
         if self.0.is_null() {
@@ -140,10 +148,12 @@ pub unsafe fn borrowed<'a>(
 pub unsafe trait Growing: Copy {
     /// Its name in C.
     const NAME: &'static str;
+    /// Its sizes in earlier releases.
+    const EARLIER_SIZES: &[usize] = &[];
 }
 
-/// Copies the caller's struct. NULL reads as all zeros. When a struct gains fields, its earlier
-/// sizes must be accepted too, with the new fields zeroed.
+/// Copies the caller's struct. NULL reads as all zeros. The fields that a caller from an
+/// earlier release lacks are zero too.
 ///
 /// # Safety
 ///
@@ -160,12 +170,16 @@ pub unsafe fn filled<T: Growing>(from: *const T) -> Result<T, OttlaError> {
     }
     // SAFETY: the pointer is aligned, and the struct starts with its size.
     let size = unsafe { from.cast::<usize>().read() };
-    if size != known {
+    if size != known && !T::EARLIER_SIZES.contains(&size) {
         let why = format!(
             "{name}.size is {size}: set it to sizeof({name}), which is {known} in this version"
         );
         return Err(OttlaError::invalid(why));
     }
-    // SAFETY: the pointer is aligned and valid for this size, and any bytes are a valid value.
-    Ok(unsafe { from.read() })
+    let mut value = MaybeUninit::<T>::zeroed();
+    // SAFETY: the pointer is valid for this size, which fits, and any bytes are a valid value.
+    unsafe {
+        ptr::copy_nonoverlapping(from.cast::<u8>(), value.as_mut_ptr().cast(), size);
+        Ok(value.assume_init())
+    }
 }

@@ -29,7 +29,7 @@ static void expect_error(int line, OttlaError *error, OttlaErrorKind kind, const
 }
 
 static OttlaClientOptions options_with(const OttlaSetting *setting, uint32_t flags) {
-    OttlaClientOptions options = {sizeof options, setting, setting->key ? 1 : 0, runtime, OTTLA_CLIENT_QUIET | flags};
+    OttlaClientOptions options = {sizeof options, setting, setting->key ? 1 : 0, runtime, OTTLA_CLIENT_QUIET | flags, NULL, NULL, NULL};
     return options;
 }
 

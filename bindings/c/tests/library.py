@@ -9,7 +9,7 @@ from typing import Any
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-KINDS = ("none", "invalid", "stopped", "kafka", "timed-out", "broken", "network", "full")
+KINDS = ("none", "invalid", "stopped", "kafka", "timed-out", "broken", "network", "full", "authentication")
 RECOVERIES = ("none", "retry", "abort", "fatal")
 OUTCOMES = ("none", "not-written", "unknown")
 WARNINGS = ("-Wall", "-Wextra", "-pedantic", "-Werror")

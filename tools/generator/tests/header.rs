@@ -6,7 +6,7 @@ use std::path::Path;
 use cbindgen::{Builder, Config};
 
 /// The source files, in the order in which the header presents them.
-const SOURCES: [&str; 20] = [
+const SOURCES: [&str; 21] = [
     "error",
     "broker",
     "topics",
@@ -17,6 +17,7 @@ const SOURCES: [&str; 20] = [
     "nodes",
     "log",
     "handles",
+    "token",
     "client",
     "producer",
     "send",
