@@ -1,6 +1,22 @@
 import type { Settings } from '../index.js'
 import type { ClientOptions, PartitionOffset, Servers, SignalOptions, Status, TopicPartition } from './options.js'
 
+/** An access control entry. The defaults are `literal`, `allow` and the host `*`. */
+export interface Acl {
+  /** Such as `User:alice`. */
+  principal: string
+  /** Kafka's name in snake case, such as `read` or `describe_configs`. */
+  operation: string
+  resourceType: 'topic' | 'group' | 'cluster' | 'transactional_id' | 'delegation_token' | 'user'
+  name: string
+  pattern?: 'literal' | 'prefixed'
+  permission?: 'allow' | 'deny'
+  host?: string
+}
+
+/** Selects the ACLs that have these values. The pattern `match` selects all that apply to the name. */
+export type AclFilter = Partial<Omit<Acl, 'pattern'>> & { pattern?: 'literal' | 'prefixed' | 'match' }
+
 export interface ClusterDescription {
   clusterId: string
   brokers: { id: number; host: string; port: number; rack: string | null }[]
@@ -127,6 +143,12 @@ export class Admin {
   listGroupOffsets(request: { group: string; requireStable?: boolean }, options?: SignalOptions): Promise<PartitionOffset[]>
   alterGroupOffsets(request: { group: string; offsets: readonly PartitionOffset[] }, options?: SignalOptions): Promise<void>
   deleteGroupOffsets(request: { group: string; partitions: readonly TopicPartition[] }, options?: SignalOptions): Promise<void>
+
+  /** The brokers apply the ACLs shortly after this resolves. */
+  createAcls(request: { acls: readonly Acl[] }, options?: SignalOptions): Promise<void>
+  listAcls(request?: AclFilter, options?: SignalOptions): Promise<Required<Acl>[]>
+  /** The filter needs at least one property. Resolves to the deleted ACLs. */
+  deleteAcls(request: AclFilter, options?: SignalOptions): Promise<Required<Acl>[]>
 
   listTransactions(request?: Record<string, never>, options?: SignalOptions): Promise<TransactionListing[]>
   describeTransaction(request: { transactionalId: string }, options?: SignalOptions): Promise<TransactionDescription>

@@ -10,8 +10,10 @@ const OPERATIONS = [
   'abort_transaction',
   'alter_configs',
   'alter_group_offsets',
+  'create_acls',
   'create_partitions',
   'create_topic',
+  'delete_acls',
   'delete_group',
   'delete_group_offsets',
   'delete_records',
@@ -24,6 +26,7 @@ const OPERATIONS = [
   'describe_transaction',
   'elect_leaders',
   'fence_producer',
+  'list_acls',
   'list_group_offsets',
   'list_groups',
   'list_offsets',
@@ -43,8 +46,15 @@ function configs(name, value) {
   return Object.fromEntries(Object.entries(value).map(([key, it]) => [key, text(key, it)]))
 }
 
+function acl(name, value) {
+  if (!check.isObject(value)) check.reject(name, 'an object', value)
+  const fields = Object.entries(value).filter(([, it]) => it !== undefined)
+  return { pattern: 'literal', permission: 'allow', host: '*', ...Object.fromEntries(fields.map(([key, it]) => [snakeCase(key), it])) }
+}
+
 /** The native module validates the fields. These need a conversion first. */
 const CONVERSIONS = new Map([
+  ['acls', list(acl)],
   ['configs', configs],
   ['at', start],
   ['partitions', (name, value) => (Array.isArray(value) ? list(topicPartition)(name, value) : value)],

@@ -50,6 +50,7 @@ export interface ClientOptions {
   topicMetadataPropagationMaxMs?: number
   allowAutoCreateTopics?: boolean
   bufferMemory?: number
+  clientDnsLookup?: 'use_all_dns_ips'
   /** The default follows from `ssl` and `sasl`. */
   securityProtocol?: 'PLAINTEXT' | 'SSL' | 'SASL_PLAINTEXT' | 'SASL_SSL'
   /** Turns TLS on. `true` trusts the system's roots. */

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
 from numbers import Real
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from ottla import _arguments as check
 from ottla import _ottla, _runtime
@@ -43,6 +43,10 @@ class Settings:
                 self._provider = _provider(key, value)
             else:
                 self.pairs.append((check.string("the name of a setting", key), _text(key, value)))
+
+    def mapping(self) -> dict[str, Any]:
+        """The same settings, as the argument of another client."""
+        return {**dict(self.pairs), "token_provider": self._provider}
 
     @contextmanager
     def starting(self, is_async: bool) -> Iterator["_ottla._ClientSettings"]:

@@ -4,6 +4,7 @@ import time
 
 from ottla import _arguments as check
 from ottla._ottla import Batch, KafkaError
+from ottla._settings import Settings
 from ottla.admin import Admin
 from ottla.consumer import Consumer
 from ottla.values import ClientSetting, Duration, Servers, Start
@@ -19,7 +20,7 @@ def read_topic(servers: Servers, topic: str, *, start: Start = "earliest", timeo
     :param timeout: how long the read may make no progress.
     """
     seconds = check.timeout(timeout)
-    named = dict(check.client_settings(servers, None, settings))
+    named = Settings(servers, None, settings).mapping()
     isolation = [value for name, value in named.items() if name.replace("_", ".") == "isolation.level"]
     with Admin({"default.api.timeout.ms": int(min(max(1, seconds * 1000), check.INT32_MAX))}, named) as admin:
         latest = admin.list_offsets(topic, "latest", read_committed=isolation[-1:] != ["read_uncommitted"])
