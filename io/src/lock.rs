@@ -5,7 +5,7 @@
 use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::system;
@@ -72,7 +72,7 @@ pub fn lock(dir: &Path) -> Result<Lock, LockError> {
     let path = dir.join(NAME);
     loop {
         let mut options = OpenOptions::new();
-        options.read(true).write(true);
+        options.read(true).write(true).mode(0o640);
         let (mut file, made) = match options.open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 match options.create_new(true).open(&path) {

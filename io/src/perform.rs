@@ -153,7 +153,8 @@ fn open(root: &LogDir, path: &Path, mode: Mode) -> Result<(Opened, OwnedFd), Os>
     if !may_have(Want::File, root) {
         return Err(Os::MFILE);
     }
-    let open = || fs::openat(root, relative(path), flags, fs::Mode::from(0o644));
+    // Records and credentials are private. The group may read them, for backups.
+    let open = || fs::openat(root, relative(path), flags, fs::Mode::from(0o640));
     let file = root.with_reserve(open)?;
     let stat = fs::fstat(&file)?;
     if FileType::from_raw_mode(stat.st_mode) != FileType::RegularFile {
@@ -185,7 +186,7 @@ fn sync_dir(root: &LogDir, path: &Path) -> Result<(), Os> {
 /// Creates a directory, or succeeds if it already exists.
 fn make_dir(root: &LogDir, path: &Path) -> Result<(), Os> {
     let there = |stat: fs::Stat| FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
-    match fs::mkdirat(root, relative(path), fs::Mode::from(0o755)) {
+    match fs::mkdirat(root, relative(path), fs::Mode::from(0o750)) {
         Err(Os::EXIST) if fs::statat(root, relative(path), AtFlags::empty()).is_ok_and(there) => {
             Ok(())
         }

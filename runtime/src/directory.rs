@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::fs;
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use ottla_io::{Lock, LockError};
@@ -60,7 +61,7 @@ impl Claim {
                 file.display()
             )));
         }
-        fs::create_dir_all(&path).map_err(failed)?;
+        create(&path).map_err(failed)?;
         if created {
             // Sync the parents, so that a power loss cannot remove this directory while the node's
             // other directories survive.
@@ -92,6 +93,15 @@ impl Claim {
     pub fn keep(&self) {
         self.kept.set(true);
     }
+}
+
+/// Creates a data directory that other users cannot enter. An existing one keeps its permissions.
+pub fn create(path: &Path) -> io::Result<()> {
+    if let Some(parent) = path.parent() {
+        fs::create_dir_all(parent)?;
+    }
+    let mut builder = fs::DirBuilder::new();
+    builder.recursive(true).mode(0o750).create(path)
 }
 
 impl Drop for Claim {
