@@ -30,6 +30,7 @@ pub use certificate::{AltName, Certificate};
 pub use error::Error;
 pub use generate::{Authority, Issued};
 pub use mapping::PrincipalMapper;
+pub use protocols::provider;
 pub use rustls;
 pub use settings::{BROKER_SETTINGS, LIBRDKAFKA_SETTINGS, Lookup, SETTINGS, is_secret};
 pub use tls::{Tls, Usage, https_client_config};

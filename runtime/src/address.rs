@@ -1,6 +1,7 @@
 //! Parses and formats `HOST:PORT` addresses and named listener addresses.
 
 use std::fmt;
+use std::net::IpAddr;
 
 /// A host and a port. The host is a name or an IP address without brackets; an empty host means all
 /// interfaces. Port 0 means any free port.
@@ -45,6 +46,12 @@ impl Address {
     /// Whether the host is a wildcard, which cannot be advertised to clients.
     pub fn is_wildcard(&self) -> bool {
         matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
+    }
+
+    /// Whether only this machine can reach the host. Names other than `localhost` are not resolved.
+    pub fn is_loopback(&self) -> bool {
+        let address = self.host.parse::<IpAddr>();
+        self.host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|it| it.is_loopback())
     }
 }
 
@@ -93,7 +100,7 @@ fn is_listener_name(name: &str) -> bool {
 }
 
 /// This machine's host name, or `localhost` if it has none.
-pub(crate) fn host_name() -> String {
+pub fn host_name() -> String {
     let name = rustix::system::uname();
     match name.nodename().to_str() {
         Ok(name) if !name.is_empty() => name.to_owned(),

@@ -170,7 +170,8 @@ mod tests {
             controller_name: "CONTROLLER".to_owned(),
             controller: Address::parse("localhost:9093").unwrap(),
             controller_bind: None,
-            secured: Vec::new(),
+            protocols: Default::default(),
+            without_protocol: Vec::new(),
         }
     }
 }

@@ -4,19 +4,20 @@
 //! warning names each one that has no effect.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ottla_metadata::config::{
-    INTERNAL_TOPIC_REPLICAS, REBALANCE_DELAY, Scope, StaticConfig, lookup, nearest, removed,
+    INTERNAL_TOPIC_REPLICAS, REBALANCE_DELAY, Scope, StaticConfig, broker_key, nearest, removed,
 };
 
 use crate::address::Address;
 use crate::listeners::{self, Listeners};
-use crate::paths;
 use crate::quorum::{self, Quorum};
-use crate::security;
+use crate::security::{self, Inputs, Security};
 use crate::settings::{Asker, Misuse, OWN, Setting, Settings, Source};
 use crate::threads::Threads;
+use crate::{paths, providers};
 
 /// The metadata log's directory within a data directory.
 const METADATA_DIR: &str = "__cluster_metadata-0";
@@ -57,7 +58,9 @@ pub struct Configuration {
     pub log: Option<Setting>,
     /// Kafka's settings.
     pub statics: StaticConfig,
-    /// Whether an empty `authorizer.class.name` disabled security.
+    /// TLS, SASL and the keys that they need.
+    pub security: Security,
+    /// Whether an empty `authorizer.class.name` disabled ACLs.
     pub unprotected: bool,
     /// Warnings to log at startup.
     pub warnings: Vec<String>,
@@ -67,13 +70,14 @@ impl Configuration {
     /// Validates the settings.
     pub fn of(settings: &Settings) -> Result<Configuration, Misuse> {
         let mut warnings = Vec::new();
-        let all = settings;
+        // The errors in security settings, which an empty `authorizer.class.name` can waive.
+        let mut problems = Vec::new();
+        let all = &with_providers(settings, &mut problems, &mut warnings);
         let mut settings = all.without_overruled();
         paths::expand_settings(&mut settings, &mut warnings)?;
         let settings = &settings;
-        let statics = check_keys(all, settings, &mut warnings)?;
+        let statics = check_keys(all, settings, &mut problems, &mut warnings)?;
         let mut listeners = listeners::read(settings)?;
-        let unprotected = check_security(settings, &listeners, &mut warnings)?;
         let node = node(settings)?;
         let quorum = quorum::read(settings, node, &listeners)?;
         warnings.extend(quorum::warn_of_port_mismatch(
@@ -103,12 +107,35 @@ impl Configuration {
             metrics: metrics(settings)?,
             log: settings.find("log").cloned(),
             statics,
-            unprotected,
+            security: Security::default(),
+            unprotected: security::is_given_up(settings),
             warnings,
         };
         configuration.complete();
         configuration.require_replicated_internal_topics();
+        let inputs = Inputs {
+            settings,
+            listeners: &configuration.listeners,
+            quorum: &configuration.quorum,
+        };
+        let (statics, warnings) = (&mut configuration.statics, &mut configuration.warnings);
+        configuration.security = Security::read(inputs, statics, problems, warnings)?;
+        let warning = configuration.warn_of_readable_metadata();
+        configuration.warnings.extend(warning);
         Ok(configuration)
+    }
+
+    /// Kafka and older releases create files that every local user can read.
+    fn warn_of_readable_metadata(&self) -> Option<String> {
+        let Data::Directories(dirs) = &self.data else {
+            return None;
+        };
+        let is_open = |path: &Path| path.metadata().is_ok_and(|it| it.mode() & 0o001 != 0);
+        let dir = dirs.first().filter(|_| self.listeners.is_secured())?;
+        (is_open(dir) && is_open(&dir.join(METADATA_DIR))).then(|| {
+            let dir = dir.display();
+            format!("every local user may be able to read the records and credentials in {dir}: run chmod -R o= {dir}")
+        })
     }
 
     /// Fills in the settings that Kafka requires and Ottla can derive.
@@ -164,30 +191,56 @@ impl Configuration {
     }
 }
 
+/// Resolves the placeholders. As in Kafka, one that fails stays as it is, but that is an error in a
+/// security setting: the placeholder could become a password.
+fn with_providers(
+    settings: &Settings,
+    problems: &mut Vec<String>,
+    warnings: &mut Vec<String>,
+) -> Settings {
+    let mut resolved = settings.clone();
+    for (key, why) in providers::resolve(&mut resolved) {
+        match security::asks(&key, settings.value(&key).unwrap_or_default()) {
+            true => problems.push(why),
+            false => warnings.push(format!("{why}; using the value as it is written")),
+        }
+    }
+    resolved
+}
+
 /// Validates every key and value. Overridden values are checked too, so that a bad one is found
 /// before it ever applies.
 fn check_keys(
     all: &Settings,
     settings: &Settings,
+    problems: &mut Vec<String>,
     warnings: &mut Vec<String>,
 ) -> Result<StaticConfig, Misuse> {
     let mut statics = StaticConfig::new();
     if settings.find(REBALANCE_DELAY).is_none() {
         statics.unset(REBALANCE_DELAY);
     }
+    let is_given_up = security::is_given_up(settings);
     let mut wrong = Vec::new();
     let mut unknown_keys = UnknownKeys::default();
     let mut ignored = Vec::new();
-    for (key, setting) in all.iter().filter(|(key, _)| !OWN.contains(key)) {
-        let name = security::listener_key(key).unwrap_or(key);
-        let Some(definition) = lookup(Scope::Broker, name) else {
-            if !security::asks(key, &setting.value) {
-                wrong.extend(unknown_keys.add(key, setting));
+    let is_kafkas = |key: &str| !OWN.contains(&key) && !key.starts_with(providers::PREFIX);
+    for (key, setting) in all.iter().filter(|(key, _)| is_kafkas(key)) {
+        let is_security = security::asks(key, &setting.value);
+        let Some(definition) = broker_key(key) else {
+            match is_security {
+                true => problems.push(unknown(key, setting)),
+                false => wrong.extend(unknown_keys.add(key, setting)),
             }
             continue;
         };
         if let Err(bad) = definition.check(&setting.value) {
-            wrong.push(format!(
+            let errors = if is_security {
+                &mut *problems
+            } else {
+                &mut wrong
+            };
+            errors.push(format!(
                 "{key}={} ({}): expected {}",
                 bad.value, setting.source, bad.allowed
             ));
@@ -197,10 +250,10 @@ fn check_keys(
         let Some(setting) = settings.find(key) else {
             continue;
         };
-        if name != key {
+        if definition.name != key && !security::is_per_listener(definition.name) {
             ignored.push(key);
-        } else if key == security::AUTHORIZER && !security::is_given_up(settings) {
-            // The broker reads the presence of this key as "security is disabled".
+        } else if key == security::AUTHORIZER && setting.value.is_empty() && !is_given_up {
+            // The broker reads an empty value as the permission to ignore existing ACLs.
         } else {
             let stored = match setting.source {
                 Source::Default => statics.set_default(key, &setting.value),
@@ -216,11 +269,6 @@ fn check_keys(
         return Err(Misuse(wrong.join("\n")));
     }
     ignored.extend(statics.without_effect());
-    ignored.retain(|key| {
-        settings
-            .find(key)
-            .is_none_or(|setting| !security::asks(key, &setting.value))
-    });
     if !ignored.is_empty() {
         warnings.push(format!(
             "these Kafka settings have no effect in Ottla: {}",
@@ -279,6 +327,17 @@ impl UnknownKeys {
 }
 
 fn unknown(key: &str, setting: &Setting) -> String {
+    // A line of a multi-line secret becomes a key if the line before it lacks its backslash.
+    let is_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    if !key.chars().all(is_name)
+        || (!key.contains('.') && key.chars().any(|c| c.is_ascii_digit()))
+        || key.split(['.', '_', '-']).any(|it| it.len() > 30)
+    {
+        return format!(
+            "unknown setting ({}), not shown because it may be part of a secret: end each line of a multi-line value with a backslash",
+            setting.source
+        );
+    }
     let own = key.replace('_', "-").to_ascii_lowercase();
     let suggestion = OWN
         .iter()
@@ -289,31 +348,6 @@ fn unknown(key: &str, setting: &Setting) -> String {
         .map(|name| format!("; did you mean {name}?"))
         .unwrap_or_default();
     format!("unknown setting {key} ({}){suggestion}", setting.source)
-}
-
-/// Rejects security settings unless security is explicitly disabled, and returns whether it is.
-fn check_security(
-    settings: &Settings,
-    listeners: &Listeners,
-    warnings: &mut Vec<String>,
-) -> Result<bool, Misuse> {
-    let asked = security::asked(settings, listeners);
-    let disabled = security::is_given_up(settings);
-    if asked.is_empty() {
-        return Ok(disabled);
-    }
-    let asked = asked.join("; ");
-    if !disabled {
-        return Err(Misuse(format!(
-            "Ottla does not support TLS, SASL or ACLs, which these settings request: {asked}. Remove them, or set {} to run without security",
-            settings.asker.empties(security::AUTHORIZER)
-        )));
-    }
-    warnings.push(format!(
-        "security is disabled by {}; ignoring these settings: {asked}",
-        settings.asker.empties(security::AUTHORIZER)
-    ));
-    Ok(true)
 }
 
 /// As in Kafka, a single node accepts these values and then cannot create the topics.

@@ -3,7 +3,7 @@
 //!
 //! | Step | Modules |
 //! |---|---|
-//! | Collect raw settings | [`settings`] |
+//! | Collect raw settings | [`settings`], [`providers`] |
 //! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`] |
 //! | Acquire resources | [`binding`], [`directory`] |
 //! | Start and stop the broker | [`node`] |
@@ -18,6 +18,7 @@ pub mod directory;
 pub mod listeners;
 pub mod node;
 pub mod paths;
+pub mod providers;
 pub mod quorum;
 mod roles;
 pub mod security;

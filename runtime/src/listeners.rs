@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_broker::SecurityProtocol;
+
 use crate::address::{Address, Named, host_name};
 use crate::roles;
 use crate::settings::{Misuse, Setting, Settings, Source};
@@ -33,8 +35,22 @@ pub struct Listeners {
     pub controller: Address,
     /// The controller's bind address, if one is configured.
     pub controller_bind: Option<Address>,
-    /// The listeners whose protocol is not PLAINTEXT: name, protocol and the responsible setting.
-    pub secured: Vec<(String, String, String)>,
+    /// The protocol of each listener, including the controller's even if it is not bound.
+    pub protocols: BTreeMap<String, SecurityProtocol>,
+    /// The listeners that are PLAINTEXT only because nothing specifies their protocol.
+    pub without_protocol: Vec<String>,
+}
+
+impl Listeners {
+    /// The protocol of a listener.
+    pub fn protocol(&self, name: &str) -> SecurityProtocol {
+        self.protocols.get(name).copied().unwrap_or_default()
+    }
+
+    /// Whether any listener is not PLAINTEXT.
+    pub fn is_secured(&self) -> bool {
+        self.protocols.values().any(|it| it.is_secured())
+    }
 }
 
 const DEFAULT_LISTEN: &str = "127.0.0.1:9092";
@@ -42,8 +58,9 @@ const DEFAULT_PORT: u16 = 9092;
 const DEFAULT_CONTROLLER: &str = "CONTROLLER";
 const CONTROLLER_PORT: u16 = 9093;
 const CONTROLLER_LISTEN: &str = "127.0.0.1:9093";
-const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
-const MAP: &str = "listener.security.protocol.map";
+
+/// The setting that assigns the protocols.
+pub const MAP: &str = "listener.security.protocol.map";
 
 /// Reads the listeners.
 pub fn read(settings: &Settings) -> Result<Listeners, Misuse> {
@@ -96,14 +113,15 @@ pub fn read(settings: &Settings) -> Result<Listeners, Misuse> {
         inter_broker(settings, &client)?;
     }
     let controller = recorded(controller, controller_bind.is_some());
-    let secured = secured(settings, &bound, &controller_name)?;
+    let (protocols, without_protocol) = protocols(settings, &bound, &controller_name)?;
     Ok(Listeners {
         client,
         by,
         controller_name,
         controller,
         controller_bind,
-        secured,
+        protocols,
+        without_protocol,
     })
 }
 
@@ -295,48 +313,42 @@ fn recorded(configured: Option<Address>, listens: bool) -> Address {
     address
 }
 
-fn secured(
+/// The protocol of each listener, and the listeners for which it is only assumed.
+fn protocols(
     settings: &Settings,
     bound: &[(String, Address)],
     controller_name: &str,
-) -> Result<Vec<(String, String, String)>, Misuse> {
-    let map = protocol_map(settings)?;
-    let ours = settings
-        .stronger("listen", "listeners")?
-        .is_none_or(|(key, _)| key == "listen");
-    let mut secured = Vec::new();
-    for (name, _) in bound {
-        let implied = || (name == controller_name || ours).then(|| "PLAINTEXT".to_owned());
-        let itself = || PROTOCOLS.contains(&name.as_str()).then(|| name.clone());
-        let protocol = match &map {
-            Some(map) => map.get(name).cloned().or_else(implied),
-            None => itself().or_else(implied),
-        };
-        let Some(protocol) = protocol else {
+) -> Result<(BTreeMap<String, SecurityProtocol>, Vec<String>), Misuse> {
+    let map = protocol_map(settings)?.unwrap_or_default();
+    let listen = settings.stronger("listen", "listeners")?;
+    let ours = listen.is_none_or(|(key, _)| key == "listen");
+    let written = listen.and_then(|(_, setting)| Named::parse_list(&setting.value).ok());
+    let written = written.unwrap_or_default();
+    let (mut protocols, mut assumed) = (BTreeMap::new(), Vec::new());
+    for name in bound.iter().map(|it| &*it.0).chain([controller_name]) {
+        let protocol = map.get(name).copied();
+        let protocol = protocol.or_else(|| SecurityProtocol::from_name(name));
+        if protocol.is_none() && name != controller_name && !ours {
             return Err(Misuse(format!(
-                "{}: the listener {name} has no security protocol: add {name}:PLAINTEXT to {MAP}",
+                "{}: the listener {name} has no security protocol: add {name}:PLAINTEXT or another protocol to {MAP}",
                 describe(settings, "listeners")
             )));
-        };
-        if protocol != "PLAINTEXT" {
-            let by = if map.is_some() {
-                describe(settings, MAP)
-            } else {
-                describe_either(settings, "listen", "listeners")
-            };
-            secured.push((format!("for the listener {name}"), protocol, by));
         }
+        // An address without a name is called PLAINTEXT, which is not the operator's choice.
+        let is_named = written.iter().any(|it| it.name.as_deref() == Some(name));
+        let is_chosen = is_named || name == controller_name;
+        if protocol.is_none_or(|it| !it.is_secured() && !is_chosen) {
+            assumed.push(name.to_owned());
+        }
+        protocols.insert(name.to_owned(), protocol.unwrap_or_default());
     }
-    if let Some(setting) = settings.find("security.inter.broker.protocol")
-        && setting.value != "PLAINTEXT"
-    {
-        let by = describe(settings, "security.inter.broker.protocol");
-        secured.push(("between brokers".to_owned(), setting.value.clone(), by));
-    }
-    Ok(secured)
+    Ok((protocols, assumed))
 }
 
-fn protocol_map(settings: &Settings) -> Result<Option<BTreeMap<String, String>>, Misuse> {
+/// Parses [`MAP`], if it is set. The names are in upper case.
+pub fn protocol_map(
+    settings: &Settings,
+) -> Result<Option<BTreeMap<String, SecurityProtocol>>, Misuse> {
     let Some(setting) = settings.find(MAP) else {
         return Ok(None);
     };
@@ -347,24 +359,13 @@ fn protocol_map(settings: &Settings) -> Result<Option<BTreeMap<String, String>>,
         .map(str::trim)
         .filter(|pair| !pair.is_empty())
     {
-        let parts = pair.split_once(':').map(|(name, p)| {
-            (
-                name.trim().to_ascii_uppercase(),
-                p.trim().to_ascii_uppercase(),
-            )
-        });
-        match parts {
-            Some((name, protocol)) if PROTOCOLS.contains(&protocol.as_str()) => {
-                map.insert(name, protocol)
-            }
-            _ => {
-                let allowed = format!(
-                    "{pair:?} is not NAME:PROTOCOL with one of {}",
-                    PROTOCOLS.join(", ")
-                );
-                return Err(setting.wrong(MAP, &allowed));
-            }
+        let (name, protocol) = pair.split_once(':').unwrap_or_default();
+        let Some(protocol) = SecurityProtocol::from_name(protocol.trim()) else {
+            let known = "PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL";
+            let allowed = format!("{pair:?} is not NAME:PROTOCOL with one of {known}");
+            return Err(setting.wrong(MAP, &allowed));
         };
+        map.insert(name.trim().to_ascii_uppercase(), protocol);
     }
     Ok(Some(map))
 }

@@ -19,15 +19,16 @@ use ottla_broker::limits::END_OFFSETS_WAIT_MS;
 use ottla_broker::{Broker, BrokerCommand, BrokerReply, StartBroker, StopReason};
 use ottla_io::{
     CommandSender, DiskFaults, Files, FromMachine, Gone, Handle, Host, Memory, MemoryFiles,
-    NetworkFaults, Offload, RealFiles, Setup, threaded_tcp,
+    NetworkFaults, Offload, OpenSockets, RealFiles, Setup, tcp_with_tls, threaded_tcp,
 };
-use ottla_machine::{Dir, Level, Note, Time};
+use ottla_machine::{Dir, Inspect, Level, Note, Time};
 use ottla_media::Media;
 
 use crate::address::Address;
 use crate::binding::{self, Told};
 use crate::configuration::{Configuration, Data, directory_name};
 use crate::directory::{Claim, Untaken};
+use crate::security::{RefresherThread, TlsListeners};
 use crate::settings::Misuse;
 
 const JOURNAL_BYTES: &str = "log.flush.journal.max.bytes";
@@ -82,6 +83,23 @@ pub struct Faults {
     pub disk: DiskFaults,
     /// Network faults, if the node is part of an embedded cluster.
     pub network: Option<NetworkFaults>,
+}
+
+impl Faults {
+    /// Wraps a node's sockets and files. Its first listener is for the other nodes.
+    fn on(
+        self,
+        node: i32,
+        listeners: usize,
+        sockets: OpenSockets,
+        files: Box<dyn Files + Send>,
+    ) -> (OpenSockets, Box<dyn Files + Send>) {
+        let sockets = match self.network {
+            Some(network) => network.on(node, 1..listeners as u16, sockets),
+            None => sockets,
+        };
+        (sockets, self.disk.on(files))
+    }
 }
 
 impl Storage {
@@ -157,9 +175,10 @@ impl Storage {
 
 /// A started node. Dropping it stops the broker abruptly, like `kill -9`.
 pub struct Node {
-    // The field order is the drop order: the broker, its thread, then the directory locks.
+    // The field order is the drop order: the broker, its threads, then the directory locks.
     handle: Handle<Broker>,
     _host: Host,
+    _refresher: Option<RefresherThread>,
     /// The locked data directories; empty for an in-memory node.
     pub data: Vec<Claim>,
     running: NodeHandle,
@@ -174,6 +193,7 @@ pub struct NodeHandle {
     started: Instant,
     commands: CommandSender<Broker>,
     ready: Arc<AtomicBool>,
+    tls: Option<Arc<TlsListeners>>,
 }
 
 impl NodeHandle {
@@ -248,6 +268,13 @@ impl NodeHandle {
         }
     }
 
+    /// Reports the metrics that the broker does not know: when the certificates expire.
+    pub fn inspect_certificates(&self, metrics: &mut dyn Inspect) {
+        if let Some(tls) = &self.tls {
+            tls.inspect(metrics);
+        }
+    }
+
     /// Whether the node serves clients.
     pub fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Acquire)
@@ -283,6 +310,10 @@ impl Node {
         seed: [u8; 32],
         mut notes: Box<dyn FnMut(Note) + Send>,
     ) -> Result<Node, Failure> {
+        let security = &configuration.security;
+        let tls = security.tls_listeners(configuration.listeners.client.len());
+        let refresher = security.refresher(tls.clone(), &configuration.statics, &mut notes);
+        let refresher = refresher.map_err(Failure::Misuse)?;
         let (mut listeners, mut told) =
             binding::bind(&configuration.listeners).map_err(Failure::Misuse)?;
         let controller = bind_controller(&mut configuration, &mut notes)?;
@@ -295,23 +326,13 @@ impl Node {
             }
         }
         storage.log_unusable(&mut notes);
-        let broken = |what: &str, error: &dyn std::fmt::Display| {
-            Failure::Broken(format!("cannot {what}: {error}"))
-        };
         let threads = configuration.threads;
-        let sockets = threaded_tcp(listeners, "ottla", Offload::to(threads.network));
+        let sockets = sockets(listeners, threads.network, tls.clone());
         let files = files(&storage, threads.io)
             .map_err(|error| broken("open the data directory", &error))?;
         let (sockets, files) = match faults {
             None => (sockets, files),
-            Some(faults) => {
-                let (node, clients) = (configuration.node, 1..told.len() as u16);
-                let sockets = match faults.network {
-                    Some(network) => network.on(node, clients, sockets),
-                    None => sockets,
-                };
-                (sockets, faults.disk.on(files))
-            }
+            Some(faults) => faults.on(configuration.node, told.len(), sockets, files),
         };
         let started = Instant::now();
         let host = Host::with_job_threads("ottla", threads.io.max(1))
@@ -325,14 +346,17 @@ impl Node {
             },
         );
         handle.send(BrokerCommand::Start(Box::new(start)));
+        let refresher = refresher.map(|it| it.start(handle.commands())).transpose();
         let running = NodeHandle {
             started,
             commands: handle.commands(),
             ready: Arc::new(AtomicBool::new(false)),
+            tls,
         };
         Ok(Node {
             handle,
             _host: host,
+            _refresher: refresher.map_err(|error| broken("start the thread for keys", &error))?,
             data: match storage {
                 Storage::Directories(claims, _) => claims,
                 Storage::Memory(_) => Vec::new(),
@@ -499,11 +523,26 @@ fn start_command(
             &configuration.listeners.controller_name,
             &configuration.listeners.controller,
         ),
-        security: Arc::default(),
+        security: configuration.security.config.clone(),
         dirs: storage.dirs(),
         dir_names: storage.names(),
         quorum: configuration.quorum.settings.clone(),
         seed,
+    }
+}
+
+fn broken(what: &str, error: &dyn std::fmt::Display) -> Failure {
+    Failure::Broken(format!("cannot {what}: {error}"))
+}
+
+fn sockets(
+    listeners: Vec<ottla_io::Listener>,
+    threads: usize,
+    tls: Option<Arc<TlsListeners>>,
+) -> OpenSockets {
+    match tls {
+        None => threaded_tcp(listeners, "ottla", Offload::to(threads)),
+        Some(tls) => tcp_with_tls(listeners, "ottla", Offload::to(threads), tls),
     }
 }
 

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use ottla_metadata::config::SHIPPED;
+use ottla_metadata::config::{SHIPPED, Scope, displayed};
 
 /// The keys of Ottla's own flags, as written in a file.
 pub const OWN: [&str; 6] = [
@@ -118,9 +119,13 @@ impl Setting {
         self.source.rank() > other.source.rank()
     }
 
-    /// `key=value (source)`, for messages.
+    /// `key=value (source)`, for messages. A secret value is hidden.
     pub fn said(&self, key: &str) -> String {
-        format!("{key}={} ({})", self.value, self.source)
+        let value = match OWN.contains(&key) {
+            true => &self.value,
+            false => displayed(Scope::Broker, key, &self.value),
+        };
+        format!("{key}={value} ({})", self.source)
     }
 
     /// An error about this setting.
@@ -150,11 +155,20 @@ const NODE: &[&str] = &["node.id", "broker.id"];
 const DIRECTORY: &[&str] = &["data-dir", "log.dirs", "log.dir"];
 
 /// One value per key.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Settings {
     by_key: BTreeMap<String, Setting>,
     /// How the node is started.
     pub asker: Asker,
+    /// The JAAS file, which Kafka takes from the system property `java.security.auth.login.config`.
+    pub jaas_file: Option<PathBuf>,
+}
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shown = self.iter().map(|(key, setting)| setting.said(key));
+        f.debug_list().entries(shown).finish()
+    }
 }
 
 impl Settings {

@@ -9,9 +9,10 @@ use std::io::{self, Write};
 use clap::Parser;
 use ottla_runtime::node::Failure;
 
-use crate::arguments::{Arguments, Command, Log};
+use crate::arguments::{Arguments, Command, Log, Security};
 use crate::check::check;
 use crate::dump::dump;
+use crate::security_init::init;
 use crate::serve::serve;
 
 /// Runs the command and returns its exit code. The first argument is the program name. The command
@@ -35,6 +36,7 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
             let mut out = io::BufWriter::new(io::stdout().lock());
             dump(&flags.files, flags.json, &mut out)
         }
+        Command::Security(Security::Init(flags)) => init(&flags, &mut io::stdout()).map(|()| true),
     };
     let (message, code) = match result {
         Ok(is_intact) => return u8::from(!is_intact),

@@ -6,16 +6,49 @@
 //! | `OTTLA_NUM_PARTITIONS` | `num.partitions` |
 //! | `KAFKA_NUM_PARTITIONS`, `KAFKA_CFG_NUM_PARTITIONS` | the same, as in the images of Kafka and of Bitnami |
 //! | `CLUSTER_ID`, `KAFKA_KRAFT_CLUSTER_ID` | `cluster.id`, as in those images |
+//! | `KAFKA_SSL_KEYSTORE_FILENAME`, `KAFKA_SSL_KEY_CREDENTIALS` .. | a store or a password in `/etc/kafka/secrets` |
+//! | `KAFKA_OPTS` | the JAAS file, from `-Djava.security.auth.login.config=` |
 //!
 //! Other `KAFKA_*` variables are ignored. Images and applications define many of them, such as
 //! `KAFKA_HEAP_OPTS` and `KAFKA_BROKERS`.
 
-use ottla_metadata::config::{Scope, lookup, nearest, removed};
-use ottla_runtime::security;
+use ottla_metadata::config::{Scope, broker_key, nearest, removed};
 use ottla_runtime::settings::OWN;
+use ottla_runtime::{providers, security};
 
 /// The names under which the images of Kafka and of Bitnami take the cluster id.
 const CLUSTER_ID: [&str; 2] = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
+
+/// The directory in which Kafka's image expects stores and files of passwords.
+const SECRETS: &str = "/etc/kafka/secrets";
+
+/// The setting and its value for a variable that names a file in [`SECRETS`].
+pub fn secret_file(name: &str, file: &str) -> Option<(&'static str, String)> {
+    let (path, content) = (
+        format!("{SECRETS}/{file}"),
+        format!("${{directory:{SECRETS}:{file}}}"),
+    );
+    let setting = match name {
+        "KAFKA_SSL_KEYSTORE_FILENAME" => ("ssl.keystore.location", path),
+        "KAFKA_SSL_TRUSTSTORE_FILENAME" => ("ssl.truststore.location", path),
+        "KAFKA_SSL_KEY_CREDENTIALS" => ("ssl.key.password", content),
+        "KAFKA_SSL_KEYSTORE_CREDENTIALS" => ("ssl.keystore.password", content),
+        "KAFKA_SSL_TRUSTSTORE_CREDENTIALS" => ("ssl.truststore.password", content),
+        _ => return None,
+    };
+    (!file.is_empty()).then_some(setting)
+}
+
+/// The JAAS file that the JVM options in `KAFKA_OPTS` name. As in Java, the last one applies.
+pub fn jaas_file(options: &str) -> Option<&str> {
+    let quotes = ['"', '\''];
+    let options = options.split_whitespace().rev();
+    let mut options = options.map(|option| option.trim_matches(quotes));
+    let file = options.find_map(|it| it.strip_prefix("-Djava.security.auth.login.config="))?;
+    // Java accepts a second equals sign and a file URL.
+    let file = file.trim_start_matches('=').trim_matches(quotes);
+    Some(file.strip_prefix("file:").unwrap_or(file))
+}
 
 /// Whether a variable may hold a setting.
 pub fn is_ours(name: &str) -> bool {
@@ -26,6 +59,9 @@ pub fn is_ours(name: &str) -> bool {
 pub fn key(name: &str) -> Option<String> {
     if CLUSTER_ID.contains(&name) {
         return Some("cluster.id".to_owned());
+    }
+    if secret_file(name, "any").is_some() {
+        return None;
     }
     let ours = name.strip_prefix("OTTLA_");
     let rest = ours.or_else(|| name.strip_prefix("KAFKA_"))?;
@@ -59,8 +95,8 @@ fn dotted(name: &str) -> String {
 
 /// Whether this is a Kafka setting. A likely misspelling counts too, so that it causes a warning.
 fn is_kafkas(key: &str) -> bool {
-    let name = security::listener_key(key).unwrap_or(key);
-    lookup(Scope::Broker, name).is_some()
+    broker_key(key).is_some()
+        || key.starts_with(providers::PREFIX)
         || removed(key).is_some()
         || security::asks(key, "")
         || (key.len() > SHORT && nearest(Scope::Broker, key).is_some())
@@ -71,7 +107,20 @@ const SHORT: usize = 10;
 
 #[cfg(test)]
 mod tests {
-    use super::key;
+    use super::{jaas_file, key};
+
+    #[test]
+    fn jaas_file_is_found_among_jvm_options() {
+        let option = "-Djava.security.auth.login.config";
+        assert_eq!(jaas_file("-Xmx1g -Dother=/a"), None);
+        for options in [
+            format!("-Xmx1g {option}=/etc/jaas.conf -Dother=/a"),
+            format!("{option}=/first\n\"{option}=/etc/jaas.conf\""),
+            format!("{option}==file:/etc/jaas.conf"),
+        ] {
+            assert_eq!(jaas_file(&options), Some("/etc/jaas.conf"), "{options}");
+        }
+    }
 
     #[test]
     fn underscores_are_dots_as_in_kafkas_images() {
@@ -85,6 +134,11 @@ mod tests {
             ("KAFKA_NUM_PARTITION", "num.partition"),
             ("KAFKA_ZOOKEEPER_CONNECT", "zookeeper.connect"),
             ("KAFKA_SUPER_USERS", "super.users"),
+            (
+                "KAFKA_LISTENER_NAME_SASL__SSL_SCRAM___SHA___256_SASL_JAAS_CONFIG",
+                "listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config",
+            ),
+            ("KAFKA_CONFIG_PROVIDERS_A_CLASS", "config.providers.a.class"),
             ("CLUSTER_ID", "cluster.id"),
             ("KAFKA_CLUSTER_ID", "cluster.id"),
             ("KAFKA_KRAFT_CLUSTER_ID", "cluster.id"),

@@ -7,7 +7,7 @@
 //! | Validate them and start a node | the crate [`ottla_runtime`] |
 //! | Run the node as a process | [`serve`], [`supervisor`], [`node_control`] |
 //! | Logs and metrics | [`logging`], [`metrics`], [`metrics_help`], [`metrics_endpoint`] |
-//! | Offline tools | [`check`], [`dump`], [`segment`] |
+//! | Offline tools | [`check`], [`dump`], [`segment`], [`security_init`] |
 //!
 //! Only this crate uses process-wide state: signals, the logger and the environment.
 #![forbid(unsafe_code)]
@@ -23,6 +23,7 @@ pub mod metrics;
 pub mod metrics_endpoint;
 pub mod metrics_help;
 pub mod node_control;
+pub mod security_init;
 pub mod segment;
 pub mod serve;
 pub mod settings;

@@ -160,6 +160,8 @@ pub const HELP: &[(&str, &str)] = &[
         "Open connections that have not authenticated yet"),
     ("ottla_unauthenticated_bytes_held",
         "Request memory charged to connections that have not authenticated yet"),
+    ("ottla_certificate_expiry_timestamp_seconds",
+        "Unix time at which the first certificate in a listener's keystore or truststore expires"),
     // Memory and process
     ("ottla_request_bytes_held",
         "Memory held by requests in progress"),

@@ -31,8 +31,9 @@ impl NodeControl for NodeHandle {
 
     fn snapshot(&self) -> Option<Snapshot> {
         self.refresh_end_offsets();
-        self.inspect(|broker| {
-            let mut snapshot = Snapshot::default();
+        let mut snapshot = Snapshot::default();
+        self.inspect_certificates(&mut snapshot);
+        self.inspect(move |broker| {
             broker.inspect(&mut snapshot);
             snapshot
         })

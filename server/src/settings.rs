@@ -1,11 +1,11 @@
 //! Collects [`Settings`] from the defaults, a file, the environment and flags, in ascending order
 //! of precedence.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_metadata::config::{REBALANCE_DELAY, properties};
-use ottla_runtime::settings::{Misuse, Settings, Source};
+use ottla_runtime::settings::{Misuse, Setting, Settings, Source};
 
 use crate::arguments::Serve;
 use crate::{encoding, environment, toml_file};
@@ -31,6 +31,7 @@ pub fn gather(
     }
     add_environment(&mut settings, variables);
     add_flags(&mut settings, flags)?;
+    add_secret_files(&mut settings, variables);
     Ok(settings)
 }
 
@@ -65,12 +66,32 @@ fn add_environment(settings: &mut Settings, variables: &[(String, String)]) {
     let mut variables: Vec<&(String, String)> = variables.iter().collect();
     variables.sort();
     for (name, value) in variables {
-        if let Some(key) = environment::key(name) {
+        if name == "KAFKA_OPTS" {
+            settings.jaas_file = environment::jaas_file(value).map(PathBuf::from);
+        } else if let Some(key) = environment::key(name) {
             settings.set(
                 canonical(&key),
                 value.trim().to_owned(),
                 Source::Environment(name.clone()),
             );
+        }
+    }
+}
+
+/// As in Kafka's image, these variables apply only if a listener uses TLS.
+fn add_secret_files(settings: &mut Settings, variables: &[(String, String)]) {
+    let listeners = ottla_runtime::listeners::read(&settings.without_overruled());
+    if listeners.is_ok_and(|it| !it.protocols.values().any(|it| it.uses_tls())) {
+        return;
+    }
+    for (name, file) in variables {
+        let Some((key, value)) = environment::secret_file(name, file.trim()) else {
+            continue;
+        };
+        let source = Source::Environment(name.clone());
+        let setting = Setting { value, source };
+        if settings.find(key).is_none_or(|it| setting.wins_over(it)) {
+            settings.set(key, setting.value, setting.source);
         }
     }
 }

@@ -51,7 +51,7 @@ fn invalid_usage_prints_a_message_and_exits_with_2() {
         ),
         (
             &["serve", "--override", "authorizer.class.name=x"],
-            "--override authorizer.class.name=",
+            "StandardAuthorizer",
         ),
         (
             &["serve", "--in-memory", "--data-dir", "x"],

@@ -29,7 +29,7 @@ log.segment.bytes=1073741824
 log.retention.check.interval.ms=300000
 ";
 
-fn gather(
+pub fn gather(
     name: &str,
     text: &str,
     environment: &[(&str, &str)],
@@ -49,7 +49,7 @@ fn gather(
     Ok(configuration)
 }
 
-fn properties(text: &str, overrides: &[&str]) -> Result<Configuration, String> {
+pub fn properties(text: &str, overrides: &[&str]) -> Result<Configuration, String> {
     let overrides = overrides.iter().map(|pair| (*pair).to_owned()).collect();
     gather(
         "server.properties",
@@ -304,59 +304,18 @@ fn thread_counts_are_honored_reported_and_limited() {
 #[test]
 fn settings_without_effect_share_one_warning() {
     let found = properties(
-        "metric.reporters=x\nlistener.name.plaintext.max.connections=5\nbackground.threads=2",
+        "metric.reporters=x\nlistener.name.plaintext.num.network.threads=5\nbackground.threads=2",
         &[],
     )
     .unwrap();
     assert_eq!(found.warnings.len(), 1);
     for key in [
         "metric.reporters",
-        "listener.name.plaintext.max.connections",
+        "listener.name.plaintext.num.network.threads",
         "background.threads",
     ] {
         assert!(found.warnings[0].contains(key), "{:?}", found.warnings);
     }
-}
-
-#[test]
-fn security_settings_are_never_ignored_silently() {
-    let asking = [
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "super.users=User:admin",
-        "ssl.keystore.password=hunter2",
-        "listeners=SASL_SSL://127.0.0.1:9092",
-        "listeners=PLAINTEXT://127.0.0.1:9092\nlistener.security.protocol.map=PLAINTEXT:SSL",
-        "listener.name.x.ssl.keystore.location=/k",
-    ];
-    for text in asking {
-        let key = text.lines().last().unwrap().split('=').next().unwrap();
-        refusal(
-            text,
-            &[],
-            &[
-                "does not support TLS",
-                key,
-                "server.properties line",
-                "--override authorizer.class.name=",
-            ],
-        );
-        assert!(!properties(text, &[]).unwrap_err().contains("hunter2"));
-        let found = properties(text, &["authorizer.class.name="]).unwrap();
-        assert!(found.unprotected);
-        // The override replaces the only security setting, so nothing is left to warn about.
-        assert_eq!(
-            found.warnings.len(),
-            usize::from(!text.starts_with("authorizer")),
-            "{:?}",
-            found.warnings
-        );
-    }
-    // Only the command line can disable security: an empty value in a file is Kafka's default.
-    refusal(
-        "authorizer.class.name=\nsuper.users=User:admin",
-        &[],
-        &["does not support TLS"],
-    );
 }
 
 #[test]

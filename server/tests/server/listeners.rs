@@ -57,7 +57,7 @@ fn kafkas_single_node_file_serves_one_listener_and_records_the_other() {
     let listeners = of(file, &[]).unwrap();
     assert_eq!(told(&listeners), ["PLAINTEXT://:9092>localhost:9092"]);
     assert_eq!(listeners.controller.to_string(), "ctl:9193");
-    assert_eq!(listeners.secured, []);
+    assert!(!listeners.is_secured());
     // A flag replaces the listeners, the rest of the file stays.
     let listeners = of(file, &["listen 127.0.0.1:0", "advertise here:1"]).unwrap();
     assert_eq!(told(&listeners), ["PLAINTEXT://127.0.0.1:0>here:1"]);
@@ -105,21 +105,21 @@ fn each_listener_gets_its_advertised_address() {
 }
 
 #[test]
-fn unused_security_protocols_are_ignored() {
+fn protocol_comes_from_the_map_or_from_the_name() {
+    let protocols = |file, flags| {
+        let all = of(file, flags).unwrap().protocols.into_iter();
+        all.map(|(name, it)| format!("{name}:{it}"))
+            .collect::<Vec<_>>()
+            .join(",")
+    };
     let file = "listeners=IN://a:1,OUT://b:2\nlistener.security.protocol.map=IN:PLAINTEXT,OUT:SASL_SSL,X:SSL\n";
-    let secured = of(file, &[]).unwrap().secured;
-    assert_eq!(secured.len(), 1);
     assert_eq!(
-        (secured[0].0.as_str(), secured[0].1.as_str()),
-        ("for the listener OUT", "SASL_SSL")
+        protocols(file, &[]),
+        "CONTROLLER:PLAINTEXT,IN:PLAINTEXT,OUT:SASL_SSL"
     );
-    assert_eq!(of("listeners=SSL://a:1", &[]).unwrap().secured[0].1, "SSL");
     assert_eq!(
-        of("security.inter.broker.protocol=SSL", &[])
-            .unwrap()
-            .secured
-            .len(),
-        1
+        protocols(file, &["listen SSL://a:1"]),
+        "CONTROLLER:PLAINTEXT,SSL:SSL"
     );
 }
 

@@ -18,4 +18,6 @@ mod many_brokers;
 mod node;
 mod process;
 mod resource_limits;
+mod secured_node;
+mod security_settings;
 mod supervisor;

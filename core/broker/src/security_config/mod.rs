@@ -60,6 +60,7 @@ impl SecurityConfig {
             settings, quorum, ..
         } = sources;
         classes::check(settings)?;
+        crate::auth::Authorizer::validate(settings)?;
         let jaas = JaasSources {
             settings,
             file: sources.jaas_file,

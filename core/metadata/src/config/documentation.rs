@@ -28,7 +28,10 @@ impl Definition {
     pub fn is_dynamic(&self) -> bool {
         self.mode != UpdateMode::ReadOnly
             && !self.name.starts_with("listener")
-            && !matches!(self.name, "num.io.threads" | "num.network.threads")
+            && !matches!(
+                self.name,
+                "config.providers" | "num.io.threads" | "num.network.threads"
+            )
             && (!self.security || self.is_key_material())
     }
 

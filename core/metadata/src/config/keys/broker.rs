@@ -42,7 +42,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "compression.lz4.level" Int "9" [1..17] Medium cluster;
     "compression.type" String "producer" [of "uncompressed" "zstd" "lz4" "snappy" "gzip" "producer"] High cluster;
     "compression.zstd.level" Int "3" [-131072..22] Medium cluster;
-    "config.providers" List "" any Low cluster;
+    "config.providers" List "" any Low cluster
+        => "Further names for configuration providers, each with a \
+            `config.providers.NAME.class`.";
     "connection.failed.authentication.delay.ms" Int "100" [0..] Low readonly
         => "Delays the response to a failed login, which slows down password guessing.";
     "connections.max.idle.ms" Long "600000" any Medium readonly
@@ -316,7 +318,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
             gets one replica per broker, up to three.";
     "offsets.topic.segment.bytes" Int "104857600" [1..] High readonly
         => "The segment size that `__consumer_offsets` is created with.";
-    "principal.builder.class" Class "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder" any Medium broker security;
+    "principal.builder.class" Class "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder" any Medium broker security
+        => "Only Kafka's default class is supported.";
     "process.roles" List required [of "broker" "controller"] High readonly
         => "Whether this node serves clients (`broker`), manages the cluster metadata \
             (`controller`), or does both.";
@@ -385,7 +388,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "replication.quota.window.num" Int "11" [1..] Low readonly;
     "replication.quota.window.size.seconds" Int "1" [1..] Low readonly;
     "request.timeout.ms" Int "30000" any High readonly;
-    "sasl.client.callback.handler.class" Class null any Medium readonly security;
+    "sasl.client.callback.handler.class" Class null any Medium readonly security
+        => "Only Kafka's built-in classes are supported.";
     "sasl.enabled.mechanisms" List "GSSAPI" any Medium broker security
         => "The SASL mechanisms that a listener accepts: `PLAIN`, `SCRAM-SHA-256`, \
             `SCRAM-SHA-512` or `OAUTHBEARER`. Ottla does not support `GSSAPI`.";
@@ -398,16 +402,28 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "sasl.kerberos.service.name" String null any Medium broker security;
     "sasl.kerberos.ticket.renew.jitter" Double "0.05" any Medium broker security;
     "sasl.kerberos.ticket.renew.window.factor" Double "0.8" any Medium broker security;
-    "sasl.login.callback.handler.class" Class null any Medium readonly security;
-    "sasl.login.class" Class null any Medium readonly security;
-    "sasl.login.connect.timeout.ms" Int null any Low readonly security;
-    "sasl.login.read.timeout.ms" Int null any Low readonly security;
-    "sasl.login.refresh.buffer.seconds" Short "300" any Medium broker security;
-    "sasl.login.refresh.min.period.seconds" Short "60" any Medium broker security;
-    "sasl.login.refresh.window.factor" Double "0.8" any Medium broker security;
-    "sasl.login.refresh.window.jitter" Double "0.05" any Medium broker security;
-    "sasl.login.retry.backoff.max.ms" Long "10000" any Low readonly security;
-    "sasl.login.retry.backoff.ms" Long "100" any Low readonly security;
+    "sasl.login.callback.handler.class" Class null any Medium readonly security
+        => "Only Kafka's built-in classes are supported.";
+    "sasl.login.class" Class null any Medium readonly security
+        => "Only Kafka's built-in classes are supported.";
+    "sasl.login.connect.timeout.ms" Int null any Low readonly security
+        => "How long a connection to the OAuth provider may take. If unset, 10 seconds.";
+    "sasl.login.read.timeout.ms" Int null any Low readonly security
+        => "How long a response of the OAuth provider may take. If unset, 10 seconds.";
+    "sasl.login.refresh.buffer.seconds" Short "300" any Medium broker security
+        => "The node refreshes its OAuth token at least this long before it expires.";
+    "sasl.login.refresh.min.period.seconds" Short "60" any Medium broker security
+        => "The shortest time between two refreshes of the node's OAuth token, if its lifetime \
+            allows.";
+    "sasl.login.refresh.window.factor" Double "0.8" any Medium broker security
+        => "The fraction of its lifetime after which the node refreshes its OAuth token.";
+    "sasl.login.refresh.window.jitter" Double "0.05" any Medium broker security
+        => "The largest random addition to `sasl.login.refresh.window.factor`.";
+    "sasl.login.retry.backoff.max.ms" Long "10000" any Low readonly security
+        => "The longest delay between attempts to get the node's OAuth token.";
+    "sasl.login.retry.backoff.ms" Long "100" any Low readonly security
+        => "The first delay between attempts to get the node's OAuth token. It doubles after \
+            each failure.";
     "sasl.mechanism.controller.protocol" String "GSSAPI" any High readonly security
         => "The SASL mechanism that this node logs in to controllers with.";
     "sasl.mechanism.inter.broker.protocol" String "GSSAPI" any Medium broker security
@@ -430,34 +446,48 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "sasl.oauthbearer.assertion.private.key.file" String null any Medium readonly security;
     "sasl.oauthbearer.assertion.private.key.passphrase" Password null any Medium readonly security;
     "sasl.oauthbearer.assertion.template.file" String null any Medium readonly security;
-    "sasl.oauthbearer.client.credentials.client.id" String null any Medium readonly security;
-    "sasl.oauthbearer.client.credentials.client.secret" Password null any Medium readonly security;
+    "sasl.oauthbearer.client.credentials.client.id" String null any Medium readonly security
+        => "The node's OAuth client id. It overrides the JAAS option `clientId`.";
+    "sasl.oauthbearer.client.credentials.client.secret" Password null any Medium readonly security
+        => "The node's OAuth client secret. It overrides the JAAS option `clientSecret`.";
     "sasl.oauthbearer.clock.skew.seconds" Int "30" any Low readonly security
         => "The tolerance for the times in an OAUTHBEARER token.";
     "sasl.oauthbearer.expected.audience" List "" any High readonly security
         => "The `aud` claim of a token must contain one of these values.";
     "sasl.oauthbearer.expected.issuer" String null any High readonly security
         => "The `iss` claim of a token must have this value.";
-    "sasl.oauthbearer.jwks.endpoint.refresh.ms" Long "3600000" any Low readonly security;
-    "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" Long "10000" any Low readonly security;
-    "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" Long "100" any Low readonly security;
+    "sasl.oauthbearer.jwks.endpoint.refresh.ms" Long "3600000" any Low readonly security
+        => "The interval between fetches of the key set. A token with an unknown key id also \
+            causes one, at most every 10 seconds.";
+    "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" Long "10000" any Low readonly security
+        => "The longest delay between attempts to fetch the key set.";
+    "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" Long "100" any Low readonly security
+        => "The first delay between attempts to fetch the key set. It doubles after each \
+            failure.";
     "sasl.oauthbearer.jwks.endpoint.url" String null any Medium readonly security
         => "The URL of the public keys that verify OAUTHBEARER tokens.";
-    "sasl.oauthbearer.jwt.retriever.class" Class "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever" any Medium readonly security;
-    "sasl.oauthbearer.jwt.validator.class" Class "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator" any Medium readonly security;
-    "sasl.oauthbearer.scope" String null any Medium readonly security;
+    "sasl.oauthbearer.jwt.retriever.class" Class "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever" any Medium readonly security
+        => "Only Kafka's default class, `ClientCredentialsJwtRetriever` and `FileJwtRetriever` \
+            are supported. The URL selects the behavior.";
+    "sasl.oauthbearer.jwt.validator.class" Class "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator" any Medium readonly security
+        => "Only Kafka's built-in classes are supported.";
+    "sasl.oauthbearer.scope" String null any Medium readonly security
+        => "The scope that the node requests for its OAuth token.";
     "sasl.oauthbearer.scope.claim.name" String "scope" any Low readonly security
         => "The claim that holds the scopes of a token.";
     "sasl.oauthbearer.sub.claim.name" String "sub" any Low readonly security
         => "The claim that holds the user name of a token.";
-    "sasl.oauthbearer.token.endpoint.url" String null any Medium readonly security;
+    "sasl.oauthbearer.token.endpoint.url" String null any Medium readonly security
+        => "Where the node gets its OAuth token for other nodes: an `https:`, `http:` or `file:` \
+            URL.";
     "sasl.scram.initial.users" Password null any Medium readonly security
         => "The SCRAM users that a new cluster starts with, each in the syntax of \
             `kafka-storage.sh --add-scram`. Kafka does not have this setting.";
     "sasl.server.authentication.timeout.ms" Int "10000" [1..] Low readonly security
         => "Closes a connection that has not authenticated within this time. Kafka does not have \
             this setting.";
-    "sasl.server.callback.handler.class" Class null any Medium readonly security;
+    "sasl.server.callback.handler.class" Class null any Medium readonly security
+        => "Only Kafka's built-in classes are supported.";
     "sasl.server.max.receive.size" Int "524288" any Medium readonly security
         => "The largest request that a SASL listener accepts before authentication.";
     "security.inter.broker.protocol" String "PLAINTEXT" [of "PLAINTEXT" "SSL" "SASL_PLAINTEXT" "SASL_SSL"] Medium readonly security
@@ -512,10 +542,12 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The PEM, PKCS#12 or JKS file with the private key and its certificate chain.";
     "ssl.keystore.password" Password null any Medium broker security
         => "The password of the keystore file.";
-    "ssl.keystore.type" String "JKS" any Medium broker security;
+    "ssl.keystore.type" String "JKS" any Medium broker security
+        => "`JKS`, `PKCS12` or `PEM`. Ottla detects the format from the content.";
     "ssl.principal.mapping.rules" String "DEFAULT" any Low readonly security
         => "The rules that map the distinguished name of a client certificate to a user name.";
-    "ssl.protocol" String "TLSv1.3" any Medium broker security;
+    "ssl.protocol" String "TLSv1.3" any Medium broker security
+        => "The newest TLS version of connections to other nodes.";
     "ssl.provider" String null any Medium broker security;
     "ssl.secure.random.implementation" String null any Low broker security;
     "ssl.trustmanager.algorithm" String "PKIX" any Medium broker security;
@@ -525,7 +557,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The PEM, PKCS#12 or JKS file with the trusted certificates.";
     "ssl.truststore.password" Password null any Medium broker security
         => "The password of the truststore file.";
-    "ssl.truststore.type" String "JKS" any Medium broker security;
+    "ssl.truststore.type" String "JKS" any Medium broker security
+        => "`JKS`, `PKCS12` or `PEM`. Ottla detects the format from the content.";
     "super.users" String "" any Medium readonly security
         => "The principals that may do everything, separated by semicolons, such as \
             `User:admin;User:broker`.";

@@ -1,0 +1,236 @@
+//! Resolves Kafka's configuration providers (KIP-421), which keep secrets out of a node's file.
+//!
+//! | Placeholder | Value |
+//! |---|---|
+//! | `${env:NAME}` | An environment variable |
+//! | `${file:PATH:KEY}` | One key of a properties file |
+//! | `${directory:PATH:NAME}` | The content of one file in a directory |
+//!
+//! These three names need no declaration, and `config.providers` adds others for the same classes.
+//! Only static settings pass through here: a client must never make a node read a file. A resolved
+//! value is not scanned again.
+
+use std::fs;
+use std::io::{self, Read};
+use std::path::Path;
+
+use ottla_metadata::config::{entries, properties};
+
+use crate::settings::Settings;
+
+/// Starts the keys that configure a provider.
+pub const PREFIX: &str = "config.providers.";
+
+const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
+
+/// The largest file of secrets or of JAAS entries.
+const FILE_BYTES: u64 = 1 << 20;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Environment,
+    File,
+    Directory,
+}
+
+/// Each provider with its default name and its class in Kafka.
+const KINDS: [(Kind, &str, &str); 3] = [
+    (Kind::Environment, "env", "EnvVarConfigProvider"),
+    (Kind::File, "file", "FileConfigProvider"),
+    (Kind::Directory, "directory", "DirectoryConfigProvider"),
+];
+
+/// Replaces the placeholders in all values. Returns the key and the error message of each setting
+/// that could not be resolved, and leaves those settings unchanged.
+pub(crate) fn resolve(settings: &mut Settings) -> Vec<(String, String)> {
+    let written = settings.clone();
+    let mut unresolved = Vec::new();
+    for (key, setting) in written.iter().filter(|(_, it)| it.value.contains("${")) {
+        // Older releases stored data under such a name.
+        if entries(&setting.value).any(|it| it.contains("${") && Path::new(it).is_dir()) {
+            continue;
+        }
+        match substitute(&written, &setting.value) {
+            Ok(value) => settings.set(key, value.trim().to_owned(), setting.source.clone()),
+            Err(why) => {
+                let message = format!("{key} ({}): {why}", setting.source);
+                unresolved.push((key.to_owned(), message));
+            }
+        }
+    }
+    unresolved
+}
+
+fn substitute(settings: &Settings, mut rest: &str) -> Result<String, String> {
+    let is_name = |name: &str| {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        !name.is_empty() && name.chars().all(is_allowed)
+    };
+    let mut value = String::new();
+    while let Some((before, after)) = rest.split_once("${") {
+        value.push_str(before);
+        let placeholder = after.split_once('}').and_then(|(inner, tail)| {
+            let (name, argument) = inner.split_once(':')?;
+            is_name(name).then_some((name, argument, tail))
+        });
+        match placeholder {
+            Some((name, argument, tail)) => {
+                value.push_str(&provide(settings, name, argument)?);
+                rest = tail;
+            }
+            None => {
+                value.push_str("${");
+                rest = after;
+            }
+        }
+    }
+    Ok(value + rest)
+}
+
+fn provide(settings: &Settings, name: &str, argument: &str) -> Result<String, String> {
+    let kind = kind(settings, name)?;
+    let parameter = |key: &str| settings.value(&format!("{PREFIX}{name}.param.{key}"));
+    let value = match (kind, argument.split_once(':')) {
+        (Kind::Environment, _) => variable(
+            argument.trim_start_matches(':'),
+            parameter("allowlist.pattern"),
+        ),
+        (Kind::File, Some((path, key))) => {
+            read_allowed(Path::new(path), parameter("allowed.paths"))
+                .and_then(|text| property(&text, key))
+        }
+        (Kind::Directory, Some((path, file))) => {
+            read_allowed(&Path::new(path).join(file), parameter("allowed.paths"))
+        }
+        (_, None) => Err(format!("expected ${{{name}:PATH:KEY}}")),
+    };
+    value.map_err(|why| format!("cannot resolve ${{{name}:{argument}}}: {why}"))
+}
+
+fn kind(settings: &Settings, name: &str) -> Result<Kind, String> {
+    let key = format!("{PREFIX}{name}.class");
+    let mut declared = entries(settings.value("config.providers").unwrap_or_default());
+    let class = settings.value(&key);
+    let Some(class) = class.filter(|_| declared.any(|it| it == name)) else {
+        // The text may be part of a password, so the message does not repeat it.
+        let found = KINDS.iter().find(|it| it.1 == name);
+        return found.map(|it| it.0).ok_or_else(|| {
+            "a placeholder names an unknown provider: use ${env:NAME}, ${file:PATH:KEY} or \
+             ${directory:PATH:NAME}, or declare the name in config.providers"
+                .to_owned()
+        });
+    };
+    let found = (KINDS.iter()).find(|it| class.strip_prefix(PACKAGE) == Some(it.2));
+    found.map(|it| it.0).ok_or_else(|| {
+        let classes = KINDS.map(|it| it.2).join(", ");
+        format!("{key}={class}: Ottla cannot load Java classes: use one of Kafka's {classes}")
+    })
+}
+
+fn variable(name: &str, allowed: Option<&str>) -> Result<String, String> {
+    if let Some(pattern) = allowed {
+        let pattern = regex_lite::Regex::new(&format!("^(?:{pattern})$"));
+        let pattern = pattern.map_err(|error| format!("allowlist.pattern is invalid: {error}"))?;
+        if !pattern.is_match(name) {
+            return Err("the provider's allowlist.pattern does not match it".to_owned());
+        }
+    }
+    std::env::var(name).map_err(|_| "the variable is not set, or is not UTF-8".to_owned())
+}
+
+fn property(text: &str, key: &str) -> Result<String, String> {
+    let pairs = properties::parse(text).map_err(|(line, _)| format!("line {line} is malformed"))?;
+    let pair = pairs.into_iter().rfind(|pair| pair.key == key);
+    pair.map(|pair| pair.value)
+        .ok_or_else(|| "the file does not have this key".to_owned())
+}
+
+fn read_allowed(path: &Path, allowed: Option<&str>) -> Result<String, String> {
+    let path = fs::canonicalize(path).map_err(|error| error.to_string())?;
+    let contains = |dir: &str| fs::canonicalize(dir).is_ok_and(|dir| path.starts_with(dir));
+    if allowed.is_some_and(|list| !list.is_empty() && !entries(list).any(contains)) {
+        return Err("the file is outside the provider's allowed.paths".to_owned());
+    }
+    read_text(&path).map_err(|error| error.to_string())
+}
+
+/// Reads a small UTF-8 file.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    // Opening a FIFO could block forever.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut text = String::new();
+    let file = fs::File::open(path)?;
+    if file.take(FILE_BYTES + 1).read_to_string(&mut text)? as u64 > FILE_BYTES {
+        return Err(io::Error::other("it is larger than 1 MiB"));
+    }
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::Source;
+
+    fn resolved(value: &str, others: &[(&str, &str)]) -> Result<String, String> {
+        let mut settings = Settings::default();
+        for (key, value) in others.iter().chain(&[("ssl.key.password", value)]) {
+            settings.set(key, (*value).to_owned(), Source::Override);
+        }
+        match resolve(&mut settings).pop() {
+            Some((_, why)) => Err(why),
+            None => Ok(settings.value("ssl.key.password").unwrap().to_owned()),
+        }
+    }
+
+    #[test]
+    fn placeholders_are_replaced_once() {
+        let dir = tempfile::TempDir::new().unwrap();
+        fs::write(dir.path().join("all"), "a=1\nb=${env:HOME}\n").unwrap();
+        fs::write(dir.path().join("one"), "secret\n").unwrap();
+        let dir = dir.path().display();
+        for (value, expected) in [
+            (format!("x${{file:{dir}/all:a}}y"), "x1y"),
+            (format!("${{file:{dir}/all:b}}"), "${env:HOME}"),
+            (format!("${{directory:{dir}:one}}"), "secret"),
+            ("${env:CARGO_PKG_NAME}".to_owned(), "ottla-runtime"),
+            ("${${env:CARGO_PKG_NAME}".to_owned(), "${ottla-runtime"),
+            ("a${b}${:}${c:".to_owned(), "a${b}${:}${c:"),
+        ] {
+            assert_eq!(resolved(&value, &[]).as_deref(), Ok(expected), "{value}");
+        }
+    }
+
+    #[test]
+    fn declared_provider_enforces_its_restrictions() {
+        let dir = tempfile::TempDir::new().unwrap();
+        fs::create_dir(dir.path().join("open")).unwrap();
+        fs::write(dir.path().join("one"), "secret").unwrap();
+        let open = format!("{}/open", dir.path().display());
+        let (of_files, of_variables) = (
+            format!("{PACKAGE}DirectoryConfigProvider"),
+            format!("{PACKAGE}EnvVarConfigProvider"),
+        );
+        let declared = [
+            ("config.providers", "d, e, v"),
+            ("config.providers.d.class", &of_files),
+            ("config.providers.d.param.allowed.paths", &open),
+            ("config.providers.e.class", &of_variables),
+            ("config.providers.e.param.allowlist.pattern", "CARGO_.*"),
+            ("config.providers.v.class", "com.example.Vault"),
+        ];
+        assert!(resolved("${e:CARGO_PKG_NAME}", &declared).is_ok());
+        for (value, word) in [
+            (&*format!("${{d:{open}:../one}}"), "allowed.paths"),
+            ("${e:PATH}", "allowlist.pattern"),
+            ("${e:CARGO_IS_NOT_SET}", "not set"),
+            ("${v:a:b}", "cannot load Java classes"),
+            ("${file:a}", "expected ${file:PATH:KEY}"),
+            ("${hunter2:x}", "unknown provider"),
+        ] {
+            let why = resolved(value, &declared).unwrap_err();
+            assert!(why.contains(word) && !why.contains("hunter2"), "{why}");
+        }
+    }
+}

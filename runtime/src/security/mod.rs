@@ -1,0 +1,156 @@
+//! Validates the settings for TLS, SASL and ACLs, and keeps keys and tokens current while the node
+//! runs.
+//!
+//! - No ignored setting: one that Ottla cannot honor stops the start.
+//! - No downgrade: a listener that is configured for TLS or SASL never serves plaintext. Overriding
+//!   `authorizer.class.name` with an empty value disables ACLs and lets the node start despite
+//!   unusable security settings, but its secured listeners then reject every connection.
+//! - No secrets in errors or warnings.
+
+mod inputs;
+mod keys;
+mod oauth;
+mod refresher;
+mod tls;
+mod warnings;
+
+use std::sync::Arc;
+
+use ottla_broker::{SecurityConfig, SecuritySources};
+use ottla_machine::Note;
+use ottla_metadata::config::{StaticConfig, broker_key};
+
+use crate::listeners::MAP;
+use crate::providers::read_text;
+use crate::settings::Misuse;
+
+pub(crate) use inputs::Inputs;
+pub(crate) use keys::is_per_listener;
+pub use keys::{AUTHORIZER, asked, asks, is_given_up, listener_key};
+use oauth::OAuthSource;
+pub(crate) use refresher::{Refresher, RefresherThread};
+use tls::TlsEntry;
+pub(crate) use tls::TlsListeners;
+
+/// A node's validated security settings, with its keys. The default is PLAINTEXT everywhere.
+#[derive(Clone, Debug, Default)]
+pub struct Security {
+    /// The broker's part: the listeners' protocols and the SASL logins.
+    pub config: Arc<SecurityConfig>,
+    tls: Vec<TlsEntry>,
+    oauth: Vec<OAuthSource>,
+}
+
+impl Security {
+    /// Validates the settings and loads their files. `problems` are the errors in security settings
+    /// that the caller has found.
+    pub(crate) fn read(
+        inputs: Inputs<'_>,
+        statics: &mut StaticConfig,
+        mut problems: Vec<String>,
+        warnings: &mut Vec<String>,
+    ) -> Result<Security, Misuse> {
+        problems.extend(keys::problems(inputs));
+        let loaded = match problems.is_empty() {
+            true => Security::load(inputs, statics),
+            false => Err(problems.join("\n")),
+        };
+        match loaded {
+            Ok((security, found)) => {
+                warnings.extend(found);
+                Ok(security)
+            }
+            Err(why) if is_given_up(inputs.settings) => {
+                warnings.push(warnings::of_waiver(inputs, &why));
+                Security::closed(inputs, statics).map_err(Misuse)
+            }
+            Err(why) => Err(Misuse(why)),
+        }
+    }
+
+    /// The keys for the driver, if any connection uses TLS.
+    pub(crate) fn tls_listeners(&self, listeners: usize) -> Option<Arc<TlsListeners>> {
+        // The controller listener follows the client listeners.
+        let is_served = (0..=listeners as u16).any(|it| self.config.protocol(it).uses_tls());
+        (is_served || !self.tls.is_empty())
+            .then(|| Arc::new(TlsListeners::new(self.config.clone(), self.tls.clone())))
+    }
+
+    /// See [`Refresher::prepare`].
+    pub(crate) fn refresher(
+        &self,
+        tls: Option<Arc<TlsListeners>>,
+        statics: &StaticConfig,
+        notes: &mut Box<dyn FnMut(Note) + Send>,
+    ) -> Result<Option<Refresher>, String> {
+        Refresher::prepare((tls, &self.tls), &self.oauth, statics, notes)
+    }
+
+    fn load(inputs: Inputs<'_>, statics: &StaticConfig) -> Result<(Security, Vec<String>), String> {
+        let jaas_file = jaas_file(inputs)?;
+        let config = config(inputs, statics, jaas_file.as_deref())?;
+        let mut warnings = Vec::new();
+        let tls = tls::load(inputs, &config, statics, &mut warnings)?;
+        let oauth = oauth::sources(inputs, &config, statics, jaas_file.as_deref())?;
+        warnings.extend(oauth.iter().filter_map(OAuthSource::warning));
+        warnings.extend(warnings::find(inputs, &config, statics, &tls));
+        Ok((Security { config, tls, oauth }, warnings))
+    }
+
+    /// Drops the security settings, and turns each secured listener into a TLS listener without a
+    /// certificate, on which every handshake fails.
+    fn closed(inputs: Inputs<'_>, statics: &mut StaticConfig) -> Result<Security, String> {
+        for key in statics.all().clone().keys().filter(|it| *it != AUTHORIZER) {
+            if broker_key(key).is_some_and(|it| it.security) {
+                statics.unset(key);
+            }
+        }
+        let map = inputs.listeners.protocols.iter().map(|(name, protocol)| {
+            let protocol = if protocol.is_secured() {
+                "SSL"
+            } else {
+                "PLAINTEXT"
+            };
+            format!("{name}:{protocol}")
+        });
+        let map = map.collect::<Vec<_>>().join(",");
+        statics.set(MAP, &map).map_err(|bad| bad.to_string())?;
+        Ok(Security {
+            config: config(inputs, statics, None)?,
+            ..Security::default()
+        })
+    }
+}
+
+fn config(
+    inputs: Inputs<'_>,
+    statics: &StaticConfig,
+    jaas_file: Option<&str>,
+) -> Result<Arc<SecurityConfig>, String> {
+    let names: Vec<&str> = inputs.listeners.client.iter().map(|it| &*it.name).collect();
+    let config = SecurityConfig::new(SecuritySources {
+        settings: statics,
+        listeners: &names,
+        controller_listener: &inputs.listeners.controller_name,
+        quorum: &inputs.quorum.settings,
+        jaas_file,
+    });
+    config.map(Arc::new)
+}
+
+/// Reads the JAAS file if the node may need it. Kafka's tools share `KAFKA_OPTS`, so the variable
+/// alone does not request security.
+fn jaas_file(inputs: Inputs<'_>) -> Result<Option<String>, String> {
+    let Some(path) = &inputs.settings.jaas_file else {
+        return Ok(None);
+    };
+    let is_needed = (inputs.secured().iter()).any(|it| inputs.listeners.protocol(it).uses_sasl());
+    match read_text(path) {
+        Err(error) if is_needed => Err(format!(
+            "cannot read the JAAS file {} (java.security.auth.login.config in KAFKA_OPTS): {error}",
+            path.display()
+        )),
+        // A dedicated controller may use it to probe the brokers.
+        text => Ok(text.ok()),
+    }
+}

@@ -1,0 +1,211 @@
+//! Loads the keys of each TLS listener, and serves them to the driver.
+//!
+//! A listener that uses TLS always gets a TLS configuration: without keys, its handshakes fail.
+
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use ottla_broker::{Destination, SecurityConfig, SecurityProtocol};
+use ottla_machine::{Inspect, Transport};
+use ottla_metadata::config::{ListenerLevel, Scope, StaticConfig, lookup};
+use ottla_pki::rustls::pki_types::CertificateDer;
+use ottla_pki::rustls::server::ResolvesServerCertUsingSni;
+use ottla_pki::rustls::{ClientConfig, ServerConfig};
+use ottla_pki::{Certificate, Tls, Usage};
+
+use super::inputs::{Inputs, Served};
+
+pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
+
+/// The keys for one listener: the node's own, or one of other nodes that it connects to.
+#[derive(Clone, Debug)]
+pub(super) struct TlsEntry {
+    pub index: u16,
+    pub name: String,
+    protocol: SecurityProtocol,
+    pub tls: Tls,
+}
+
+impl TlsEntry {
+    fn load(
+        (index, name, protocol): (u16, &str, SecurityProtocol),
+        usage: Usage,
+        statics: &StaticConfig,
+    ) -> Result<TlsEntry, String> {
+        let lookup = |key: &str| setting(statics, name, protocol, key);
+        let tls = Tls::load(usage, &lookup, SystemTime::now());
+        Ok(TlsEntry {
+            index,
+            name: name.to_owned(),
+            protocol,
+            tls: tls.map_err(|error| format!("listener {name}: {error}"))?,
+        })
+    }
+
+    /// Reloads the keys if the settings or their files have changed, and returns whether it did.
+    pub fn reload(&mut self, statics: &StaticConfig) -> Result<bool, ottla_pki::Error> {
+        let lookup = |key: &str| setting(statics, &self.name, self.protocol, key);
+        self.tls.reload(&lookup, SystemTime::now())
+    }
+
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let warnings = self.tls.warnings().iter();
+        warnings.map(|warning| format!("listener {}: {warning}", self.name))
+    }
+}
+
+/// The value of a listener's `ssl.*` setting, unless it is Kafka's default.
+pub(super) fn setting(
+    statics: &StaticConfig,
+    listener: &str,
+    protocol: SecurityProtocol,
+    key: &str,
+) -> Option<String> {
+    lookup(Scope::Broker, key)?;
+    let found = statics.for_listener(listener, None, key)?;
+    // As in Kafka, a SASL listener requests client certificates only through its own setting.
+    let is_inherited = !(key == CLIENT_AUTH && protocol.uses_sasl());
+    let applies = found.is_prefixed() || (found.level == ListenerLevel::Broker && is_inherited);
+    applies.then(|| found.value.to_owned())
+}
+
+/// Loads the keys for the node's listeners and for its connections to other nodes.
+pub(super) fn load(
+    inputs: Inputs<'_>,
+    config: &SecurityConfig,
+    statics: &StaticConfig,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<TlsEntry>, String> {
+    let has_peers = inputs.quorum.names_others();
+    let mut routes = Vec::new();
+    for to in Destination::ALL {
+        if let Some(route) = config.route(to)
+            && let Transport::Tls(index) = route.transport
+            && inputs.quorum.settings.is_multi_node()
+        {
+            routes.push((to, (index, &*route.listener, route.protocol)));
+        }
+    }
+    let mut entries = Vec::new();
+    for Served {
+        index, name, host, ..
+    } in inputs.served()
+    {
+        let listener = (index, name, config.protocol(index));
+        if !listener.2.uses_tls() {
+            continue;
+        }
+        let is_dialed = routes.iter().any(|(_, route)| route.0 == index);
+        let usage = if is_dialed {
+            Usage::InterBroker
+        } else {
+            Usage::Listener
+        };
+        let entry = match TlsEntry::load(listener, usage, statics) {
+            Err(why) if is_dialed && !has_peers => {
+                warnings.push(format!(
+                    "{why}. Other nodes cannot join until this is fixed"
+                ));
+                TlsEntry::load(listener, Usage::Listener, statics)?
+            }
+            entry => entry?,
+        };
+        match entry
+            .tls
+            .check_host(&host)
+            .map_err(|it| format!("listener {name}: {it}"))
+        {
+            Err(why) if is_dialed && has_peers => return Err(why),
+            checked => warnings.extend(checked.err()),
+        }
+        entries.push(entry);
+    }
+    for (to, route) in routes {
+        if entries.iter().all(|entry| entry.index != route.0) {
+            match TlsEntry::load(route, Usage::Client, statics) {
+                Ok(entry) => entries.push(entry),
+                // A dedicated controller connects to brokers only to speed up a failover.
+                Err(_) if to == Destination::Broker && inputs.quorum.without_clients => {}
+                Err(why) => return Err(why),
+            }
+        }
+    }
+    warnings.extend(entries.iter().flat_map(TlsEntry::warnings));
+    Ok(entries)
+}
+
+/// The current keys of a running node.
+pub(crate) struct TlsListeners {
+    config: Arc<SecurityConfig>,
+    entries: RwLock<Vec<TlsEntry>>,
+    /// A configuration without a certificate.
+    closed: Arc<ServerConfig>,
+}
+
+impl TlsListeners {
+    pub(super) fn new(config: Arc<SecurityConfig>, entries: Vec<TlsEntry>) -> TlsListeners {
+        let closed = ServerConfig::builder_with_provider(Arc::new(ottla_pki::provider()))
+            .with_safe_default_protocol_versions()
+            .expect("the default provider supports the default versions")
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));
+        TlsListeners {
+            config,
+            entries: RwLock::new(entries),
+            closed: Arc::new(closed),
+        }
+    }
+
+    /// Makes new connections use these keys.
+    pub(super) fn replace(&self, entries: Vec<TlsEntry>) {
+        *self.entries.write().unwrap_or_else(PoisonError::into_inner) = entries;
+    }
+
+    /// Reports when the certificates expire.
+    pub fn inspect(&self, metrics: &mut dyn Inspect) {
+        for entry in &*self.entries.read().unwrap_or_else(PoisonError::into_inner) {
+            let trusted = entry.tls.trusted_certificates().iter();
+            let trusted = trusted.map(Certificate::expiry).min();
+            for (store, expiry) in [("keystore", entry.tls.expiry()), ("truststore", trusted)] {
+                let Some(expiry) = expiry else { continue };
+                let seconds = expiry
+                    .duration_since(UNIX_EPOCH)
+                    .unwrap_or_default()
+                    .as_secs();
+                let labels = [("listener", &*entry.name), ("store", store)];
+                let name = "ottla_certificate_expiry_timestamp_seconds";
+                metrics.gauge(name, &labels, i64::try_from(seconds).unwrap_or(i64::MAX));
+            }
+        }
+    }
+
+    fn with<T>(&self, index: u16, read: impl FnOnce(&Tls) -> Option<T>) -> Option<T> {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        read(&entries.iter().find(|entry| entry.index == index)?.tls)
+    }
+}
+
+impl ottla_io::Tls for TlsListeners {
+    fn server(&self, listener: u16) -> Option<Arc<ServerConfig>> {
+        let current = || self.with(listener, Tls::server_config);
+        let uses_tls = self.config.protocol(listener).uses_tls();
+        uses_tls.then(|| current().unwrap_or_else(|| self.closed.clone()))
+    }
+
+    fn client(&self, index: u16) -> Option<Arc<ClientConfig>> {
+        self.with(index, Tls::client_config)
+    }
+
+    fn user(
+        &self,
+        listener: u16,
+        chain: &[CertificateDer<'_>],
+    ) -> Result<Option<Box<str>>, String> {
+        if self.config.protocol(listener).uses_sasl() {
+            return Ok(None);
+        }
+        let name = self.with(listener, |tls| Some(tls.principal(chain.first()?)));
+        let name = name.ok_or("the listener has no keys")?;
+        Ok(Some(name.map_err(|error| error.to_string())?.into()))
+    }
+}

@@ -1,0 +1,372 @@
+//! `ottla security init`: generates the certificates, passwords and settings of a secured cluster.
+//!
+//! Clients log in with SCRAM over TLS. Nodes authenticate each other with their certificates, which
+//! works before the cluster has any metadata. Everything is generated before the first file is
+//! written, and an existing file is never changed.
+
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use ottla_pki::Authority;
+use ottla_runtime::address::Address;
+use ottla_runtime::node::Failure;
+
+use crate::arguments::SecurityInit;
+
+const ADMIN: &str = "admin";
+const MECHANISM: &str = "SCRAM-SHA-512";
+/// The distance between the ports of nodes that share a host.
+const PORT_STEP: usize = 10;
+const PRIVATE: u32 = 0o600;
+const PUBLIC: u32 = 0o644;
+
+/// A file to write.
+struct File {
+    /// Its path within the output directory.
+    name: String,
+    text: String,
+    mode: u32,
+}
+
+/// One node. It listens for clients on `port`, and for controllers and brokers on the next two.
+struct Node<'a> {
+    id: usize,
+    host: &'a str,
+    port: u16,
+}
+
+/// Everything that the files are derived from.
+struct Cluster<'a> {
+    /// The absolute path of the output directory.
+    dir: String,
+    nodes: Vec<Node<'a>>,
+    /// The users and their passwords, starting with the admin.
+    users: Vec<(&'a str, String)>,
+}
+
+/// Writes the files, and prints the next steps to `out`.
+pub fn init(flags: &SecurityInit, out: &mut impl Write) -> Result<(), Failure> {
+    let cluster = Cluster {
+        dir: directory(&flags.out).map_err(Failure::Misuse)?,
+        nodes: nodes(flags).map_err(Failure::Misuse)?,
+        users: users(&flags.users)?,
+    };
+    let lifetime = Duration::from_secs(u64::from(flags.days) * 86_400);
+    let files = cluster.files(lifetime);
+    let files = files.map_err(|error| Failure::Misuse(format!("--hosts: {error}")))?;
+    for file in files {
+        let path = Path::new(&cluster.dir).join(&file.name);
+        write(&path, &file).map_err(|error| {
+            let (path, dir) = (path.display(), &cluster.dir);
+            Failure::Broken(format!(
+                "cannot write {path}: {error}: fix the cause, remove {dir} and try again"
+            ))
+        })?;
+    }
+    // The files are complete even if nobody reads the output.
+    let _ = out.write_all(cluster.next_steps().as_bytes());
+    Ok(())
+}
+
+/// The absolute path of the output directory, which must be missing or empty.
+fn directory(out: &Path) -> Result<String, String> {
+    let wrong = |why: &str| format!("--out {}: {why}", out.display());
+    let path = ottla_runtime::paths::expand(out).map_err(|why| wrong(&why))?;
+    let path = std::path::absolute(path).map_err(|error| wrong(&error.to_string()))?;
+    match fs::read_dir(&path).map(|mut entries| entries.next().is_none()) {
+        Ok(true) => {}
+        Ok(false) => return Err(wrong("the directory is not empty: specify a new one")),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(wrong(&format!("{error}: specify a new directory"))),
+    }
+    // These characters have a meaning in a setting or in the printed commands.
+    let is_special = |c: char| c.is_control() || ",$'".contains(c);
+    let name = path.to_str().filter(|name| !name.contains(is_special));
+    name.map(|name| name.trim_end_matches('/').to_owned())
+        .ok_or_else(|| wrong("use a UTF-8 path without commas, dollar signs or quotes"))
+}
+
+fn nodes(flags: &SecurityInit) -> Result<Vec<Node<'_>>, String> {
+    let mut nodes: Vec<Node<'_>> = Vec::new();
+    for (id, host) in (1..).zip(&flags.hosts) {
+        let host = host.trim().trim_matches(['[', ']']);
+        let is_valid = match host.parse::<IpAddr>() {
+            Ok(address) => !address.is_unspecified(),
+            Err(_) => is_name(host),
+        };
+        if !is_valid {
+            return Err(format!(
+                "--hosts: {host:?} is not a host that clients can reach: list DNS names or IP \
+                 addresses without ports, such as kafka1,kafka2,kafka3"
+            ));
+        }
+        let is_same = |node: &&Node<'_>| {
+            node.host.eq_ignore_ascii_case(host) || (node.is_local() && is_local(host))
+        };
+        let port = usize::from(flags.port) + PORT_STEP * nodes.iter().filter(is_same).count();
+        let port = u16::try_from(port).ok().filter(|it| *it <= u16::MAX - 2);
+        let port = port.ok_or("--port: the nodes need ports above 65535: use a lower one")?;
+        nodes.push(Node { id, host, port });
+    }
+    if nodes.iter().any(Node::is_local) && !nodes.iter().all(Node::is_local) {
+        return Err("--hosts: other machines cannot reach localhost: use its DNS name".to_owned());
+    }
+    Ok(nodes)
+}
+
+fn users(names: &[String]) -> Result<Vec<(&str, String)>, Failure> {
+    let mut users: Vec<(&str, String)> = Vec::new();
+    for name in [ADMIN].into_iter().chain(names.iter().map(String::as_str)) {
+        // Some file systems ignore case.
+        if !is_name(name) || users.iter().any(|it| it.0.eq_ignore_ascii_case(name)) {
+            return Err(Failure::Misuse(format!(
+                "--users: cannot create {name:?}: list distinct names other than {ADMIN}, made of \
+                 letters, digits, dots, dashes and underscores"
+            )));
+        }
+        let mut password = [0; 20];
+        getrandom::fill(&mut password)
+            .map_err(|error| Failure::Broken(format!("cannot generate a password: {error}")))?;
+        users.push((name, hex::encode(password)));
+    }
+    Ok(users)
+}
+
+fn is_name(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(is_allowed)
+}
+
+fn is_local(host: &str) -> bool {
+    let host = host.to_owned();
+    Address { host, port: 0 }.is_loopback()
+}
+
+impl Node<'_> {
+    fn is_local(&self) -> bool {
+        is_local(self.host)
+    }
+
+    fn address(&self, offset: u16) -> Address {
+        Address {
+            host: self.host.to_owned(),
+            port: self.port + offset,
+        }
+    }
+
+    /// A node on another machine listens on all interfaces: its name may resolve to a gateway.
+    fn bind(&self, offset: u16) -> String {
+        match self.is_local() {
+            true => self.address(offset).to_string(),
+            false => format!(":{}", self.port + offset),
+        }
+    }
+}
+
+impl Cluster<'_> {
+    fn files(&self, lifetime: Duration) -> Result<Vec<File>, ottla_pki::Error> {
+        let now = SystemTime::now();
+        // The CA outlives the certificates, so that it can issue their replacements.
+        let authority = Authority::generate("Ottla CA", now, 2 * lifetime)?;
+        let mut files = Vec::new();
+        let mut add = |name: &str, text: &str, mode| {
+            let (name, text) = (name.to_owned(), text.to_owned());
+            files.push(File { name, text, mode });
+        };
+        add("ca.crt", authority.certificate(), PUBLIC);
+        add("ca.key", authority.key(), PRIVATE);
+        for node in &self.nodes {
+            let name = format!("node-{}", node.id);
+            let mut hosts = vec![node.host];
+            if node.is_local() {
+                let aliases = ["localhost", "127.0.0.1", "::1"].into_iter();
+                hosts.extend(aliases.filter(|alias| *alias != node.host));
+            }
+            let keystore = authority.issue(&name, &hosts, now, lifetime)?.keystore();
+            let settings = self.topology(node) + &self.security(node);
+            add(&format!("{name}/server.properties"), &settings, PRIVATE);
+            add(&format!("{name}/keystore.pem"), &keystore, PRIVATE);
+            add(&format!("{name}/ca.crt"), authority.certificate(), PUBLIC);
+        }
+        for (user, password) in &self.users {
+            let (java, kcat) = (self.java(user, password), self.kcat(user, password));
+            add(&format!("{user}.properties"), &java, PRIVATE);
+            add(&format!("{user}.kcat.conf"), &kcat, PRIVATE);
+        }
+        Ok(files)
+    }
+
+    /// Three controllers tolerate one failure, and two tolerate no more than one does.
+    fn controllers(&self) -> &[Node<'_>] {
+        &self.nodes[..if self.nodes.len() >= 3 { 3 } else { 1 }]
+    }
+
+    fn bootstrap(&self) -> String {
+        let addresses = self.nodes.iter().map(|node| node.address(0).to_string());
+        addresses.collect::<Vec<_>>().join(",")
+    }
+
+    fn topology(&self, node: &Node<'_>) -> String {
+        let voters = self.controllers().iter();
+        let voters = voters.map(|it| format!("{}@{}", it.id, it.address(1)));
+        let voters = voters.collect::<Vec<_>>().join(",");
+        let mut listeners = format!("CLIENTS://{},BROKERS://{}", node.bind(0), node.bind(2));
+        let mut advertised = format!(
+            "CLIENTS://{},BROKERS://{}",
+            node.address(0),
+            node.address(2)
+        );
+        let mut roles = "broker";
+        if node.id <= self.controllers().len() {
+            roles = "broker,controller";
+            listeners += &format!(",CONTROLLER://{}", node.bind(1));
+            advertised += &format!(",CONTROLLER://{}", node.address(1));
+        }
+        let replicas = self.nodes.len().min(3);
+        let (id, dir, min_isr) = (node.id, escaped(&self.dir), (replicas - 1).max(1));
+        format!(
+            "node.id={id}\n\
+             process.roles={roles}\n\
+             controller.quorum.voters={voters}\n\
+             log.dirs={dir}/node-{id}/data\n\
+             default.replication.factor={replicas}\n\
+             min.insync.replicas={min_isr}\n\
+             \n\
+             listeners={listeners}\n\
+             advertised.listeners={advertised}\n\
+             listener.security.protocol.map=CLIENTS:SASL_SSL,BROKERS:SSL,CONTROLLER:SSL\n\
+             inter.broker.listener.name=BROKERS\n\
+             controller.listener.names=CONTROLLER\n"
+        )
+    }
+
+    fn security(&self, node: &Node<'_>) -> String {
+        let (id, dir) = (node.id, escaped(&self.dir));
+        let principals = self
+            .nodes
+            .iter()
+            .map(|it| format!(";User:CN=node-{}", it.id));
+        let principals: String = principals.collect();
+        let mut text = format!(
+            "\n# The node reloads these files when they change.\n\
+             ssl.keystore.type=PEM\n\
+             ssl.keystore.location={dir}/node-{id}/keystore.pem\n\
+             ssl.truststore.type=PEM\n\
+             ssl.truststore.location={dir}/node-{id}/ca.crt\n\
+             \n# Nodes authenticate with their certificates, and clients with a password.\n\
+             listener.name.brokers.ssl.client.auth=required\n\
+             listener.name.controller.ssl.client.auth=required\n\
+             listener.name.clients.sasl.enabled.mechanisms={MECHANISM}\n\
+             listener.name.clients.scram-sha-512.sasl.jaas.config={SCRAM_MODULE} required;\n\
+             \n# Other users may do only what an ACL allows.\n\
+             authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+             super.users=User:{ADMIN}{principals}\n"
+        );
+        if id <= self.controllers().len() {
+            let users = self.users.iter();
+            let users = users.map(|(name, it)| format!("{MECHANISM}=[name={name},password={it}]"));
+            let users = users.collect::<Vec<_>>().join(";");
+            text += &format!(
+                "\n# Only the cluster's first start reads this. Remove it afterwards.\n\
+                 sasl.scram.initial.users={users}\n"
+            );
+        }
+        text
+    }
+
+    fn java(&self, user: &str, password: &str) -> String {
+        let (bootstrap, dir) = (self.bootstrap(), escaped(&self.dir));
+        format!(
+            "bootstrap.servers={bootstrap}\n\
+             security.protocol=SASL_SSL\n\
+             ssl.truststore.type=PEM\n\
+             ssl.truststore.location={dir}/ca.crt\n\
+             sasl.mechanism={MECHANISM}\n\
+             sasl.jaas.config={SCRAM_MODULE} required username=\"{user}\" password=\"{password}\";\n"
+        )
+    }
+
+    fn kcat(&self, user: &str, password: &str) -> String {
+        let (bootstrap, dir) = (self.bootstrap(), &self.dir);
+        format!(
+            "bootstrap.servers={bootstrap}\n\
+             security.protocol=SASL_SSL\n\
+             ssl.ca.location={dir}/ca.crt\n\
+             ssl.endpoint.identification.algorithm=https\n\
+             sasl.mechanism={MECHANISM}\n\
+             sasl.username={user}\n\
+             sasl.password={password}\n"
+        )
+    }
+
+    fn next_steps(&self) -> String {
+        let path = |name: &str| quoted_for_shell(&format!("{}/{name}", self.dir));
+        let mut text = format!("Wrote the configuration to {}.\n\n", self.dir);
+        text += match self.nodes[0].is_local() {
+            true => "1. Start each node:\n",
+            false => "1. Copy each node-N directory to the same path on its host, and start it:\n",
+        };
+        for Node { id, host, .. } in &self.nodes {
+            let file = path(&format!("node-{id}/server.properties"));
+            text += &format!("     ottla serve --config {file}   # on {host}\n");
+        }
+        let (kcat, java) = (path("admin.kcat.conf"), path("admin.properties"));
+        let tool = format!(
+            "--bootstrap-server {} --command-config {java}",
+            self.nodes[0].address(0)
+        );
+        let user = self.users.get(1).map_or("alice", |user| user.0);
+        let grant = format!("--add --allow-principal User:{user} --producer --topic orders");
+        text += &format!(
+            "\n2. Connect as the super user {ADMIN}:\n     \
+             kcat -F {kcat} -L\n     \
+             kafka-topics.sh {tool} --list\n\
+             \n3. Add users, and grant them access:\n     \
+             kafka-configs.sh {tool} --alter --user NAME --add-config '{MECHANISM}=[password=SECRET]'\n     \
+             kafka-acls.sh {tool} {grant}\n\
+             \n4. Move {} to a safe place. No node needs it, and it can issue a super user's certificate.\n",
+            path("ca.key")
+        );
+        text
+    }
+}
+
+const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+
+/// A value for a properties file, which Java reads as Latin-1.
+fn escaped(text: &str) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(b'\\') => "\\\\".to_owned(),
+        Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    text.encode_utf16().map(escape).collect()
+}
+
+fn quoted_for_shell(path: &str) -> String {
+    match path
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/-_.".contains(c))
+    {
+        true => path.to_owned(),
+        false => format!("'{path}'"),
+    }
+}
+
+fn write(path: &Path, file: &File) -> io::Result<()> {
+    if let Some(dir) = path.parent() {
+        DirBuilder::new().recursive(true).mode(0o755).create(dir)?;
+    }
+    let mut options = OpenOptions::new();
+    let mut opened = options
+        .write(true)
+        .create_new(true)
+        .mode(file.mode)
+        .open(path)?;
+    opened.write_all(file.text.as_bytes())?;
+    opened.sync_all()
+}

@@ -1,0 +1,407 @@
+//! The binary with TLS and SASL: `ottla security init`, reloads, key sets and file permissions.
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant, SystemTime};
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_metadata::config::properties;
+use ottla_pki::rustls::{ClientConnection, StreamOwned};
+use ottla_pki::{Authority, Tls, Usage};
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::*;
+use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Reader, Writer};
+use ottla_sasl::{
+    BearerToken, ClientExchange, ClientStep, Credentials, JaasEntry, Mechanism, ScramMechanism,
+};
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use crate::embedded::PATIENCE;
+use crate::process::{Node, http, ottla, run};
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+trait Stream: Read + Write {}
+impl<T: Read + Write> Stream for T {}
+
+/// A connection that sends only request versions without tagged fields.
+struct Connection(Box<dyn Stream>);
+
+impl Connection {
+    /// Uses TLS if there is a CA to trust.
+    fn open(address: &str, trusted: Option<&str>) -> io::Result<Connection> {
+        let mut socket = TcpStream::connect(address)?;
+        socket.set_read_timeout(Some(PATIENCE))?;
+        let Some(trusted) = trusted else {
+            return Ok(Connection(Box::new(socket)));
+        };
+        let lookup = |key: &str| (key == "ssl.ca.pem").then(|| trusted.to_owned());
+        let tls = Tls::load(Usage::Client, &lookup, SystemTime::now()).unwrap();
+        let name = "localhost".try_into().unwrap();
+        let mut session = ClientConnection::new(tls.client_config().unwrap(), name).unwrap();
+        session.complete_io(&mut socket)?;
+        Ok(Connection(Box::new(StreamOwned::new(session, socket))))
+    }
+
+    fn call(
+        &mut self,
+        (key, version): (ApiKey, i16),
+        body: impl Fn(&mut Writer, i16) -> Result<(), EncodeError>,
+    ) -> io::Result<Vec<u8>> {
+        let body = ottla_protocol::data(&|w: &mut Writer| body(w, version)).unwrap();
+        let size = (10 + body.len() as u32).to_be_bytes();
+        let (key, version) = (key.code().to_be_bytes(), version.to_be_bytes());
+        let header: [&[u8]; 5] = [&size, &key, &version, &[0, 0, 0, 1, 0xff, 0xff], &body];
+        self.0.write_all(&header.concat())?;
+        let mut size = [0; 4];
+        self.0.read_exact(&mut size)?;
+        let mut response = Vec::new();
+        let size = u64::from(u32::from_be_bytes(size));
+        (&mut self.0).take(size).read_to_end(&mut response)?;
+        let body = response.get(4..).ok_or(io::ErrorKind::UnexpectedEof)?;
+        Ok(body.to_vec())
+    }
+
+    fn log_in(mut self, mechanism: Mechanism, credentials: &Credentials) -> Option<Connection> {
+        let mechanism = mechanism.name().into();
+        let request = SaslHandshakeRequest { mechanism };
+        self.call((SaslHandshakeRequest::KEY, 1), |w, v| request.encode(w, v))
+            .ok()?;
+        let (mut exchange, mut message) = ClientExchange::start(credentials, [7; 16])?;
+        loop {
+            let auth_bytes = message.expose().to_vec().into();
+            let request = SaslAuthenticateRequest { auth_bytes };
+            let body = self
+                .call((SaslAuthenticateRequest::KEY, 1), |w, v| {
+                    request.encode(w, v)
+                })
+                .ok()?;
+            let response = SaslAuthenticateResponse::decode(&mut Reader::new(&body), 1).unwrap();
+            if response.error_code != 0 {
+                return None;
+            }
+            match exchange
+                .step(&response.auth_bytes, &mut Default::default())
+                .ok()?
+            {
+                ClientStep::Send(next) => message = next,
+                ClientStep::Authenticated => return Some(self),
+            }
+        }
+    }
+
+    /// Creates a topic with the default replication factor, and returns the error code.
+    fn create_topic(&mut self, name: &str) -> io::Result<i16> {
+        let request = CreateTopicsRequest {
+            topics: vec![CreatableTopic {
+                name: name.into(),
+                num_partitions: 1,
+                replication_factor: -1,
+                ..CreatableTopic::default()
+            }],
+            timeout_ms: 60_000,
+            validate_only: false,
+        };
+        let body = self.call((CreateTopicsRequest::KEY, 4), |w, v| request.encode(w, v))?;
+        let response = CreateTopicsResponse::decode(&mut Reader::new(&body), 4).unwrap();
+        Ok(response.topics[0].error_code)
+    }
+
+    fn set_broker_config(&mut self, name: &str, value: &str) {
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![AlterConfigsResource {
+                resource_type: 4,
+                resource_name: "1".into(),
+                configs: vec![AlterableConfig {
+                    name: name.into(),
+                    config_operation: 0,
+                    value: Some(value.into()),
+                }],
+            }],
+            validate_only: false,
+        };
+        let key = IncrementalAlterConfigsRequest::KEY;
+        let body = self.call((key, 0), |w, v| request.encode(w, v)).unwrap();
+        let response = IncrementalAlterConfigsResponse::decode(&mut Reader::new(&body), 0).unwrap();
+        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+    }
+}
+
+fn until(what: &str, mut is_done: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !is_done() {
+        assert!(started.elapsed() < PATIENCE, "timed out waiting for {what}");
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// Starts a node with these settings. It logs to the file `log`.
+fn serve(dir: &Path, settings: &str, flags: &[&str]) -> Node {
+    fs::write(dir.join("server.properties"), settings).unwrap();
+    let arguments = [&["serve", "--config", "server.properties"], flags].concat();
+    let mut command = ottla(dir, &arguments);
+    command.stderr(fs::File::create(dir.join("log")).unwrap());
+    Node::start(command, 1)
+}
+
+fn log(dir: &Path) -> String {
+    fs::read_to_string(dir.join("log")).unwrap()
+}
+
+/// The first of 23 free ports, below those that the system hands out.
+fn free_ports() -> u16 {
+    let first = 10_000 + std::process::id() as u16 % 500 * 30;
+    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let mut candidates = (first..).step_by(30);
+    candidates
+        .find(|first| (*first..first + 23).all(is_free))
+        .unwrap()
+}
+
+/// Logs in with a generated file of client settings.
+fn log_in_with(file: &Path) -> Connection {
+    let pairs = properties::parse(&fs::read_to_string(file).unwrap()).unwrap();
+    let value = |key: &str| &pairs.iter().find(|it| it.key == key).unwrap().value;
+    let trusted = fs::read_to_string(value("ssl.truststore.location")).unwrap();
+    let mechanism = Mechanism::Scram(ScramMechanism::Sha512);
+    let entry = JaasEntry::parse(value("sasl.jaas.config")).unwrap();
+    let last = value("bootstrap.servers").rsplit(',').next().unwrap();
+    let connection = Connection::open(last, Some(&trusted)).unwrap();
+    connection
+        .log_in(mechanism, &entry.credentials(mechanism).unwrap())
+        .unwrap()
+}
+
+#[test]
+fn generated_cluster_starts_and_enforces_acls() {
+    for hosts in ["localhost", "localhost,127.0.0.1,localhost"] {
+        let dir = TempDir::new().unwrap();
+        let (out, port) = (dir.path().join("é x"), free_ports().to_string());
+        let init = [
+            "security", "init", "--hosts", hosts, "--users", "alice", "--port", &port, "--out",
+            "é x",
+        ];
+        let (code, printed, errors) = run(dir.path(), &init);
+        assert!(
+            code == 0 && printed.contains("ottla serve --config '/"),
+            "{printed}{errors}"
+        );
+        for name in [
+            "ca.key",
+            "admin.properties",
+            "alice.kcat.conf",
+            "node-1/server.properties",
+            "node-1/keystore.pem",
+        ] {
+            assert_eq!(
+                out.join(name).metadata().unwrap().mode() & 0o777,
+                0o600,
+                "{name}"
+            );
+        }
+        let key = fs::read(out.join("ca.key")).unwrap();
+        assert_eq!(run(dir.path(), &init).0, 2);
+        assert_eq!(fs::read(out.join("ca.key")).unwrap(), key);
+
+        let start = |id| {
+            let config = format!("node-{id}/server.properties");
+            let command = ottla(&out, &["serve", "--config", &config]);
+            thread::spawn(|| Node::start(command, 2))
+        };
+        let starting: Vec<_> = (1..=hosts.split(',').count()).map(start).collect();
+        let nodes: Vec<Node> = starting.into_iter().map(|it| it.join().unwrap()).collect();
+        let create = |user: &str| log_in_with(&out.join(user)).create_topic("orders").unwrap();
+        assert_eq!(
+            create("alice.properties"),
+            ErrorCode::TopicAuthorizationFailed.code()
+        );
+        assert_eq!(create("admin.properties"), 0);
+        let trusted = fs::read_to_string(out.join("ca.crt")).unwrap();
+        for address in nodes[0].said("listening on ") {
+            let mut anonymous = Connection::open(address, Some(&trusted)).unwrap();
+            assert!(anonymous.create_topic("other").is_err(), "{address}");
+        }
+        for node in nodes {
+            let (_, _, errors) = node.stop(Signal::KILL);
+            assert!(
+                !errors.contains("super.users") && !errors.contains("no effect"),
+                "{errors}"
+            );
+        }
+        assert_private(&out.join("node-1/data"));
+    }
+}
+
+fn assert_private(path: &Path) {
+    assert_eq!(path.metadata().unwrap().mode() & 0o007, 0, "{path:?}");
+    for entry in fs::read_dir(path).into_iter().flatten() {
+        assert_private(&entry.unwrap().path());
+    }
+}
+
+#[test]
+fn invalid_arguments_of_init_write_nothing() {
+    let dir = TempDir::new().unwrap();
+    for arguments in [
+        &["--hosts", "a:9092"][..],
+        &["--hosts", "0.0.0.0"],
+        &["--hosts", "a,,b"],
+        &["--hosts", "a,localhost"],
+        &["--hosts", "a,a", "--port", "65530"],
+        &["--hosts", "a", "--users", "../b"],
+        &["--hosts", "a", "--users", "admin"],
+    ] {
+        let (code, _, errors) = run(
+            dir.path(),
+            &[&["security", "init", "--out", "x"], arguments].concat(),
+        );
+        assert!(
+            code == 2 && !dir.path().join("x").exists(),
+            "{arguments:?}: {errors}"
+        );
+    }
+}
+
+#[test]
+fn keys_reload_from_a_changed_file_or_setting_and_a_bad_file_changes_nothing() {
+    let dir = TempDir::new().unwrap();
+    let write = |name: &str, days: u32| {
+        let now = SystemTime::now();
+        let authority = Authority::generate("CA", now, 100 * DAY).unwrap();
+        let issued = authority
+            .issue("node", &["localhost"], now, days * DAY)
+            .unwrap();
+        fs::write(dir.path().join(name), issued.keystore()).unwrap();
+        authority.certificate().to_owned()
+    };
+    let first = write("keys.pem", 3);
+    let settings = "listeners=SSL://localhost:0\nssl.keystore.location=keys.pem";
+    let node = serve(
+        dir.path(),
+        settings,
+        &["--in-memory", "--metrics", "127.0.0.1:0"],
+    );
+    let open = |trusted: &str| Connection::open(node.said("listening on ")[0], Some(trusted));
+    let expiry = || {
+        let at = node.said("metrics on http://")[0].trim_end_matches("/metrics");
+        let series =
+            "ottla_certificate_expiry_timestamp_seconds{listener=\"SSL\",store=\"keystore\"} ";
+        let page = http(at, "GET /metrics").1;
+        page.lines()
+            .find_map(|it| it.strip_prefix(series)?.parse::<u64>().ok())
+            .unwrap()
+    };
+    let (mut old, old_expiry) = (open(&first).unwrap(), expiry());
+    until("the warning", || {
+        log(dir.path()).contains("expires within 3 days")
+    });
+
+    fs::write(dir.path().join("keys.pem"), "not a key").unwrap();
+    until("the error", || {
+        log(dir.path()).contains("the old TLS keys stay in use")
+    });
+    open(&first).unwrap();
+
+    let second = write("keys.pem", 90);
+    until("the new file", || open(&second).is_ok());
+    assert!(open(&first).is_err() && old_expiry + 80 * DAY.as_secs() < expiry());
+
+    let third = write("other.pem", 90);
+    old.set_broker_config("listener.name.ssl.ssl.keystore.location", "other.pem");
+    until("the new setting", || open(&third).is_ok());
+}
+
+#[test]
+fn waived_listener_without_keys_rejects_every_connection() {
+    let dir = TempDir::new().unwrap();
+    let settings = "listeners=SASL_SSL://127.0.0.1:0\nssl.keystore.location=missing";
+    fs::write(dir.path().join("a.properties"), settings).unwrap();
+    assert_eq!(run(dir.path(), &["serve", "--config", "a.properties"]).0, 2);
+    assert!(!dir.path().join("ottla-data").exists());
+    let node = serve(
+        dir.path(),
+        settings,
+        &["--override", "authorizer.class.name="],
+    );
+    let mut plaintext = Connection::open(node.said("listening on ")[0], None).unwrap();
+    assert!(plaintext.create_topic("orders").is_err());
+    assert!(log(dir.path()).contains("reject every connection: SASL_SSL"));
+}
+
+/// Writes a key set with one new key, and returns a token that the key has signed.
+fn rotate(jwks: &Path, id: &str) -> String {
+    let (random, encode) = (SystemRandom::new(), |bytes: &[u8]| {
+        URL_SAFE_NO_PAD.encode(bytes)
+    });
+    let document = EcdsaKeyPair::generate_pkcs8(&ES256, &random).unwrap();
+    let key = EcdsaKeyPair::from_pkcs8(&ES256, document.as_ref(), &random).unwrap();
+    let (x, y) = key.public_key().as_ref()[1..].split_at(32);
+    let (x, y) = (encode(x), encode(y));
+    let keys =
+        format!(r#"{{"keys":[{{"kty":"EC","crv":"P-256","kid":"{id}","x":"{x}","y":"{y}"}}]}}"#);
+    fs::write(jwks, keys).unwrap();
+    let header = encode(format!(r#"{{"alg":"ES256","kid":"{id}"}}"#).as_bytes());
+    let claims = encode(br#"{"sub":"node","iss":"us","aud":"kafka","iat":1,"exp":99999999999}"#);
+    let signed = format!("{header}.{claims}");
+    format!(
+        "{signed}.{}",
+        encode(key.sign(&random, signed.as_bytes()).unwrap().as_ref())
+    )
+}
+
+#[test]
+fn nodes_log_in_with_tokens_and_an_unknown_key_id_refreshes_the_key_set() {
+    let (dirs, ports) = (
+        [(); 2].map(|()| TempDir::new().unwrap()),
+        ottla_io::reserve("127.0.0.1:0"),
+    );
+    let controller = ports.unwrap().address();
+    let (jwks, file) = (dirs[0].path().join("jwks"), dirs[0].path().join("token"));
+    let shared = format!(
+        "listener.security.protocol.map=A:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT\n\
+         controller.quorum.bootstrap.servers={controller}\nsasl.enabled.mechanisms=OAUTHBEARER\n\
+         sasl.mechanism.controller.protocol=OAUTHBEARER\nsasl.mechanism.inter.broker.protocol=OAUTHBEARER\n\
+         sasl.oauthbearer.expected.issuer=us\nsasl.oauthbearer.expected.audience=kafka\n\
+         sasl.oauthbearer.jwks.endpoint.url=file:{}\nsasl.oauthbearer.token.endpoint.url=file:{}\n",
+        jwks.display(),
+        file.display()
+    );
+    let first = format!("{shared}listeners=A://127.0.0.1:0,CONTROLLER://{controller}");
+    fs::write(dirs[0].path().join("a.properties"), &first).unwrap();
+    let (code, _, errors) = run(dirs[0].path(), &["serve", "--config", "a.properties"]);
+    assert!(
+        code == 2 && errors.contains("cannot get the JWKS"),
+        "{errors}"
+    );
+
+    let old = rotate(&jwks, "old");
+    fs::write(&file, &old).unwrap();
+    let _controller = serve(dirs[0].path(), &first, &[]);
+    let second = format!("{shared}listeners=A://127.0.0.1:0\nprocess.roles=broker\nnode.id=2");
+    let broker = serve(dirs[1].path(), &second, &[]);
+    let is_accepted = |token: &str| {
+        let token = BearerToken::new(token.into(), Default::default()).unwrap();
+        let connection = Connection::open(broker.said("listening on ")[0], None).unwrap();
+        connection
+            .log_in(
+                Mechanism::OAuthBearer,
+                &Credentials::OAuthBearer(Some(token)),
+            )
+            .is_some()
+    };
+    assert!(is_accepted(&old));
+    let new = rotate(&jwks, "new");
+    until("the new key", || is_accepted(&new));
+    assert!(!is_accepted(&old));
+}
