@@ -2,9 +2,12 @@
 //! booleans are case-insensitive, and lists are split at commas. Kafka must be able to parse what
 //! Ottla stores, so whitespace means Java's definition, not Unicode's.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::{ConfigType, Definition, HIDDEN, Valid};
+use crate::acl::Host;
 
 /// An invalid value for a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +46,25 @@ pub fn entries(value: &str) -> impl Iterator<Item = &str> {
         .split(',')
         .map(move |entry| entry.trim_matches(blank))
         .filter(move |_| !value.is_empty())
+}
+
+/// Parses `max.connections.per.ip.overrides`. The core cannot resolve host names, so the only one
+/// that it accepts is `localhost`.
+pub fn address_limits(value: &str) -> Option<BTreeMap<IpAddr, usize>> {
+    let mut limits = BTreeMap::new();
+    for entry in entries(value).filter(|it| !it.is_empty()) {
+        let (host, count) = entry.rsplit_once(':')?;
+        let count = usize::try_from(trimmed(count).parse::<i32>().ok()?).ok()?;
+        let host = trimmed(host);
+        if host.eq_ignore_ascii_case("localhost") {
+            limits.insert(Ipv4Addr::LOCALHOST.into(), count);
+            limits.insert(Ipv6Addr::LOCALHOST.into(), count);
+        } else {
+            let bare = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+            limits.insert(Host::address(bare.unwrap_or(host))?, count);
+        }
+    }
+    Some(limits)
 }
 
 impl Definition {
@@ -99,6 +121,10 @@ impl Definition {
             }
             Valid::OneOf(names) | Valid::AnyCase(names) => format!("one of {}", names.join(", ")),
             Valid::Throttled => "* or a comma-separated list of PARTITION:BROKER".to_owned(),
+            Valid::AddressLimits => {
+                "a comma-separated list of IP:COUNT, with addresses instead of host names"
+                    .to_owned()
+            }
             Valid::Reset => {
                 "latest, earliest or by_duration:DURATION, such as by_duration:PT1H".to_owned()
             }
@@ -139,6 +165,7 @@ impl Definition {
     fn is_text(&self, value: &str) -> bool {
         match self.valid {
             Valid::Filled => !value.is_empty(),
+            Valid::AddressLimits => address_limits(value).is_some(),
             Valid::OneOf(names) => names.contains(&value),
             Valid::AnyCase(names) => names.iter().any(|name| name.eq_ignore_ascii_case(value)),
             Valid::Reset => {

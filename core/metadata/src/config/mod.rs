@@ -24,7 +24,7 @@ mod synonyms;
 mod topic;
 mod validate;
 
-pub use check::{BadValue, entries};
+pub use check::{BadValue, address_limits, entries};
 pub use definition::{ConfigType, Definition, Importance, Preset, Scope, UpdateMode, Valid};
 pub use describe::{
     ConfigEntry, Synonym, describe_broker, describe_client_metrics, describe_cluster,

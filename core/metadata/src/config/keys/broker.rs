@@ -76,8 +76,10 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The delay before a failed request to a voter is retried.";
     "controller.quorum.voters" List "" [filled] High readonly
         => "The voters of a static quorum, as `ID@HOST:PORT`. Use the same list on every node.";
-    "controller.quota.window.num" Int "11" [1..] Low readonly;
-    "controller.quota.window.size.seconds" Int "1" [1..] Low readonly;
+    "controller.quota.window.num" Int "11" [1..] Low readonly
+        => "The burst that `controller_mutation_rate` allows, in windows.";
+    "controller.quota.window.size.seconds" Int "1" [1..] Low readonly
+        => "The length of a window of `controller_mutation_rate`.";
     "controller.socket.timeout.ms" Int "30000" any Medium readonly;
     "cordoned.log.dirs" List "" any Medium broker
         => "Log directories that receive no new partitions. `*` means all of them.";
@@ -258,11 +260,18 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "log.roll.ms" Long null any High cluster;
     "log.segment.bytes" Int "1073741824" [1048576..] High cluster;
     "log.segment.delete.delay.ms" Long "60000" [0..] High cluster;
-    "max.connection.creation.rate" Int "2147483647" [0..] Medium cluster;
+    "max.connection.creation.rate" Int "2147483647" [0..] Medium cluster
+        => "New connections per second, for the broker or with a listener prefix. Further \
+            ones wait.";
     "max.connections" Int "2147483647" [0..] Medium cluster
-        => "The maximum number of open connections. The broker closes further ones immediately.";
-    "max.connections.per.ip" Int "2147483647" [0..] Medium cluster;
-    "max.connections.per.ip.overrides" String "" any Medium cluster;
+        => "The maximum number of open connections, for the broker or with a listener prefix. \
+            The broker closes further ones immediately. The broker-wide limit spares the controller \
+            listener, and the inter-broker listener if there is another one.";
+    "max.connections.per.ip" Int "2147483647" [0..] Medium cluster
+        => "The maximum number of open connections from one IP address.";
+    "max.connections.per.ip.overrides" String "" [addresses] Medium cluster
+        => "Limits for specific addresses, as `IP:COUNT,...`. The only supported host name is \
+            `localhost`.";
     "max.decompressed.message.bytes" Int "2147483639" [1..2147483639] Medium cluster;
     "max.incremental.fetch.session.cache.slots" Int "1000" [0..] Medium readonly
         => "The maximum number of fetch sessions. Followers take precedence over consumers.";
@@ -334,8 +343,10 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "queued.max.request.bytes" Long "-1" any Medium readonly
         => "Limits the memory held by requests in progress. -1 selects a built-in limit.";
     "queued.max.requests" Int "500" [1..] High readonly;
-    "quota.window.num" Int "11" [1..] Low readonly;
-    "quota.window.size.seconds" Int "1" [1..] Low readonly;
+    "quota.window.num" Int "11" [1..] Low readonly
+        => "Client quotas and connection rates allow a burst of this many windows, less one.";
+    "quota.window.size.seconds" Int "1" [1..] Low readonly
+        => "The length of a quota window, and the longest delay for `request_percentage`.";
     "remote.fetch.max.wait.ms" Int "500" [1..] Medium cluster;
     "remote.list.offsets.request.timeout.ms" Long "30000" [1..] Medium cluster;
     "remote.log.index.file.cache.total.size.bytes" Long "1073741824" [1..] Low cluster;
