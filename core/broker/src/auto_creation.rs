@@ -48,7 +48,8 @@ impl AutoCreations {
         (self.number, names)
     }
 
-    fn of(&self, name: &str) -> Option<i32> {
+    /// The batch that is creating this topic.
+    pub fn of(&self, name: &str) -> Option<i32> {
         let mut batches = self.batches.iter();
         let found = batches.find(|(_, batch)| batch.names.contains(name));
         found.map(|(number, _)| *number)

@@ -29,7 +29,6 @@ pub struct BrokerConfig {
     pub socket_request_max_bytes: i32,
     pub queued_max_request_bytes: usize,
     pub connections_max_idle_ms: i64,
-    pub max_connections: usize,
     pub fetch_max_bytes: usize,
     pub max_incremental_fetch_session_cache_slots: usize,
     pub max_request_partition_size_limit: i32,
@@ -46,11 +45,6 @@ pub struct BrokerConfig {
 }
 
 impl BrokerConfig {
-    /// The value of `max.connections`.
-    pub fn max_connections(statics: &StaticConfig) -> usize {
-        usize::try_from(statics.integer("max.connections")).unwrap_or(usize::MAX)
-    }
-
     /// Whether a listener is the controller's, which is numbered after the client listeners.
     pub fn is_controller_listener(&self, listener: u16) -> bool {
         usize::from(listener) >= self.listeners.len()
@@ -72,7 +66,6 @@ impl BrokerConfig {
                 .filter(|size| *size > 0)
                 .unwrap_or(limits::HELD_BYTES),
             connections_max_idle_ms: statics.integer("connections.max.idle.ms"),
-            max_connections: BrokerConfig::max_connections(&statics),
             fetch_max_bytes: size("fetch.max.bytes").unwrap_or(usize::MAX),
             max_incremental_fetch_session_cache_slots: size(
                 "max.incremental.fetch.session.cache.slots",

@@ -12,6 +12,7 @@
 //! - Response order: responses are sent in slot order, regardless of completion order.
 //! - Request order: a request starts after all earlier ones have completed, except that consecutive
 //!   requests of an overlapping kind (Produce, OffsetCommit) run concurrently.
+//! - Muting: no request starts while the connection is muted, not even a buffered one.
 //! - One read: at most one `Receive` is outstanding, and none while a complete frame is unread,
 //!   except under [`Connection::watch_for_close`].
 //! - Validated lengths: a length prefix is validated before buffer space is requested for its
@@ -50,6 +51,16 @@ pub(crate) enum Reply {
     Silent,
     /// The connection closes after the earlier responses are sent.
     Close,
+}
+
+impl Reply {
+    /// The number of bytes to send.
+    pub fn size(&self) -> usize {
+        match self {
+            Reply::Parts(parts) => parts.len(),
+            Reply::Silent | Reply::Close => 0,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -106,6 +117,12 @@ pub(crate) struct Connection {
     pub starved: [bool; 2],
     /// The size of the buffer that the input is part of.
     pub buffer: usize,
+    /// Whether the node has started to serve its listener.
+    pub is_served: bool,
+    /// The end of its delay, while it is muted.
+    pub muted_until: Option<Time>,
+    /// The input bytes that are charged to the budget of muted connections, until the next read.
+    pub set_aside: usize,
     input: Bytes,
     /// Whether the last frame was large. The next prefix is then read alone, so that another large
     /// frame needs no copy.
@@ -148,6 +165,9 @@ impl Connection {
             dirty: false,
             starved: [false; 2],
             buffer: 0,
+            is_served: false,
+            muted_until: None,
+            set_aside: 0,
             input: Bytes::new(),
             large: false,
             receiving: None,
@@ -169,6 +189,10 @@ impl Connection {
     /// The next read, if any, and the bytes to charge for it. Frames have at most `most` bytes.
     pub fn want(&self, most: i32) -> Option<(Want, usize)> {
         if self.ended || self.receiving.is_some() {
+            return None;
+        }
+        // A muted connection is read only to notice its close, and a delayed new one not at all.
+        if self.muted_until.is_some() && (!self.input.is_empty() || self.buffer == 0) {
             return None;
         }
         let read_ahead = match self.admission {
@@ -249,7 +273,9 @@ impl Connection {
     /// Takes the next request and assigns it a response slot, if it may start. `overlaps` returns
     /// the API key of a frame that may run concurrently with others of that key.
     pub fn take(&mut self, most: i32, overlaps: impl Fn(&[u8]) -> Option<i16>) -> NextFrame {
-        if self.ended || self.is_full() {
+        let is_muted = self.muted_until.is_some();
+        plant!(self.switch, "muted-produces-run" => let is_muted = is_muted && self.input.get(4..6) != Some(&[0, 0]));
+        if self.ended || is_muted || self.is_full() {
             return NextFrame::Nothing;
         }
         let Some(length) = self.frame_length() else {
@@ -299,6 +325,12 @@ impl Connection {
     /// The charge for input without a complete frame. The next `Receive` replaces it with its own.
     pub fn unframed(&self) -> usize {
         self.pinned
+    }
+
+    /// Moves the charge for waiting input to `set_aside`, and returns it.
+    pub fn set_input_aside(&mut self) -> usize {
+        self.set_aside += self.pinned;
+        std::mem::take(&mut self.pinned)
     }
 
     fn frame_length(&self) -> Option<i32> {

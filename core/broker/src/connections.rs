@@ -9,16 +9,20 @@
 //!   finishing the frame frees memory for the others.
 //! - Login budget: connections that have not authenticated use a budget of their own; see
 //!   `admission`.
+//! - Limits and quotas: `accepting` applies the connection limits, and `muting` the delays.
 //! - One send: a connection's output in one turn is one `Send`.
 //! - Draining: during shutdown no connection is read, and each closes after its last pending
 //!   response.
+
+mod accepting;
+mod muting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_machine::{
-    CloseMode, Conn, Effects, Emit, Inspect, Level, NodeId, Now, Peer, Switch, Time, Timers, plant,
+    CloseMode, Conn, Effects, Emit, Inspect, Level, NodeId, Now, Switch, Time, Timers, plant,
     sometimes,
 };
 
@@ -30,7 +34,9 @@ use crate::connection::{Connection, NextFrame, OutputState, Reply};
 use crate::counters::Client;
 use crate::limits;
 use crate::log_throttle::LogThrottle;
+use crate::quota::ConnectionLimits;
 use crate::waiter::Waiter;
+use muting::Mutes;
 
 /// The accepted connections and their shared budget.
 #[derive(Clone, Debug)]
@@ -53,7 +59,10 @@ pub(crate) struct Connections {
     most_held: usize,
     most_frame: i32,
     logins: LoginBudget,
-    most: usize,
+    limits: ConnectionLimits,
+    /// The connections over a limit whose close is delayed. They are not in `all`.
+    rejected: Timers<Conn>,
+    mutes: Mutes,
     idle_ms: i64,
     bytes_in: u64,
     bytes_out: u64,
@@ -80,7 +89,9 @@ impl Connections {
             most_held: config.queued_max_request_bytes,
             most_frame: config.socket_request_max_bytes,
             logins: LoginBudget::new(&config.security),
-            most: config.max_connections,
+            limits: ConnectionLimits::new(config),
+            rejected: Timers::default(),
+            mutes: Mutes::default(),
             idle_ms: match config.connections_max_idle_ms {
                 negative if negative < 0 => i64::MAX,
                 ms => ms,
@@ -91,11 +102,6 @@ impl Connections {
             repeated: LogThrottle::default(),
             switch,
         }
-    }
-
-    /// Sets the connection limit. Open connections are not closed.
-    pub fn allow(&mut self, most: usize) {
-        self.most = most;
     }
 
     /// The connection, if it is still open.
@@ -176,32 +182,6 @@ impl Connections {
         }
     }
 
-    /// Handles an accepted connection.
-    pub fn on_opened(&mut self, now: Now, conn: Conn, peer: Peer, fx: &mut Effects<Broker>) {
-        let of_node = usize::from(peer.listener) >= self.clients;
-        if self.stopping && !of_node {
-            fx.close(conn, CloseMode::Now);
-            return;
-        }
-        if self.all.len() >= self.most {
-            sometimes!(fx, "a connection exceeded max.connections");
-            let text = format!(
-                "closed the connection from {}: the limit of max.connections={} is reached",
-                peer.address, self.most
-            );
-            if let Some(text) = self.repeated.line(now.mono, "max.connections", text) {
-                fx.note(Level::Warn, text);
-            }
-            fx.close(conn, CloseMode::Now);
-            return;
-        }
-        self.accepted += 1;
-        self.idle.set(conn, Some(now.mono.after_ms(self.idle_ms)));
-        let mut connection = Connection::new(peer.listener, peer.address, now.mono, self.switch);
-        connection.of_node = of_node;
-        self.all.insert(conn, connection);
-    }
-
     /// Handles received bytes.
     pub fn on_received(&mut self, now: Now, conn: Conn, bytes: Bytes) {
         let Some(connection) = self.all.get_mut(&conn) else {
@@ -210,6 +190,9 @@ impl Connections {
         self.bytes_in += bytes.len() as u64;
         let (released, held) = connection.on_received(bytes, now.mono);
         self.held = self.held + held - released;
+        if connection.muted_until.is_some() {
+            self.set_input_aside(conn);
+        }
         self.run(conn);
     }
 
@@ -228,11 +211,15 @@ impl Connections {
     /// Handles a closed connection, and returns its waiting requests.
     pub fn on_closed(&mut self, conn: Conn) -> Vec<Waiter> {
         let Some(mut connection) = self.all.remove(&conn) else {
+            self.rejected.set(conn, None);
             return Vec::new();
         };
         self.idle.set(conn, None);
         self.awaited.remove(&conn);
         self.logins.release(conn);
+        (self.limits).on_closed(connection.listener, connection.caller.address);
+        self.mutes.forget(conn);
+        self.mutes.held -= connection.set_aside;
         if self.exceeding == Some(conn) {
             self.exceeding = None;
         }
@@ -360,6 +347,7 @@ impl Connections {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
         };
+        connection.is_served = true;
         if connection.admission == Admission::Unauthenticated {
             if let Some((want, charge)) =
                 connection.want(self.logins.max_frame(connection.listener))
@@ -393,6 +381,7 @@ impl Connections {
             self.exceeding = Some(conn);
         }
         self.held = others + charge;
+        self.mutes.held -= std::mem::take(&mut connection.set_aside);
         connection.on_receive_issued(charge, now.mono);
         fx.receive(conn, want);
     }
@@ -435,6 +424,8 @@ impl Connections {
         for place in 0..self.starved.len() {
             self.read_starved(place, now, fx);
         }
+        self.settle_mutes(now, fx);
+        self.close_rejected(now, fx);
         self.close_idle(now, fx);
         self.close_stalled(now, fx);
     }
@@ -461,7 +452,7 @@ impl Connections {
             let Some(connection) = self.all.get_mut(&conn) else {
                 continue;
             };
-            let busy = connection.is_busy();
+            let busy = connection.is_busy() || connection.muted_until.is_some();
             plant!(fx, "waiting-connection-closed-as-idle" => let busy = false);
             let active = if busy { now.mono } else { connection.active };
             let until = active.after_ms(self.idle_ms);
@@ -512,10 +503,15 @@ impl Connections {
         if !self.runnable.is_empty() {
             return Some(Time::ZERO);
         }
-        [self.idle.next(), self.stall_check]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.idle.next(),
+            self.stall_check,
+            self.mutes.ends.next(),
+            self.rejected.next(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Panics unless the held bytes equal the sum of the connections' charges.
@@ -529,6 +525,13 @@ impl Connections {
             self.held, charged,
             "the held bytes equal the connections' charges"
         );
+        let set_aside: usize = self.all.values().map(|it| it.set_aside).sum();
+        assert_eq!(self.mutes.held, set_aside, "the muted bytes are counted");
+        assert_eq!(
+            self.limits.open(),
+            self.all.len(),
+            "connections are counted"
+        );
     }
 
     /// Reports metrics.
@@ -538,6 +541,8 @@ impl Connections {
         out.gauge("ottla_request_bytes_held", &[], self.held as i64);
         out.counter("ottla_bytes_in_total", &[], self.bytes_in);
         out.counter("ottla_bytes_out_total", &[], self.bytes_out);
+        self.limits.inspect(out);
+        self.mutes.inspect(out);
     }
 
     /// Starts the shutdown. It does not wait for fetches, because another broker can serve the same

@@ -156,7 +156,8 @@ impl Front {
     /// Handles an accepted connection.
     pub fn on_opened(&mut self, now: Now, conn: Conn, peer: Peer, fx: &mut Effects<Broker>) {
         let listener = peer.listener;
-        self.context.connections.on_opened(now, conn, peer, fx);
+        let quotas = self.context.image.quotas();
+        (self.context.connections).on_opened(now, conn, peer, quotas, fx);
         self.authenticator
             .on_opened(&mut self.context, conn, listener);
         let of_node = self.context.config.is_controller_listener(listener);
@@ -404,6 +405,9 @@ impl Front {
             call.map_err(malformed).ok()
         };
         let Some(call) = call else { return };
+        if self.context.has_quotas() {
+            self.context.charge_request(&call);
+        }
         let outcome = match &mut self.faults {
             Some(faults) => faults.apply(now, &mut self.context, call),
             None => FaultOutcome::Proceed(call),
@@ -560,6 +564,8 @@ impl Front {
         self.context.connections.inspect(out);
         self.authenticator.inspect(&self.context, out);
         self.context.audit.inspect(out);
+        let buckets = self.context.usage.buckets();
+        out.gauge("ottla_quota_buckets", &[], buckets as i64);
         let (sessions, partitions, evicted) = self.context.sessions.counts();
         out.gauge("ottla_fetch_sessions", &[], sessions as i64);
         out.gauge("ottla_fetch_session_partitions", &[], partitions as i64);

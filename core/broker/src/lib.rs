@@ -42,6 +42,7 @@ mod pending_request;
 mod producer_ids;
 mod quorum_contact;
 mod quorum_view;
+mod quota;
 mod reconfiguration;
 mod request_context;
 mod request_faults;

@@ -235,3 +235,27 @@ pub const AUDITED_SUCCESSES: u64 = 20_000;
 
 /// The characters of a value in an audit line: twice the longest topic name.
 pub const AUDITED_CHARS: usize = 512;
+
+/// The quota buckets in each of three tables: client ids, users and IP addresses. A full table takes
+/// at most 10 MiB, and a sweep of it about a millisecond.
+pub const QUOTA_BUCKETS: usize = 20_000;
+
+/// The minimum interval between sweeps that drop empty quota buckets.
+pub const QUOTA_SWEEP_MS: i64 = 1_000;
+
+/// Client ids that match a default quota share a bucket if they agree in this many bytes.
+pub const QUOTA_CLIENT_ID_BYTES: usize = 256;
+
+/// The longest delay for exceeding a quota, so that one burst does not lock a client out for days.
+pub const LONGEST_THROTTLE_S: f64 = 3_600.0;
+
+/// Request bytes that wait in muted connections: the read-ahead of 512 of them. The limit is raised
+/// to `socket.request.max.bytes` if that is larger.
+pub const MUTED_BYTES: usize = 128 << 20;
+
+/// The longest wait of a new connection for `max.connection.creation.rate`. Its client would have
+/// given up after a longer one (`request.timeout.ms`), so it is closed instead.
+pub const ACCEPT_DELAY_MS: i32 = 30_000;
+
+/// Connections over `connection_creation_rate` whose close is delayed. Each occupies a descriptor.
+pub const DELAYED_CLOSES: usize = 256;

@@ -1,4 +1,4 @@
-//! Applies changes of the dynamic broker configs to the client-facing side of the node.
+//! Applies changes of quotas and dynamic broker configs to the client-facing side of the node.
 
 use std::sync::Arc;
 
@@ -6,11 +6,17 @@ use ottla_machine::Level;
 use ottla_metadata::config::overrides;
 use ottla_metadata::{Image, Resource};
 
-use crate::config::BrokerConfig;
 use crate::request_context::RequestContext;
 
 /// Call before `image` replaces the context's image.
 pub(crate) fn on_image(context: &mut RequestContext, image: &Image) {
+    let quotas = image.quotas();
+    if quotas.changed_since(context.image.quotas()) {
+        context.connections.on_quotas(context.counters.now, quotas);
+        if quotas.is_empty() {
+            context.usage.clear();
+        }
+    }
     let config = Arc::clone(&context.config);
     let node = config.node_id;
     let resources = [Resource::cluster(), Resource::broker(node)];
@@ -20,8 +26,10 @@ pub(crate) fn on_image(context: &mut RequestContext, image: &Image) {
     }
     let layers = image.layers(None, node, &config.statics);
     let running = config.statics.running(&layers);
-    let max_connections = BrokerConfig::max_connections(&running);
-    context.connections.allow(max_connections);
+    if let Err(why) = context.connections.configure(&running) {
+        let text = format!("the previous connection limits per address stay in effect: {why}");
+        context.note(Level::Warn, text);
+    }
 
     let reported = overrides(&context.image.layers(None, node, &config.statics));
     let server = match config.listeners.first() {

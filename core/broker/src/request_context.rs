@@ -4,6 +4,8 @@
 //! [`crate::Broker`] delivers them in the same step. Responses go out through [`Connections`]. This
 //! module knows no API, log, quorum or disk.
 
+mod throttling;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -31,6 +33,7 @@ use crate::partial_rejection::RejectedTopics;
 use crate::pending_request::{ApiCall, PendingRequests, ReplyTarget};
 use crate::producer_ids::ProducerIds;
 use crate::quorum_view::QuorumView;
+use crate::quota::{ClientQuotas, Mutations};
 use crate::waiter::Waiter;
 
 /// The result of one part of a request.
@@ -46,6 +49,8 @@ pub(crate) enum PartResult {
     Known(Arc<Image>),
     /// The caller's permissions at the time of the request.
     Guard(Guard),
+    /// The charges against the caller's mutation quota.
+    Mutations(Box<Mutations>),
 }
 
 /// The state that APIs may use.
@@ -95,6 +100,8 @@ pub(crate) struct RequestContext {
     pub refused: BTreeMap<(Conn, u64), RejectedTopics>,
     /// The accepted connections.
     pub connections: Connections,
+    /// The clients' usage of their quotas.
+    pub usage: ClientQuotas,
     /// Counters for metrics.
     pub counters: Counters,
     /// The messages to log in this step.
@@ -117,6 +124,7 @@ impl RequestContext {
         RequestContext {
             connections: Connections::new(&config, switch),
             sessions: Sessions::new(&config, rng, switch),
+            usage: ClientQuotas::new(&config.statics),
             authorizer: Authorizer::new(&config.statics, switch),
             audit: Audit::new(Authorizer::is_configured(&config.statics)),
             config,
@@ -279,6 +287,9 @@ impl RequestContext {
             _ => made,
         };
         match made {
+            Ok(frame) if self.has_quotas() => {
+                Reply::Parts(self.charge_response(call, frame.bytes).into())
+            }
             Ok(frame) => Reply::Parts(frame.bytes.into()),
             Err(error) => self.on_encode_error(call, error),
         }

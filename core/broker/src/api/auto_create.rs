@@ -4,6 +4,7 @@
 //!
 //! The callers authorize the client. The node creates internal topics as itself. With an authorizer
 //! it forwards the creation of other topics as the client, so a remote controller checks again.
+//! The same applies with a mutation quota, which the controller charges.
 
 use std::sync::Arc;
 
@@ -12,8 +13,9 @@ use ottla_controller::{ApiError, NewTopic, Request, Response};
 use ottla_machine::{Level, Now};
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
-use ottla_protocol::{ApiKey, ErrorCode, Reader, data};
+use ottla_protocol::{ApiKey, ErrorCode, Reader, RequestHeader, data};
 
+use super::mutation_quota;
 use crate::auth::{Operation, Resource};
 use crate::caller::{Caller, Proof};
 use crate::cluster;
@@ -33,8 +35,13 @@ pub(crate) fn create(context: &mut RequestContext, now: Now, names: &[String], b
         replication_factor: context.config.default_replication_factor.unwrap_or(-1),
         ..NewTopic::with_defaults(name)
     });
-    let topics = topics.collect();
-    let caller = match context.authorizer.is_enabled() {
+    let mut topics: Vec<NewTopic> = topics.collect();
+    let has_quota = context.has_quotas() && context.mutation_account(by).is_some();
+    if has_quota && !context.controller_is_elsewhere {
+        topics.retain(|topic| context.creating.of(&topic.name).is_none());
+        mutation_quota::admit_new(context, by, &mut topics);
+    }
+    let caller = match context.authorizer.is_enabled() || has_quota {
         true => Arc::clone(&by.caller),
         false => Caller::this_node(),
     };
@@ -79,7 +86,7 @@ fn request(
         pins: 0,
     };
     if context.controller_is_elsewhere && call.caller.proof != Proof::ThisNode {
-        return context.forwarded.add(encoded(call, &topics));
+        return context.forwarded.add(encoded(call, &topics, by));
     }
     let deadline = now.mono.after_ms(limits::INTERNAL_TIMEOUT_MS);
     let pending = context.pending.open(call, Some(deadline));
@@ -92,7 +99,7 @@ fn request(
 }
 
 /// Adds the header and the body that a forwarded request needs.
-fn encoded(call: ApiCall, topics: &[NewTopic]) -> ApiCall {
+fn encoded(call: ApiCall, topics: &[NewTopic], by: &ApiCall) -> ApiCall {
     let topics = topics.iter().map(|topic| CreatableTopic {
         name: topic.name.as_str().into(),
         num_partitions: topic.partitions,
@@ -103,10 +110,19 @@ fn encoded(call: ApiCall, topics: &[NewTopic]) -> ApiCall {
         topics: topics.collect(),
         ..CreateTopicsRequest::default()
     };
-    let head = ottla_protocol::request(call.key, VERSION, call.correlation_id, None, |_| Ok(()));
+    let header = RequestHeader::read(&mut Reader::new(&by.head)).ok();
+    let client_id = header.as_ref().and_then(|it| it.client_id.as_deref());
+    let head =
+        ottla_protocol::request(
+            call.key,
+            VERSION,
+            call.correlation_id,
+            client_id,
+            |_| Ok(()),
+        );
     ApiCall {
         head: head
-            .expect("a header without a client id fits")
+            .expect("a client id that was decoded fits a header")
             .bytes
             .slice(envelope::LENGTH..),
         body: data(|w| request.encode(w, VERSION)).expect("valid topic names fit a request"),
@@ -190,6 +206,10 @@ fn report(context: &mut RequestContext, now: Now, call: &ApiCall, outcome: Outco
                 if code == ErrorCode::InvalidReplicationFactor {
                     // Only the operator can fix this, and the client keeps retrying.
                     context.warn_throttled(now, "replication factor", text);
+                    continue;
+                }
+                if code == ErrorCode::ThrottlingQuotaExceeded {
+                    context.warn_throttled(now, "mutation quota", text);
                     continue;
                 }
                 text

@@ -5,7 +5,7 @@
 //!
 //! Needs Alter on each topic.
 //!
-//! Version notes: 2: flexible.
+//! Version notes: 2: flexible. 3: THROTTLING_QUOTA_EXCEEDED.
 
 use ottla_controller::{ApiError, NewPartitions, Request, Response};
 use ottla_machine::{Level, Now};
@@ -16,10 +16,11 @@ use ottla_protocol::messages::create_partitions_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Access, Api, ApiOutcome, late, take_guard, when_complete};
+use super::{Access, Api, ApiOutcome, late, mutation_quota, take_guard, when_complete};
 use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
+use crate::quota::Mutations;
 use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
@@ -42,7 +43,13 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
             .check(&mut context.audit, Operation::Alter, topic)
             .is_ok()
     });
-    let topics: Vec<NewPartitions> = allowed.map(more).collect();
+    let mut topics: Vec<NewPartitions> = allowed.map(more).collect();
+    let mutations = mutation_quota::admit(context, &call, &mut topics, |image, wanted| {
+        let count = usize::try_from(wanted.count).unwrap_or(0);
+        let topic = image.topic_named(&wanted.name);
+        let added = topic.map_or(0, |it| count.saturating_sub(it.partitions.len()));
+        (wanted.name.clone(), added)
+    });
     let pending = context.pending.open(call, None);
     if !topics.is_empty() || !guard.is_restricted() {
         let ticket = context.pending.expect(pending);
@@ -52,6 +59,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         };
         context.requests.push_back((ticket, request));
     }
+    mutation_quota::store(context, pending, mutations);
     context.pending.settle(pending, PartResult::Guard(guard));
     Ok(when_complete(context, now, pending))
 }
@@ -70,6 +78,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         call, mut results, ..
     } = pending;
     let guard = take_guard(&mut results);
+    let mutations = mutation_quota::take(&mut results);
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = CreatePartitionsRequest::decode(&mut Reader::of_request(&body), call.version)
@@ -83,12 +92,23 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         let named = allowed.into_iter();
         named.map(|name| (name, Err(refusal.clone()))).collect()
     };
-    let results: Vec<(String, Result<(), ApiError>)> = match results.into_iter().next().flatten() {
-        Some(PartResult::Controller(Response::CreatePartitions(results))) => results,
-        Some(PartResult::Controller(Response::Refused(refusal))) => all(refusal),
-        _ => all(late()),
+    let mut results: Vec<(String, Result<(), ApiError>)> =
+        match results.into_iter().next().flatten() {
+            Some(PartResult::Controller(Response::CreatePartitions(results))) => results,
+            Some(PartResult::Controller(Response::Refused(refusal))) => all(refusal),
+            _ => all(late()),
+        };
+    if let Some(mutations) = &mutations {
+        results.retain(|(name, _)| !mutations.is_throttled(name));
+        let throttled = mutations.throttled().map(str::to_owned);
+        results.extend(throttled.map(|name| (name, Err(Mutations::error()))));
+    }
+    let expanded = results.iter().filter(|(_, it)| it.is_ok());
+    let expanded = expanded.map(|(name, _)| &**name);
+    let mut response = CreatePartitionsResponse {
+        throttle_time_ms: mutation_quota::finish(context, &call, mutations, expanded),
+        ..CreatePartitionsResponse::default()
     };
-    let mut response = CreatePartitionsResponse::default();
     let denied = denied.into_iter().map(|name| {
         let topic = Resource::Topic(&name);
         let error = (topic.error(), topic.error_message().to_owned());

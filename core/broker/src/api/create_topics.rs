@@ -7,7 +7,8 @@
 //! Needs Create on the cluster or on each topic. The response describes a topic only with
 //! DescribeConfigs on it.
 //!
-//! Version notes: 5: the new topic's partition count, replication factor and configs. 7: its id.
+//! Version notes: 5: the new topic's partition count, replication factor and configs.
+//! 6: THROTTLING_QUOTA_EXCEEDED. 7: its id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,11 +22,14 @@ use ottla_protocol::messages::create_topics_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Access, Api, ApiOutcome, auto_create, late, take_guard, when_complete};
+use super::{
+    Access, Api, ApiOutcome, auto_create, late, mutation_quota, take_guard, when_complete,
+};
 use crate::auth::{Operation, Resource};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget};
+use crate::quota::Mutations;
 use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
@@ -51,7 +55,8 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         let checked = guard.topic_or_cluster(&mut context.audit, Operation::Create, &topic.name);
         checked.is_ok()
     });
-    let topics: Vec<NewTopic> = allowed.map(new_topic).collect();
+    let mut topics: Vec<NewTopic> = allowed.map(new_topic).collect();
+    let mutations = mutation_quota::admit_new(context, &call, &mut topics);
     let pending = context.pending.open(call, None);
     if !topics.is_empty() || !guard.is_restricted() {
         let ticket = context.pending.expect(pending);
@@ -62,6 +67,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         };
         context.requests.push_back((ticket, request));
     }
+    mutation_quota::store(context, pending, mutations);
     context.pending.settle(pending, PartResult::Guard(guard));
     Ok(when_complete(context, now, pending))
 }
@@ -106,6 +112,7 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<PartRe
         call, mut results, ..
     } = pending;
     let guard = take_guard(&mut results);
+    let mutations = mutation_quota::take(&mut results);
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = CreateTopicsRequest::decode(&mut Reader::of_request(&body), call.version)
@@ -119,9 +126,16 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<PartRe
         Some(PartResult::Controller(Response::Refused(refusal))) => (BTreeMap::new(), refusal),
         _ => (BTreeMap::new(), late()),
     };
+    let throttled = mutations.iter().flat_map(Mutations::throttled);
+    results.extend(throttled.map(|name| (name.to_owned(), Err(Mutations::error()))));
+    let created = results.iter().filter(|(_, it)| it.is_ok());
+    let created = created.map(|(name, _)| &**name);
+    let mut response = CreateTopicsResponse {
+        throttle_time_ms: mutation_quota::finish(context, &call, mutations, created),
+        ..CreateTopicsResponse::default()
+    };
     let times = count(&request.topics);
     let mut reported = BTreeSet::new();
-    let mut response = CreateTopicsResponse::default();
     for topic in &request.topics {
         if !reported.insert(&*topic.name) {
             continue;

@@ -7,7 +7,7 @@
 //! exists, or the name for its id.
 //!
 //! Version notes: 3 and 4: TOPIC_DELETION_DISABLED if `delete.topic.enable` is false (earlier:
-//! INVALID_REQUEST). 5: error messages. 6: by name or by id.
+//! INVALID_REQUEST). 5: error messages and THROTTLING_QUOTA_EXCEEDED. 6: by name or by id.
 
 use ottla_controller::{ApiError, DeletedTopic, Request, Response};
 use ottla_machine::{Level, Now, plant};
@@ -17,11 +17,12 @@ use ottla_protocol::messages::delete_topics_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::{Access, Api, ApiOutcome, late, when_complete};
+use super::{Access, Api, ApiOutcome, late, mutation_quota, when_complete};
 use crate::auth::{Guard, Operation, Resource};
 use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
+use crate::quota::Mutations;
 use crate::request_context::{PartResult, RequestContext};
 
 pub(super) const API: Api = Api {
@@ -60,7 +61,9 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         };
         let why = "delete.topic.enable is false.";
         let refused = all(&call, &(code, why.to_owned()));
-        return Ok(ApiOutcome::Now(build_response(context, &call, refused)));
+        return Ok(ApiOutcome::Now(build_response(
+            context, &call, refused, None,
+        )));
     }
     let guard = context.guard(&call);
     let (mut allowed, mut denied) = (Vec::new(), Vec::new());
@@ -70,8 +73,11 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
             Err(result) => denied.push(result),
         }
     }
+    let mutations = charge(context, &call, &mut allowed, &mut denied);
     if allowed.is_empty() && !denied.is_empty() {
-        return Ok(ApiOutcome::Now(build_response(context, &call, denied)));
+        return Ok(ApiOutcome::Now(build_response(
+            context, &call, denied, mutations,
+        )));
     }
     let pending = context.pending.open(call, None);
     let ticket = context.pending.expect(pending);
@@ -79,7 +85,31 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     context.requests.push_back((ticket, request));
     let denied = PartResult::Controller(Response::DeleteTopics(denied));
     context.pending.settle(pending, denied);
+    mutation_quota::store(context, pending, mutations);
     Ok(when_complete(context, now, pending))
+}
+
+/// Applies the mutation quota, and moves the throttled topics from `allowed` to `rejected`.
+fn charge(
+    context: &mut RequestContext,
+    call: &ApiCall,
+    allowed: &mut Vec<(Option<String>, Uuid)>,
+    rejected: &mut Vec<DeletedTopic>,
+) -> Option<Mutations> {
+    let requested = allowed.clone();
+    let mutations = mutation_quota::admit(context, call, allowed, |image, (name, id)| {
+        let topic = cluster::topic(image, name.as_deref().unwrap_or_default(), *id);
+        topic.map_or_else(Default::default, |it| {
+            (it.name.to_string(), it.partitions.len())
+        })
+    })?;
+    for (name, id) in requested {
+        let topic = cluster::topic(&context.image, name.as_deref().unwrap_or_default(), id);
+        if topic.is_some_and(|it| mutations.is_throttled(&it.name)) {
+            rejected.push((name, id, Err(Mutations::error())));
+        }
+    }
+    Some(mutations)
 }
 
 /// Returns the result for a topic that the controller must not see.
@@ -114,19 +144,22 @@ fn authorize(
 }
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
-    let PendingRequest { call, results, .. } = pending;
+    let PendingRequest {
+        call, mut results, ..
+    } = pending;
+    let mutations = mutation_quota::take(&mut results);
     let mut parts = results.into_iter();
     let mut results = match parts.next().flatten() {
         Some(PartResult::Controller(Response::DeleteTopics(results))) => results,
         Some(PartResult::Controller(Response::Refused(refusal))) => {
-            return build_response(context, &call, all(&call, &refusal));
+            return build_response(context, &call, all(&call, &refusal), mutations);
         }
-        _ => return build_response(context, &call, all(&call, &late())),
+        _ => return build_response(context, &call, all(&call, &late()), mutations),
     };
     if let Some(Some(PartResult::Controller(Response::DeleteTopics(denied)))) = parts.next() {
         results.extend(denied);
     }
-    build_response(context, &call, results)
+    build_response(context, &call, results, mutations)
 }
 
 /// Rejects every topic of the request.
@@ -143,8 +176,14 @@ fn build_response(
     context: &mut RequestContext,
     call: &ApiCall,
     results: Vec<DeletedTopic>,
+    mutations: Option<Mutations>,
 ) -> Reply {
-    let mut response = DeleteTopicsResponse::default();
+    let deleted = results.iter().filter(|(.., it)| it.is_ok());
+    let deleted = deleted.filter_map(|(name, ..)| name.as_deref());
+    let mut response = DeleteTopicsResponse {
+        throttle_time_ms: mutation_quota::finish(context, call, mutations, deleted),
+        ..DeleteTopicsResponse::default()
+    };
     for (name, topic_id, result) in results {
         let mut entry = DeletableTopicResult {
             name: name.map(Into::into),

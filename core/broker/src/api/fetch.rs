@@ -7,6 +7,8 @@
 //! A consumer needs Read on each topic, and a follower needs ClusterAction. Every read is
 //! authorized when it is issued, so a session does not outlive a revocation.
 //!
+//! A consumer over its quota gets an empty response with the delay. Followers have no quota.
+//!
 //! Version notes: 7: sessions. 9: the client's leader epoch. 12: the last fetched epoch, diverging
 //! epochs. 13: topics by id. 15: the replica state in a tagged field. 16: the new leader's
 //! endpoint.
@@ -68,8 +70,18 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     }
     let mut evicted = Vec::new();
     let call_version = call.version;
+    let is_charged = context.has_quotas() && replica(&request, call_version).is_none();
+    plant!(context.switch, "replicas-throttled" => let is_charged = context.has_quotas());
+    // A waiting fetch must not pin the receive buffer. Only a charged one needs its client id.
+    let (header, quota_bytes) = match is_charged {
+        true => (
+            Bytes::copy_from_slice(&call.head),
+            context.fetch_limit(&call),
+        ),
+        false => (Bytes::new(), None),
+    };
     let head = ApiCall {
-        head: Bytes::new(),
+        head: header,
         body: Bytes::new(),
         ..call
     };
@@ -77,7 +89,11 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         context.connections.belongs_to(conn, follower.node);
     }
     let source = source(context, &request, call_version);
-    let fetch = read(context, now, head, &request, source);
+    let mut fetch = read(context, now, head, &request, source);
+    if let Some(limit) = quota_bytes {
+        fetch.max_bytes = fetch.max_bytes.min(limit);
+        fetch.min_bytes = fetch.min_bytes.min(limit);
+    }
     let taken = context.sessions.on_fetch(now.mono, fetch, &mut evicted);
     for call in evicted {
         let reply = reject(context, &call, ErrorCode::FetchSessionIdNotFound);
@@ -250,8 +266,36 @@ fn audit_denials(
 
 /// Responds to a session's completed fetch.
 pub(crate) fn respond(context: &mut RequestContext, index: u32) {
-    let Some((call, session_id, isolation, results)) = context.sessions.results(index) else {
+    if context.has_quotas() {
+        return respond_within_quota(context, index);
+    }
+    deliver(context, index);
+}
+
+/// Delivers and charges a fetch's results, or discards them if the client is over a quota.
+fn respond_within_quota(context: &mut RequestContext, index: u32) {
+    let Some((call, .., results)) = context.sessions.results(index) else {
         return;
+    };
+    let (call, partitions) = (call.clone(), results.len());
+    let record_bytes = results.iter().map(|it| it.bytes()).sum();
+    let Some(throttle_time_ms) = context.throttle_fetch(&call, record_bytes) else {
+        let bytes = deliver(context, index);
+        return context.charge_fetch(&call, partitions, bytes);
+    };
+    let response = FetchResponse {
+        throttle_time_ms,
+        session_id: context.sessions.discard_fetch(index),
+        ..FetchResponse::default()
+    };
+    let reply = encode(context, &call, &response, Vec::new());
+    context.reply(call.reply_to, reply);
+}
+
+/// Sends a fetch's results, and returns the size of the response.
+fn deliver(context: &mut RequestContext, index: u32) -> usize {
+    let Some((call, session_id, isolation, results)) = context.sessions.results(index) else {
+        return 0;
     };
     let call = call.clone();
     let mut response = FetchResponse {
@@ -306,14 +350,16 @@ pub(crate) fn respond(context: &mut RequestContext, index: u32) {
     if !denied.is_empty() {
         audit_denials(context, &call, &denied, to_follower);
     }
-    errors
-        .into_iter()
-        .for_each(|code| context.counters.error(ApiKey::Fetch, code));
+    for code in errors {
+        context.counters.error(ApiKey::Fetch, code);
+    }
     let bytes = pieces.iter().map(Parts::len).sum();
     context.counters.fetched(to_follower, bytes);
     let reply = encode(context, &call, &response, pieces);
+    let size = reply.size();
     context.sessions.finish_fetch(index);
     context.reply(call.reply_to, reply);
+    size
 }
 
 /// Encodes a response around its batches.

@@ -61,9 +61,13 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let waits_for_others = request.acks == -1 && has_followers(context, &request);
     plant!(context.switch, "produce-times-out-on-local-write" => let waits_for_others = request.acks == -1);
     let deadline = waits_for_others.then(|| now.mono.after_ms(request.timeout_ms.into()));
-    let pending = context.pending.open(call, deadline);
     let counts = request.topic_data.iter().map(|it| it.partition_data.len());
-    context.pending.reserve(pending, counts.sum());
+    let partitions = counts.sum();
+    if context.has_quotas() {
+        context.charge_produce(&call, request.acks, partitions);
+    }
+    let pending = context.pending.open(call, deadline);
+    context.pending.reserve(pending, partitions);
     for topic in &request.topic_data {
         let (audit, image) = (&mut context.audit, &*context.image);
         let found = authorized.and_then(|_| match version {

@@ -134,7 +134,9 @@ impl Authenticator {
         };
         if !matches!(login.stage, Stage::Authenticated | Stage::Closed) && !self.timers.has(conn) {
             let timeout_ms = login.listener(context).timeout_ms;
-            self.timers.set(conn, Some(now.mono.after_ms(timeout_ms)));
+            let delay_ms = i64::from(context.connections.muted_ms(now.mono, conn));
+            let at = now.mono.after_ms(delay_ms).after_ms(timeout_ms);
+            self.timers.set(conn, Some(at));
         }
     }
 

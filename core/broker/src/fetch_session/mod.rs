@@ -15,6 +15,7 @@
 //! | idle | an incremental fetch with the expected epoch | reading |
 //! | reading | the round completes: enough data, an error, or a timeout | idle, or (none) if single-request |
 //! | reading | the round completes: too little data | parked |
+//! | reading | the round completes, but the client is throttled | idle, or (none) after a full fetch |
 //! | parked | a ready partition, or a timeout | reading |
 //! | any | closed, evicted, emptied, its connection ends in the middle of a fetch | (none), next generation |
 //!
@@ -346,6 +347,21 @@ impl Sessions {
         if of_one_request {
             self.remove(index);
         }
+    }
+
+    /// Ends the session's fetch without sending its results, and returns the session id for the
+    /// empty response. Clients take an empty response to a full fetch to mean no session.
+    pub fn discard_fetch(&mut self, index: u32) -> i32 {
+        self.deadlines.set(index, None);
+        let Some(session) = self.session(index) else {
+            return 0;
+        };
+        let is_full_fetch = session.discard_round();
+        let id = if is_full_fetch { 0 } else { session.id };
+        if id == 0 {
+            self.remove(index);
+        }
+        id
     }
 
     /// The data for a fetch response: the request, session id, isolation level and partitions in

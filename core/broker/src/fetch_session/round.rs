@@ -375,6 +375,28 @@ impl Session {
         results.into_iter().map(|(_, interest)| interest).collect()
     }
 
+    /// Ends the fetch as if it had read nothing, so the next one visits the same partitions first.
+    /// Returns whether it was a full fetch.
+    pub(super) fn discard_round(&mut self) -> bool {
+        let Some(round) = self.round.take() else {
+            return false;
+        };
+        let mut front = VecDeque::new();
+        for slot in round.order.into_iter().chain(round.passed) {
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
+                continue;
+            };
+            (interest.found, interest.passed) = (ReadOutcome::Unread, false);
+            plant!(self.switch, "throttled-fetch-advances-session" => continue);
+            if !std::mem::replace(&mut interest.queued, true) {
+                front.push_back(slot);
+            }
+        }
+        front.append(&mut self.ready);
+        self.ready = front;
+        round.is_full_fetch
+    }
+
     /// Ends the fetch: records what was sent to the client, and queues the partitions that are
     /// still ready.
     pub(super) fn end_round(&mut self) {

@@ -36,7 +36,9 @@ impl Broker {
             let why = "no log directory is configured: set log.dirs";
             return self.end(StopReason::Refused(why.to_owned()), fx);
         };
-        if let Err(why) = crate::auth::Authorizer::validate(&start.settings) {
+        let validated = crate::auth::Authorizer::validate(&start.settings)
+            .and_then(|()| crate::quota::ConnectionLimits::validate(&start.settings));
+        if let Err(why) = validated {
             return self.end(StopReason::Refused(why), fx);
         }
         let others = start.dirs.iter().copied().zip(start.dir_names.clone());

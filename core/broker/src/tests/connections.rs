@@ -419,7 +419,7 @@ fn closed_connection_releases_its_resources() {
 #[test]
 fn max_connections_is_enforced() {
     let mut harness = Harness::with(&[("max.connections", "2")]);
-    let conns: Vec<_> = (0..3).map(|_| harness.connect()).collect();
+    let conns: Vec<_> = (0..3).map(|_| harness.connect_to(1)).collect();
     assert!(!harness.closed(conns[0]) && !harness.closed(conns[1]) && harness.closed(conns[2]));
 }
 
@@ -434,7 +434,7 @@ fn max_connections_can_change_at_runtime() {
             name: "max.connections".into(),
             value: Some(most.into()),
         }));
-        let next = harness.connect();
+        let next = harness.connect_to(1);
         assert_eq!(harness.closed(next), refused, "{most}");
     }
     assert!(!harness.closed(first));

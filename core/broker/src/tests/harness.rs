@@ -240,6 +240,10 @@ impl Harness {
     }
 
     pub fn connect_to(&mut self, listener: u16) -> Conn {
+        self.connect_from(listener, "a client")
+    }
+
+    pub fn connect_from(&mut self, listener: u16, address: &str) -> Conn {
         self.next_conn += 2;
         let conn = Conn(self.next_conn);
         self.clients.insert(conn, Client::default());
@@ -248,7 +252,7 @@ impl Harness {
             conn,
             Peer {
                 listener,
-                address: "a client".into(),
+                address: address.into(),
             },
             &mut self.fx,
         );

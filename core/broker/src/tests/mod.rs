@@ -47,6 +47,7 @@ mod leaders;
 mod metadata;
 mod metrics;
 mod produces;
+mod quotas;
 mod random_walks;
 mod reassignments;
 mod recorded;

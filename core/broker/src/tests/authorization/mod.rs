@@ -14,7 +14,7 @@ mod audit;
 mod clients;
 mod forwarding;
 mod matrix;
-mod requests;
+pub(super) mod requests;
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_metadata::ImageBuilder;
