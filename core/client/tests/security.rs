@@ -121,12 +121,12 @@ impl Scene {
             ApiKey::Produce => {
                 let topic = produce_response::TopicProduceResponse {
                     name: "t".into(),
-                    partition_responses: vec![Default::default()].into(),
+                    partition_responses: vec![Default::default()],
                     ..Default::default()
                 };
                 let throttle_time_ms = std::mem::take(&mut self.throttle_ms);
                 ProduceResponse {
-                    responses: vec![topic].into(),
+                    responses: vec![topic],
                     throttle_time_ms,
                     ..Default::default()
                 }
