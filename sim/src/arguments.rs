@@ -185,7 +185,8 @@ pub struct CoverageArgs {
 #[derive(Args)]
 pub struct Generator {
     /// The kind of scripts to generate: `single` has one node, `cluster` two to five, and `quorum`
-    /// only changes metadata. `client` runs Ottla's own client. The others have one to five nodes
+    /// only changes metadata. `client` runs Ottla's own client, and `security` adds logins, ACLs
+    /// and quotas. The others have one to five nodes
     #[arg(long, value_parser = profile(), default_value = "mixed")]
     pub profile: Profile,
     /// Enable a planted bug

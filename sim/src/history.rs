@@ -11,6 +11,7 @@ use crate::net::Rpc;
 use crate::observer::ClusterEvent;
 pub use crate::places::{Named, Partition, Producer, TopicId};
 use crate::script::{Nanos, Operation};
+use crate::security::request::{Outcome, UserRequest};
 use crate::transactions::{TransactionRequest, TransactionResponse};
 
 /// Identifies a record within a run. It is encoded in the record's value.
@@ -376,6 +377,8 @@ pub enum Seen<'a> {
         /// The error message.
         what: &'a str,
     },
+    /// A user has sent a login or a request, or has received its response.
+    User(&'a Arc<UserRequest>, Option<Outcome>),
     /// A process has started.
     Started {
         /// Its id ([`crate::topology::life`]).

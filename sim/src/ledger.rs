@@ -20,6 +20,7 @@ use crate::history::{
 use crate::observer::ClusterEvent;
 use crate::on_disk;
 use crate::script::{NEVER, Nanos, Operation, Script};
+use crate::security::accounts::NAMESPACE;
 use crate::transactions::{self, TransactionRequest};
 use crate::visited::Transactions;
 
@@ -257,7 +258,9 @@ impl Ledger {
     pub fn has_internal_writes(&self, topic: &str, index: i32) -> bool {
         let written = &self.written_in_transactions;
         let is_it = |(of, at): &(Arc<str>, i32)| **of == *topic && *at == index;
-        [group_log::TOPIC, transactions::TOPIC].contains(&topic) || written.iter().any(is_it)
+        [group_log::TOPIC, transactions::TOPIC].contains(&topic)
+            || topic.starts_with(NAMESPACE)
+            || written.iter().any(is_it)
     }
 
     /// Whether transactions commit offsets of this group.

@@ -34,6 +34,7 @@ pub mod places;
 pub mod planted;
 mod power_loss;
 pub mod script;
+pub mod security;
 pub mod shrink;
 pub mod sites;
 pub mod swarm;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use cpu_time::ThreadTime;
 
 use crate::hunt::script;
-use crate::planted::PLANTED;
+use crate::planted::{PLANTED, Planted};
 use crate::swarm::Profile;
 use crate::world::World;
 
@@ -49,11 +49,13 @@ pub struct Found {
 
 /// Runs all searches, and calls `progress` after each.
 pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> Vec<Found> {
-    let is_wanted = |id: &String| match search.only.is_empty() {
-        true => id.starts_with("client-") == (search.profile == Profile::Client),
-        false => search.only.contains(id),
+    let is_wanted = |bug: &Planted| match search.profile {
+        _ if !search.only.is_empty() => search.only.contains(&bug.id),
+        Profile::Client => bug.list == "client",
+        Profile::Security => bug.list == "security",
+        _ => !["client", "security"].contains(&bug.list),
     };
-    let bugs = PLANTED.iter().filter(|bug| is_wanted(&bug.id));
+    let bugs = PLANTED.iter().filter(|bug| is_wanted(bug));
     let all: Vec<(&'static str, u64)> = bugs
         .flat_map(|bug| search.starts.iter().map(|start| (&*bug.id, *start)))
         .collect();

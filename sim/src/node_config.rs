@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use ottla_broker::config::ListenerAddress;
-use ottla_broker::{QuorumSettings, StartBroker};
+use ottla_broker::{QuorumSettings, SecurityConfig, SecuritySources, StartBroker};
 use ottla_machine::{Dir, Endpoint, NodeId};
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 
 use crate::net::{CONTROLLER_PORT, LISTENERS};
 use crate::script::{MS, Nanos, Role, SECOND, Script};
+use crate::security::accounts;
 use crate::topology::host;
 
 /// The one log directory.
@@ -24,10 +25,16 @@ pub fn settings(script: &Script, node: NodeId) -> StaticConfig {
         Role::Controller => "controller",
     };
     let id = node.0.to_string();
+    let secured: Vec<_> = script
+        .security
+        .iter()
+        .flat_map(accounts::settings)
+        .collect();
     let given = script
         .settings
         .iter()
         .chain(&own.settings)
+        .chain(secured.iter().map(|(name, value)| (name, value)))
         .map(|(name, value)| (&**name, &**value));
     let mut settings = StaticConfig::new();
     for (name, value) in given.chain([("node.id", &*id), ("process.roles", roles)]) {
@@ -45,18 +52,27 @@ pub fn start(script: &Script, node: NodeId, seed: [u8; 32]) -> StartBroker {
         port,
     };
     let is_broker = script.topology.node(node).role.is_broker();
+    let listeners = if is_broker { &LISTENERS[..] } else { &[] };
+    let (settings, quorum) = (settings(script, node), quorum(script, node));
+    let security = script.security.as_ref().map(|_| {
+        let names: Vec<&str> = listeners.iter().map(|(name, _)| *name).collect();
+        let config = SecurityConfig::new(SecuritySources {
+            settings: &settings,
+            listeners: &names,
+            controller_listener: "CONTROLLER",
+            quorum: &quorum,
+            jaas_file: None,
+        });
+        config.expect("the security settings are valid")
+    });
     StartBroker {
-        settings: Arc::new(settings(script, node)),
-        listeners: LISTENERS
-            .into_iter()
-            .filter(|_| is_broker)
-            .map(address)
-            .collect(),
+        settings: Arc::new(settings),
+        listeners: listeners.iter().copied().map(address).collect(),
         controller: address(("CONTROLLER", CONTROLLER_PORT)),
-        security: Arc::default(),
+        security: Arc::new(security.unwrap_or_default()),
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
-        quorum: quorum(script, node),
+        quorum,
         seed,
     }
 }

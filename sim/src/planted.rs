@@ -18,18 +18,25 @@ pub struct Planted {
     pub bug: String,
     /// The KIP, ticket, paper or release that it is taken from, if any.
     pub source: String,
+    /// The name of its list.
+    #[serde(skip)]
+    pub list: &'static str,
 }
 
 /// All planted bugs.
 pub static PLANTED: LazyLock<Vec<Planted>> = LazyLock::new(|| {
     let lists = [
-        include_str!("../planted/storage.ron"),
-        include_str!("../planted/shard.ron"),
-        include_str!("../planted/coordinator.ron"),
-        include_str!("../planted/broker.ron"),
-        include_str!("../planted/client.ron"),
+        ("storage", include_str!("../planted/storage.ron")),
+        ("shard", include_str!("../planted/shard.ron")),
+        ("coordinator", include_str!("../planted/coordinator.ron")),
+        ("broker", include_str!("../planted/broker.ron")),
+        ("client", include_str!("../planted/client.ron")),
+        ("security", include_str!("../planted/security.ron")),
     ];
-    let parse = |list| ron::from_str::<Vec<Planted>>(list).expect("a list of planted bugs");
+    let parse = |(list, text)| {
+        let bugs = ron::from_str::<Vec<Planted>>(text).expect("a list of planted bugs");
+        bugs.into_iter().map(move |bug| Planted { list, ..bug })
+    };
     lists.into_iter().flat_map(parse).collect()
 });
 

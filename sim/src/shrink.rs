@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::script::NodeScript;
+use crate::script::security::UserScript;
 use crate::script::{Arm, Chances, Operation, Script, Span, TimedOp};
 use crate::world::{Failure, World};
 
@@ -93,6 +94,7 @@ impl Shrinker {
             self.list(|script| &mut script.clients[client].ops);
         }
         self.applications();
+        self.users();
         self.settings();
         self.weather();
         self.values();
@@ -102,6 +104,18 @@ impl Shrinker {
         self.list(|script| &mut script.applications);
         for place in 0..self.best.applications.len() {
             self.list(|script| &mut script.applications[place].steps);
+        }
+    }
+
+    fn users(&mut self) {
+        fn users(script: &mut Script) -> &mut Vec<UserScript> {
+            &mut script.security.as_mut().expect("it is secured").users
+        }
+        if self.best.security.is_some() {
+            self.list(users);
+            for place in 0..users(&mut self.best).len() {
+                self.list(|script| &mut users(script)[place].steps);
+            }
         }
     }
 

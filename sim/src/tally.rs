@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::groups::GroupResponse;
 use crate::history::{Named, Reply};
+use crate::script::security::Action;
+use crate::security::request::{Body, Outcome, UserRequest};
 use crate::transactions::TransactionResponse;
 
 /// The numbers of responses and of successful ones, by API.
@@ -14,6 +16,26 @@ impl Tally {
     /// Counts a response.
     pub fn count(&mut self, reply: &Reply) {
         let (kind, succeeded) = outcome(reply);
+        self.count_kind(kind, succeeded);
+    }
+
+    /// Counts the response to a user.
+    pub fn count_user(&mut self, request: &UserRequest, outcome: Outcome) {
+        let kind = match &request.body {
+            Body::Login(..) => "a user's login",
+            Body::Action(Action::Produce(_, _, Some(_))) => "a user's transactional write",
+            Body::Action(Action::Produce(..)) => "a user's write",
+            Body::Action(Action::Fetch(..)) => "a user's fetch",
+            Body::Action(Action::OffsetCommit(..) | Action::JoinGroup(_)) => {
+                "a user's group request"
+            }
+            Body::Action(Action::CreateAcls(_) | Action::DeleteAcls(..)) => "a user's ACL change",
+            Body::Action(_) => "another request of a user",
+        };
+        self.count_kind(kind, outcome.error == 0);
+    }
+
+    fn count_kind(&mut self, kind: &'static str, succeeded: bool) {
         let (answered, done) = self.0.entry(kind).or_default();
         *answered += 1;
         *done += u64::from(succeeded);

@@ -17,6 +17,7 @@ use super::task::Task;
 use crate::history::SentRequest;
 use crate::net::{Link, NodeId};
 use crate::script::Nanos;
+use crate::security::login::PipelinedLogin;
 
 /// Exceeds the size of any valid response.
 const MAX_FRAME_BYTES: i32 = 256 << 20;
@@ -72,6 +73,7 @@ pub(crate) struct Connection {
     pub opened: u64,
     /// The number of consecutive failures.
     pub failures: u32,
+    pub login: PipelinedLogin,
     received: Bytes,
     partial: BytesMut,
 }
@@ -88,6 +90,7 @@ impl Connection {
             draining: false,
             opened: 0,
             failures: 0,
+            login: PipelinedLogin::default(),
             received: Bytes::new(),
             partial: BytesMut::new(),
         }

@@ -42,6 +42,8 @@ use crate::draw::{Domain, Draw, Stream, mix};
 use crate::history::{Reply, SentRequest};
 use crate::net::{ClientSocketEvent, Link, NodeId};
 use crate::script::{ClientScript, MS, Nanos, Script, Versions};
+use crate::security::accounts::APP;
+use crate::security::login::PipelinedLogin;
 use connection::{Connection, InFlight, State};
 use member::Member;
 use producer::Producer;
@@ -79,6 +81,8 @@ pub enum Act {
     SentRequest(Arc<SentRequest>),
     /// Reports a response.
     Answered(Arc<SentRequest>, Reply),
+    /// Reports the throttle time of the response that is reported next.
+    Throttled(Nanos),
     /// Reports that a request will get no response.
     Lost(Arc<SentRequest>),
     /// Reports that the node has closed a connection with these requests in flight, oldest first.
@@ -113,6 +117,8 @@ pub struct Client {
     sweep: Option<Sweep>,
     next_op: usize,
     finished: bool,
+    /// Whether it waits for its ACLs.
+    is_held: bool,
     /// The number of tasks created.
     orders: u64,
     /// The number of random streams created for internal tasks.
@@ -150,6 +156,7 @@ impl Client {
             sweep: None,
             next_op: 0,
             finished: false,
+            is_held: false,
             orders: 0,
             internal: 0,
         }
@@ -263,9 +270,15 @@ impl Client {
         match tell {
             ClientSocketEvent::Connected(_) => {
                 connection.up(link);
+                let mechanism = self.script.security.as_ref().map(|it| it.brokers);
+                if let Some((login, bytes)) = PipelinedLogin::start(mechanism, APP) {
+                    connection.login = login;
+                    acts.push(Act::Send(link, bytes));
+                }
                 self.negotiate_versions(acts);
             }
             ClientSocketEvent::Received(_, bytes) => {
+                let bytes = connection.login.strip(bytes);
                 connection.feed(bytes);
                 self.read(acts);
             }
@@ -279,6 +292,16 @@ impl Client {
             ClientSocketEvent::Gone(_) => self.on_disconnected(acts),
         }
         self.advance(acts);
+    }
+
+    /// Starts no operations until [`Client::release`].
+    pub fn hold(&mut self) {
+        self.is_held = true;
+    }
+
+    /// See [`Client::hold`].
+    pub fn release(&mut self) {
+        self.is_held = false;
     }
 
     /// Stops starting operations.
@@ -354,6 +377,7 @@ impl Client {
         let backing_off = backing_off.count().min(MAX_BACKING_OFF);
         let in_flight = self.tasks.len() - backing_off + self.in_flight().count();
         !self.finished
+            && !self.is_held
             && self.member.frozen <= self.now
             && self.sweep.is_none()
             && !self
@@ -467,6 +491,9 @@ impl Client {
         };
         let (key, version) = (request.key, request.version);
         let reply = decode::response(key, version, request.correlation, &request.asked.ask, frame)?;
+        if self.script.security.is_some() {
+            acts.extend(decode::throttle_time(key, version, frame).map(Act::Throttled));
+        }
         if let Some(request) = self.connections[self.at].in_flight.pop_front() {
             self.connections[self.at].failures = 0;
             let mut next = Vec::new();

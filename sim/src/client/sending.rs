@@ -260,8 +260,8 @@ impl Client {
         let entity =
             u64::from(self.id()) << 32 | (self.at as u64) << 24 | self.connections[self.at].opened;
         let mut stream = self.draw.stream(Domain::ClientVersion, entity);
-        // Brokers of a cluster may offer different versions.
-        if stream.one_in(8) && !self.script.is_cluster() {
+        // Brokers of a cluster may offer different versions, and a login needs a timeout.
+        if stream.one_in(8) && !self.script.is_cluster() && self.script.security.is_none() {
             self.connections[self.at].negotiated = true;
             return;
         }

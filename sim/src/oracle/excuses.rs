@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_coordinator::partition_of;
 
 use super::Scene;
-use crate::atlas::Entry;
+use crate::atlas::{Entry, Slow};
 use crate::group_log::TOPIC;
 use crate::groups::GroupResponse;
 use crate::history::{Ask, Death, Reply, Seen};
@@ -75,6 +75,14 @@ pub(super) fn is_failover(scene: &Scene<'_>, seen: &Seen<'_>) -> bool {
     };
     let truth = scene.observer.partitions.get(partition);
     scene.script.is_cluster() && truth.is_some_and(|it| &*it.topic == TOPIC)
+}
+
+/// Whether the current response to this client has a throttle time.
+pub(super) fn is_throttled(scene: &Scene<'_>, client: u32) -> bool {
+    let mut current = scene.atlas.entries().filter(|(at, _)| *at == scene.at);
+    scene.script.security.is_some()
+        && current
+            .any(|(_, it)| matches!(it, Entry::Late { what, .. } if *what == Slow::Client(client)))
 }
 
 /// Whether this death may lose acknowledged data.

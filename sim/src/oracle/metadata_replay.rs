@@ -6,7 +6,7 @@ use ottla_machine::{LeaderEpoch, Offset};
 use ottla_metadata::{Image, ImageBuilder};
 use ottla_record::{Batch, Batches, HEADER_LEN, SNAPSHOT_FOOTER, control_kind};
 
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, fired, security};
 use crate::observer;
 use crate::on_disk;
 
@@ -217,6 +217,10 @@ pub(super) fn differs(held: &Image, replayed: &Image) -> Verdict {
                 configs(replayed)
             ),
         );
+    }
+    let (mine, theirs) = (security::facts(held), security::facts(replayed));
+    if let Some(fact) = mine.symmetric_difference(&theirs).next() {
+        return fired(NAME, format!("memory and log differ in {fact:?}"));
     }
     if held.next_producer_id() != replayed.next_producer_id() {
         return fired(

@@ -45,6 +45,7 @@ mod refusal;
 mod replication;
 mod replies;
 mod retention;
+mod security;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -353,6 +354,7 @@ impl Oracles {
                 Box::<transactions_replay::TransactionsReplay>::default(),
                 Box::<progress::Progress>::default(),
                 Box::<monitoring::Monitoring>::default(),
+                Box::<security::Security>::default(),
             ],
             of_clients: vec![
                 Box::<log_truth::LogTruth>::default(),
@@ -400,7 +402,7 @@ impl Oracles {
         oracles.try_for_each(|oracle| oracle.see(&scene, seen))?;
         let is_internal = matches!(
             seen,
-            Seen::Rpc(_) | Seen::Tick | Seen::Cluster(ClusterEvent::Committed(..))
+            Seen::Rpc(_) | Seen::User(..) | Seen::Tick | Seen::Cluster(ClusterEvent::Committed(..))
         );
         if !of_clients || is_internal {
             return Ok(());

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::excuses::{has_small_request_queue, setting, shortly, turns};
+use super::excuses::{has_small_request_queue, is_throttled, setting, shortly, turns};
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Fetched, Named, Reply, Seen, SentRequest};
 use crate::ledger::same;
@@ -58,6 +58,7 @@ impl Oracle for Polls {
                 if let Reply::Fetch {
                     error: 0, parts, ..
                 } = reply
+                    && !is_throttled(scene, asked.client)
                 {
                     check_empty(scene, asked, parts)?;
                     return check_omitted(scene, asked, parts);

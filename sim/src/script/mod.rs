@@ -7,6 +7,7 @@
 pub mod applications;
 mod faults;
 mod operations;
+pub mod security;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,6 +58,9 @@ pub struct Script {
     /// The applications, which run the real client. A script has either these or `clients`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub applications: Vec<applications::Application>,
+    /// Authentication, ACLs, and the users who test them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub security: Option<security::Security>,
 }
 
 impl Script {
@@ -109,6 +113,9 @@ impl Script {
         }
         for application in &mut self.applications {
             application.steps.retain(|step| step.at < horizon);
+        }
+        for user in self.security.iter_mut().flat_map(|it| &mut it.users) {
+            user.steps.retain(|step| step.at < horizon);
         }
     }
 }

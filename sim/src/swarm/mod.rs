@@ -10,6 +10,7 @@ mod members;
 mod operations;
 mod operator;
 mod scenarios;
+mod security;
 mod settings;
 mod sizes;
 mod transactions;
@@ -40,11 +41,13 @@ pub enum Profile {
     Quorum,
     /// Applications that run the real client. `Mixed` does not include it.
     Client,
+    /// Short runs with logins, and with ACLs and quotas that change. `Mixed` does not include it.
+    Security,
 }
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Profile); 9] = [
+    pub const ALL: [(&'static str, Profile); 10] = [
         ("mixed", Profile::Mixed),
         ("calm", Profile::Calm),
         ("crashes", Profile::Crashes),
@@ -54,6 +57,7 @@ impl Profile {
         ("cluster", Profile::Cluster),
         ("quorum", Profile::Quorum),
         ("client", Profile::Client),
+        ("security", Profile::Security),
     ];
 }
 
@@ -64,30 +68,13 @@ pub fn script(seed: u64, profile: Profile) -> Script {
     }
     let draw = Draw::new(seed);
     let stream = |of: u64| draw.stream(Domain::Script, of);
-    let size = match (profile, stream(13).below(8)) {
-        (Profile::Single | Profile::Cluster | Profile::Quorum, _) => profile,
-        (Profile::Mixed, 0) => Profile::Quorum,
-        (_, 0..=4) => Profile::Cluster,
-        _ => Profile::Single,
-    };
-    let profile = match (profile, size, stream(0).below(8)) {
-        (Profile::Calm | Profile::Crashes | Profile::Network | Profile::Idle, ..) => profile,
-        (_, Profile::Single, 0) => Profile::Calm,
-        (_, Profile::Single, 1..=4) | (.., 1) => Profile::Crashes,
-        (.., 5) => Profile::Network,
-        (_, Profile::Single, 6) => Profile::Idle,
-        _ => Profile::Mixed,
-    };
-    let seconds = match (profile, size) {
-        (Profile::Idle, Profile::Single) => stream(1).within(60, 900),
-        (Profile::Idle, _) => stream(1).within(60, 120),
-        (_, Profile::Single) => stream(1).within(2, 20),
-        _ => stream(1).within(6, 30),
-    };
+    let is_secured = profile == Profile::Security;
+    let (size, profile, seconds) = shape(draw, profile);
     let mut script = Script {
         seed,
         planted: None,
         applications: Vec::new(),
+        security: None,
         limits: stream(8).coin().then_some(seed),
         aged: stream(14).one_in(4),
         topology: cluster::topology(&mut stream(15), size),
@@ -103,8 +90,8 @@ pub fn script(seed: u64, profile: Profile) -> Script {
         faults: Vec::new(),
         clients: Vec::new(),
     };
-    let is_large = stream(16).one_in(3);
-    if script.is_cluster() || is_large {
+    let is_large = stream(16).one_in(3) && !is_secured;
+    if script.is_cluster() || is_large || is_secured {
         cluster::speed_up(&mut script.weather);
     }
     let focus = Focus::draw(&mut stream(22), size);
@@ -126,8 +113,39 @@ pub fn script(seed: u64, profile: Profile) -> Script {
     if script.aged && size != Profile::Quorum && stream(21).coin() {
         age_offsets(&mut script);
     }
+    if is_secured {
+        security::add(&mut stream(24), &mut script);
+    }
     script.faults.sort_by_key(|fault| fault.at);
     script
+}
+
+/// Chooses the size of the cluster, the kind of faults, and their duration in seconds.
+fn shape(draw: Draw, profile: Profile) -> (Profile, Profile, u64) {
+    let stream = |of: u64| draw.stream(Domain::Script, of);
+    let size = match (profile, stream(13).below(8)) {
+        (Profile::Single | Profile::Cluster | Profile::Quorum, _) => profile,
+        (Profile::Mixed, 0) => Profile::Quorum,
+        (_, 0..=4) => Profile::Cluster,
+        _ => Profile::Single,
+    };
+    let is_secured = profile == Profile::Security;
+    let profile = match (profile, size, stream(0).below(8)) {
+        (Profile::Calm | Profile::Crashes | Profile::Network | Profile::Idle, ..) => profile,
+        (_, Profile::Single, 0) => Profile::Calm,
+        (_, Profile::Single, 1..=4) | (.., 1) => Profile::Crashes,
+        (.., 5) => Profile::Network,
+        (_, Profile::Single, 6) => Profile::Idle,
+        _ => Profile::Mixed,
+    };
+    let seconds = match (profile, size) {
+        _ if is_secured => stream(1).within(4, 8),
+        (Profile::Idle, Profile::Single) => stream(1).within(60, 900),
+        (Profile::Idle, _) => stream(1).within(60, 120),
+        (_, Profile::Single) => stream(1).within(2, 20),
+        _ => stream(1).within(6, 30),
+    };
+    (size, profile, seconds)
 }
 
 /// Adds the producers, consumers, group members and transactional producers.

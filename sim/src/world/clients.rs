@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::World;
 use crate::agenda::ScheduledEvent;
+use crate::atlas::{Entry, Slow};
 use crate::client::{Act, Client};
 use crate::history::Seen;
 use crate::net::ClientSocketEvent;
@@ -25,6 +26,7 @@ impl World {
 
     pub(super) fn on_client_time(&mut self, id: u32) {
         self.run_application(id, None);
+        self.run_user(id, None);
         let is_due = |place: &usize| self.awake[*place].is_some_and(|at| at <= self.now);
         let Some(place) = self.place_of(id).filter(is_due) else {
             return;
@@ -37,6 +39,7 @@ impl World {
 
     pub(super) fn on_client_net(&mut self, id: u32, tell: ClientSocketEvent) {
         self.run_application(id, Some(&tell));
+        self.run_user(id, Some(&tell));
         let Some(place) = self.place_of(id) else {
             return;
         };
@@ -71,6 +74,11 @@ impl World {
                     self.counts.answered += 1;
                     self.tally.count(&reply);
                     self.tell(lane, asked.node, &Seen::Answered(&asked, &reply));
+                }
+                Act::Throttled(lasts) => {
+                    let (what, until) = (Slow::Client(client), self.now + lasts);
+                    self.atlas.note(self.now, Entry::Late { what, until });
+                    self.reached("a model client was throttled");
                 }
                 Act::Lost(asked) => self.tell(lane, asked.node, &Seen::Lost(&asked)),
                 Act::HungUp(node, open) => self.tell(

@@ -14,6 +14,7 @@ mod phases;
 mod process;
 mod rehearsal;
 mod turns;
+mod users;
 mod voters;
 
 use std::collections::BTreeMap;
@@ -39,6 +40,8 @@ pub use crate::node_config::ROOT;
 use crate::observer::{Guarantee, NodeView, Observer};
 use crate::oracle::{Oracles, Stage, Verdict, Violation};
 use crate::script::{Fired, Nanos, Script};
+use crate::security::login::PipelinedLogin;
+use crate::security::user::User;
 use crate::tally::Tally;
 use crate::topology::{MAX_NODES, index, node_of};
 use crate::trace::{Hash, Lane, Lines};
@@ -105,12 +108,13 @@ pub struct World {
     atlas: Atlas,
     clients: Vec<Client>,
     applications: Option<Applications>,
+    users: Vec<User>,
     /// When each client is on the agenda.
     awake: Vec<Option<Nanos>>,
     /// The faults that wait for their triggers, by their position in the script.
     armed: Vec<usize>,
     /// The operator's voter changes that have no response yet, by connection.
-    voter_changes: BTreeMap<Link, Bytes>,
+    voter_changes: BTreeMap<Link, (Bytes, PipelinedLogin)>,
     phase: Phase,
     /// When the phase must be over.
     patience: Nanos,
@@ -150,6 +154,7 @@ impl World {
             atlas,
             clients: Vec::new(),
             applications: None,
+            users: Vec::new(),
             awake: Vec::new(),
             armed: Vec::new(),
             voter_changes: BTreeMap::new(),
@@ -170,6 +175,7 @@ impl World {
         };
         world.begin();
         world.start_applications(lines);
+        world.start_users();
         world
     }
 

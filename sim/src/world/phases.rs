@@ -38,6 +38,7 @@ impl World {
         let (net, mut air) = self.air();
         net.heal(&mut air);
         self.each_client(Client::finish);
+        self.finish_users();
         self.phase = Phase::Healing;
         self.patience = self.now + liveness::HEALING;
     }
@@ -65,7 +66,10 @@ impl World {
 
     /// Enters the next phase if the current one is complete.
     pub(super) fn go_on(&mut self) {
-        let is_idle = || self.clients.iter().all(Client::is_idle);
+        let is_idle = || {
+            self.clients.iter().all(Client::is_idle)
+                && self.users.iter().all(|it| it.wake_at().is_none())
+        };
         match self.phase {
             Phase::Faulty | Phase::Over => {}
             _ if self.applications.is_some() => self.await_applications(),

@@ -24,6 +24,7 @@ use crate::net::SocketEvent;
 use crate::node_config::ROOT;
 use crate::planted::plant;
 use crate::script::{Arm, Nanos, Script};
+use crate::security::tls::Tls;
 
 /// The host that performs the broker's effects.
 #[derive(Clone)]
@@ -138,6 +139,7 @@ pub(crate) struct Process {
     pub broker: Broker,
     fx: Effects<Broker>,
     host: ProcessHost,
+    tls: Tls,
     asks: VecDeque<BrokerCommand>,
     jobs: BTreeMap<u64, (Op, <Broker as Machine>::Job)>,
     products: VecDeque<(Op, <<Broker as Machine>::Job as Job>::Product)>,
@@ -182,6 +184,7 @@ impl Process {
             broker: Broker::new(),
             fx,
             host: ProcessHost::new(arm, switch),
+            tls: Tls::default(),
             asks: VecDeque::new(),
             jobs: BTreeMap::new(),
             products: VecDeque::new(),
@@ -213,6 +216,9 @@ impl Process {
     }
 
     pub(crate) fn ask(&mut self, ask: BrokerCommand) {
+        if let BrokerCommand::Start(start) = &ask {
+            self.tls.config = start.security.clone();
+        }
         self.asks.push_back(ask);
     }
 
@@ -233,8 +239,10 @@ impl Process {
 
     /// When the next turn is due: now if an event is ready, and otherwise at the broker's deadline.
     pub(crate) fn wants_turn(&self, now: Nanos) -> Option<Nanos> {
-        let ready =
-            self.host.get().is_ready() || !self.asks.is_empty() || !self.products.is_empty();
+        let ready = self.host.get().is_ready()
+            || self.tls.is_ready()
+            || !self.asks.is_empty()
+            || !self.products.is_empty();
         if ready {
             return Some(now);
         }
@@ -303,7 +311,8 @@ impl Process {
     }
 
     fn event(&mut self, outside: &mut Outside<'_>) -> Option<Event<Broker>> {
-        if let Some(event) = self.host.get_mut().event(outside) {
+        if let Some(event) = (self.tls.event()).or_else(|| self.host.get_mut().event(outside)) {
+            self.tls.on_event(&event);
             return Some(event);
         }
         if let Some((op, product)) = self.products.pop_front() {
@@ -352,6 +361,7 @@ impl Process {
             }
             self.performed += 1;
             watch.effect(&effect);
+            self.tls.on_effect(&effect);
             match effect {
                 Effect::Reply(tell) => turned.tells.push(tell),
                 Effect::Note(note) => turned.notes.push(note),

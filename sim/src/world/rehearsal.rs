@@ -78,6 +78,7 @@ impl World {
             faults: Vec::new(),
             clients: Vec::new(),
             applications: Vec::new(),
+            security: self.script.security.clone(),
             ..*self.script
         };
         // What compaction would do next says nothing about what was recovered.
@@ -87,6 +88,7 @@ impl World {
         (script.weather.wall, script.weather.drift) = (self.clock.wall(self.now), 0);
         let mut copy = World::new(Arc::new(script), false);
         copy.oracles = None;
+        copy.users.clear();
         copy.observer.guarantee = crate::observer::Guarantee::None;
         for (own, original) in copy.around.nodes.iter_mut().zip(&self.around.nodes) {
             own.media = original.media.clone();

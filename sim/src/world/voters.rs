@@ -14,6 +14,8 @@ use super::{Phase, World};
 use crate::net::{CONTROLLER_PORT, ClientSocketEvent, LISTENERS};
 use crate::on_disk;
 use crate::script::SECOND;
+use crate::security::accounts;
+use crate::security::login::PipelinedLogin;
 use crate::topology::{host, index};
 
 /// The operator's id on the network.
@@ -46,7 +48,10 @@ impl World {
         self.nodes[index(id)].was_removed = true;
         let (net, mut air) = self.air();
         let link = net.connect(OPERATOR, controller, listener, &mut air);
-        self.voter_changes.insert(link, frame);
+        let mechanism = self.script.security.as_ref().map(|it| it.controllers);
+        let (login, first) = PipelinedLogin::start(mechanism, accounts::NODE).unwrap_or_default();
+        self.voter_changes
+            .insert(link, ([first, frame].concat().into(), login));
     }
 
     /// Adds the missing voters once a second, after the faults have ended.
@@ -64,10 +69,16 @@ impl World {
     }
 
     pub(super) fn on_operator_net(&mut self, event: &ClientSocketEvent) {
+        if let ClientSocketEvent::Received(link, bytes) = event
+            && let Some((_, login)) = self.voter_changes.get_mut(link)
+            && login.strip(bytes.clone()).is_empty()
+        {
+            return;
+        }
         let (net, mut air) = self.around.air(self.now);
         match event {
             ClientSocketEvent::Connected(link) => {
-                net.client_send(*link, self.voter_changes[link].clone(), &mut air);
+                net.client_send(*link, self.voter_changes[link].0.clone(), &mut air);
             }
             ClientSocketEvent::Received(link, _) | ClientSocketEvent::Gone(link) => {
                 self.voter_changes.remove(link);

@@ -17,7 +17,7 @@ use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader};
 
 use crate::batch;
 use crate::history::{Ask, EpochEnd, Fetched, Listed, Named, Produced, Reply, TopicMetadata};
-use crate::script::Operation;
+use crate::script::{MS, Nanos, Operation};
 
 const UNSUPPORTED_VERSION: i16 = 35;
 
@@ -79,6 +79,26 @@ pub(crate) fn response(
     let reply = reply.map_err(|error| error.of(key))?;
     reader.end().map_err(|error| Invalid::from(error).of(key))?;
     Ok(reply)
+}
+
+/// The throttle time of a valid Produce or Fetch response, unless it is zero.
+pub(crate) fn throttle_time(key: ApiKey, version: i16, frame: &Bytes) -> Option<Nanos> {
+    let reader = &mut Reader::new(frame);
+    ResponseHeader::decode(reader, key.response_header_version(version)).ok()?;
+    let ms = match key {
+        ApiKey::Produce => {
+            ProduceResponse::decode(reader, version)
+                .ok()?
+                .throttle_time_ms
+        }
+        ApiKey::Fetch => {
+            FetchResponse::decode(reader, version)
+                .ok()?
+                .throttle_time_ms
+        }
+        _ => 0,
+    };
+    (ms > 0).then(|| ms as u64 * MS)
 }
 
 /// The reason why a response is invalid.

@@ -506,6 +506,7 @@ pub(crate) fn script(operations: Vec<Operation>) -> Script {
         limits: None,
         aged: false,
         applications: Vec::new(),
+        security: None,
         topology: Topology::default(),
         arm: Arm::Contract,
         horizon: HORIZON,

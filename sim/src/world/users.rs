@@ -1,0 +1,117 @@
+//! Connects the users of a secured run to the network, the event queue and the oracles.
+//!
+//! The first user is not in the script: it creates the ACLs of the model clients, which wait until
+//! every running node has them.
+
+use super::World;
+use crate::agenda::ScheduledEvent;
+use crate::client::Client;
+use crate::history::Seen;
+use crate::net::ClientSocketEvent;
+use crate::script::MS;
+use crate::script::security::{Action, Login, Step, UserScript};
+use crate::security::accounts::{self, ADMIN, APP};
+use crate::security::user::{User, UserContext};
+use crate::trace::Lane;
+
+impl World {
+    pub(super) fn start_users(&mut self) {
+        let Some(security) = &self.script.security else {
+            return;
+        };
+        let first = UserScript {
+            id: 0,
+            name: ADMIN.to_owned(),
+            reauthenticates: true,
+            steps: Vec::new(),
+        };
+        self.users = [&first]
+            .into_iter()
+            .chain(&security.users)
+            .map(User::new)
+            .collect();
+        self.each_client(Client::hold);
+        self.grant();
+        (0..self.users.len()).for_each(|place| self.wake_user(place));
+    }
+
+    /// Releases the model clients, or else tries again to create their ACLs.
+    fn grant(&mut self) {
+        let (grants, principal) = (accounts::grants(), format!("User:{APP}"));
+        let has_grants = |broker: &ottla_broker::Broker| {
+            let mut acls = broker
+                .committed_image()
+                .into_iter()
+                .flat_map(|it| it.acls().iter());
+            acls.any(|(_, acl)| acl.principal == principal)
+        };
+        if self.brokers().next().is_some() && self.brokers().all(has_grants) {
+            return self.each_client(Client::release);
+        }
+        self.users[0].steps.push_back(Step {
+            at: self.now + 100 * MS,
+            number: (self.now / MS) as u32,
+            times: 1,
+            login: Login::Own,
+            action: Action::CreateAcls(grants),
+        });
+    }
+
+    /// Runs a user after a network event, or else after its timer.
+    pub(super) fn run_user(&mut self, client: u32, event: Option<&ClientSocketEvent>) {
+        let Some(place) = self.users.iter().position(|it| it.client == client) else {
+            return;
+        };
+        if let Some(ClientSocketEvent::Received(_, bytes)) = event {
+            self.hash.bytes(bytes);
+        }
+        let (net, air) = self.around.air(self.now);
+        let mut context = UserContext {
+            net,
+            air,
+            script: &self.script,
+            image: self.observer.image(),
+            wall: self.clock.wall(self.now),
+            events: Vec::new(),
+        };
+        let user = &mut self.users[place];
+        let was_busy = user.wake_at().is_some();
+        user.awake.take_if(|at| *at <= self.now);
+        user.run(event, &mut context);
+        for (request, outcome) in context.events {
+            self.counts.asked += u64::from(outcome.is_none());
+            self.counts.answered += u64::from(outcome.is_some());
+            if let Some(outcome) = outcome {
+                self.tally.count_user(&request, outcome);
+            }
+            self.tell(
+                Lane::Client(client),
+                request.node,
+                &Seen::User(&request, outcome),
+            );
+        }
+        if place == 0 && was_busy && self.users[0].wake_at().is_none() {
+            self.grant();
+        }
+        self.wake_user(place);
+    }
+
+    /// Drops the script's steps that have not started.
+    pub(super) fn finish_users(&mut self) {
+        self.users
+            .iter_mut()
+            .skip(1)
+            .for_each(|it| it.steps.clear());
+    }
+
+    fn wake_user(&mut self, place: usize) {
+        let user = &mut self.users[place];
+        let wanted = user.wake_at().map(|at| at.max(self.now));
+        if let Some(at) = wanted.filter(|at| user.awake.is_none_or(|known| *at < known)) {
+            user.awake = Some(at);
+            self.around
+                .agenda
+                .at(at, ScheduledEvent::Client(user.client));
+        }
+    }
+}
