@@ -2,7 +2,7 @@
 //! `EnvelopeRequest` with the client's principal and address. The controller wraps its response in
 //! an `EnvelopeResponse`, or reports that it is not the controller.
 
-use std::net::{IpAddr, Ipv4Addr};
+use core::net::{IpAddr, Ipv4Addr};
 
 use bytes::Bytes;
 use ottla_protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse};

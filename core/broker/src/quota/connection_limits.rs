@@ -6,8 +6,8 @@
 //! | inter-broker, if there is another client listener | apply | apply | counted, but never rejected |
 //! | any other | apply | apply | apply |
 
+use core::net::IpAddr;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use ottla_machine::{Inspect, Time};
 use ottla_metadata::config::{StaticConfig, address_limits};

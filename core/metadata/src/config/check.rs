@@ -2,9 +2,9 @@
 //! booleans are case-insensitive, and lists are split at commas. Kafka must be able to parse what
 //! Ottla stores, so whitespace means Java's definition, not Unicode's.
 
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::{ConfigType, Definition, HIDDEN, Valid};
 use crate::acl::Host;
