@@ -26,7 +26,6 @@ type TokenKey = (ScramMechanism, String);
 #[derive(Clone)]
 pub(super) struct Verifier {
     rng: Rng,
-    decoy_key: [u8; 16],
     key_sets: BTreeMap<u16, Jwks>,
     token_keys: BTreeMap<TokenKey, ScramCredential>,
     /// The keys of `token_keys`, oldest first.
@@ -39,14 +38,14 @@ pub(super) struct Verifier {
 pub(super) struct Attempt<'a> {
     pub config: &'a SecurityConfig,
     pub image: &'a Image,
+    pub cluster_id: &'a str,
     pub listener: u16,
     pub now: WallMs,
 }
 
 impl Verifier {
-    pub fn new(mut rng: Rng) -> Verifier {
+    pub fn new(rng: Rng) -> Verifier {
         Verifier {
-            decoy_key: rng.next_16(),
             rng,
             key_sets: BTreeMap::new(),
             token_keys: BTreeMap::new(),
@@ -122,7 +121,9 @@ impl Store<'_> {
 
 impl CredentialStore for Store<'_> {
     fn decoy_key(&self) -> &[u8] {
-        &self.verifier.decoy_key
+        // Like a real salt, the decoy must be the same on every node and after a restart. Clients
+        // learn the cluster id only after they have logged in.
+        self.attempt.cluster_id.as_bytes()
     }
 
     fn plain_password(&self, user: &str) -> Option<Secret> {

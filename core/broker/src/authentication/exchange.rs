@@ -166,6 +166,7 @@ impl Authenticator {
         let attempt = Attempt {
             config: &context.config.security,
             image: &context.image,
+            cluster_id: &context.cluster_id,
             listener,
             now: now.wall,
         };

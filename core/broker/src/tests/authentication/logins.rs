@@ -54,6 +54,29 @@ fn wrong_password_and_unknown_user_get_the_same_error() {
 }
 
 #[test]
+fn salt_of_an_unknown_user_depends_only_on_the_cluster() {
+    let salt = |cluster_id: &str, seed: u8| {
+        let mut harness = secured(&[]);
+        let context = &harness.front.context;
+        harness.front = crate::front::Front::new(
+            context.config.clone(),
+            cluster_id.into(),
+            context.image.clone(),
+            ottla_machine::Rng::new([seed; 32]),
+            context.switch,
+        );
+        harness.front.serve(harness.now, &mut harness.fx);
+        let conn = harness.connect_to(SECURED);
+        harness.handshake(conn, 1, SCRAM);
+        let (challenge, _) = harness.exchange(conn, b"n,,n=mallory,r=nonce").unwrap();
+        let challenge = String::from_utf8(challenge).unwrap();
+        challenge.split_once(",s=").unwrap().1.to_owned()
+    };
+    assert_eq!(salt("one", 1), salt("one", 2));
+    assert_ne!(salt("one", 1), salt("another", 1));
+}
+
+#[test]
 fn scram_password_is_valid_for_no_other_mechanism_and_until_it_is_removed() {
     let mut harness = secured(&[]);
     assert!(
