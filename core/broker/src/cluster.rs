@@ -247,6 +247,30 @@ pub(crate) fn layers<'a>(context: &'a RequestContext, topic: Option<&str>) -> La
         .layers(topic, context.config.node_id, &context.config.statics)
 }
 
+/// A voter's address on the controller listener with this index. Another listener may use another
+/// security protocol, so its address is no substitute.
+pub(crate) fn controller_endpoint(
+    context: &RequestContext,
+    listener: u16,
+    id: NodeId,
+) -> Option<Endpoint> {
+    let voter = context.quorum.nodes.iter().find(|it| it.id == id.0);
+    let Some(own) = context.config.other_controller_listener(listener) else {
+        return voter?.endpoint.clone();
+    };
+    let recorded = voter.into_iter().flat_map(|it| &it.listeners);
+    let recorded = recorded.map(|(name, host, port)| (name, host, *port));
+    // The settings of a static quorum have addresses only for the first listener.
+    let registered = context.image.controllers().filter(|it| it.id == id);
+    let registered = registered.flat_map(|it| &it.endpoints);
+    let registered = registered.map(|it| (&it.name, &it.host, it.port));
+    let local = (id == context.config.node_id).then_some((&own.name, &own.host, own.port));
+    let mut known = local.into_iter().chain(recorded).chain(registered);
+    let (_, host, port) = known.find(|(name, ..)| **name == own.name)?;
+    let host = host.as_str().into();
+    Some(Endpoint { host, port })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

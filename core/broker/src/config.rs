@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_machine::NodeId;
 use ottla_metadata::config::StaticConfig;
+use ottla_quorum::VoterEndpoint;
 
 use crate::limits;
 use crate::security_config::SecurityConfig;
@@ -26,6 +27,8 @@ pub struct BrokerConfig {
     pub node_id: NodeId,
     /// The listeners for clients.
     pub listeners: Vec<ListenerAddress>,
+    /// The controller listeners after the first one.
+    pub other_controller_listeners: Vec<VoterEndpoint>,
     pub socket_request_max_bytes: i32,
     pub queued_max_request_bytes: usize,
     pub connections_max_idle_ms: i64,
@@ -45,9 +48,15 @@ pub struct BrokerConfig {
 }
 
 impl BrokerConfig {
-    /// Whether a listener is the controller's, which is numbered after the client listeners.
+    /// Whether a listener is a controller listener. Those are numbered after the client listeners.
     pub fn is_controller_listener(&self, listener: u16) -> bool {
         usize::from(listener) >= self.listeners.len()
+    }
+
+    /// The listener with this index, if it is a controller listener other than the first.
+    pub fn other_controller_listener(&self, listener: u16) -> Option<&VoterEndpoint> {
+        let at = usize::from(listener).checked_sub(self.listeners.len() + 1)?;
+        self.other_controller_listeners.get(at)
     }
 
     /// Builds the typed configuration. `node.id` must be set.
@@ -61,6 +70,7 @@ impl BrokerConfig {
         BrokerConfig {
             node_id: NodeId(int("node.id")),
             listeners,
+            other_controller_listeners: Vec::new(),
             socket_request_max_bytes: int("socket.request.max.bytes"),
             queued_max_request_bytes: size("queued.max.request.bytes")
                 .filter(|size| *size > 0)

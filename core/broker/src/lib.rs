@@ -53,7 +53,10 @@ mod tests;
 mod waiter;
 
 pub use boot::{MetaProperties, clean_shutdown};
-pub use messages::{BrokerCommand, BrokerReply, QuorumSettings, StartBroker, StopReason};
+pub use messages::{
+    BrokerCommand, BrokerReply, ListenerFallback, QuorumSettings, StartBroker, StopReason,
+    VoterEndpoint,
+};
 pub use metadata_node::MetadataLogView;
 pub use node::Broker;
 pub use ottla_log::{LogPhase, ProducerView};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_machine::{Dir, Time};
 use ottla_metadata::config::StaticConfig;
-pub use ottla_quorum::QuorumSettings;
+pub use ottla_quorum::{ListenerFallback, QuorumSettings, VoterEndpoint};
 use ottla_sasl::{BearerToken, Jwks};
 
 use crate::config::ListenerAddress;
@@ -61,7 +61,7 @@ pub struct StartBroker {
     pub settings: Arc<StaticConfig>,
     /// The listeners for clients, in the order of the driver's.
     pub listeners: Vec<ListenerAddress>,
-    /// The advertised address of the controller listener.
+    /// The advertised address of the first controller listener. `quorum` has the others.
     pub controller: ListenerAddress,
     /// The quorum's other nodes and timeouts.
     pub quorum: QuorumSettings,

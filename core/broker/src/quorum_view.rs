@@ -5,6 +5,7 @@
 //! through `Front::on_controller`. Otherwise the front sees only the committed image and this view
 //! of the quorum.
 
+use ottla_machine::Endpoint;
 use ottla_protocol::Uuid;
 
 /// The metadata quorum, as DescribeQuorum reports it.
@@ -48,4 +49,6 @@ pub struct QuorumNode {
     pub id: i32,
     /// Name, host and port of each controller listener.
     pub listeners: Vec<(String, String, u16)>,
+    /// The address at which this node reaches the voter, if it has one.
+    pub endpoint: Option<Endpoint>,
 }

@@ -158,7 +158,7 @@ impl Quorum {
     }
 
     /// Appends the epoch's LEADER_CHANGE batch. It repeats the voters if the log does not contain
-    /// them yet or this node's endpoint has changed.
+    /// them yet or this node's endpoints have changed.
     pub(crate) fn open_epoch(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let epoch = self.state.epoch;
         let log = self.log.as_mut().expect("an elected leader has a log");
@@ -178,9 +178,10 @@ impl Quorum {
                 let change = (base, self.voters.clone());
                 self.raft.voters_before.push(change);
             }
+            let endpoints = self.own_endpoints();
             let mut voters = self.voters.voters.iter_mut();
             if let Some(own) = voters.find(|voter| voter.id == me) {
-                own.endpoints = vec![self.identity.endpoint.clone()];
+                own.endpoints = endpoints;
             }
             records.extend(self.voters.records());
         }
@@ -285,7 +286,7 @@ impl Quorum {
     fn moved(&self) -> bool {
         let mut voters = self.voters.voters.iter();
         let own = voters.find(|voter| voter.id == self.identity.node);
-        own.is_some_and(|own| own.endpoints != [self.identity.endpoint.clone()])
+        own.is_some_and(|own| !self.are_own_endpoints(&own.endpoints))
     }
 }
 

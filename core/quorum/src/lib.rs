@@ -71,8 +71,8 @@ pub use committed::CommittedBatch;
 pub use leader::{AppendError, Replica, View};
 pub use quorum_state::QuorumState;
 pub use raft::{
-    OTHER_HISTORY, Peer, PeerRequest, PeerResponse, QuorumSettings, ReplicaKey, ResponseBody,
-    Unreachable,
+    ListenerFallback, OTHER_HISTORY, Peer, PeerRequest, PeerResponse, QuorumSettings, ReplicaKey,
+    ResponseBody, Unreachable,
 };
 pub use snapshot::{Snapshot, SnapshotId};
 pub use voter_set::{KRAFT_VERSION, Voter, VoterEndpoint, VoterSet};
@@ -89,7 +89,8 @@ pub struct Identity {
     pub node: NodeId,
     /// The id of its metadata directory.
     pub directory_id: Uuid,
-    /// The endpoint of its controller listener.
+    /// The endpoint of its first controller listener, whose name selects the endpoints that it
+    /// connects to.
     pub endpoint: VoterEndpoint,
 }
 

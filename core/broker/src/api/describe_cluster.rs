@@ -8,7 +8,7 @@
 //!
 //! Version notes: 1: endpoint types. 2: fenced brokers, on request.
 
-use ottla_machine::Now;
+use ottla_machine::{NodeId, Now};
 use ottla_protocol::messages::DescribeClusterRequest;
 use ottla_protocol::messages::describe_cluster_response::{
     DescribeClusterBroker, DescribeClusterResponse,
@@ -79,7 +79,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     } else if of_controllers {
         response.cluster_id = context.cluster_id.to_string().into();
         response.controller_id = context.quorum.leader_id;
-        response.brokers = controllers(context);
+        response.brokers = controllers(context, call.listener);
     } else {
         let nodes = cluster::nodes(context, call.listener, request.include_fenced_brokers);
         response.cluster_id = context.cluster_id.to_string().into();
@@ -101,8 +101,8 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     Ok(ApiOutcome::Now(reply))
 }
 
-/// The voters, where controllers reach them.
-fn controllers(context: &RequestContext) -> Vec<DescribeClusterBroker<'static>> {
+/// The voters, with their addresses on the request's listener.
+fn controllers(context: &RequestContext, listener: u16) -> Vec<DescribeClusterBroker<'static>> {
     if context.cluster_id.is_empty() {
         return vec![DescribeClusterBroker {
             broker_id: context.config.node_id.0,
@@ -111,11 +111,11 @@ fn controllers(context: &RequestContext) -> Vec<DescribeClusterBroker<'static>> 
     }
     let nodes = context.quorum.nodes.iter();
     let nodes = nodes.filter_map(|node| {
-        let (_, host, port) = node.listeners.first()?;
+        let at = cluster::controller_endpoint(context, listener, NodeId(node.id))?;
         Some(DescribeClusterBroker {
             broker_id: node.id,
-            host: host.clone().into(),
-            port: i32::from(*port),
+            host: at.host.to_string().into(),
+            port: i32::from(at.port),
             ..DescribeClusterBroker::default()
         })
     });

@@ -5,7 +5,7 @@
 //!
 //! Requests go to the quorum unchanged and wait for its response; a fetch waits for new data. A
 //! node of another cluster gets INCONSISTENT_CLUSTER_ID, and any other partition gets
-//! UNKNOWN_TOPIC_OR_PARTITION.
+//! UNKNOWN_TOPIC_OR_PARTITION. A response has the leader's address on the request's listener.
 //!
 //! Version notes: see `peers/raft`.
 
@@ -16,6 +16,7 @@ use ottla_quorum::PeerResponse;
 
 use super::{Access, Api, ApiOutcome, when_complete};
 use crate::auth::{Operation, Resource};
+use crate::cluster;
 use crate::connection::Reply;
 use crate::peers::raft;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -95,10 +96,15 @@ fn voter_change(call: &ApiCall) -> Option<String> {
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     let PendingRequest { call, results, .. } = pending;
-    let response = match results.into_iter().next().flatten() {
+    let mut response = match results.into_iter().next().flatten() {
         Some(PartResult::Raft(response)) => *response,
         _ => PeerResponse::refusal(ErrorCode::RequestTimedOut),
     };
+    if (context.config.other_controller_listener(call.listener)).is_some() {
+        // The sender connects to this address with the protocol of the listener that it used.
+        let endpoint = |id| cluster::controller_endpoint(context, call.listener, id);
+        response.leader_endpoint = response.leader.and_then(endpoint);
+    }
     if let Some(change) = voter_change(&call).filter(|_| response.error == ErrorCode::None) {
         context.audit_change(&call, Operation::Alter, Resource::Cluster, &change);
     }

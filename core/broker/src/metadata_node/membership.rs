@@ -330,17 +330,19 @@ impl Membership {
     }
 
     fn controller_node(&self, settings: &MetadataNodeSettings) -> ControllerNode {
-        let at = &settings.controller_endpoint;
-        let listener = settings.listeners.len() as u16;
+        let first = std::iter::once(&settings.controller_endpoint);
+        let listeners = first.chain(&settings.quorum.other_listeners);
+        let listeners = (settings.listeners.len() as u16..).zip(listeners);
+        let endpoints = listeners.map(|(listener, at)| Endpoint {
+            name: at.name.clone(),
+            host: at.host.clone(),
+            port: at.port,
+            security_protocol: settings.security.protocol(listener).code(),
+        });
         ControllerNode {
             id: self.node,
             incarnation: self.incarnation,
-            endpoints: vec![Endpoint {
-                name: at.name.clone(),
-                host: at.host.clone(),
-                port: at.port,
-                security_protocol: settings.security.protocol(listener).code(),
-            }],
+            endpoints: endpoints.collect(),
             features: features(),
         }
     }

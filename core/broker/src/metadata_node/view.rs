@@ -57,6 +57,7 @@ impl MetadataNode {
         };
         let node = |voter: &ottla_quorum::Voter| QuorumNode {
             id: voter.id.0,
+            endpoint: self.quorum.endpoint_of(&voter.endpoints),
             listeners: voter
                 .endpoints
                 .iter()

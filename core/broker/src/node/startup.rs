@@ -43,11 +43,7 @@ impl Broker {
         }
         let others = start.dirs.iter().copied().zip(start.dir_names.clone());
         let others = others.skip(1).collect();
-        let config = Arc::new(BrokerConfig::new(
-            Arc::clone(&start.settings),
-            start.listeners.clone(),
-            Arc::clone(&start.security),
-        ));
+        let config = Arc::new(broker_config(&start));
         let rng = Rng::new(start.seed);
         let is_static = !start.quorum.voters.is_empty();
         let cluster_id = configured_cluster_id(&start);
@@ -201,6 +197,14 @@ impl Broker {
         self.front_mut().serve(now, fx);
         self.warn_of_ignored_users(fx);
         fx.reply(BrokerReply::Ready);
+    }
+}
+
+fn broker_config(start: &StartBroker) -> BrokerConfig {
+    let (settings, security) = (Arc::clone(&start.settings), Arc::clone(&start.security));
+    BrokerConfig {
+        other_controller_listeners: start.quorum.other_listeners.clone(),
+        ..BrokerConfig::new(settings, start.listeners.clone(), security)
     }
 }
 

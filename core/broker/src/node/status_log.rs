@@ -164,12 +164,8 @@ impl Broker {
             return Vec::new();
         };
         let by_configuration = start.quorum.voters.iter().map(|(_, at)| at.clone());
-        let by_metadata = front.context.quorum.nodes.iter();
-        let by_metadata = by_metadata.flat_map(|node| &node.listeners);
-        let by_metadata = by_metadata.map(|(_, host, port)| Endpoint {
-            host: host.as_str().into(),
-            port: *port,
-        });
+        let voters = &front.context.quorum.nodes;
+        let by_metadata = voters.iter().filter_map(|node| node.endpoint.clone());
         let named = start.quorum.bootstrap_servers.iter().cloned();
         let mut all: Vec<Endpoint> = by_configuration.chain(by_metadata).chain(named).collect();
         all.sort();
@@ -179,7 +175,17 @@ impl Broker {
             .filter_map(|at| Some((at, peers.last_failure(at)?)));
         let said = unreached
             .map(|(at, why)| format!("{}:{} ({})", at.host, at.port, describe_failure(why)));
-        said.collect()
+        let listener = &start.controller.name;
+        let unlisted = voters.iter().filter(|node| node.endpoint.is_none());
+        let unlisted = unlisted.map(|node| {
+            format!(
+                "node {} (the metadata log has no address for its listener {listener}: add that \
+                 listener to every controller before you make it the first of \
+                 controller.listener.names)",
+                node.id
+            )
+        });
+        said.chain(unlisted).collect()
     }
 
     /// Logs the brokers that a new image fences or unfences, if this node is the controller.

@@ -97,18 +97,18 @@ impl ConnectionLimits {
     pub fn new(config: &BrokerConfig) -> ConnectionLimits {
         let route = config.security.route(Destination::Broker);
         let inter_broker = route.filter(|_| config.listeners.len() > 1);
-        let controller = config.security.listeners.last();
+        let first = config.security.listeners.get(config.listeners.len());
         let clients = config.listeners.iter().map(|it| {
             match inter_broker.is_some_and(|route| route.listener == it.name) {
                 true => (&*it.name, Role::InterBroker),
                 false => (&*it.name, Role::Client),
             }
         });
-        let controller = (
-            controller.map_or("CONTROLLER", |it| &it.name),
-            Role::Controller,
-        );
-        let listeners = clients.chain([controller]).map(|(name, role)| Listener {
+        let first = first.map_or("CONTROLLER", |it| &it.name);
+        let others = config.other_controller_listeners.iter().map(|it| &*it.name);
+        let controllers = std::iter::once(first).chain(others);
+        let controllers = controllers.map(|name| (name, Role::Controller));
+        let listeners = clients.chain(controllers).map(|(name, role)| Listener {
             name: name.to_owned(),
             role,
             scope: Scope {

@@ -32,7 +32,8 @@ pub struct SecuritySources<'a> {
     pub settings: &'a StaticConfig,
     /// The names of the client listeners, in the driver's order.
     pub listeners: &'a [&'a str],
-    /// The name of the controller listener, whose index follows those of the client listeners.
+    /// The name of the first controller listener. Its index follows those of the client listeners,
+    /// and precedes those of [`QuorumSettings::other_listeners`].
     pub controller_listener: &'a str,
     /// The quorum settings, which determine whether the node talks to other nodes.
     pub quorum: &'a QuorumSettings,
@@ -43,7 +44,7 @@ pub struct SecuritySources<'a> {
 /// A node's validated authentication settings. The default is PLAINTEXT everywhere.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecurityConfig {
-    /// The client listeners, then the controller listener.
+    /// The client listeners, then the controller listeners.
     pub(crate) listeners: Vec<ListenerSecurity>,
     to_controllers: Option<Route>,
     to_brokers: Option<Route>,
@@ -66,9 +67,8 @@ impl SecurityConfig {
             file: sources.jaas_file,
         };
         let listeners = listeners(sources, jaas)?;
-        let (controller, clients) = listeners
-            .split_last()
-            .expect("there is a controller listener");
+        let (clients, controllers) = listeners.split_at(sources.listeners.len());
+        let controller = &controllers[0];
         let node = NodeId(settings.integer("node.id") as i32);
         let has_peers = !quorum.discovery_endpoints(node).is_empty();
         let with_login = |to, mut route: Route, is_required: bool| {
@@ -91,7 +91,7 @@ impl SecurityConfig {
         .filter(|_| quorum.is_multi_node())
         .map(|route| with_login(Destination::Controller, route, has_peers));
         // A dedicated controller only probes brokers, which is optional.
-        let to_brokers = outgoing::to_brokers(settings, clients)?
+        let to_brokers = outgoing::to_brokers(settings, clients, listeners.len())?
             .map(|route| with_login(Destination::Broker, route, has_peers && !clients.is_empty()));
         let users = ScramUser::parse_list(settings.configured(INITIAL_USERS).unwrap_or(""));
         let token_key = settings.configured("delegation.token.secret.key");
@@ -201,8 +201,10 @@ fn listeners(
 ) -> Result<Vec<ListenerSecurity>, String> {
     let is_in_cluster = sources.quorum.is_multi_node();
     let clients = sources.listeners.iter().map(|name| (*name, true));
-    let controller = (sources.controller_listener, is_in_cluster);
-    let names: Vec<(&str, bool)> = clients.chain([controller]).collect();
+    let others = sources.quorum.other_listeners.iter().map(|it| &*it.name);
+    let controllers = std::iter::once(sources.controller_listener).chain(others);
+    let controllers = controllers.map(|name| (name, is_in_cluster));
+    let names: Vec<(&str, bool)> = clients.chain(controllers).collect();
     let protocols = protocol::of_listeners(sources.settings, &names)?;
     let mut listeners = Vec::new();
     for ((name, _), protocol) in names.into_iter().zip(protocols) {

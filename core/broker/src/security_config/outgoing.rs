@@ -42,7 +42,7 @@ pub struct Route {
     /// The target listener's protocol.
     pub protocol: SecurityProtocol,
     /// The transport, with the index of the listener whose TLS keys the driver uses. A dedicated
-    /// controller has no inter-broker listener, and uses the index after its own listener for it.
+    /// controller has no inter-broker listener, and uses the index after its own listeners for it.
     pub transport: Transport,
     /// The SASL login. For OAUTHBEARER, the owner supplies the token with
     /// [`BrokerCommand::OAuthToken`](crate::BrokerCommand::OAuthToken).
@@ -116,6 +116,7 @@ impl Route {
 pub(super) fn to_brokers(
     settings: &StaticConfig,
     clients: &[ListenerSecurity],
+    unused_index: usize,
 ) -> Result<Option<Route>, String> {
     let wanted = (settings.explicit(PROTOCOL)).and_then(SecurityProtocol::from_name);
     let named = settings
@@ -124,7 +125,7 @@ pub(super) fn to_brokers(
     if clients.is_empty() {
         let name = named.or(wanted.map(SecurityProtocol::name)).unwrap_or("");
         let protocol = protocol::mapped(settings, name)?.filter(|it| it.is_secured());
-        return Ok(protocol.map(|it| Route::new(name, it, 1)));
+        return Ok(protocol.map(|it| Route::new(name, it, unused_index)));
     }
     let with_name = |name| (clients.iter()).position(|it| it.name.eq_ignore_ascii_case(name));
     let with_protocol = |protocol| clients.iter().position(|it| it.protocol == protocol);

@@ -842,6 +842,7 @@ fn describe_quorum_describes_only_the_metadata_partition() {
         nodes: vec![crate::QuorumNode {
             id: 1,
             listeners: vec![("CONTROLLER".into(), "localhost".into(), 9094)],
+            endpoint: None,
         }],
     };
     let conn = harness.connect();

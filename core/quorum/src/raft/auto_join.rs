@@ -58,12 +58,12 @@ impl Quorum {
         }
     }
 
-    /// The UpdateRaftVoter request with this voter's directory id and endpoint.
+    /// The UpdateRaftVoter request with this voter's directory id and endpoints.
     fn update_voter_request(&self) -> PeerRequest {
         PeerRequest::UpdateVoter {
             voter: self.me(),
             epoch: self.state.epoch,
-            endpoints: vec![self.identity.endpoint.clone()],
+            endpoints: self.own_endpoints(),
         }
     }
 
@@ -78,21 +78,20 @@ impl Quorum {
 
     fn needed_change(&self, may_replace: bool) -> Option<PeerRequest> {
         let me = self.me();
-        let own = vec![self.identity.endpoint.clone()];
         let mut voters = self.voters.voters.iter();
         let known = voters.find(|voter| voter.id == me.id);
         let settings = &self.raft.settings;
         let joins = settings.controller && settings.auto_join && !self.raft.removed;
         match known {
             Some(voter) if key_of(voter) == me => {
-                let moved = voter.endpoints != own;
+                let moved = !self.are_own_endpoints(&voter.endpoints);
                 moved.then(|| self.update_voter_request())
             }
             _ if !joins => None,
             Some(old) => may_replace.then(|| PeerRequest::RemoveVoter { voter: key_of(old) }),
             None => Some(PeerRequest::AddVoter {
                 voter: me,
-                endpoints: own,
+                endpoints: self.own_endpoints(),
                 when_committed: false,
             }),
         }

@@ -55,7 +55,7 @@ impl Quorum {
         let own = Voter {
             id: me.id,
             directory_id: me.directory_id,
-            endpoints: vec![self.identity.endpoint.clone()],
+            endpoints: self.own_endpoints(),
         };
         let known = |voter: &Voter| match voter.id == me.id {
             true => Ok(own.clone()),

@@ -14,6 +14,7 @@ use crate::raft::role::{
     FetchParams, LeaderState, RaftRole, ReplicaProgress, VoterChange, WaitingFetch,
 };
 use crate::raft::state::{PendingFetch, RequestPurpose, is_replica};
+use crate::raft::voter_changes::key_of;
 use crate::{
     Peer, PeerRequest, Quorum, QuorumEvent, Replica, ReplicaKey, ResponseBody, SnapshotId, limits,
 };
@@ -130,7 +131,7 @@ impl Quorum {
                 voter,
                 leader: me,
                 epoch,
-                endpoints: vec![self.identity.endpoint.clone()],
+                endpoints: self.own_endpoints(),
             };
             self.send_request(peer, RequestPurpose::BeginEpoch, request, fx, out);
         }
@@ -155,7 +156,7 @@ impl Quorum {
                 leader,
                 epoch,
                 preferred_candidates: preferred.clone(),
-                endpoints: vec![self.identity.endpoint.clone()],
+                endpoints: self.own_endpoints(),
             };
             self.send_request(peer, RequestPurpose::EndEpoch, request, fx, out);
         }
@@ -232,12 +233,14 @@ impl Quorum {
             .progress
             .iter()
             .partition(|(key, _)| votes(**key).is_some());
-        let voter = |(key, _): (ReplicaKey, Peer)| {
+        let voter = |key: ReplicaKey| {
             let own = voting.iter().filter(|(known, _)| known.id == key.id);
             let newest = own.max_by_key(|(_, progress)| progress.last_fetch_ms);
             shown(key, newest.map(|(_, progress)| *progress))
         };
-        let voters = self.other_voters().into_iter().map(voter).collect();
+        let others = self.current_voters().iter();
+        let others = others.filter(|it| !is_replica(it, self.me()));
+        let voters = others.map(key_of).map(voter).collect();
         let observers = follower.iter().map(|(key, it)| shown(**key, Some(*it)));
         (voters, observers.collect())
     }

@@ -148,7 +148,7 @@ pub struct PeerResponse {
     pub leader: Option<NodeId>,
     /// `LeaderEpoch`: the responder's epoch, or [`LeaderEpoch::NONE`] if the message omits it.
     pub epoch: LeaderEpoch,
-    /// `NodeEndpoints`: the leader's address.
+    /// `NodeEndpoints`: the leader's address on this node's first controller listener.
     pub leader_endpoint: Option<Endpoint>,
     /// The API-specific fields.
     pub body: ResponseBody,

@@ -38,4 +38,4 @@ pub(crate) mod voter_changes;
 
 pub use continuity::OTHER_HISTORY;
 pub use messages::{Peer, PeerRequest, PeerResponse, ReplicaKey, ResponseBody, Unreachable};
-pub use settings::QuorumSettings;
+pub use settings::{ListenerFallback, QuorumSettings};

@@ -2,6 +2,24 @@
 
 use ottla_machine::{Endpoint, NodeId};
 
+use crate::VoterEndpoint;
+
+/// The endpoints that may stand in for that of a controller listener, in case it was renamed. A
+/// listener with another security protocol never may.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ListenerFallback {
+    /// No endpoint: the voter is unreachable.
+    Never,
+    /// The first endpoint that has none of these names.
+    Except(Vec<String>),
+}
+
+impl ListenerFallback {
+    pub(crate) fn allows(&self, endpoint: &VoterEndpoint) -> bool {
+        matches!(self, ListenerFallback::Except(names) if !names.contains(&endpoint.name))
+    }
+}
+
 /// The settings of a quorum with other nodes, by Kafka's names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumSettings {
@@ -12,6 +30,10 @@ pub struct QuorumSettings {
     pub voters: Vec<(NodeId, Endpoint)>,
     /// `controller.quorum.bootstrap.servers`: the nodes to query while the leader is unknown.
     pub bootstrap_servers: Vec<Endpoint>,
+    /// The controller listeners that this node serves besides the first one.
+    pub other_listeners: Vec<VoterEndpoint>,
+    /// What this node does if a voter has no endpoint for its first controller listener.
+    pub fallback: ListenerFallback,
     /// Whether other nodes may join although none is configured: the controller listener is served.
     pub open: bool,
     /// `controller.quorum.auto.join.enable`: a controller that has caught up becomes a voter.
@@ -35,6 +57,8 @@ impl Default for QuorumSettings {
             controller: true,
             voters: Vec::new(),
             bootstrap_servers: Vec::new(),
+            other_listeners: Vec::new(),
+            fallback: ListenerFallback::Except(Vec::new()),
             open: false,
             auto_join: false,
             election_timeout_ms: 1000,

@@ -242,7 +242,7 @@ impl Quorum {
             self.raft.configured = vec![Voter {
                 id: self.identity.node,
                 directory_id: Uuid::ZERO,
-                endpoints: vec![self.identity.endpoint.clone()],
+                endpoints: self.own_endpoints(),
             }];
         }
         self
@@ -296,7 +296,7 @@ impl Quorum {
         }
     }
 
-    /// The other voters with their addresses.
+    /// The other voters that this node has an address for. Never count a majority from these.
     pub(crate) fn other_voters(&self) -> Vec<(ReplicaKey, Peer)> {
         let me = self.me();
         let others = self
@@ -315,11 +315,27 @@ impl Quorum {
         others.filter_map(peer).collect()
     }
 
-    /// The endpoint of the controller listener, or else the first one.
-    pub(crate) fn endpoint_of(&self, endpoints: &[VoterEndpoint]) -> Option<Endpoint> {
+    /// The endpoints of this node's controller listeners.
+    pub(crate) fn own_endpoints(&self) -> Vec<VoterEndpoint> {
+        let others = &self.raft.settings.other_listeners;
+        let first = std::iter::once(&self.identity.endpoint);
+        first.chain(others).cloned().collect()
+    }
+
+    /// Whether these are this node's endpoints. A Kafka leader records them in any order.
+    pub(crate) fn are_own_endpoints(&self, endpoints: &[VoterEndpoint]) -> bool {
+        let own = self.own_endpoints();
+        own.len() == endpoints.len() && own.iter().all(|it| endpoints.contains(it))
+    }
+
+    /// The endpoint at which this node reaches another one: that of its first controller listener,
+    /// or else the one that [`QuorumSettings::fallback`] allows.
+    pub fn endpoint_of(&self, endpoints: &[VoterEndpoint]) -> Option<Endpoint> {
         let ours = &self.identity.endpoint.name;
         let named = endpoints.iter().find(|endpoint| endpoint.name == *ours);
-        named.or(endpoints.first()).map(|endpoint| Endpoint {
+        let fallback = &self.raft.settings.fallback;
+        let renamed = || endpoints.iter().find(|it| fallback.allows(it));
+        named.or_else(renamed).map(|endpoint| Endpoint {
             host: endpoint.host.as_str().into(),
             port: endpoint.port,
         })

@@ -150,7 +150,7 @@ impl Quorum {
             voter: key,
             leader: self.identity.node,
             epoch,
-            endpoints: vec![self.identity.endpoint.clone()],
+            endpoints: self.own_endpoints(),
         };
         let to = Peer {
             id: Some(id),

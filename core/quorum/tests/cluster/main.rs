@@ -2,5 +2,6 @@
 //! quorums under random faults.
 
 mod empty_disks;
+mod listeners;
 mod requests;
 mod voter;

@@ -128,6 +128,10 @@ impl Voter {
     }
 
     fn with_id(id: i32, disk: Disk) -> Voter {
+        Voter::with_settings(id, disk, QuorumSettings::default())
+    }
+
+    pub fn with_settings(id: i32, disk: Disk, settings: QuorumSettings) -> Voter {
         let identity = Identity {
             node: NodeId(id),
             directory_id: key(id).directory_id,
@@ -140,7 +144,7 @@ impl Voter {
         };
         let settings = QuorumSettings {
             voters: (1..=3).map(|id| (NodeId(id), endpoint(id))).collect(),
-            ..QuorumSettings::default()
+            ..settings
         };
         let quorum = Quorum::new(identity, place, LogSettings::default());
         let mut voter = Voter {
