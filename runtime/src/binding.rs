@@ -17,32 +17,38 @@ pub struct Told {
     pub bound: Address,
 }
 
-/// Binds the controller listener, and records its actual port in `listeners`.
-pub fn bind_controller(listeners: &mut Listeners) -> Result<(ottla_io::Listener, Told), String> {
+/// The sockets of some listeners, and their addresses.
+pub type Bound = (Vec<ottla_io::Listener>, Vec<Told>);
+
+/// Binds the controller listeners in order, and records the first one's port in `listeners`.
+pub fn bind_controllers(listeners: &mut Listeners) -> Result<Bound, String> {
     let name = &listeners.controller_name;
     let Some(bind) = &listeners.controller_bind else {
         return Err(format!(
             "the controller listener {name} is missing, so other controllers cannot connect: add {name}://:9093 to listeners"
         ));
     };
-    let socket = open(bind).map_err(|error| sentence(&listeners.by, bind, &error))?;
-    let listener = Listener {
+    let first = Listener {
         name: name.clone(),
         bind: bind.clone(),
         advertised: Some(listeners.controller.clone()),
     };
-    let told = resolve(&listener, socket.address());
-    listeners.controller = told.address.clone();
-    Ok((socket, told))
+    let all = [&first].into_iter().chain(&listeners.other_controllers);
+    let (sockets, told) = bind_all(all, &listeners.by)?;
+    listeners.controller = told[0].address.clone();
+    Ok((sockets, told))
 }
 
 /// Binds all client listeners, in order. The error names the first address that failed.
-pub fn bind(listeners: &Listeners) -> Result<(Vec<ottla_io::Listener>, Vec<Told>), String> {
+pub fn bind(listeners: &Listeners) -> Result<Bound, String> {
+    bind_all(listeners.client.iter(), &listeners.by)
+}
+
+fn bind_all<'a>(listeners: impl Iterator<Item = &'a Listener>, by: &str) -> Result<Bound, String> {
     let mut sockets = Vec::new();
     let mut told = Vec::new();
-    for listener in &listeners.client {
-        let socket = open(&listener.bind)
-            .map_err(|error| sentence(&listeners.by, &listener.bind, &error))?;
+    for listener in listeners {
+        let socket = open(&listener.bind).map_err(|error| sentence(by, &listener.bind, &error))?;
         told.push(resolve(listener, socket.address()));
         sockets.push(socket);
     }
@@ -170,6 +176,7 @@ mod tests {
             controller_name: "CONTROLLER".to_owned(),
             controller: Address::parse("localhost:9093").unwrap(),
             controller_bind: None,
+            other_controllers: Vec::new(),
             protocols: Default::default(),
             without_protocol: Vec::new(),
         }

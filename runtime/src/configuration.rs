@@ -86,10 +86,7 @@ impl Configuration {
             (node, &listeners),
         ));
         if let Some(at) = quorum.own(node) {
-            listeners.controller = Address {
-                host: at.host.to_string(),
-                port: at.port,
-            };
+            listeners.advertise_voter(at);
         }
         check_retention(settings)?;
         if !quorum.names_others() {

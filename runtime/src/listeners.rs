@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 
 use ottla_broker::SecurityProtocol;
+use ottla_machine::Endpoint;
 
 use crate::address::{Address, Named, host_name};
 use crate::roles;
 use crate::settings::{Misuse, Setting, Settings, Source};
 
-/// A listener for clients.
+/// A listener that the node binds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
     /// Its name, in upper case.
@@ -29,13 +30,15 @@ pub struct Listeners {
     pub client: Vec<Listener>,
     /// The setting that they came from, for messages.
     pub by: String,
-    /// The name of the controller's listener.
+    /// The name of the first controller listener, on which the node reaches the controllers.
     pub controller_name: String,
     /// The controller's advertised address. The port is 0 until it is bound.
     pub controller: Address,
     /// The controller's bind address, if one is configured.
     pub controller_bind: Option<Address>,
-    /// The protocol of each listener, including the controller's even if it is not bound.
+    /// The controller listeners in `listeners` other than the first.
+    pub other_controllers: Vec<Listener>,
+    /// The protocol of each listener, including the controller's even if they are not bound.
     pub protocols: BTreeMap<String, SecurityProtocol>,
     /// The listeners that are PLAINTEXT only because nothing specifies their protocol.
     pub without_protocol: Vec<String>,
@@ -47,6 +50,26 @@ impl Listeners {
         self.protocols.get(name).copied().unwrap_or_default()
     }
 
+    /// The names in `controller.listener.names`, in alphabetical order.
+    pub fn controller_names(&self) -> impl Iterator<Item = &str> {
+        let names = self.protocols.keys().map(String::as_str);
+        names.filter(|name| self.client.iter().all(|it| it.name != *name))
+    }
+
+    /// Advertises this node's entry in `controller.quorum.voters`. Its host also serves for the
+    /// other controller listeners that have none.
+    pub(crate) fn advertise_voter(&mut self, at: &Endpoint) {
+        self.controller = Address {
+            host: at.host.to_string(),
+            port: at.port,
+        };
+        let others = self.other_controllers.iter_mut();
+        let others = others.filter_map(|it| it.advertised.as_mut());
+        for address in others.filter(|it| it.host.is_empty()) {
+            address.host = at.host.to_string();
+        }
+    }
+
     /// Whether any listener is not PLAINTEXT.
     pub fn is_secured(&self) -> bool {
         self.protocols.values().any(|it| it.is_secured())
@@ -55,6 +78,7 @@ impl Listeners {
 
 const DEFAULT_LISTEN: &str = "127.0.0.1:9092";
 const DEFAULT_PORT: u16 = 9092;
+const CONTROLLER_NAMES: &str = "controller.listener.names";
 const DEFAULT_CONTROLLER: &str = "CONTROLLER";
 const CONTROLLER_PORT: u16 = 9093;
 const CONTROLLER_LISTEN: &str = "127.0.0.1:9093";
@@ -64,33 +88,29 @@ pub const MAP: &str = "listener.security.protocol.map";
 
 /// Reads the listeners.
 pub fn read(settings: &Settings) -> Result<Listeners, Misuse> {
-    let controller_names = names(settings, "controller.listener.names");
-    let first = controller_names.first().map(String::as_str);
-    let controller_name = first.unwrap_or(DEFAULT_CONTROLLER).to_owned();
-    let is_controller =
-        |name: &str| name == controller_name || controller_names.iter().any(|n| n == name);
-    let without_clients = !roles::read(settings)?.broker;
+    let mut controller_names = names(settings, CONTROLLER_NAMES);
+    if controller_names.is_empty() {
+        controller_names.push(DEFAULT_CONTROLLER.to_owned());
+    }
+    let controller_name = controller_names[0].clone();
+    let is_controller = |name: &str| controller_names.iter().any(|it| it == name);
+    let roles = roles::read(settings)?;
+    let without_clients = !roles.broker;
     let alone = without_clients.then_some(controller_name.as_str());
     let (bound, by) = bound(settings, alone)?;
-    let mut client = Vec::new();
-    let (mut controller, mut controller_bind) = (None, None);
-    for (name, bind) in &bound {
-        if is_controller(name) {
-            controller = controller.or(Some(bind.clone()));
-            controller_bind = controller.clone();
-        } else {
-            client.push(Listener {
-                name: name.clone(),
-                bind: bind.clone(),
-                advertised: None,
-            });
-        }
-    }
+    let listeners = bound.iter().map(|(name, bind)| Listener {
+        name: name.clone(),
+        bind: bind.clone(),
+        advertised: None,
+    });
+    let (mut controllers, mut client): (Vec<Listener>, Vec<Listener>) =
+        listeners.partition(|it| is_controller(&it.name));
     if without_clients {
         if let Some(listener) = client.first() {
             return Err(Misuse(format!(
-                "{by}: {} is for clients, but a node with process.roles=controller serves none: keep only {controller_name}",
-                listener.name
+                "{by}: {} is for clients, but a node with process.roles=controller serves none: keep only {}",
+                listener.name,
+                controller_names.join(", ")
             )));
         }
     } else if client.is_empty() {
@@ -102,27 +122,72 @@ pub fn read(settings: &Settings) -> Result<Listeners, Misuse> {
     let of_controller = |told: &Named| told.name.as_deref().is_some_and(is_controller);
     let (controller_addresses, told): (Vec<Named>, Vec<Named>) =
         advertised(settings)?.into_iter().partition(of_controller);
-    controller = controller_addresses
-        .into_iter()
-        .next_back()
-        .map(|told| told.address)
-        .or(controller);
     advertise(settings, told, &mut client)?;
     reachable(settings, &client)?;
     if !without_clients {
         inter_broker(settings, &client)?;
     }
-    let controller = recorded(controller, controller_bind.is_some());
-    let (protocols, without_protocol) = protocols(settings, &bound, &controller_name)?;
+    let (protocols, without_protocol) = protocols(settings, &bound, &controller_names)?;
+    if roles.controller {
+        check_controllers(&by, &controller_names, &controllers, &protocols)?;
+    }
+    let (controller, controller_bind) =
+        take_first_controller(&controller_name, &mut controllers, &controller_addresses);
     Ok(Listeners {
         client,
         by,
         controller_name,
         controller,
         controller_bind,
+        other_controllers: controllers,
         protocols,
         without_protocol,
     })
+}
+
+/// Rejects a controller that binds only some of its controller listeners, as Kafka does. That is
+/// harmless while they are all PLAINTEXT.
+fn check_controllers(
+    by: &str,
+    names: &[String],
+    bound: &[Listener],
+    protocols: &BTreeMap<String, SecurityProtocol>,
+) -> Result<(), Misuse> {
+    let is_secured = names.iter().any(|name| protocols[name].is_secured());
+    let is_missing = |name: &&String| bound.iter().all(|it| it.name != **name);
+    match names.iter().find(is_missing) {
+        Some(name) if is_secured && !bound.is_empty() => Err(Misuse(format!(
+            "{by}: a controller serves every listener in {CONTROLLER_NAMES}, but {name} is missing: add {name}://HOST:PORT"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Assigns the advertised addresses to the controller listeners, and removes the first listener.
+/// Returns its advertised address and its bind address.
+fn take_first_controller(
+    name: &str,
+    controllers: &mut Vec<Listener>,
+    advertised: &[Named],
+) -> (Address, Option<Address>) {
+    let advertised = |name: &str| {
+        let named = advertised
+            .iter()
+            .rfind(|it| it.name.as_deref() == Some(name));
+        named.map(|it| it.address.clone())
+    };
+    let at = controllers.iter().position(|it| it.name == name);
+    let first = (!controllers.is_empty()).then(|| controllers.remove(at.unwrap_or(0)));
+    for other in controllers {
+        let mut address = advertised(&other.name).unwrap_or_else(|| other.bind.clone());
+        if address.is_wildcard() {
+            address.host.clear();
+        }
+        other.advertised = Some(address);
+    }
+    let address = advertised(first.as_ref().map_or(name, |it| &it.name));
+    let bind = first.map(|it| it.bind);
+    (recorded(address.or(bind.clone()), bind.is_some()), bind)
 }
 
 /// Assigns the advertised addresses to the client listeners.
@@ -317,7 +382,7 @@ fn recorded(configured: Option<Address>, listens: bool) -> Address {
 fn protocols(
     settings: &Settings,
     bound: &[(String, Address)],
-    controller_name: &str,
+    controller_names: &[String],
 ) -> Result<(BTreeMap<String, SecurityProtocol>, Vec<String>), Misuse> {
     let map = protocol_map(settings)?.unwrap_or_default();
     let listen = settings.stronger("listen", "listeners")?;
@@ -325,18 +390,19 @@ fn protocols(
     let written = listen.and_then(|(_, setting)| Named::parse_list(&setting.value).ok());
     let written = written.unwrap_or_default();
     let (mut protocols, mut assumed) = (BTreeMap::new(), Vec::new());
-    for name in bound.iter().map(|it| &*it.0).chain([controller_name]) {
+    for name in bound.iter().map(|it| &it.0).chain(controller_names) {
+        let is_controller = controller_names.contains(name);
         let protocol = map.get(name).copied();
         let protocol = protocol.or_else(|| SecurityProtocol::from_name(name));
-        if protocol.is_none() && name != controller_name && !ours {
+        if protocol.is_none() && !is_controller && !ours {
             return Err(Misuse(format!(
                 "{}: the listener {name} has no security protocol: add {name}:PLAINTEXT or another protocol to {MAP}",
                 describe(settings, "listeners")
             )));
         }
         // An address without a name is called PLAINTEXT, which is not the operator's choice.
-        let is_named = written.iter().any(|it| it.name.as_deref() == Some(name));
-        let is_chosen = is_named || name == controller_name;
+        let is_named = written.iter().any(|it| it.name.as_ref() == Some(name));
+        let is_chosen = is_named || is_controller;
         if protocol.is_none_or(|it| !it.is_secured() && !is_chosen) {
             assumed.push(name.to_owned());
         }

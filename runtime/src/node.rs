@@ -311,19 +311,17 @@ impl Node {
         mut notes: Box<dyn FnMut(Note) + Send>,
     ) -> Result<Node, Failure> {
         let security = &configuration.security;
-        let tls = security.tls_listeners(configuration.listeners.client.len());
+        let tls = security.tls_listeners();
         let refresher = security.refresher(tls.clone(), &configuration.statics, &mut notes);
         let refresher = refresher.map_err(Failure::Misuse)?;
         let (mut listeners, mut told) =
             binding::bind(&configuration.listeners).map_err(Failure::Misuse)?;
-        let controller = bind_controller(&mut configuration, &mut notes)?;
+        let (controllers, addresses) = bind_controllers(&mut configuration, &mut notes)?;
         let start = start_command(&mut configuration, &storage, &told, seed);
-        if let Some((socket, at)) = controller {
-            // The broker expects the controller listener after the client listeners.
-            listeners.push(socket);
-            if configuration.quorum.without_clients {
-                told.push(at);
-            }
+        // The broker expects the controller listeners after the client listeners.
+        listeners.extend(controllers);
+        if configuration.quorum.without_clients {
+            told.extend(addresses);
         }
         storage.log_unusable(&mut notes);
         let threads = configuration.threads;
@@ -461,27 +459,33 @@ impl Node {
     }
 }
 
-/// Binds the controller listener, if there is one. A single node only warns if that fails, because
-/// no other node needs the listener yet.
-fn bind_controller(
+/// Binds the controller listeners, if there are any. A single node only warns if that fails,
+/// because no other node needs them yet.
+fn bind_controllers(
     configuration: &mut Configuration,
     notes: &mut Box<dyn FnMut(Note) + Send>,
-) -> Result<Option<(ottla_io::Listener, Told)>, Failure> {
+) -> Result<binding::Bound, Failure> {
     let quorum = &mut configuration.quorum;
     if !quorum.listens {
-        return Ok(None);
+        return Ok(Default::default());
     }
-    match binding::bind_controller(&mut configuration.listeners) {
-        Ok(bound) => Ok(Some(bound)),
+    match binding::bind_controllers(&mut configuration.listeners) {
+        Ok((sockets, told)) => {
+            for (other, told) in quorum.settings.other_listeners.iter_mut().zip(&told[1..]) {
+                (other.host, other.port) = (told.address.host.clone(), told.address.port);
+            }
+            Ok((sockets, told))
+        }
         Err(why) if quorum.names_others() || quorum.without_clients => Err(Failure::Misuse(why)),
         Err(why) => {
             quorum.settings.open = false;
+            quorum.settings.other_listeners.clear();
             let text = format!("{why}. Other nodes cannot join this cluster until this is fixed");
             notes(Note {
                 level: Level::Warn,
                 text,
             });
-            Ok(None)
+            Ok(Default::default())
         }
     }
 }

@@ -7,11 +7,11 @@
 //! | `controller` | either | a controller only |
 //! | `broker` | yes | a broker only |
 
-use ottla_broker::QuorumSettings;
+use ottla_broker::{ListenerFallback, QuorumSettings, SecurityProtocol, VoterEndpoint};
 use ottla_machine::{Endpoint, NodeId};
 
-use crate::address::{Address, Named};
-use crate::listeners::Listeners;
+use crate::address::{Address, Named, host_name};
+use crate::listeners::{Listener, Listeners, protocol_map};
 use crate::roles::{self, Roles};
 use crate::settings::{Misuse, Setting, Settings};
 
@@ -85,6 +85,13 @@ pub fn read(settings: &Settings, node: i32, listeners: &Listeners) -> Result<Quo
         voters.clear();
     }
     let mut servers = servers(settings)?;
+    if roles.controller {
+        let own = voters.iter().filter(|(id, _)| *id == NodeId(node));
+        match is_static {
+            true => check_listener(settings, VOTERS, own.map(|(_, at)| at), listeners)?,
+            false => check_listener(settings, SERVERS, servers.iter(), listeners)?,
+        }
+    }
     let own = |at: &Endpoint| roles.controller && is_own(at, listeners, servers.len());
     let others = servers.iter().any(|at| !own(at));
     if !others || is_static {
@@ -116,6 +123,8 @@ pub fn read(settings: &Settings, node: i32, listeners: &Listeners) -> Result<Quo
             controller: roles.controller,
             voters,
             bootstrap_servers: servers,
+            other_listeners: other_listeners(listeners, listens),
+            fallback: fallback(settings, listeners)?,
             open: listens,
             auto_join: others && !is_static && joins_voters(settings),
             ..timeouts(settings)
@@ -123,6 +132,66 @@ pub fn read(settings: &Settings, node: i32, listeners: &Listeners) -> Result<Quo
         without_clients: !roles.broker,
         listens,
     })
+}
+
+/// The controller listeners that the node serves besides the first. Binding them completes their
+/// addresses.
+fn other_listeners(listeners: &Listeners, listens: bool) -> Vec<VoterEndpoint> {
+    let endpoint = |listener: &Listener| VoterEndpoint {
+        name: listener.name.clone(),
+        host: listener.bind.host.clone(),
+        port: listener.bind.port,
+    };
+    let served = listeners.other_controllers.iter().filter(|_| listens);
+    served.map(endpoint).collect()
+}
+
+/// Only a node with a single PLAINTEXT controller listener tries a listener of another name, and
+/// not one that it knows to be secured.
+fn fallback(settings: &Settings, listeners: &Listeners) -> Result<ListenerFallback, Misuse> {
+    let is_secured = listeners.protocol(&listeners.controller_name).is_secured();
+    if is_secured || 1 < listeners.controller_names().count() {
+        return Ok(ListenerFallback::Never);
+    }
+    let mut map = protocol_map(settings)?.unwrap_or_default();
+    for protocol in [
+        SecurityProtocol::Ssl,
+        SecurityProtocol::SaslPlaintext,
+        SecurityProtocol::SaslSsl,
+    ] {
+        map.entry(protocol.name().to_owned()).or_insert(protocol);
+    }
+    map.retain(|_, protocol| protocol.is_secured());
+    Ok(ListenerFallback::Except(map.into_keys().collect()))
+}
+
+/// Rejects a list of controllers that has this node's address on a listener with another protocol
+/// than the first. The operator has changed either the list or the order of the names, not both.
+fn check_listener<'a>(
+    settings: &Settings,
+    key: &str,
+    listed: impl Iterator<Item = &'a Endpoint>,
+    listeners: &Listeners,
+) -> Result<(), Misuse> {
+    let first = &listeners.controller_name;
+    let differs = |it: &&Listener| listeners.protocol(&it.name) != listeners.protocol(first);
+    for at in listed.filter(|at| at.port != listeners.controller.port) {
+        let is_listed = |other: &&Listener| {
+            let own = other.advertised.as_ref().unwrap_or(&other.bind);
+            let host = Some(own.host.clone()).filter(|it| !it.is_empty());
+            // A voter's id identifies its entry, whatever the host is.
+            let is_here = key == VOTERS || host.unwrap_or_else(host_name) == *at.host;
+            is_here && own.port == at.port
+        };
+        let mut others = listeners.other_controllers.iter().filter(differs);
+        if let (Some(other), Some(setting)) = (others.find(is_listed), settings.find(key)) {
+            return Err(setting.wrong(key, &format!(
+                "{}:{} is an address of the listener {}, but nodes connect to the first of controller.listener.names, which is {first}: change both settings together",
+                at.host, at.port, other.name
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn sorted_voter_list(voters: &[(NodeId, Endpoint)]) -> String {

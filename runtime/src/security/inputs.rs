@@ -25,9 +25,10 @@ pub(super) struct Served<'a> {
 
 impl<'a> Inputs<'a> {
     /// Whether the node binds a listener or connects to it. A single node may do neither with the
-    /// controller listener.
+    /// controller listeners.
     pub(super) fn uses(self, listener: &str) -> bool {
-        listener != self.listeners.controller_name || self.quorum.settings.is_multi_node()
+        self.listeners.controller_names().all(|it| it != listener)
+            || self.quorum.settings.is_multi_node()
     }
 
     /// The listeners in use that are not PLAINTEXT.
@@ -37,7 +38,7 @@ impl<'a> Inputs<'a> {
         secured.map(|(name, _)| &**name).collect()
     }
 
-    /// The client listeners, then the controller listener.
+    /// The client listeners, then the controller listeners.
     pub(super) fn served(self) -> Vec<Served<'a>> {
         let listeners = self.listeners;
         let clients = listeners.client.iter();
@@ -51,8 +52,12 @@ impl<'a> Inputs<'a> {
                 Some(&listeners.controller),
             )
         });
+        let others = listeners.other_controllers.iter();
+        let others = others.filter(|_| self.quorum.listens);
+        let others = others.map(|it| (&it.name, &it.bind, it.advertised.as_ref()));
+        let all = clients.chain(controller).chain(others);
         let mut served = Vec::new();
-        for (index, (name, bind, advertised)) in (0..).zip(clients.chain(controller)) {
+        for (index, (name, bind, advertised)) in (0..).zip(all) {
             let host = match &*advertised.unwrap_or(bind).host {
                 "" => host_name(),
                 host => host.to_owned(),

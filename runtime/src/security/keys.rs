@@ -111,7 +111,6 @@ pub(super) fn problems(inputs: Inputs<'_>) -> Vec<String> {
         }
     }
     problems.extend(unprotected(inputs).or_else(|| without_protocol(inputs)));
-    problems.extend(second_controller_listener(inputs.listeners));
     problems
 }
 
@@ -197,22 +196,6 @@ fn without_protocol(inputs: Inputs<'_>) -> Option<String> {
             listeners.by
         )
     })
-}
-
-/// The node serves one controller listener, so another one's address could get its protocol.
-fn second_controller_listener(listeners: &Listeners) -> Option<String> {
-    let first = &listeners.controller_name;
-    let is_client = |name: &String| listeners.client.iter().any(|it| it.name == *name);
-    let mut others = listeners.protocols.iter();
-    let (name, _) = others.find(|(name, protocol)| {
-        let is_secured = protocol.is_secured() || listeners.protocol(first).is_secured();
-        *name != first && !is_client(name) && is_secured
-    })?;
-    Some(format!(
-        "{}: Ottla serves only the first of controller.listener.names, which is {first}: remove \
-         {name} from the listeners",
-        listeners.by
-    ))
 }
 
 /// Whether a setting may carry a listener prefix in a node's validated settings.

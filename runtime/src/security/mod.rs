@@ -69,10 +69,8 @@ impl Security {
     }
 
     /// The keys for the driver, if any connection uses TLS.
-    pub(crate) fn tls_listeners(&self, listeners: usize) -> Option<Arc<TlsListeners>> {
-        // The controller listener follows the client listeners.
-        let is_served = (0..=listeners as u16).any(|it| self.config.protocol(it).uses_tls());
-        (is_served || !self.tls.is_empty())
+    pub(crate) fn tls_listeners(&self) -> Option<Arc<TlsListeners>> {
+        (self.config.uses_tls() || !self.tls.is_empty())
             .then(|| Arc::new(TlsListeners::new(self.config.clone(), self.tls.clone())))
     }
 

@@ -118,6 +118,11 @@ impl SecurityConfig {
         self.listeners.iter().any(|it| it.protocol.is_secured())
     }
 
+    /// Whether any listener uses TLS.
+    pub fn uses_tls(&self) -> bool {
+        self.listeners.iter().any(|it| it.protocol.uses_tls())
+    }
+
     /// The SASL mechanisms that the listener with this index accepts.
     pub fn mechanisms(&self, listener: u16) -> impl Iterator<Item = Mechanism> {
         let listener = self.listeners.get(usize::from(listener));

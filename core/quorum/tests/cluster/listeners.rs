@@ -79,7 +79,11 @@ fn voters_without_an_address_still_count_towards_the_majority() {
     for _ in 0..10 {
         voter.advance(1_000);
     }
-    assert_eq!(ports(&voter), [9002, 9003], "it queries the configured addresses");
+    assert_eq!(
+        ports(&voter),
+        [9002, 9003],
+        "it queries the configured addresses"
+    );
     assert_eq!(voter.quorum.epoch(), LeaderEpoch(0));
 }
 

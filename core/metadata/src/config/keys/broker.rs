@@ -54,7 +54,7 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
             limit other than the lifetime of a token.";
     "controlled.shutdown.enable" Boolean "true" any Medium readonly;
     "controller.listener.names" List required any High readonly
-        => "The names in `listeners` that belong to the controller and do not serve clients.";
+        => "The names in `listeners` that belong to the controller. Nodes connect to the first one.";
     "controller.performance.always.log.threshold.ms" Long "2000" [0..] Medium readonly internal;
     "controller.performance.sample.period.ms" Long "60000" [100..] Medium readonly internal;
     "controller.quorum.append.linger.ms" Int "25" [0..] Medium readonly;
