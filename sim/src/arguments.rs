@@ -178,6 +178,9 @@ pub struct CoverageArgs {
     /// The number of sites that may be missed
     #[arg(long, default_value_t = 0)]
     pub most: usize,
+    /// Also run this many seeds of the profile `security`, which alone reaches some sites
+    #[arg(long, value_name = "COUNT", default_value_t = 0)]
+    pub security_seeds: u64,
     #[command(flatten)]
     pub outputs: Outputs,
 }

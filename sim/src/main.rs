@@ -279,10 +279,26 @@ fn coverage(args: CoverageArgs) -> ExitCode {
         first: false,
         time: None,
     };
-    let summary = match campaign(&hunt, &args.outputs) {
+    let mut summary = match campaign(&hunt, &args.outputs) {
         Ok(summary) => summary,
         Err(code) => return code,
     };
+    if let Some(more) = args.security_seeds.checked_sub(1) {
+        let (first, profile) = (*hunt.seeds.start(), Profile::Security);
+        let hunt = Hunt {
+            seeds: first..=first + more,
+            profile,
+            ..hunt
+        };
+        let secured = hunt::hunt(&hunt, |summary| eprintln!("{}", line(summary)));
+        println!("profile security: {}", line(&secured));
+        show_failures(&hunt, &secured, args.outputs.save.as_deref());
+        for (site, count) in secured.sites {
+            *summary.sites.entry(site).or_insert(0) += count;
+        }
+        summary.seeds += secured.seeds;
+        summary.failures.extend(secured.failures);
+    }
     let met = sites::met(&summary.sites);
     let mut rows: Vec<(&String, &u64)> = met.iter().collect();
     rows.sort_by_key(|(name, count)| (**count, (*name).clone()));

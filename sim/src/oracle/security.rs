@@ -12,7 +12,7 @@
 //! - `security-changes`: An acknowledged change is committed. ACLs, passwords, quotas and the
 //!   users' topics change only as requested, so acknowledged changes survive.
 //! - `quotas`: While a quota does not change, a connection transfers in any period at most the
-//!   quota for that period and two quota windows, plus two requests.
+//!   quota for that period and for `quota.window.num` windows, plus two requests.
 //!
 //! An effect is a change of the metadata, or a request's tag in any committed batch.
 
@@ -355,7 +355,7 @@ impl Security {
         for first in transfers.iter().rev() {
             (total, largest) = (total + first.bytes, largest.max(first.bytes));
             let period = scene.at - first.at;
-            let allowed = u64::from(rate) * (period + 2 * QUOTA_WINDOW_SECONDS * SECOND) / SECOND;
+            let allowed = u64::from(rate) * (period + QUOTA_WINDOW_SECONDS * SECOND) / SECOND;
             if total > allowed + 2 * largest {
                 let (ms, request) = (period / MS, &sent.request);
                 let what = format!("{total} bytes in {ms} ms exceed {rate} bytes per second");

@@ -8,7 +8,7 @@ use crate::script::security::{
     Step, UserScript,
 };
 use crate::script::{Fault, MS, Nanos, Operation, Script};
-use crate::security::accounts::{self, ADMIN, APP, CLUSTER, NAMESPACE, RESTRICTED};
+use crate::security::accounts::{self, ADMIN, APP, CLUSTER, NAMESPACE, NODE, RESTRICTED};
 
 /// The topics, groups and transactional ids.
 const NAMES: [&str; 3] = ["sa", "sab", "sb"];
@@ -112,6 +112,18 @@ impl Generator<'_> {
                     is_fetch,
                 },
                 Some(rate),
+            ));
+        }
+        if self.stream.coin() {
+            // It would stop replication, if that were not exempt.
+            let (user, with_client_id, is_fetch) = (NODE.to_owned(), false, true);
+            first.push(Action::AlterQuota(
+                QuotaTarget {
+                    user,
+                    with_client_id,
+                    is_fetch,
+                },
+                Some(1),
             ));
         }
         let mut steps: Vec<Step> = first
