@@ -161,7 +161,10 @@ fn https_verifies_the_issuer_and_the_host() {
     let parse = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(parse(trusted.certificate())).unwrap();
-    #[allow(deprecated, reason = "Ottla uses ring, which has no post-quantum algorithms")]
+    #[allow(
+        deprecated,
+        reason = "Ottla uses ring, which has no post-quantum algorithms"
+    )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let client = ClientConfig::builder_with_provider(provider.clone());
     let client = client.with_safe_default_protocol_versions().unwrap();

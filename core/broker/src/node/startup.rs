@@ -36,9 +36,7 @@ impl Broker {
             let why = "no log directory is configured: set log.dirs";
             return self.end(StopReason::Refused(why.to_owned()), fx);
         };
-        let validated = crate::auth::Authorizer::validate(&start.settings)
-            .and_then(|()| crate::quota::ConnectionLimits::validate(&start.settings));
-        if let Err(why) = validated {
+        if let Err(why) = validate(&start, fx) {
             return self.end(StopReason::Refused(why), fx);
         }
         let others = start.dirs.iter().copied().zip(start.dir_names.clone());
@@ -216,6 +214,15 @@ fn bootstrap_records(start: &StartBroker) -> Vec<Bytes> {
         records.extend(initial_users::records(&start.security.initial_users, rng));
     }
     records
+}
+
+/// Unusable connection limits cause only a warning, because earlier releases ignored them.
+fn validate(start: &StartBroker, fx: &mut impl Emit) -> Result<(), String> {
+    if let Err(why) = crate::quota::ConnectionLimits::validate(&start.settings) {
+        let text = format!("ignoring the connection limits per address: {why}");
+        fx.note(Level::Warn, text);
+    }
+    crate::auth::Authorizer::validate(&start.settings)
 }
 
 /// `cluster.id`. Compose files pass an unset variable as an empty one.

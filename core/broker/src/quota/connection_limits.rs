@@ -83,8 +83,13 @@ pub(crate) struct ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    /// Rejects settings under which no client could connect, as Kafka does.
+    /// Checks the limits per address. The node ignores unusable ones, with a warning.
     pub fn validate(settings: &StaticConfig) -> Result<(), String> {
+        if address_limits(settings.text(OVERRIDES).unwrap_or_default()).is_none() {
+            return Err(format!(
+                "{OVERRIDES} must be a list of IP:COUNT, with addresses instead of host names"
+            ));
+        }
         if settings.integer(PER_IP) == 0 && overrides(settings).is_empty() {
             return Err(format!(
                 "{PER_IP}=0 would reject every client: raise it, or list the allowed addresses in \
@@ -129,7 +134,7 @@ impl ConnectionLimits {
             rejected: [COUNT, RATE, PER_IP, IP_RATE].map(|it| (it, 0)).into(),
             delayed: 0,
         };
-        // The node has validated its static settings.
+        // The node reports an error in its static settings at startup.
         let _ = limits.configure(&config.statics);
         limits
     }

@@ -121,10 +121,6 @@ impl Definition {
             }
             Valid::OneOf(names) | Valid::AnyCase(names) => format!("one of {}", names.join(", ")),
             Valid::Throttled => "* or a comma-separated list of PARTITION:BROKER".to_owned(),
-            Valid::AddressLimits => {
-                "a comma-separated list of IP:COUNT, with addresses instead of host names"
-                    .to_owned()
-            }
             Valid::Reset => {
                 "latest, earliest or by_duration:DURATION, such as by_duration:PT1H".to_owned()
             }
@@ -165,7 +161,6 @@ impl Definition {
     fn is_text(&self, value: &str) -> bool {
         match self.valid {
             Valid::Filled => !value.is_empty(),
-            Valid::AddressLimits => address_limits(value).is_some(),
             Valid::OneOf(names) => names.contains(&value),
             Valid::AnyCase(names) => names.iter().any(|name| name.eq_ignore_ascii_case(value)),
             Valid::Reset => {

@@ -71,8 +71,6 @@ pub enum Valid {
     Any,
     /// Not empty; in a list, no empty entries.
     Filled,
-    /// A comma-separated list of `IP:COUNT`.
-    AddressLimits,
     /// An inclusive lower bound.
     AtLeast(i64),
     /// An inclusive range.

@@ -77,7 +77,7 @@ fn connections_per_address_are_limited() {
 }
 
 #[test]
-fn unusable_limits_per_address_are_rejected() {
+fn unusable_limits_per_address_are_ignored() {
     let mut statics = StaticConfig::new();
     for bad in [
         "example.com:1",
@@ -87,12 +87,11 @@ fn unusable_limits_per_address_are_rejected() {
         ":1",
     ] {
         assert_eq!(address_limits(bad), None);
-        assert!(
-            statics
-                .set("max.connections.per.ip.overrides", bad)
-                .is_err()
-        );
+        let key = "max.connections.per.ip.overrides";
+        statics.set(key, bad).expect("any string");
+        assert!(ConnectionLimits::validate(&statics).is_err());
     }
+    let mut statics = StaticConfig::new();
     statics
         .set("max.connections.per.ip", "0")
         .expect("a number");

@@ -269,7 +269,7 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
             listener, and the inter-broker listener if there is another one.";
     "max.connections.per.ip" Int "2147483647" [0..] Medium cluster
         => "The maximum number of open connections from one IP address.";
-    "max.connections.per.ip.overrides" String "" [addresses] Medium cluster
+    "max.connections.per.ip.overrides" String "" any Medium cluster
         => "Limits for specific addresses, as `IP:COUNT,...`. The only supported host name is \
             `localhost`.";
     "max.decompressed.message.bytes" Int "2147483639" [1..2147483639] Medium cluster;

@@ -38,7 +38,6 @@ macro_rules! keys {
     (@valid any) => { $crate::config::Valid::Any };
     (@valid [filled]) => { $crate::config::Valid::Filled };
     (@valid [throttled]) => { $crate::config::Valid::Throttled };
-    (@valid [addresses]) => { $crate::config::Valid::AddressLimits };
     (@valid [reset]) => { $crate::config::Valid::Reset };
     (@valid [of $($value:literal)*]) => { $crate::config::Valid::OneOf(&[$($value),*]) };
     (@valid [anycase $($value:literal)*]) => { $crate::config::Valid::AnyCase(&[$($value),*]) };
