@@ -24,6 +24,16 @@ pub const LISTED_ACL_DELETIONS: usize = 10 * SECURITY_CHANGES_PER_REQUEST;
 /// each one to find its token.
 pub const DELEGATION_TOKENS: usize = 10_000;
 
+/// Delegation tokens of one owner, so that one user cannot take all those of the cluster.
+pub const TOKENS_PER_OWNER: usize = 1_000;
+
+/// The renewers of a delegation token. One or two are usual.
+pub const TOKEN_RENEWERS: usize = 100;
+
+/// The bytes of a token's owner, requester and renewers together. Every node keeps them in memory,
+/// and every renewal writes them again.
+pub const TOKEN_PRINCIPAL_BYTES: usize = 16 << 10;
+
 /// Expired delegation tokens that one round removes, as in Kafka.
 pub const TOKEN_REMOVALS: usize = 1_000;
 

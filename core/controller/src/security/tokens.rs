@@ -30,11 +30,7 @@ pub(super) fn create(
         return Err((ErrorCode::InvalidPrincipalType, why.to_owned()));
     }
     check_lengths(principals().chain([&new.requester]))?;
-    if draft.image().delegation_tokens().len() >= limits::DELEGATION_TOKENS {
-        let max = limits::DELEGATION_TOKENS;
-        let why = format!("The cluster already has {max} delegation tokens. Expire some first.");
-        return Err((ErrorCode::PolicyViolation, why));
-    }
+    check_limits(draft.image(), &new).map_err(|why| (ErrorCode::PolicyViolation, why))?;
     let lifetime_ms = ctx.view.statics.integer("delegation.token.max.lifetime.ms");
     let max_expires = from_now(ctx, shortened(lifetime_ms, new.max_lifetime_ms));
     let token = DelegationToken {
@@ -49,6 +45,30 @@ pub(super) fn create(
     draft.push(MetadataRecord::DelegationToken(token.record()));
     let hmac = delegation_token_hmac(&key, &token.id);
     Ok(CreatedToken { token, hmac })
+}
+
+/// A user needs no ACL to create a token, so these limits bound the metadata that anyone can add.
+fn check_limits(image: &Image, new: &NewToken) -> Result<(), String> {
+    let principals = new.renewers.iter().chain([&new.owner, &new.requester]);
+    let bytes: usize = principals.map(String::len).sum();
+    let (max_renewers, max_bytes) = (limits::TOKEN_RENEWERS, limits::TOKEN_PRINCIPAL_BYTES);
+    if new.renewers.len() > max_renewers || bytes > max_bytes {
+        return Err(format!(
+            "A delegation token may have {max_renewers} renewers and {max_bytes} bytes of \
+             principal names. Name fewer renewers."
+        ));
+    }
+    let owned = image.delegation_tokens().filter(|it| it.owner == new.owner);
+    let (holder, max) = if owned.count() >= limits::TOKENS_PER_OWNER {
+        ("owner", limits::TOKENS_PER_OWNER)
+    } else if image.delegation_tokens().len() >= limits::DELEGATION_TOKENS {
+        ("cluster", limits::DELEGATION_TOKENS)
+    } else {
+        return Ok(());
+    };
+    Err(format!(
+        "The {holder} already has {max} delegation tokens. Expire some first."
+    ))
 }
 
 pub(super) fn renew(

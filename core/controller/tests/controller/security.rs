@@ -403,3 +403,34 @@ fn only_owner_and_renewers_change_a_token() {
     );
     assert_eq!(world.image().delegation_tokens().len(), 0);
 }
+
+#[test]
+fn size_and_number_of_a_users_tokens_are_limited() {
+    use ottla_controller::limits::{TOKEN_PRINCIPAL_BYTES, TOKEN_RENEWERS, TOKENS_PER_OWNER};
+    let world = &mut at_level(30, TOKENS);
+    let long = format!("User:{}", "x".repeat(TOKEN_PRINCIPAL_BYTES / 2));
+    for (renewer, count, is_created) in [
+        ("User:r", TOKEN_RENEWERS, true),
+        ("User:r", TOKEN_RENEWERS + 1, false),
+        (&long, 1, true),
+        (&long, 2, false),
+    ] {
+        let token = NewToken {
+            owner: "User:o".to_owned(),
+            requester: "User:o".to_owned(),
+            renewers: vec![renewer.to_owned(); count],
+            max_lifetime_ms: -1,
+        };
+        let response = world.send(Request::Security(SecurityRequest::CreateToken(token)));
+        let is_rejected = matches!(response, Response::Refused((ErrorCode::PolicyViolation, _)));
+        assert_eq!(is_rejected, !is_created, "{count} renewers");
+    }
+    for _ in 2..TOKENS_PER_OWNER {
+        create_token(world, "User:o").unwrap();
+    }
+    assert_eq!(
+        code(&create_token(world, "User:o")),
+        ErrorCode::PolicyViolation
+    );
+    create_token(world, "User:other").unwrap();
+}
