@@ -10,6 +10,7 @@ mod authorizer;
 mod guard;
 mod resource;
 
+pub use audit::AUDIT_PREFIX;
 pub(crate) use audit::Audit;
 pub(crate) use authorizer::Authorizer;
 pub(crate) use guard::{Guard, Permit};

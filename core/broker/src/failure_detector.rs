@@ -63,7 +63,7 @@ pub(crate) enum ProbeResult {
     Refused,
     /// The connection broke. A process that is ending can still accept connections.
     Dropped,
-    /// There was no response in time, or the login or TLS handshake was rejected.
+    /// There was no response in time, or the TLS handshake, the login or the request was rejected.
     Silent,
 }
 

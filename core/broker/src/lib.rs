@@ -52,6 +52,7 @@ mod security_config;
 mod tests;
 mod waiter;
 
+pub use auth::AUDIT_PREFIX;
 pub use boot::{MetaProperties, clean_shutdown};
 pub use messages::{
     BrokerCommand, BrokerReply, ListenerFallback, QuorumSettings, StartBroker, StopReason,

@@ -195,6 +195,10 @@ pub const CONTROLLER_TIMEOUT_MS: i64 = 5_000;
 /// The timeout of forwarded client requests (`request.timeout.ms`).
 pub const FORWARDED_TIMEOUT_MS: i64 = 30_000;
 
+/// An upper bound of the bytes that an envelope adds to a request, without the client's principal:
+/// its header with this node's client id, the client's address, and the length prefixes.
+pub const ENVELOPE_BYTES: usize = 128;
+
 /// How long a leader may take to replicate transaction markers (`request.timeout.ms`). It exceeds
 /// the time in which an unresponsive follower is fenced, so that markers are rarely sent twice.
 pub const MARKERS_TIMEOUT_MS: i64 = 30_000;
@@ -225,13 +229,16 @@ pub const INTERNAL_TIMEOUT_MS: i64 = 30_000;
 /// The window of the audit log's rate limits.
 pub const AUDIT_WINDOW_MS: i64 = 10_000;
 
-/// Audit lines per window for denials, and for failed logins. Anyone can cause these, and a denied
-/// client that retries causes thousands per second.
+/// Audit lines per window and principal for denials, and for failed logins. Anyone can cause these,
+/// and a denied client that retries causes thousands per second.
 pub const AUDITED_FAILURES: u64 = 200;
 
-/// Audit lines per window for administrative changes, and for logins: enough for a script that
-/// creates thousands of topics, or for all clients reconnecting at once.
+/// Audit lines per window and principal for administrative changes, and for logins: enough for a
+/// script that creates thousands of topics, or for all clients reconnecting at once.
 pub const AUDITED_SUCCESSES: u64 = 20_000;
+
+/// The number of principals that must exhaust their audit lines before others lose any.
+pub const AUDIT_SHARES: u64 = 10;
 
 /// The characters of a value in an audit line: twice the longest topic name.
 pub const AUDITED_CHARS: usize = 512;

@@ -8,6 +8,7 @@
 //! - Security: every connection uses the transport and login of the listener that it targets.
 //! - Negotiation: every request uses the newest version that both nodes support.
 
+mod authorizer_check;
 pub(crate) mod controller;
 mod denials;
 pub(crate) mod describe_cluster;
@@ -69,6 +70,8 @@ pub(crate) enum PeerCall {
     Controller(Ticket, Request),
     /// A client's request, which travels in an envelope.
     Forwarded(Forwarded),
+    /// Checks that the controller has an authorizer, before it gets this request.
+    AuthorizerCheck(Forwarded),
     /// A transaction request for one of this node's partitions.
     Called(RequestId, TransactionRequest),
     /// Queries the cluster id of the node at this address.
@@ -93,6 +96,8 @@ pub(crate) enum PeerResult {
     Controller(Ticket, Option<Response>),
     /// The body of the Envelope response.
     Forwarded(Forwarded, Result<Bytes, Failure>),
+    /// Whether the controller at this address has an authorizer, or `None` if the check failed.
+    AuthorizerCheck(Endpoint, Forwarded, Option<bool>),
     Replicated(NodeId, u64, Option<Vec<Fetched>>),
     /// The next query after an out-of-range fetch, or the completed fetch.
     Bounds(Result<Box<LogBounds>, (NodeId, u64, Vec<Fetched>)>),
@@ -122,6 +127,7 @@ impl PeerCall {
             PeerCall::Raft(_, request) => raft::key(request),
             PeerCall::Controller(_, request) => controller::key(request),
             PeerCall::Forwarded(_) => ApiKey::Envelope,
+            PeerCall::AuthorizerCheck(_) => ApiKey::DescribeAcls,
             PeerCall::Called(_, request) => request.key(),
             PeerCall::Replicate(..) => ApiKey::Fetch,
             PeerCall::Cluster(_) => ApiKey::DescribeCluster,
@@ -135,6 +141,7 @@ impl PeerCall {
             PeerCall::Raft(_, request) => raft::versions(request),
             PeerCall::Controller(_, request) => controller::versions(request),
             PeerCall::Forwarded(_) => envelope::VERSION..=envelope::VERSION,
+            PeerCall::AuthorizerCheck(_) => authorizer_check::VERSIONS,
             PeerCall::Called(_, request) => request.versions(),
             PeerCall::Replicate(..) => replicas::VERSIONS,
             PeerCall::Cluster(_) => describe_cluster::VERSIONS,
@@ -156,7 +163,7 @@ impl PeerCall {
                 limits::RAFT_TIMEOUT_MS
             }
             PeerCall::Controller(..) => limits::CONTROLLER_TIMEOUT_MS,
-            PeerCall::Forwarded(_) => limits::FORWARDED_TIMEOUT_MS,
+            PeerCall::Forwarded(_) | PeerCall::AuthorizerCheck(_) => limits::FORWARDED_TIMEOUT_MS,
             PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
             PeerCall::Called(..) | PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => {
                 limits::CONTROLLER_TIMEOUT_MS
@@ -187,6 +194,7 @@ impl OutboundRequest for PeerEnvelope {
             }
             PeerCall::Called(_, request) => request.encode(w, version),
             PeerCall::Forwarded(forwarded) => envelope::write_request(forwarded, w),
+            PeerCall::AuthorizerCheck(_) => authorizer_check::write_request(w, version),
             PeerCall::Replicate(fetch, by) => {
                 replicas::write_request(fetch, *by, &self.fetches, w, version)
             }
@@ -407,7 +415,15 @@ impl Peers {
         if let Ok((version, body)) = &result {
             (self.denials).on_response(&call.to, call.key(), (*version, body), fx);
         }
-        Some(match (call.what, result) {
+        Some(self.read_result(call, result))
+    }
+
+    fn read_result(
+        &mut self,
+        call: PeerEnvelope,
+        result: Result<(i16, Bytes), Failure>,
+    ) -> PeerResult {
+        match (call.what, result) {
             (PeerCall::Raft(number, PeerRequest::Fetch { .. }), Err(Failure::Refused)) => {
                 PeerResult::LeaderRefused(number)
             }
@@ -427,6 +443,9 @@ impl Peers {
             }
             (PeerCall::Forwarded(forwarded), result) => {
                 PeerResult::Forwarded(forwarded, result.map(|(_, body)| body))
+            }
+            (PeerCall::AuthorizerCheck(it), result) => {
+                PeerResult::AuthorizerCheck(call.to, it, authorizer_check::read_result(result))
             }
             (PeerCall::Called(id, _), result) => PeerResult::Called(id, result.ok()),
             (PeerCall::Replicate(fetch, _), result) => {
@@ -457,7 +476,7 @@ impl Peers {
             (PeerCall::Probe(probe), result) => {
                 PeerResult::Probed(probe, probes::read_result(result))
             }
-        })
+        }
     }
 
     fn log_security_failure(

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | (free slot) | [`PendingRequests::open`] | open |
 //! | open | a result that is not the last | open |
-//! | open | the last result, its deadline, or the end of its connection | (free slot, next generation) |
+//! | open | the last result, its deadline, or its cancellation by a close | (free slot, next generation) |
 //!
 //! - Stale tickets: a ticket of an earlier generation matches nothing.
 //! - Single result: a slot is filled once.

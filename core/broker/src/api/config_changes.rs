@@ -112,7 +112,13 @@ pub(super) fn results(
 
 /// Logs only the keys, because a value may be a secret.
 fn note(context: &mut RequestContext, call: &ApiCall, alteration: &ConfigAlteration) {
-    let keys: Vec<&str> = alteration.changes.iter().map(|(key, _)| &**key).collect();
+    // Unknown keys are valid for brokers. They start the message, and must not forge an audit line.
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let shown = |key: &String| match key.bytes().all(is_plain) {
+        true => key.clone(),
+        false => ottla_machine::quoted(key),
+    };
+    let keys: Vec<String> = alteration.changes.iter().map(|it| shown(&it.0)).collect();
     let of = match (alteration.resource.kind, alteration.resource.name.as_str()) {
         (resource_type::TOPIC, name) => format!("topic {name}"),
         (resource_type::BROKER, "") => "all brokers".to_owned(),

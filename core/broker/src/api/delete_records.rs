@@ -10,6 +10,8 @@
 //!
 //! Version notes: 2: flexible.
 
+use std::collections::BTreeMap;
+
 use ottla_machine::Now;
 use ottla_protocol::messages::DeleteRecordsRequest;
 use ottla_protocol::messages::delete_records_response::{
@@ -74,36 +76,59 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         return Reply::Close;
     };
     let mut results = results.into_iter();
-    let topics = request
-        .topics
-        .into_iter()
-        .map(|topic| DeleteRecordsTopicResult {
-            partitions: topic
-                .partitions
-                .iter()
-                .map(|partition| {
-                    build_response(context, partition.partition_index, results.next().flatten())
-                })
-                .collect(),
-            name: topic.name,
-        });
+    let topics = request.topics.iter().map(|topic| DeleteRecordsTopicResult {
+        partitions: topic
+            .partitions
+            .iter()
+            .map(|partition| {
+                build_response(context, partition.partition_index, results.next().flatten())
+            })
+            .collect(),
+        name: topic.name.clone(),
+    });
     let response = DeleteRecordsResponse {
         throttle_time_ms: 0,
         topics: topics.collect(),
     };
-    for topic in &response.topics {
-        for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
-            let (index, start) = (it.partition_index, it.low_watermark);
-            let change = format!("deleted the records of partition {index} below offset {start}");
-            context.audit_change(
-                &call,
-                Operation::Delete,
-                Resource::Topic(&topic.name),
-                &change,
-            );
-        }
+    if context.audit.covers(&call.caller) {
+        audit(context, &call, &request, &response);
     }
     context.encode(&call, |w, version| response.encode(w, version))
+}
+
+/// Audits each partition once. After a timeout, the leader has still deleted the records.
+fn audit(
+    context: &mut RequestContext,
+    call: &ApiCall,
+    request: &DeleteRecordsRequest<'_>,
+    response: &DeleteRecordsResponse<'_>,
+) {
+    // By topic, partition and whether the deletion has timed out.
+    let mut offsets: BTreeMap<(&str, i32, bool), i64> = BTreeMap::new();
+    for (topic, results) in request.topics.iter().zip(&response.topics) {
+        for (partition, result) in topic.partitions.iter().zip(&results.partitions) {
+            let is_late = result.error_code == ErrorCode::RequestTimedOut.code();
+            let offset = match is_late {
+                true if partition.offset == -1 => i64::MAX,
+                true => partition.offset,
+                false => result.low_watermark,
+            };
+            if offset > 0 {
+                let key = (&*topic.name, partition.partition_index, is_late);
+                let highest = offsets.entry(key).or_default();
+                *highest = offset.max(*highest);
+            }
+        }
+    }
+    for ((topic, index, is_late), offset) in offsets {
+        let end = match offset {
+            i64::MAX => "the high watermark".to_owned(),
+            _ => format!("offset {offset}"),
+        };
+        let outcome = if is_late { " (timed out)" } else { "" };
+        let change = format!("deleted the records of partition {index} below {end}{outcome}");
+        context.audit_change(call, Operation::Delete, Resource::Topic(topic), &change);
+    }
 }
 
 fn build_response(

@@ -38,7 +38,7 @@ pub(super) const API: Api = Api {
 const UNKNOWN: &str = "The topic does not exist.";
 
 /// Decodes the topics, each with a name or an id.
-fn read(call: &ApiCall) -> Result<Vec<(Option<String>, Uuid)>, DecodeError> {
+pub(super) fn read(call: &ApiCall) -> Result<Vec<(Option<String>, Uuid)>, DecodeError> {
     let request = DeleteTopicsRequest::decode(&mut Reader::of_request(&call.body), call.version)?;
     let topics = request
         .topics

@@ -4,7 +4,8 @@
 //! controller listener (KIP-919). Requesting the other type gets MISMATCHED_ENDPOINT_TYPE. A new
 //! node that does not know its cluster yet returns only itself and no cluster id.
 //!
-//! On the controller listener, it needs Alter on the cluster.
+//! On the controller listener, it needs Alter on the cluster as in Kafka, or ClusterAction, because
+//! a new node finds its cluster with it.
 //!
 //! Version notes: 1: endpoint types. 2: fenced brokers, on request.
 
@@ -36,7 +37,10 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = describe_cluster::CONTROLLERS;
 
 fn authorize(context: &mut RequestContext, call: &ApiCall) -> Result<(), ErrorCode> {
-    match context.config.is_controller_listener(call.listener) {
+    let is_node = context
+        .guard(call)
+        .allows(Operation::ClusterAction, Resource::Cluster);
+    match context.config.is_controller_listener(call.listener) && !is_node {
         true => context.authorize(call, Operation::Alter, Resource::Cluster),
         false => Ok(()),
     }

@@ -150,7 +150,10 @@ fn read(
     let max_bytes = size(request.max_bytes).min(context.config.fetch_max_bytes);
     Fetch {
         session_id: request.session_id,
-        session_epoch: request.session_epoch,
+        session_epoch: match request.session_epoch {
+            0 if !may_cache(context, &call, request, &wanted) => -1,
+            epoch => epoch,
+        },
         until: now.mono.after_ms(request.max_wait_ms.into()),
         min_bytes: size(request.min_bytes).min(max_bytes),
         max_bytes,
@@ -163,6 +166,24 @@ fn read(
         wanted,
         call,
     }
+}
+
+/// Whether a fetch may open a session. A consumer that can read none of its topics gets none.
+fn may_cache(
+    context: &RequestContext,
+    call: &ApiCall,
+    request: &FetchRequest<'_>,
+    wanted: &[PartitionFetch],
+) -> bool {
+    let (guard, is_follower) = (
+        context.guard(call),
+        replica(request, call.version).is_some(),
+    );
+    let topics = wanted
+        .chunk_by(|a, b| a.topic == b.topic)
+        .map(|it| &it[0].topic);
+    let mut needed = topics.filter_map(|it| permission(&context.image, it, is_follower));
+    !guard.is_restricted() || needed.any(|(operation, resource)| guard.allows(operation, resource))
 }
 
 /// The replicas that may serve the fetch. A leader in the consumer's rack serves it itself.

@@ -1,7 +1,9 @@
 //! Client requests that only the controller can serve. If the controller is another node, they are
 //! sent there in an envelope, in the client's version and with its principal, and the response is
-//! passed back. The controller authorizes them. Not an API.
+//! passed back. The controller authorizes them, or this broker if the controller has no
+//! authorizer. Not an API.
 
+mod authorization;
 mod configs;
 
 use bytes::Bytes;
@@ -10,9 +12,11 @@ use ottla_protocol::messages::refusal;
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Writer};
 
 use super::{access, auto_create};
+use crate::auth::Audit;
 use crate::connection::Reply;
 use crate::envelope;
 use crate::forwarding::Forwarded;
+use crate::limits;
 use crate::pending_request::{ApiCall, ReplyTarget};
 use crate::request_context::RequestContext;
 
@@ -59,6 +63,10 @@ pub(crate) fn prepare(context: &mut RequestContext, now: Now, call: ApiCall) -> 
         on_unsupported(context, now, &call);
         return None;
     }
+    if is_too_large(context, now, &call) {
+        respond(context, now, &call, Err(ErrorCode::InvalidRequest));
+        return None;
+    }
     let validated = configs::validate(context, &call);
     plant!(context.switch, "broker-config-forwarded-unvalidated" => let validated = None);
     let Some((rejected, valid)) = validated.filter(|(rejected, _)| !rejected.is_empty()) else {
@@ -83,6 +91,51 @@ pub(crate) fn prepare(context: &mut RequestContext, now: Now, call: ApiCall) -> 
         Some(body) => respond(context, now, &forwarded.call, Ok(body)),
         None => context.reply(forwarded.call.reply_to, Reply::Close),
     }
+    None
+}
+
+/// Whether the envelope may exceed the request size limit. The controller would close the
+/// connection that all forwarded requests share, and this broker would take that for a failover.
+fn is_too_large(context: &mut RequestContext, now: Now, call: &ApiCall) -> bool {
+    let overhead = limits::ENVELOPE_BYTES + call.caller.principal.as_str().len();
+    let size = call.head.len() + call.body.len();
+    let limit = context.config.socket_request_max_bytes;
+    if usize::try_from(limit).is_ok_and(|limit| size + overhead <= limit) {
+        return false;
+    }
+    let text = format!(
+        "cannot forward {} of {} to the controller: its {size} bytes and their envelope exceed \
+         socket.request.max.bytes ({limit}). Send smaller requests",
+        call.key,
+        context.client(call)
+    );
+    context.warn_throttled(now, "forwarded size", text);
+    true
+}
+
+/// Whether this broker's ACLs allow all of a request. Otherwise only a controller with an
+/// authorizer may get it.
+pub(crate) fn is_allowed_here(context: &RequestContext, call: &ApiCall) -> bool {
+    // This is no decision yet, so it is not audited.
+    let unaudited = &mut Audit::default();
+    authorization::check(&context.guard(call), unaudited, &context.image, call).is_ok()
+}
+
+/// Rejects an entire request that is not allowed here, because the controller has no authorizer.
+/// Returns the request for a retry if an ACL has allowed it meanwhile.
+pub(crate) fn deny(context: &mut RequestContext, now: Now, call: ApiCall) -> Option<ApiCall> {
+    let guard = context.guard(&call);
+    let Err(error) = authorization::check(&guard, &mut context.audit, &context.image, &call) else {
+        return Some(call);
+    };
+    let text = format!(
+        "denied {} of {} with this broker's ACLs, because the controller has no authorizer. Set \
+         authorizer.class.name on every controller",
+        call.key,
+        context.client(&call)
+    );
+    context.warn_throttled(now, "controller without authorizer", text);
+    respond(context, now, &call, Err(error));
     None
 }
 

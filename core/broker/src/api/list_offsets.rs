@@ -6,8 +6,7 @@
 //! partition. There is no tiered storage, so -6 finds nothing. A duplicate partition gets one
 //! INVALID_REQUEST result.
 //!
-//! Needs Describe on each topic. A broker's replica id reveals uncommitted offsets, and needs
-//! ClusterAction instead.
+//! Needs Describe on each topic, whatever the replica id.
 //!
 //! Version notes: 2: isolation level. 4: leader epochs. 5: a new leader that does not know the end
 //! offset yet returns OFFSET_NOT_AVAILABLE (earlier: LEADER_NOT_AVAILABLE).
@@ -23,9 +22,7 @@ use ottla_protocol::messages::list_offsets_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{Follower, Isolation, Query, Source};
 
-use super::{
-    Access, Api, ApiOutcome, authorize_replica, epoch, isolation, refused, submit, when_complete,
-};
+use super::{Access, Api, ApiOutcome, epoch, isolation, refused, submit, when_complete};
 use crate::auth::{Operation, Resource};
 use crate::cluster;
 use crate::connection::Reply;
@@ -56,13 +53,11 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let (body, version) = (call.body.clone(), call.version);
     let request = ListOffsetsRequest::decode(&mut Reader::of_request(&body), version)?;
     let guard = context.guard(&call);
-    let as_replica = (request.replica_id >= 0).then(|| authorize_replica(context, &call));
     let pending = context.pending.open(call, None);
     let repeated = repeated(&request);
     for topic in &request.topics {
         let resource = Resource::Topic(&topic.name);
-        let authorized = as_replica
-            .unwrap_or_else(|| guard.check(&mut context.audit, Operation::Describe, resource));
+        let authorized = guard.check(&mut context.audit, Operation::Describe, resource);
         for partition in &topic.partitions {
             if authorized.is_ok() && repeated.contains(&(&*topic.name, partition.partition_index)) {
                 let outcome = refused(ErrorCode::InvalidRequest, None);

@@ -96,7 +96,7 @@ pub(crate) enum ApiOutcome {
     Now(Reply),
     /// The request waits for results.
     Later(Waiter),
-    /// The API has queued the request itself, so nothing is cancelled if the connection closes.
+    /// The request waits, and is not cancelled if the connection closes.
     Parked,
 }
 
@@ -275,7 +275,25 @@ pub(crate) fn start(
         context.forwarded.add(call);
         return Ok(ApiOutcome::Parked);
     }
-    (api.start)(context, now, call)
+    let is_audited = is_administrative(call.key) && context.audit.covers(&call.caller);
+    Ok(match (api.start)(context, now, call)? {
+        // The change takes effect even if the client disconnects, and only `finish` audits it.
+        ApiOutcome::Later(_) if is_audited => ApiOutcome::Parked,
+        outcome => outcome,
+    })
+}
+
+/// Whether an API may make a change that belongs in the audit log.
+fn is_administrative(key: ApiKey) -> bool {
+    use ApiKey::{AlterReplicaLogDirs, DeleteGroups, DeleteRecords, OffsetDelete};
+    forwarded::is_controller_api(key)
+        || [
+            AlterReplicaLogDirs,
+            DeleteGroups,
+            DeleteRecords,
+            OffsetDelete,
+        ]
+        .contains(&key)
 }
 
 /// Builds the response to a pending request.

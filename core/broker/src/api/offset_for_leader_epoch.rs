@@ -3,7 +3,7 @@
 //! Returns the end offset of a leader epoch, using one shard query per partition. Consumers use it
 //! to detect log truncation. An unknown epoch gets -1, -1 and no error.
 //!
-//! Needs Describe on each topic, or ClusterAction. A broker's replica id needs ClusterAction.
+//! Needs Describe on each topic, or ClusterAction.
 
 use ottla_machine::Now;
 use ottla_protocol::messages::OffsetForLeaderEpochRequest;
@@ -13,7 +13,7 @@ use ottla_protocol::messages::offset_for_leader_epoch_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::Query;
 
-use super::{Access, Api, ApiOutcome, authorize_replica, epoch, submit, when_complete};
+use super::{Access, Api, ApiOutcome, epoch, submit, when_complete};
 use crate::auth::{Operation, Resource};
 use crate::cluster;
 use crate::connection::Reply;
@@ -36,13 +36,13 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         OffsetForLeaderEpochRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let guard = context.guard(&call);
     let is_broker = guard.allows(Operation::ClusterAction, Resource::Cluster);
-    let as_broker =
-        (is_broker || request.replica_id >= 0).then(|| authorize_replica(context, &call));
     let pending = context.pending.open(call, None);
     for topic in &request.topics {
         let resource = Resource::Topic(&topic.topic);
-        let authorized = as_broker
-            .unwrap_or_else(|| guard.check(&mut context.audit, Operation::Describe, resource));
+        let authorized = match is_broker {
+            true => Ok(()),
+            false => guard.check(&mut context.audit, Operation::Describe, resource),
+        };
         for partition in &topic.partitions {
             let found = cluster::find_by_name(&context.image, &topic.topic, partition.partition);
             let question = Query::EpochEnd {

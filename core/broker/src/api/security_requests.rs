@@ -15,9 +15,9 @@ use ottla_protocol::{DecodeError, EncodeError, ErrorCode, Reader, Writer};
 use super::{ApiOutcome, late};
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
+use crate::waiter::Waiter;
 
-/// Sends a request to the controller. It is not cancelled if the connection closes, because the
-/// change must reach the audit log anyway.
+/// Sends a request to the controller.
 pub(super) fn submit(
     context: &mut RequestContext,
     call: ApiCall,
@@ -28,7 +28,7 @@ pub(super) fn submit(
     context
         .requests
         .push_back((ticket, Request::Security(request)));
-    ApiOutcome::Parked
+    ApiOutcome::Later(Waiter::of(pending))
 }
 
 /// The call, and the controller's response or the error for the entire request.

@@ -8,8 +8,11 @@
 //! escaped, so a client cannot forge a line or a field. Callers must not pass secrets.
 //!
 //! - Separate budgets: each kind of event has its own number of lines per window, so a flood of
-//!   denials displaces no change. The end of a window reports how many lines were dropped.
+//!   denials displaces no change. One principal can use only a share of a budget. The end of a
+//!   window reports how many lines were dropped.
+//! - Never dropped: changes of ACLs and credentials, and topic deletions.
 
+use core::net::IpAddr;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -17,8 +20,11 @@ use ottla_machine::{Emit, Inspect, Level, Time};
 use ottla_protocol::ApiKey;
 
 use super::resource::{Operation, Resource};
-use crate::caller::{Caller, Proof};
+use crate::caller::{Caller, Principal, Proof};
 use crate::limits;
+
+/// The start of every audit line, and of no other log message.
+pub const AUDIT_PREFIX: &str = "audit: ";
 
 /// A kind of event. Its value is its index in [`EVENTS`].
 #[derive(Clone, Copy, Debug)]
@@ -29,13 +35,48 @@ enum Event {
     LoginFailed,
 }
 
-/// The name of each kind of event, and its lines per window.
+/// The name of each kind of event, and its lines per window and principal.
 const EVENTS: [(&str, u64); 4] = [
     ("denied", limits::AUDITED_FAILURES),
     ("changed", limits::AUDITED_SUCCESSES),
     ("login", limits::AUDITED_SUCCESSES),
     ("login-failed", limits::AUDITED_FAILURES),
 ];
+
+/// The APIs whose changes are logged regardless of any budget.
+const NEVER_DROPPED: [ApiKey; 4] = [
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::AlterUserScramCredentials,
+    ApiKey::DeleteTopics,
+];
+
+/// The lines of one kind of event in the current window.
+#[derive(Clone, Debug, Default)]
+struct Usage {
+    written: u64,
+    dropped: u64,
+    /// The written lines by principal. Each address of an anonymous caller counts as a principal.
+    shares: BTreeMap<(Principal, Option<IpAddr>), u64>,
+}
+
+impl Usage {
+    /// Counts a line, and returns whether it may be written.
+    fn admit(&mut self, caller: &Caller, share: u64) -> bool {
+        if self.written < share * limits::AUDIT_SHARES {
+            let address = caller.address.filter(|_| caller.proof == Proof::None);
+            let used = self.shares.entry((caller.principal.clone(), address));
+            let used = used.or_default();
+            if *used < share {
+                *used += 1;
+                self.written += 1;
+                return true;
+            }
+        }
+        self.dropped += 1;
+        false
+    }
+}
 
 /// An operation that a request performs or attempts.
 #[derive(Clone, Copy, Debug)]
@@ -51,8 +92,7 @@ pub(super) struct Action<'a> {
 pub(crate) struct Audit {
     is_enabled: bool,
     lines: Vec<String>,
-    /// The events of each kind in this window, including the dropped ones.
-    counts: [u64; EVENTS.len()],
+    usage: [Usage; EVENTS.len()],
     window_end: Option<Time>,
     dropped: u64,
     denials: BTreeMap<ApiKey, u64>,
@@ -70,6 +110,11 @@ impl Audit {
     /// Includes the changes of anonymous callers, because some listener authenticates.
     pub fn enable(&mut self) {
         self.is_enabled = true;
+    }
+
+    /// Whether this caller's changes are logged.
+    pub fn covers(&self, caller: &Caller) -> bool {
+        self.is_enabled || matches!(caller.proof, Proof::Credential | Proof::Token)
     }
 
     /// Logs a successful login, with further fields such as the mechanism.
@@ -95,26 +140,35 @@ impl Audit {
 
     /// Logs an administrative change.
     pub(super) fn changed(&mut self, action: Action<'_>, reason: &str, change: &str) {
-        if self.is_enabled || matches!(action.caller.proof, Proof::Credential | Proof::Token) {
-            self.add(Event::Changed, action.caller, |line| {
-                write_action(line, action, reason);
-                write_fields(line, &[("change", change)]);
-            });
+        let rest = |line: &mut String| {
+            write_action(line, action, reason);
+            write_fields(line, &[("change", change)]);
+        };
+        match (
+            self.covers(action.caller),
+            NEVER_DROPPED.contains(&action.key),
+        ) {
+            (true, true) => self.write(Event::Changed, action.caller, rest),
+            (true, false) => self.add(Event::Changed, action.caller, rest),
+            (false, _) => {}
         }
     }
 
     fn add(&mut self, event: Event, caller: &Caller, rest: impl FnOnce(&mut String)) {
-        let (name, budget) = EVENTS[event as usize];
-        let count = &mut self.counts[event as usize];
-        *count += 1;
-        if *count > budget {
-            self.dropped += 1;
-            return;
+        let (_, share) = EVENTS[event as usize];
+        match self.usage[event as usize].admit(caller, share) {
+            true => self.write(event, caller, rest),
+            false => self.dropped += 1,
         }
+    }
+
+    fn write(&mut self, event: Event, caller: &Caller, rest: impl FnOnce(&mut String)) {
+        let (name, _) = EVENTS[event as usize];
         let principal = escaped(caller.principal.as_str());
         let address = caller.address.map(|it| it.to_string());
         let address = address.as_deref().unwrap_or("unknown");
-        let mut line = format!("audit: event={name} principal={principal} address={address}");
+        let mut line =
+            format!("{AUDIT_PREFIX}event={name} principal={principal} address={address}");
         if caller.proof == Proof::Token {
             line.push_str(" token=true");
         }
@@ -134,10 +188,9 @@ impl Audit {
         if self.window_end.take_if(|end| *end <= now).is_none() {
             return;
         }
-        for (count, (name, budget)) in std::mem::take(&mut self.counts).into_iter().zip(EVENTS) {
-            if count > budget {
-                let lines = count - budget;
-                let text = format!("audit: event=dropped kind={name} lines={lines}");
+        for (usage, (name, _)) in std::mem::take(&mut self.usage).into_iter().zip(EVENTS) {
+            if let lines @ 1.. = usage.dropped {
+                let text = format!("{AUDIT_PREFIX}event=dropped kind={name} lines={lines}");
                 fx.note(Level::Warn, text);
             }
         }

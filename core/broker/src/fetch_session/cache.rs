@@ -1,9 +1,11 @@
 //! The fetch session cache, with `max.incremental.fetch.session.cache.slots` slots. A new session
 //! evicts one that has been idle for two minutes, or an older one with fewer partitions. A
-//! follower's session can evict any consumer's, and is never evicted while in use.
+//! follower's session can evict any consumer's, and is never evicted while in use. Consumers also
+//! give way to a follower at the limit of cached partitions.
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ottla_controller::limits::TOPIC_NAME;
 use ottla_machine::{Switch, Time};
 use ottla_shard::{PartitionId, WatchKey};
 use slab::Slab;
@@ -11,6 +13,16 @@ use slab::Slab;
 use super::{Fetch, Interest, Session, Sessions, TopicKey};
 use crate::limits;
 use crate::pending_request::ApiCall;
+
+impl Fetch {
+    /// Whether all names could be those of topics. Longer ones would multiply the cache's memory.
+    pub(super) fn is_cacheable(&self) -> bool {
+        self.wanted.iter().all(|it| match &it.topic {
+            TopicKey::Name(name) => name.len() <= TOPIC_NAME,
+            TopicKey::Id(_) => true,
+        })
+    }
+}
 
 impl Session {
     pub(super) fn new(now: Time, fetch: &Fetch, switch: Switch) -> Session {
@@ -105,7 +117,10 @@ impl Sessions {
         if new.follower().is_some() {
             self.drop_idle_followers(now, evicted);
         }
-        if size == 0 || size + self.partitions > limits::SESSION_PARTITIONS || self.most == 0 {
+        if size == 0 || self.most == 0 {
+            return false;
+        }
+        if !self.reserve(size, new.follower().is_some(), None, evicted) {
             return false;
         }
         if self.ids.len() < self.most {
@@ -128,6 +143,32 @@ impl Sessions {
         self.evicted += 1;
         evicted.extend(self.remove(index));
         true
+    }
+
+    /// Whether `count` more partitions can be cached. For a follower, this evicts the largest
+    /// consumer sessions other than `own`.
+    pub(super) fn reserve(
+        &mut self,
+        count: usize,
+        is_follower: bool,
+        own: Option<u32>,
+        evicted: &mut Vec<ApiCall>,
+    ) -> bool {
+        while self.partitions + count > self.partition_limit {
+            let consumers = self.cached().filter(|(_, it)| it.follower().is_none());
+            let victims = consumers.filter(|(index, _)| is_follower && Some(*index) != own);
+            let Some((index, _)) = victims.max_by_key(|(_, it)| it.slots.len()) else {
+                return false;
+            };
+            self.evicted += 1;
+            evicted.extend(self.remove(index));
+        }
+        true
+    }
+
+    #[cfg(test)]
+    pub fn limit_partitions(&mut self, limit: usize) {
+        self.partition_limit = limit;
     }
 
     fn cached(&self) -> impl Iterator<Item = (u32, &Session)> {

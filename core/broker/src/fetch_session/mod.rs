@@ -110,6 +110,7 @@ pub(crate) struct Sessions {
     ids: BTreeMap<i32, u32>,
     most: usize,
     partitions: usize,
+    partition_limit: usize,
     rng: Rng,
     deadlines: Timers<u32>,
     active: VecDeque<u32>,
@@ -137,6 +138,7 @@ impl Sessions {
             ids: BTreeMap::new(),
             most: config.max_incremental_fetch_session_cache_slots,
             partitions: 0,
+            partition_limit: limits::SESSION_PARTITIONS,
             rng,
             deadlines: Timers::default(),
             active: VecDeque::new(),
@@ -153,7 +155,7 @@ impl Sessions {
         let taken = if fetch.session_epoch == 0 || fetch.session_epoch == -1 {
             Ok(self.full(now, &fetch, evicted))
         } else {
-            self.incremental(now, &fetch)
+            self.incremental(now, &fetch, evicted)
         };
         let index = match taken {
             Ok(index) => index,
@@ -176,14 +178,19 @@ impl Sessions {
             evicted.extend(self.remove(index));
         }
         let mut session = Session::new(now, fetch, self.switch);
-        if fetch.session_epoch == 0 && self.admit(now, &session, evicted) {
+        if fetch.session_epoch == 0 && fetch.is_cacheable() && self.admit(now, &session, evicted) {
             session.id = self.new_id();
         }
         session.epoch = 1;
         self.insert(session)
     }
 
-    fn incremental(&mut self, now: Time, fetch: &Fetch) -> Result<u32, ErrorCode> {
+    fn incremental(
+        &mut self,
+        now: Time,
+        fetch: &Fetch,
+        evicted: &mut Vec<ApiCall>,
+    ) -> Result<u32, ErrorCode> {
         let index = self
             .named_by(fetch)
             .ok_or(ErrorCode::FetchSessionIdNotFound)?;
@@ -204,7 +211,9 @@ impl Sessions {
         } else {
             session.epoch + 1
         };
-        if self.partitions + fetch.wanted.len() > limits::SESSION_PARTITIONS {
+        let is_follower = matches!(fetch.isolation, Isolation::Replica(_));
+        let count = fetch.wanted.len();
+        if !fetch.is_cacheable() || !self.reserve(count, is_follower, Some(index), evicted) {
             self.remove(index);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }

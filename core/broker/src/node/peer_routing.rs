@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Effects, Event, Now};
+use ottla_machine::{Effects, Endpoint, Event, Now};
 use ottla_protocol::ErrorCode;
 use ottla_quorum::{PeerResponse, Unreachable};
 use ottla_shard::ShardCommand;
@@ -11,6 +11,7 @@ use ottla_shard::ShardCommand;
 use crate::Broker;
 use crate::api::forwarded;
 use crate::cluster;
+use crate::forwarding::Forwarded;
 use crate::peers::{PeerCall, PeerResult};
 
 impl Broker {
@@ -42,7 +43,7 @@ impl Broker {
         while let Some(call) = self.front_mut().context.forwarded.next(now) {
             match self.metadata_node_mut().remote_controller().cloned() {
                 Some(at) => match forwarded::prepare(&mut self.front_mut().context, now, call) {
-                    Some(it) => self.peers_mut().send(now, &at, PeerCall::Forwarded(it)),
+                    Some(it) => self.forward(now, &at, it),
                     None => moved = true,
                 },
                 None if self.metadata_node_mut().leads() => {
@@ -75,6 +76,14 @@ impl Broker {
         moved
     }
 
+    fn forward(&mut self, now: Now, to: &Endpoint, request: Forwarded) {
+        let call = match forwarded::is_allowed_here(&self.front_mut().context, &request.call) {
+            true => PeerCall::Forwarded(request),
+            false => PeerCall::AuthorizerCheck(request),
+        };
+        self.peers_mut().send(now, to, call);
+    }
+
     fn on_peer_result(&mut self, now: Now, answered: PeerResult, fx: &mut Effects<Broker>) {
         match answered {
             PeerResult::Raft(number, response) => {
@@ -104,6 +113,17 @@ impl Broker {
                 if let Some(body) = forwarded::on_envelope(context, now, &it, result.ok()) {
                     self.front_mut().on_forwarded(now, it.call, body);
                 }
+            }
+            PeerResult::AuthorizerCheck(at, it, Some(true)) => {
+                self.peers_mut().send(now, &at, PeerCall::Forwarded(it));
+            }
+            PeerResult::AuthorizerCheck(_, it, Some(false)) => {
+                if let Some(call) = forwarded::deny(&mut self.front_mut().context, now, it.call) {
+                    self.front_mut().on_forwarded(now, call, None);
+                }
+            }
+            PeerResult::AuthorizerCheck(_, it, None) => {
+                self.front_mut().on_forwarded(now, it.call, None);
             }
             PeerResult::Called(id, body) => self.front_mut().on_called(now, id, body),
             PeerResult::Cluster(from, answer) => self.on_cluster(now, &from, answer, fx),

@@ -46,6 +46,8 @@ fn first_error(key: ApiKey, version: i16, r: &mut Reader<'_>) -> Result<i16, Dec
     let code = match key {
         // The forwarding broker reports this one.
         ApiKey::Envelope => None,
+        // The authorizer check works despite a denial.
+        ApiKey::DescribeAcls => None,
         ApiKey::Vote | ApiKey::BeginQuorumEpoch | ApiKey::EndQuorumEpoch => Some(r.i16()?),
         ApiKey::Fetch => return fetch_error(version, r),
         ApiKey::CreateTopics => {

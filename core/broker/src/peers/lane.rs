@@ -64,7 +64,7 @@ impl Lane {
                 Request::AlterPartition { .. } => Lane::Isr,
                 _ => Lane::Controller,
             },
-            PeerCall::Forwarded(_) => Lane::Forwarded,
+            PeerCall::Forwarded(_) | PeerCall::AuthorizerCheck(_) => Lane::Forwarded,
             PeerCall::Replicate(..) | PeerCall::Bounds(_) => Lane::Replicas,
             PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => Lane::Markers,
             PeerCall::Called(_, TransactionRequest::AddPartition(_)) => Lane::Verifications,

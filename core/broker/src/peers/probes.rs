@@ -9,7 +9,7 @@ use ottla_channel::Failure;
 use ottla_metadata::resource_type;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use ottla_protocol::{EncodeError, Reader, Writer};
+use ottla_protocol::{EncodeError, ErrorCode, Reader, Writer};
 
 use crate::failure_detector::{Probe, ProbeResult};
 
@@ -34,10 +34,15 @@ pub(super) fn write_request(
 pub(super) fn read_result(result: Result<(i16, Bytes), Failure>) -> ProbeResult {
     match result {
         Ok((version, body)) => {
-            match DescribeConfigsResponse::decode(&mut Reader::new(&body), version) {
-                Ok(it) if matches!(&it.results[..], [one] if one.error_code == 0) => {
-                    ProbeResult::Reached
-                }
+            let response = DescribeConfigsResponse::decode(&mut Reader::new(&body), version);
+            let error = match response.as_ref().map(|it| &it.results[..]) {
+                Ok([one]) => ErrorCode::from_code(one.error_code),
+                _ => None,
+            };
+            match error {
+                Some(ErrorCode::None) => ProbeResult::Reached,
+                // Any broker would deny this node. Probing continues, because an ACL can be added.
+                Some(ErrorCode::ClusterAuthorizationFailed) => ProbeResult::Silent,
                 _ => ProbeResult::Stranger,
             }
         }
@@ -49,6 +54,33 @@ pub(super) fn read_result(result: Result<(i16, Bytes), Failure>) -> ProbeResult 
         // Some process is alive there. Probing continues, because the credentials can be repaired.
         Err(Failure::Tls(_) | Failure::LoginRejected | Failure::UnsupportedMechanism) => {
             ProbeResult::Silent
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::data;
+    use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
+
+    use super::*;
+
+    #[test]
+    fn denied_probe_does_not_count_as_another_broker() {
+        for (error, expected) in [
+            (ErrorCode::None, ProbeResult::Reached),
+            (ErrorCode::ClusterAuthorizationFailed, ProbeResult::Silent),
+            (ErrorCode::InvalidRequest, ProbeResult::Stranger),
+        ] {
+            let response = DescribeConfigsResponse {
+                throttle_time_ms: 0,
+                results: vec![DescribeConfigsResult {
+                    error_code: error.code(),
+                    ..DescribeConfigsResult::default()
+                }],
+            };
+            let body = data(|w| response.encode(w, 4)).expect("a response");
+            assert_eq!(read_result(Ok((4, body))), expected);
         }
     }
 }

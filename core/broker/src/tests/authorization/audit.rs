@@ -8,7 +8,10 @@ use ottla_protocol::ApiKey;
 use ottla_protocol::messages::*;
 
 use super::*;
+use crate::auth::Resource;
+use crate::caller::{Caller, Principal, Proof};
 use crate::limits;
+use crate::pending_request::{ApiCall, ReplyTarget};
 use crate::tests::harness::request;
 
 fn describe_groups(harness: &mut Harness, groups: &[&str]) {
@@ -23,8 +26,12 @@ fn describe_groups(harness: &mut Harness, groups: &[&str]) {
 }
 
 fn alter_config(harness: &mut Harness) {
+    alter_key(harness, "retention.ms");
+}
+
+fn alter_key(harness: &mut Harness, key: &str) {
     let config = message!(alter_configs_request::AlterableConfig {
-        name: "retention.ms".into(),
+        name: key.into(),
         value: Some("a secret".into())
     });
     let resource = message!(alter_configs_request::AlterConfigsResource {
@@ -86,5 +93,111 @@ fn flood_of_denials_is_counted_and_displaces_no_change() {
 fn nothing_is_audited_without_security_settings() {
     let mut harness = Harness::new();
     alter_config(&mut harness);
+    assert_eq!(harness.audit_lines(), [""; 0]);
+}
+
+#[test]
+fn config_key_cannot_forge_an_audit_line() {
+    let mut harness = Harness::new();
+    alter_key(&mut harness, "audit: event=login\naudit: event=login");
+    assert_eq!(harness.audit_lines(), [""; 0]);
+    assert!(matches!(&harness.notes[..], [note] if !note.contains('\n')));
+}
+
+fn call_of(user: &str, key: ApiKey) -> ApiCall {
+    ApiCall {
+        reply_to: ReplyTarget::Internal,
+        caller: std::sync::Arc::new(Caller {
+            principal: Principal::user(user),
+            address: None,
+            proof: Proof::Credential,
+        }),
+        key,
+        version: 0,
+        since: ottla_machine::Time::ZERO,
+        correlation_id: 1,
+        listener: 0,
+        head: bytes::Bytes::new(),
+        body: bytes::Bytes::new(),
+        pins: 0,
+    }
+}
+
+#[test]
+fn one_principal_displaces_no_denials_of_others() {
+    let mut harness = secured(&[]);
+    let mut deny = |user: &str, times: u64| {
+        let (call, before) = (call_of(user, ApiKey::Metadata), harness.audit_lines().len());
+        for _ in 0..times {
+            let _ = (harness.front.context).authorize(&call, Describe, Resource::Topic("t"));
+        }
+        harness.turn();
+        (harness.audit_lines().len() - before) as u64
+    };
+    let share = limits::AUDITED_FAILURES;
+    assert_eq!(deny("eve", share * limits::AUDIT_SHARES), share);
+    for user in 1..limits::AUDIT_SHARES {
+        assert_eq!(deny(&user.to_string(), share), share);
+    }
+    assert_eq!(deny("late", 1), 0);
+}
+
+#[test]
+fn acl_change_is_logged_after_a_flood_of_other_changes() {
+    let mut harness = secured(&[]);
+    let context = &mut harness.front.context;
+    let flood = call_of("bob", ApiKey::DeleteRecords);
+    for _ in 0..=limits::AUDITED_SUCCESSES {
+        context.audit_change(&flood, Delete, Resource::Topic("t"), "");
+    }
+    context.audit_change(
+        &call_of("bob", ApiKey::CreateAcls),
+        Alter,
+        Resource::Cluster,
+        "",
+    );
+    harness.turn();
+    let lines = harness.audit_lines();
+    assert_eq!(lines.len() as u64, limits::AUDITED_SUCCESSES + 1);
+    assert!(lines.last().is_some_and(|it| it.contains("api=CreateAcls")));
+}
+
+/// Sends DeleteRecords for these offsets of one partition, and holds the shard's results back.
+fn delete_records(offsets: &[i64]) -> (Harness, ottla_machine::Conn) {
+    let mut harness = secured(&[]);
+    harness.topic_on(&[1, 2], "t", 1);
+    harness.set_acls(&[allow(Delete, Topic)]);
+    let partition =
+        |offset: &i64| message!(delete_records_request::DeleteRecordsPartition { offset: *offset });
+    let topic = message!(delete_records_request::DeleteRecordsTopic {
+        name: "t".into(),
+        partitions: offsets.iter().map(partition).collect()
+    });
+    let delete = message!(DeleteRecordsRequest {
+        topics: vec![topic],
+        timeout_ms: 10
+    });
+    let conn = harness.connect();
+    harness.held = Some(Default::default());
+    harness.send(
+        conn,
+        &request(ApiKey::DeleteRecords, 2, 42, |w, v| delete.encode(w, v)),
+    );
+    (harness, conn)
+}
+
+#[test]
+fn deleted_records_are_logged_once_even_after_a_close_or_a_timeout() {
+    let (mut harness, conn) = delete_records(&[0, 7, 5]);
+    harness.hang_up(conn);
+    harness.release(false);
+    assert!(matches!(harness.audit_lines()[..], [it] if it.ends_with("below offset 7\"")));
+
+    let (mut harness, _) = delete_records(&[-1]);
+    harness.pass_ms(10);
+    assert!(matches!(harness.audit_lines()[..], [it] if it.ends_with("watermark (timed out)\"")));
+
+    let (mut harness, _) = delete_records(&[0]);
+    harness.release(false);
     assert_eq!(harness.audit_lines(), [""; 0]);
 }

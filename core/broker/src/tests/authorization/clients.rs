@@ -86,7 +86,7 @@ fn produce(harness: &mut Harness, id: Option<&str>, records: &[u8]) -> i16 {
 
 /// CVE-2018-1288.
 #[test]
-fn replica_id_needs_cluster_action() {
+fn fetch_with_a_replica_id_needs_cluster_action() {
     let cases = [
         (allow(All, Topic), TOPIC_DENIED),
         (allow(ClusterAction, Cluster), 0),
@@ -106,41 +106,6 @@ fn replica_id_needs_cluster_action() {
         let connection = context.connections.get(conn).expect("it is open");
         assert_eq!(connection.broker.is_some(), expected == 0);
         assert_eq!(context.sessions.counts().0, usize::from(expected == 0));
-
-        let topic = message!(list_offsets_request::ListOffsetsTopic {
-            name: "t".into(),
-            partitions: vec![Default::default()]
-        });
-        let list = message!(ListOffsetsRequest {
-            replica_id: 2,
-            topics: vec![topic]
-        });
-        ask!(
-            harness,
-            conn,
-            ListOffsets,
-            7,
-            list,
-            ListOffsetsResponse,
-            |it| assert_eq!(it.topics[0].partitions[0].error_code, expected)
-        );
-        let topic = message!(offset_for_leader_epoch_request::OffsetForLeaderTopic {
-            topic: "t".into(),
-            partitions: vec![Default::default()]
-        });
-        let epochs = message!(OffsetForLeaderEpochRequest {
-            replica_id: 2,
-            topics: vec![topic]
-        });
-        ask!(
-            harness,
-            conn,
-            OffsetForLeaderEpoch,
-            4,
-            epochs,
-            OffsetForLeaderEpochResponse,
-            |it| assert_eq!(it.topics[0].partitions[0].error_code, expected)
-        );
     }
 }
 
@@ -270,6 +235,55 @@ fn fetch_session_does_not_exist_for_another_principal() {
     as_stranger(-1);
     send_fetch(&mut harness, conn, &fetch(session, 1));
     assert_eq!(fetched(&mut harness, conn).0, session);
+}
+
+/// A fetch of partition 0 of each topic.
+fn fetch_of(names: &[&str], session: (i32, i32)) -> FetchRequest<'static> {
+    let topic = |name: &&str| fetch_request::FetchTopic {
+        topic: (*name).to_owned().into(),
+        ..fetch(0, 0).topics.remove(0)
+    };
+    FetchRequest {
+        topics: names.iter().map(topic).collect(),
+        ..fetch(session.0, session.1)
+    }
+}
+
+#[test]
+fn denied_fetches_and_impossible_names_are_not_cached() {
+    let (mut harness, conn) = broker(&[allow(Read, Topic)]);
+    let long = "x".repeat(250);
+    let mut session_of = |names: &[&str], session| {
+        send_fetch(&mut harness, conn, &fetch_of(names, session));
+        let (session, _) = fetched(&mut harness, conn);
+        (session, harness.front.context.sessions.counts().1)
+    };
+    assert_eq!(session_of(&["secret"], (0, 0)), (0, 0));
+    assert_eq!(session_of(&["t", &long], (0, 0)), (0, 0));
+    let (session, partitions) = session_of(&["secret", "t"], (0, 0));
+    assert_eq!(partitions, 2);
+    assert_eq!(session_of(&[&long], (session, 1)), (0, 0));
+}
+
+#[test]
+fn follower_evicts_consumers_at_the_limit_of_cached_partitions() {
+    let (mut harness, conn) = broker(&[allow(Read, Topic), allow(ClusterAction, Cluster)]);
+    harness.front.context.sessions.limit_partitions(3);
+    let mut session_of = |replica_id, names: &[&str], session| {
+        let fetch = FetchRequest {
+            replica_id,
+            ..fetch_of(names, session)
+        };
+        send_fetch(&mut harness, conn, &fetch);
+        fetched(&mut harness, conn).0
+    };
+    assert_ne!(session_of(-1, &["t", "a", "b"], (0, 0)), 0);
+    assert_eq!(session_of(-1, &["t"], (0, 0)), 0);
+    let follower = session_of(2, &["t"], (0, 0));
+    assert_ne!(follower, 0);
+    assert_ne!(session_of(-1, &["t", "a"], (0, 0)), 0);
+    assert_eq!(session_of(2, &["secret"], (follower, 1)), follower);
+    assert_eq!(harness.front.context.sessions.counts(), (1, 2, 2));
 }
 
 #[test]

@@ -221,3 +221,22 @@ fn auto_creation_is_forwarded_as_the_client() {
         )
     });
 }
+
+#[test]
+fn request_whose_envelope_would_be_too_large_is_rejected() {
+    let (mut harness, conn, mut sent) = forward(&[], &unregister());
+    let limit = sent.call.head.len() + sent.call.body.len();
+    let context = &mut harness.front.context;
+    Arc::make_mut(&mut context.config).socket_request_max_bytes = limit as i32;
+    sent.call.caller = alice();
+    assert!(forwarded::prepare(context, harness.now, sent.call).is_none());
+    harness.turn();
+    answered!(
+        harness,
+        conn,
+        UnregisterBroker,
+        0,
+        UnregisterBrokerResponse,
+        |it| assert_eq!(it.error_code, ErrorCode::InvalidRequest.code())
+    );
+}

@@ -2,6 +2,7 @@
 //! at a time.
 
 use ottla_controller::Response;
+use ottla_machine::Conn;
 use ottla_metadata::acl::Operation::*;
 use ottla_metadata::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use ottla_protocol::{ApiKey, ErrorCode};
@@ -10,7 +11,7 @@ use ottla_shard::{Answer, ShardReply};
 use super::requests::{Case, Grant, TOPIC_ID, case};
 use super::*;
 use crate::api;
-use crate::auth::Authorizer;
+use crate::auth::{Audit, Authorizer};
 use crate::tests::harness::{opened, request};
 
 #[derive(Clone, Copy, Debug)]
@@ -83,22 +84,37 @@ impl Outcome {
     }
 }
 
-fn run(harness: &mut Harness, target: Target, case: &Case) -> Outcome {
-    let Target { key, version, .. } = target;
-    let conn = harness.connect_to(if target.of_controller { CONTROLLER } else { 0 });
-    (harness.commands, harness.held) = (0, Some(Default::default()));
-    let frame = request(key, version, 42, |w, _| {
+fn frame(target: Target, case: &Case) -> Vec<u8> {
+    request(target.key, target.version, 42, |w, _| {
         w.raw(&case.body);
         Ok(())
-    });
-    harness.send(conn, &frame);
+    })
+}
+
+/// Sends a request on a new connection, and holds the shard's results back.
+fn send(harness: &mut Harness, target: Target, case: &Case) -> Conn {
+    let conn = harness.connect_to(if target.of_controller { CONTROLLER } else { 0 });
+    (harness.commands, harness.held) = (0, Some(Default::default()));
+    harness.send(conn, &frame(target, case));
+    conn
+}
+
+fn response(harness: &mut Harness, conn: Conn, target: Target, case: &Case) -> String {
+    let Target { key, version, .. } = target;
+    let frames = harness.frames(conn);
+    let show = |frame| (case.show)(opened(key, version, frame).1.rest(), version);
+    frames.first().map(show).unwrap_or_default()
+}
+
+fn run(harness: &mut Harness, target: Target, case: &Case) -> Outcome {
+    let conn = send(harness, target, case);
     let context = &mut harness.front.context;
     let mut had_effect = context.raft.drain(..).count() + context.heartbeats.drain(..).count() > 0;
     had_effect |= harness.commands > 0 || !harness.requests.is_empty();
     for reply in harness.held.iter_mut().flatten() {
         use ottla_coordinator::Response::{Offsets, OffsetsDeleted};
         // These APIs report denied topics only if the group has no error.
-        match (reply, key) {
+        match (reply, target.key) {
             (ShardReply::Answer(_, it), ApiKey::OffsetFetch) => {
                 *it = Answer::Group(Offsets(Vec::new()))
             }
@@ -112,13 +128,10 @@ fn run(harness: &mut Harness, target: Target, case: &Case) -> Outcome {
     while !harness.requests.is_empty() {
         harness.controller(|_| Response::Refused((ErrorCode::PolicyViolation, String::new())));
     }
-    let frames = harness.frames(conn);
-    let response = frames
-        .first()
-        .map(|frame| (case.show)(opened(key, version, frame).1.rest(), version));
+    let response = response(harness, conn, target, case);
     harness.hang_up(conn);
     Outcome {
-        response: response.unwrap_or_default(),
+        response,
         had_effect,
     }
 }
@@ -131,6 +144,10 @@ fn user_without_acls_changes_nothing_and_learns_nothing() {
         with.check(target, case.needs.first().map(|it| it.error), &[]);
         assert!(case.is_listing || !with.had_effect, "{target:?}");
         assert!(!without.had_effect, "{target:?}");
+        // Clients match the results to their requests by name.
+        let is_unnamed = with.response.contains("name: \"\"") && with.denial().is_some();
+        let has_id = case.by_id || with.response.contains(&TOPIC_ID.to_string());
+        assert!(has_id || !is_unnamed, "{target:?}: {}", with.response);
         // ApiVersions reports the metadata offset.
         if !case.by_id && target.key != ApiKey::ApiVersions {
             assert_eq!(with.response, without.response, "{target:?}");
@@ -149,6 +166,80 @@ fn only_super_users_pass_until_the_metadata_has_caught_up() {
             let expected = case.needs.first().map(|it| it.error).filter(|_| !passes);
             run(&mut harness, target, &case).check(target, expected, &[]);
         }
+    }
+}
+
+#[test]
+fn audited_request_outlives_its_connection() {
+    use ApiKey::*;
+    let keys = [
+        CreateTopics,
+        DeleteTopics,
+        CreatePartitions,
+        AlterConfigs,
+        IncrementalAlterConfigs,
+        ElectLeaders,
+        AlterPartitionReassignments,
+        UnregisterBroker,
+        CreateAcls,
+        DeleteRecords,
+        DeleteGroups,
+        OffsetDelete,
+        AlterReplicaLogDirs,
+    ];
+    for (target, case) in targets().into_iter().filter(|it| keys.contains(&it.0.key)) {
+        for is_audited in [false, true] {
+            let mut harness = populated(&[("super.users", CLIENT)]);
+            harness.front.context.audit = Audit::new(is_audited);
+            let conn = send(&mut harness, target, &case);
+            harness.hang_up(conn);
+            let waiting = harness.front.context.pending.len();
+            assert_eq!(waiting, usize::from(is_audited), "{target:?}");
+        }
+    }
+}
+
+#[test]
+fn forwarding_broker_denies_what_the_controller_would() {
+    let is_forwarded = |it: &Target| !it.of_controller && api::forwarded::is_controller_api(it.key);
+    for (target, case) in targets().into_iter().filter(|it| is_forwarded(&it.0)) {
+        let mut harness = populated(&[]);
+        let conn = harness.connect();
+        harness.client(conn).want = None;
+        let (now, front) = (harness.now, &mut harness.front);
+        front.context.controller_is_elsewhere = true;
+        front.on_received(now, conn, frame(target, &case).into());
+        front.work(now, &mut harness.fx);
+        // The gate rejects the token APIs for an anonymous caller.
+        let Some(call) = front.context.forwarded.next(now) else {
+            assert!(case.needs.is_empty(), "{target:?}");
+            continue;
+        };
+        for grant in &case.needs[0].any_of {
+            let others = case.needs[1..].iter().map(|it| &it.any_of[0]);
+            let acls: Vec<Acl> = others.chain([grant]).map(|it| allow(it.0, it.1)).collect();
+            harness.set_acls(&acls);
+            let context = &mut harness.front.context;
+            assert!(
+                api::forwarded::is_allowed_here(context, &call),
+                "{target:?}"
+            );
+            assert!(api::forwarded::deny(context, now, call.clone()).is_some());
+        }
+        harness.set_acls(&[]);
+        let context = &mut harness.front.context;
+        assert!(
+            !api::forwarded::is_allowed_here(context, &call),
+            "{target:?}"
+        );
+        assert!(api::forwarded::deny(context, now, call).is_none());
+        harness.turn();
+        let outcome = Outcome {
+            response: response(&mut harness, conn, target, &case),
+            had_effect: false,
+        };
+        outcome.check(target, Some(case.needs[0].error), &[]);
+        assert_eq!(harness.audit_lines().len(), 1, "{target:?}");
     }
 }
 

@@ -93,7 +93,7 @@ pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Case {
         (ApiKey::Fetch, true) => Some(fetch(version).by_id(false).needs(ClusterAction, Cluster)),
         (ApiKey::DescribeCluster, true) => Some(
             case!(version, DescribeClusterRequest {}, DescribeClusterResponse)
-                .needs(Alter, Cluster),
+                .needs_any(&[(Alter, Cluster), (ClusterAction, Cluster)]),
         ),
         _ => kinds.iter().find_map(|kind| kind(key, version)),
     };
@@ -512,7 +512,8 @@ fn of_partitions(key: ApiKey, v: i16) -> Option<Case> {
         ApiKey::ListOffsets => case!(
             v,
             ListOffsetsRequest {
-                replica_id: -1,
+                // The replica id makes no difference.
+                replica_id: i32::from(v % 3) - 1,
                 topics: vec![message!(list_offsets_request::ListOffsetsTopic {
                     name: "t".into(),
                     partitions: vec![Default::default()]
@@ -524,6 +525,7 @@ fn of_partitions(key: ApiKey, v: i16) -> Option<Case> {
         ApiKey::OffsetForLeaderEpoch => case!(
             v,
             OffsetForLeaderEpochRequest {
+                replica_id: if v == 4 { 2 } else { -2 },
                 topics: vec![message!(
                     offset_for_leader_epoch_request::OffsetForLeaderTopic {
                         topic: "t".into(),
