@@ -1,13 +1,18 @@
-//! Writes `tracing` events to standard error. By default it logs only warnings and errors.
+//! Writes `tracing` events to standard error. By default it logs warnings, errors and the audit
+//! lines, which have the target `audit`.
 
 use std::io::IsTerminal;
 
+use ottla_broker::AUDIT_PREFIX;
 use ottla_machine::{Level, Note};
 use ottla_runtime::settings::{Misuse, Setting};
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+
+/// The target of audit lines.
+const AUDIT: &str = "audit";
 
 /// Installs the process's logger. Call it once.
 pub fn init(targets: Targets) {
@@ -24,7 +29,7 @@ pub fn init(targets: Targets) {
 /// Parses `--log`. The default level is `warn`.
 pub fn targets(configured: Option<&Setting>) -> Result<Targets, Misuse> {
     let Some(setting) = configured else {
-        return Ok(Targets::new().with_default(LevelFilter::WARN));
+        return Ok(with_audit(Targets::new().with_default(LevelFilter::WARN)));
     };
     let allowed =
         "expected off, error, warn, info, debug, trace, or a comma-separated list of TARGET=LEVEL";
@@ -38,15 +43,28 @@ pub fn targets(configured: Option<&Setting>) -> Result<Targets, Misuse> {
     if !parts.into_iter().all(is_level) {
         return Err(setting.wrong("log", allowed));
     }
-    setting
-        .value
-        .parse()
-        .map_err(|_| setting.wrong("log", allowed))
+    let parsed = setting.value.parse().map(with_audit);
+    parsed.map_err(|_| setting.wrong("log", allowed))
+}
+
+/// Enables the audit lines, unless they have their own level or the general level is below `warn`.
+fn with_audit(targets: Targets) -> Targets {
+    let is_named = targets.iter().any(|(target, _)| target == AUDIT);
+    match targets.default_level() {
+        // `audit=off` alone must not silence everything else.
+        None if is_named && targets.iter().count() == 1 => targets.with_default(LevelFilter::WARN),
+        Some(LevelFilter::OFF | LevelFilter::ERROR) => targets,
+        _ if is_named => targets,
+        _ => targets.with_target(AUDIT, LevelFilter::INFO),
+    }
 }
 
 /// Logs a line from the node.
 pub fn note(note: Note) {
+    let is_audit = note.text.starts_with(AUDIT_PREFIX);
     match note.level {
+        Level::Info if is_audit => tracing::info!(target: AUDIT, "{}", note.text),
+        Level::Warn if is_audit => tracing::warn!(target: AUDIT, "{}", note.text),
         Level::Debug => tracing::debug!("{}", note.text),
         Level::Info => tracing::info!("{}", note.text),
         Level::Warn => tracing::warn!("{}", note.text),

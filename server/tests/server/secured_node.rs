@@ -405,3 +405,55 @@ fn nodes_log_in_with_tokens_and_an_unknown_key_id_refreshes_the_key_set() {
     until("the new key", || is_accepted(&new));
     assert!(!is_accepted(&old));
 }
+
+const AUTHORIZER: &str =
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
+#[test]
+fn audit_lines_are_logged_by_default_and_have_their_own_level() {
+    for (flags, is_logged) in [
+        (&[][..], true),
+        (&["--log", "warn"], true),
+        (&["--log", "off,audit=info"], true),
+        (&["--log", "error"], false),
+        (&["--log", "info,audit=off"], false),
+    ] {
+        let dir = TempDir::new().unwrap();
+        let settings = format!("listeners=PLAINTEXT://127.0.0.1:0\n{AUTHORIZER}");
+        let node = serve(dir.path(), &settings, &[&["--in-memory"], flags].concat());
+        let mut client = Connection::open(node.said("listening on ")[0], None).unwrap();
+        assert_ne!(client.create_topic("orders").unwrap(), 0);
+        node.stop(Signal::TERM);
+        let log = log(dir.path());
+        assert_eq!(
+            log.contains("audit: event=denied"),
+            is_logged,
+            "{flags:?}: {log}"
+        );
+    }
+}
+
+#[test]
+fn broker_enforces_its_acls_only_if_the_controller_has_no_authorizer() {
+    let permissive = format!("{AUTHORIZER}\nsuper.users=User:ANONYMOUS");
+    let denied = ErrorCode::TopicAuthorizationFailed.code();
+    for (on_controller, expected) in [("", denied), (&permissive, 0)] {
+        let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
+        let at = free.unwrap();
+        let shared = format!(
+            "controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@{at}\n\
+             log.dirs=data\nlisteners=PLAINTEXT://127.0.0.1:0"
+        );
+        let dirs = [(); 2].map(|()| TempDir::new().unwrap());
+        let settings = format!(
+            "{shared},CONTROLLER://{at}\nnode.id=1\nprocess.roles=broker,controller\n{on_controller}"
+        );
+        let _controller = serve(dirs[0].path(), &settings, &[]);
+        let settings = format!("{shared}\nnode.id=2\nprocess.roles=broker\n{AUTHORIZER}");
+        let broker = serve(dirs[1].path(), &settings, &[]);
+        let mut client = Connection::open(broker.said("listening on ")[0], None).unwrap();
+        assert_eq!(client.create_topic("orders").unwrap(), expected);
+        let is_warned = log(dirs[1].path()).contains("the controller has no authorizer");
+        assert_eq!(is_warned, expected == denied);
+    }
+}
