@@ -145,7 +145,10 @@ fn user_without_acls_changes_nothing_and_learns_nothing() {
         assert!(case.is_listing || !with.had_effect, "{target:?}");
         assert!(!without.had_effect, "{target:?}");
         // Clients match the results to their requests by name.
-        let is_unnamed = with.response.contains("name: \"\"") && with.denial().is_some();
+        let is_unnamed = with.denial().is_some()
+            && [" name: \"\"", "topic_name: \"\""]
+                .iter()
+                .any(|it| with.response.contains(it));
         let has_id = case.by_id || with.response.contains(&TOPIC_ID.to_string());
         assert!(has_id || !is_unnamed, "{target:?}: {}", with.response);
         // ApiVersions reports the metadata offset.
