@@ -44,6 +44,9 @@
 // A timeout that never expires.
 #define OTTLA_FOREVER UINT64_MAX
 
+// A flag of `OttlaOptions`: encrypt the clients' connections with a generated certificate.
+#define OTTLA_TLS 1
+
 // A flag of `OttlaClientOptions`: the client does not print warnings to standard error.
 #define OTTLA_CLIENT_QUIET 1
 
@@ -174,6 +177,9 @@ typedef struct OttlaRecords OttlaRecords;
 // The two background threads that any number of clients can share.
 typedef struct OttlaRuntime OttlaRuntime;
 
+// A list of settings.
+typedef struct OttlaSettings OttlaSettings;
+
 // Receives the result of a token provider. It is valid until the provider returns.
 typedef struct OttlaTokenReply OttlaTokenReply;
 
@@ -199,6 +205,14 @@ typedef struct OttlaSetting {
   const char* value;
 } OttlaSetting;
 
+// A user who can log in with PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512. This struct never grows.
+typedef struct OttlaUser {
+  // The name.
+  const char* name;
+  // The password.
+  const char* password;
+} OttlaUser;
+
 // The options of a new broker.
 typedef struct OttlaOptions {
   // `sizeof(OttlaOptions)`.
@@ -221,6 +235,16 @@ typedef struct OttlaOptions {
   // Topics get up to three replicas, and `min.insync.replicas` is one less. A function without a
   // `node` parameter applies to all nodes.
   size_t nodes;
+  // If there are users, clients must log in. See `ottla_client_settings`.
+  const struct OttlaUser *users;
+  // The number of users.
+  size_t users_len;
+  // The names of the users that may do everything. If there are any, ACLs restrict the others.
+  const char *const *super_users;
+  // The number of super users.
+  size_t super_users_len;
+  // `OTTLA_TLS` or 0.
+  uint32_t flags;
 } OttlaOptions;
 
 // The offsets of a partition.
@@ -518,6 +542,26 @@ void ottla_free(struct OttlaBroker *broker);
 // Returns the value for `bootstrap.servers`, or NULL for a NULL broker. The broker owns the
 // string.
 const char *ottla_bootstrap(const struct OttlaBroker *broker);
+
+// Returns the settings with which Ottla's client or librdkafka connects and logs in.
+//
+// `user`: one of the options' users, or NULL for the first.
+// `mechanism`: `PLAIN`, `SCRAM-SHA-256` or `SCRAM-SHA-512`. NULL means `PLAIN`.
+// `settings`: output. Free it with `ottla_settings_free`.
+struct OttlaError *ottla_client_settings(const struct OttlaBroker *broker,
+                                         const char* user,
+                                         const char* mechanism,
+                                         struct OttlaSettings **settings);
+
+// Returns the number of settings, or 0 for NULL.
+size_t ottla_settings_len(const struct OttlaSettings *settings);
+
+// Returns the setting at an index, or NULL past the end. The list owns it. The settings form an
+// array, so the pointer for index 0 fits `OttlaClientOptions.settings`.
+const struct OttlaSetting *ottla_settings_at(const struct OttlaSettings *settings, size_t index);
+
+// Frees a list of settings. Accepts NULL.
+void ottla_settings_free(struct OttlaSettings *settings);
 
 // Returns whether any node is running.
 bool ottla_is_running(const struct OttlaBroker *broker);

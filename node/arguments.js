@@ -98,7 +98,26 @@ function message(name, value) {
   return isObject(value) ? fullMessage(name, value) : reject(name, 'a string, a Uint8Array, null or an object with a value', value)
 }
 
-const BROKER_OPTIONS = { directory: optional(string), nodes: optional(count), topics, settings, listen: optional(string) }
+/** The message never shows a password. */
+function users(name, value) {
+  const isValid = isObject(value ?? {}) && Object.values(value ?? {}).every((it) => typeof it === 'string')
+  if (!isValid) throw new TypeError(`${name} must be an object that maps names to passwords, each a string`)
+  return entries(string)(name, value)
+}
+
+const names = (name, value = []) =>
+  Array.isArray(value) ? Array.from(value, (it, index) => string(`${name}[${index}]`, it)) : reject(name, 'an array of names', value)
+
+const BROKER_OPTIONS = {
+  directory: optional(string),
+  nodes: optional(count),
+  topics,
+  settings,
+  listen: optional(string),
+  tls: optional(boolean),
+  users,
+  superUsers: names,
+}
 const requests = object({ times: optional(count), topic: optional(string), clientId: optional(string) })
 
 /** Checks a method's arguments against its parameters, which are checks by name and in order. */

@@ -18,8 +18,8 @@ async function settled(promise) {
 }
 
 function nativeOptions(method, given) {
-  const [{ directory, nodes = 1, topics, settings, listen = '127.0.0.1:0' }] = parameters(method, given, { options: object(check.BROKER_OPTIONS) })
-  return { directory, nodes, topics, settings: [{ name: 'listen', value: listen }, ...settings] }
+  const [{ nodes = 1, settings, listen = '127.0.0.1:0', ...others }] = parameters(method, given, { options: object(check.BROKER_OPTIONS) })
+  return { ...others, nodes, settings: [{ name: 'listen', value: listen }, ...settings] }
 }
 
 /** Proves to the constructor that a static method has called it. */
@@ -73,6 +73,33 @@ class Broker {
 
   get bootstrap() {
     return this.#native.bootstrap
+  }
+
+  get caCertificate() {
+    return this.#native.caCertificate
+  }
+
+  #clientSettings(method, given) {
+    const [user, { mechanism = 'PLAIN' }] = parameters(method, given, { user: optional(string), options: object({ mechanism: optional(string) }) })
+    try {
+      return Object.fromEntries(this.#native.clientSettings(user, mechanism).map(({ name, value }) => [name, value]))
+    } catch (error) {
+      throw fromNative(error)
+    }
+  }
+
+  clientSettings(...given) {
+    return this.#clientSettings('clientSettings', given)
+  }
+
+  kafkajsConfig(...given) {
+    const settings = this.#clientSettings('kafkajsConfig', given)
+    const config = { brokers: settings['bootstrap.servers'].split(',') }
+    if (settings['security.protocol'].endsWith('SSL')) config.ssl = { ca: settings['ssl.ca.pem'] }
+    if (settings['sasl.mechanism']) {
+      config.sasl = { mechanism: settings['sasl.mechanism'].toLowerCase(), username: settings['sasl.username'], password: settings['sasl.password'] }
+    }
+    return config
   }
 
   get running() {

@@ -35,6 +35,24 @@ export interface BrokerOptions {
   settings?: Settings
   /** The `HOST:PORT` to listen on. Port 0 picks a free port, and a cluster requires it. */
   listen?: string
+  /** Encrypts the clients' connections with a generated certificate. See `Broker.clientSettings`. */
+  tls?: boolean
+  /** Requires clients to log in, with PLAIN or SCRAM. It maps each name to a password. */
+  users?: Record<string, string>
+  /** Enables ACLs, and names the users that may do everything. The broker's own methods are exempt. */
+  superUsers?: readonly string[]
+}
+
+export interface LoginOptions {
+  /** The default is `PLAIN`. */
+  mechanism?: 'PLAIN' | 'SCRAM-SHA-256' | 'SCRAM-SHA-512'
+}
+
+/** The argument of kafkajs' `new Kafka()`. */
+export interface KafkajsConfig {
+  brokers: string[]
+  ssl?: { ca?: string }
+  sasl?: { username: string; password: string } & ({ mechanism: 'plain' } | { mechanism: 'scram-sha-256' } | { mechanism: 'scram-sha-512' })
 }
 
 export interface Message {
@@ -155,6 +173,12 @@ export class Broker {
   static startSync(options?: BrokerOptions): Broker
   /** The value for `bootstrap.servers`. For a cluster, it is a comma-separated list. */
   readonly bootstrap: string
+  /** The certificate that clients must trust, in PEM, if the broker was started with `tls`. */
+  readonly caCertificate: string | null
+  /** The settings with which Ottla's client or a client built on librdkafka logs in. The default `user` is the first. */
+  clientSettings(user?: string, options?: LoginOptions): Record<string, string>
+  /** Like `clientSettings`, for kafkajs. */
+  kafkajsConfig(user?: string, options?: LoginOptions): KafkajsConfig
   /** Whether any node is running. */
   readonly running: boolean
   /** Restarts the broker with the same data and port. A single `node` has caught up when this resolves. */

@@ -109,6 +109,13 @@ def setting(name: str, value: object) -> str:
     return str(value) if isinstance(value, str | Real) else reject(name, "a str, a number or a bool", value)
 
 
+def security(tls: object, users: object, super_users: object) -> tuple[bool, Pairs, list[str]]:
+    """The messages never show a password."""
+    if users is not None and not (isinstance(users, Mapping) and all(isinstance(it, str) for pair in users.items() for it in pair)):
+        raise TypeError("users must be a mapping of names to passwords, each a str")
+    return boolean("tls", tls), list((users or {}).items()), strings("super_users", super_users)
+
+
 def topics(value: object) -> list[NewTopic]:
     if isinstance(value, str):
         raise TypeError(f"topics must be a list or a mapping, not one name: write [{value!r}]")

@@ -2,10 +2,10 @@
 
 import threading
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from os import PathLike
 from types import TracebackType
-from typing import Self
+from typing import Any, Literal, Self
 
 from ottla import _arguments as check
 from ottla import _ottla
@@ -13,6 +13,8 @@ from ottla.kafka import Kafka
 from ottla.values import Duration, Settings, Topics
 
 __all__ = ["Broker", "Duration"]
+
+_CLIENTS = ("ottla", "confluent-kafka", "kafka-python", "aiokafka", "java")
 
 
 class Broker(Kafka):
@@ -33,6 +35,9 @@ class Broker(Kafka):
         count or to `TopicOptions`.
     :param settings: Kafka broker settings.
     :param listen: the ``HOST:PORT`` to listen on. Port 0 picks a free port, and a cluster requires it.
+    :param tls: encrypts the clients' connections with a generated certificate. See `client_settings`.
+    :param users: requires clients to log in, with PLAIN or SCRAM. It maps each name to a password.
+    :param super_users: enables ACLs, and names the users that may do everything. The broker's own methods are exempt.
 
     A method with a `node` parameter applies to all nodes by default.
 
@@ -53,6 +58,9 @@ class Broker(Kafka):
         topics: Topics = (),
         settings: Settings | None = None,
         listen: str = "127.0.0.1:0",
+        tls: bool = False,
+        users: Mapping[str, str] | None = None,
+        super_users: Iterable[str] = (),
     ) -> None:
         # Imported here to keep `import ottla` fast. The log thread must not import it: a child that
         # is forked meanwhile would inherit the held import lock and hang.
@@ -63,6 +71,7 @@ class Broker(Kafka):
             check.integer("nodes", nodes, 0),
             check.topics(topics),
             [("listen", check.string("listen", listen)), *check.settings(settings)],
+            check.security(tls, users, super_users),
         )
         forwarding = (self._native, logging.getLogger("ottla").log)
         threading.Thread(target=_forward_log, args=forwarding, name="ottla-log", daemon=True).start()
@@ -78,6 +87,36 @@ class Broker(Kafka):
     def closed(self) -> bool:
         """Whether `close` was called."""
         return not self._close.alive
+
+    @property
+    def ca_certificate(self) -> str | None:
+        """The certificate that clients must trust, in PEM, if the broker was started with ``tls=True``."""
+        return self._native.ca_certificate
+
+    def client_settings(
+        self,
+        user: str | None = None,
+        *,
+        mechanism: str = "PLAIN",
+        client: Literal["ottla", "confluent-kafka", "kafka-python", "aiokafka", "java"] = "ottla",
+    ) -> dict[str, Any]:
+        """Returns the settings with which a client connects and logs in.
+
+        :param user: one of `users`. The default is the first.
+        :param mechanism: ``"PLAIN"``, ``"SCRAM-SHA-256"`` or ``"SCRAM-SHA-512"``.
+        :param client: the library. The default also suits confluent-kafka. For kafka-python and
+            aiokafka, the result holds keyword arguments.
+
+        >>> from ottla import Producer
+        >>> with Broker(tls=True, users={"alice": "secret"}, topics=["orders"]) as kafka:
+        ...     with Producer(kafka.client_settings("alice")) as producer:
+        ...         delivery = producer.send("orders", "a letter")
+        """
+        if check.string("client", client) not in _CLIENTS:
+            raise ValueError(f"client must be one of {', '.join(_CLIENTS)}, not {client!r}")
+        user, mechanism = check.optional_string("user", user), check.string("mechanism", mechanism)
+        settings = dict(self._native.client_settings(user, mechanism, client == "java"))
+        return _keywords(settings) if client in ("kafka-python", "aiokafka") else settings
 
     def start(self, node: int | None = None) -> None:
         """Restarts the broker with the same data and port. A single `node` has caught up when this returns."""
@@ -197,7 +236,7 @@ class Broker(Kafka):
         """Restores a clean state. Connections stay open.
 
         This clears all faults, deletes all topics, groups and transactional ids, restores dynamic
-        configs, and recreates the constructor's topics. A service that `begin_test` detected or
+        configs, ACLs, quotas and users, and recreates the constructor's topics. A service that `begin_test` detected or
         `keep_group` named keeps its group. Its topics are emptied instead, so their offsets continue.
         """
         self._native.reset()
@@ -218,6 +257,21 @@ class Broker(Kafka):
     def keep_group(self, group: str) -> None:
         """Makes every reset treat a group as a long-lived service whenever it has members."""
         self._native.keep_group(check.string("group", group))
+
+
+def _keywords(settings: dict[str, str]) -> dict[str, Any]:
+    """Converts librdkafka's settings to the arguments of kafka-python and aiokafka."""
+    keywords: dict[str, Any] = {"bootstrap_servers": settings["bootstrap.servers"].split(","), "security_protocol": settings["security.protocol"]}
+    if "ssl.ca.pem" in settings:
+        # Imported here to keep `import ottla` fast.
+        import ssl
+
+        keywords["ssl_context"] = ssl.create_default_context(cadata=settings["ssl.ca.pem"])
+    if "sasl.mechanism" in settings:
+        keywords["sasl_mechanism"] = settings["sasl.mechanism"]
+        keywords["sasl_plain_username"] = settings["sasl.username"]
+        keywords["sasl_plain_password"] = settings["sasl.password"]
+    return keywords
 
 
 def _node(node: int | None) -> int | None:

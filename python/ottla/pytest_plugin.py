@@ -10,7 +10,7 @@
 embedded broker are skipped, and the topics and groups that a test created are deleted after it.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, cast
 
 import pytest
@@ -29,7 +29,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Registers the marker."""
-    config.addinivalue_line("markers", "kafka(topics=..., settings=..., nodes=...): configure the broker of the kafka fixture")
+    config.addinivalue_line("markers", "kafka(topics=..., settings=..., nodes=..., tls=..., users=..., super_users=...): configure the broker of the kafka fixture")
 
 
 class _Marker(NamedTuple):
@@ -38,6 +38,13 @@ class _Marker(NamedTuple):
     topics: Topics = ()
     settings: Settings | None = None
     nodes: int = 1
+    tls: bool = False
+    users: Mapping[str, str] | None = None
+    super_users: Iterable[str] = ()
+
+    @property
+    def is_secured(self) -> bool:
+        return any(check.security(self.tls, self.users, self.super_users))
 
     @classmethod
     def of(cls, test: pytest.Item) -> "_Marker":
@@ -46,21 +53,24 @@ class _Marker(NamedTuple):
             return cls()
         unknown = [*map(repr, marker.args), *(f"{name}=" for name in marker.kwargs if name not in cls._fields)]
         if unknown:
-            raise pytest.UsageError(f"{test.nodeid}: @pytest.mark.kafka takes topics=, settings= and nodes=, not {', '.join(unknown)}")
+            known = "topics=, settings=, nodes=, tls=, users= and super_users="
+            raise pytest.UsageError(f"{test.nodeid}: @pytest.mark.kafka takes {known}, not {', '.join(unknown)}")
         return cls(**marker.kwargs)
 
 
 class _Brokers:
-    """One broker for each combination of settings and node count."""
+    """One broker for each combination of settings, node count and security options."""
 
     def __init__(self) -> None:
         self._brokers: dict[tuple[object, ...], Broker] = {}
 
-    def of(self, settings: Settings | None, nodes: int) -> Broker:
-        key = (check.integer("nodes", nodes), *sorted(check.settings(settings)))
+    def of(self, marker: _Marker) -> Broker:
+        tls, users, super_users = check.security(marker.tls, marker.users, marker.super_users)
+        key = (check.integer("nodes", marker.nodes), tls, tuple(users), frozenset(super_users), *sorted(check.settings(marker.settings)))
         broker = self._brokers.get(key)
         if broker is None or broker.closed:
-            broker = self._brokers[key] = Broker(settings=settings, nodes=nodes)
+            broker = Broker(settings=marker.settings, nodes=marker.nodes, tls=tls, users=dict(users), super_users=super_users)
+            self._brokers[key] = broker
         return broker
 
     def close(self) -> None:
@@ -72,6 +82,12 @@ class _External(Cluster):
     """Stands in for a `Broker`, and skips a test that calls a method that only a `Broker` has."""
 
     running = True
+
+    def client_settings(self, user: str | None = None, *, mechanism: str = "PLAIN", client: str = "ottla") -> dict[str, Any]:
+        """The cluster has no authentication, so a client needs only its address."""
+        if client in ("kafka-python", "aiokafka"):
+            return {"bootstrap_servers": self.bootstrap.split(",")}
+        return {"bootstrap.servers": self.bootstrap}
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_") or not hasattr(Broker, name):
@@ -112,6 +128,8 @@ def kafka(request: pytest.FixtureRequest, kafka_brokers: _Brokers) -> Iterator[B
     if address := request.config.getoption("--kafka"):
         if marker.settings:
             pytest.skip(f"the test needs a broker with {', '.join(marker.settings)}, but --kafka names a cluster")
+        if marker.is_secured:
+            pytest.skip("the test needs a secured embedded broker, but --kafka names a cluster")
         if isinstance(shared, Broker | _External):
             pytest.skip("resetting kafka_broker needs an embedded broker, but --kafka names a cluster")
         yield from _external(address, marker.topics)
@@ -119,13 +137,15 @@ def kafka(request: pytest.FixtureRequest, kafka_brokers: _Brokers) -> Iterator[B
     elif isinstance(shared, Broker):
         if marker.settings or marker.nodes != 1:
             raise pytest.UsageError(f"{request.node.nodeid}: settings= and nodes= do not apply to kafka_broker: override that fixture instead")
+        if marker.is_secured:
+            raise pytest.UsageError(f"{request.node.nodeid}: tls=, users= and super_users= do not apply to kafka_broker: override that fixture instead")
         shared.begin_test(marker.topics)
         yield shared
         if not shared.closed:
             shared.end_test()
     else:
         # No other fixture can reach this broker between tests, so it needs no end_test.
-        broker = kafka_brokers.of(marker.settings, marker.nodes)
+        broker = kafka_brokers.of(marker)
         broker.begin_test(marker.topics)
         yield broker
 

@@ -87,13 +87,6 @@ def test_startup_errors_are_one_line() -> None:
             kafka.expire_member("readers", "worker-1")
 
 
-def test_security_must_be_disabled_explicitly() -> None:
-    settings = {"super.users": "User:admin"}
-    with pytest.raises(ottla.KafkaError, match='authorizer.class.name="" in the settings'):
-        ottla.Broker(settings=settings)
-    ottla.Broker(settings={**settings, "authorizer.class.name": ""}).close()
-
-
 def test_consumer_continues_while_another_topic_is_rejected() -> None:
     with ottla.Broker(topics=["letters", "others"]) as kafka:
         kafka.refuse("Fetch", "NOT_LEADER_OR_FOLLOWER", topic="others")

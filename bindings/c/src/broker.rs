@@ -1,7 +1,7 @@
 //! Creates, stops, restarts, resets and frees a broker.
 
 use std::ffi::{CString, c_char};
-use std::mem::MaybeUninit;
+use std::mem::{MaybeUninit, offset_of};
 use std::ptr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla::LogLines;
 
 use crate::error::{OttlaError, call, text};
+use crate::list::List;
 use crate::pointers::{Growing, Text, array, fill, filled, given};
 
 /// A Kafka broker in this process.
@@ -38,6 +39,22 @@ pub struct OttlaSetting {
     pub value: Text,
 }
 
+/// A list of settings.
+pub struct OttlaSettings(List<OttlaSetting>);
+
+/// A user who can log in with PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512. This struct never grows.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct OttlaUser {
+    /// The name.
+    pub name: Text,
+    /// The password.
+    pub password: Text,
+}
+
+/// A flag of `OttlaOptions`: encrypt the clients' connections with a generated certificate.
+pub const OTTLA_TLS: u32 = 1;
+
 /// The options of a new broker.
 #[repr(C)]
 #[derive(Clone, Copy)]
@@ -62,11 +79,22 @@ pub struct OttlaOptions {
     /// Topics get up to three replicas, and `min.insync.replicas` is one less. A function without a
     /// `node` parameter applies to all nodes.
     pub nodes: usize,
+    /// If there are users, clients must log in. See `ottla_client_settings`.
+    pub users: *const OttlaUser,
+    /// The number of users.
+    pub users_len: usize,
+    /// The names of the users that may do everything. If there are any, ACLs restrict the others.
+    pub super_users: *const *const c_char,
+    /// The number of super users.
+    pub super_users_len: usize,
+    /// `OTTLA_TLS` or 0.
+    pub flags: u32,
 }
 
 // SAFETY: it is repr(C), starts with its size, and holds only integers and nullable pointers.
 unsafe impl Growing for OttlaOptions {
     const NAME: &'static str = "OttlaOptions";
+    const EARLIER_SIZES: &[usize] = &[offset_of!(OttlaOptions, users)];
 }
 
 /// Runs an operation on a broker, which may be NULL.
@@ -141,7 +169,23 @@ unsafe fn builder(options: &OttlaOptions) -> Result<ottla::Builder, OttlaError> 
     for (key, value) in unsafe { settings(options.settings, options.settings_len) }? {
         builder = builder.set(key, value);
     }
-    Ok(builder)
+    // SAFETY: guaranteed by this function's caller.
+    for user in unsafe { array(options.users, options.users_len, "users") }? {
+        let name = user.name.read("a user's name")?;
+        builder = builder.user(name, user.password.read_secret("a user's password")?);
+    }
+    let names = options.super_users.cast::<Text>();
+    // SAFETY: guaranteed by this function's caller.
+    for name in unsafe { array(names, options.super_users_len, "super_users") }? {
+        builder = builder.super_user(name.read("a super user's name")?);
+    }
+    match options.flags {
+        0 => Ok(builder),
+        OTTLA_TLS => Ok(builder.tls()),
+        flags => Err(OttlaError::invalid(format!(
+            "OttlaOptions.flags is {flags}: set it to OTTLA_TLS or 0"
+        ))),
+    }
 }
 
 /// Reads an array of settings as key-value pairs.
@@ -178,6 +222,58 @@ pub extern "C" fn ottla_free(broker: Option<Box<OttlaBroker>>) {
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_bootstrap(broker: Option<&OttlaBroker>) -> *const c_char {
     broker.map_or(ptr::null(), |broker| broker.bootstrap.as_ptr())
+}
+
+/// Returns the settings with which Ottla's client or librdkafka connects and logs in.
+///
+/// `user`: one of the options' users, or NULL for the first.
+/// `mechanism`: `PLAIN`, `SCRAM-SHA-256` or `SCRAM-SHA-512`. NULL means `PLAIN`.
+/// `settings`: output. Free it with `ottla_settings_free`.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_client_settings(
+    broker: Option<&OttlaBroker>,
+    user: Text,
+    mechanism: Text,
+    settings: Option<&mut MaybeUninit<Option<Box<OttlaSettings>>>>,
+) -> Option<Box<OttlaError>> {
+    ask(
+        broker,
+        settings,
+        "the output pointer for the settings",
+        |broker| {
+            let mechanism = mechanism.read_optional("the mechanism")?.unwrap_or("PLAIN");
+            let found = broker.client_settings(user.read_optional("the user")?)?;
+            let pairs = found.mechanism(mechanism)?.pairs();
+            Ok(OttlaSettings(List::new(pairs, |(key, value), memory| {
+                OttlaSetting {
+                    key: memory.text(key),
+                    value: memory.text(&value),
+                }
+            })))
+        },
+    )
+}
+
+/// Returns the number of settings, or 0 for NULL.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_settings_len(settings: Option<&OttlaSettings>) -> usize {
+    settings.map_or(0, |settings| settings.0.count())
+}
+
+/// Returns the setting at an index, or NULL past the end. The list owns it. The settings form an
+/// array, so the pointer for index 0 fits `OttlaClientOptions.settings`.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_settings_at(
+    settings: Option<&OttlaSettings>,
+    index: usize,
+) -> *const OttlaSetting {
+    List::at(settings.map(|settings| &settings.0), index)
+}
+
+/// Frees a list of settings. Accepts NULL.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_settings_free(settings: Option<Box<OttlaSettings>>) {
+    drop(settings);
 }
 
 /// Returns whether any node is running.

@@ -57,6 +57,11 @@ impl<T> List<T> {
         }
     }
 
+    /// The number of structs.
+    pub fn count(&self) -> usize {
+        self.items.len()
+    }
+
     /// The struct at an index, or NULL past the end.
     pub fn at(list: Option<&List<T>>, index: usize) -> *const T {
         let item = list.and_then(|list| list.items.get(index));

@@ -308,6 +308,29 @@ static void forked_child_gets_errors(void) {
     ottla_producer_free(producer), ottla_consumer_free(consumer);
 }
 
+static void producer_logs_in_with_the_settings_of_a_secured_broker(void) {
+    OttlaUser user = {"alice", "secret"};
+    OttlaOptions options = {0};
+    OttlaBroker *secured;
+    OttlaSettings *settings;
+    OttlaProducer *producer;
+    OttlaMessage message = message_of("a letter");
+    options.size = sizeof options;
+    options.users = &user, options.users_len = 1;
+    options.super_users = &user.name, options.super_users_len = 1;
+    options.flags = OTTLA_TLS;
+    OK(ottla_new(&options, &secured));
+    OK(ottla_create_topic(secured, "orders", 1, NULL, 0));
+    FAILS(INVALID, "there is no user", ottla_client_settings(secured, "bob", NULL, &settings));
+    OK(ottla_client_settings(secured, "alice", "SCRAM-SHA-256", &settings));
+    OttlaClientOptions client = options_with(ottla_settings_at(settings, 0), 0);
+    client.settings_len = ottla_settings_len(settings);
+    OK(ottla_producer_new(ottla_bootstrap(secured), &client, &producer));
+    OK(ottla_producer_send(producer, "orders", &message, NULL));
+    OK(ottla_producer_flush(producer, TIMEOUT_MS));
+    ottla_producer_free(producer), ottla_settings_free(settings), ottla_free(secured);
+}
+
 int main(void) {
     OK(ottla_new(NULL, &broker));
     OK(ottla_runtime_new(&runtime));
@@ -318,6 +341,7 @@ int main(void) {
     second_poll_fails_and_stop_ends_the_first();
     put_back_and_commit_offsets();
     unresponsive_broker_gives_timeouts_with_unknown_outcome();
+    producer_logs_in_with_the_settings_of_a_secured_broker();
     forked_child_gets_errors();
     ottla_runtime_free(runtime);
     ottla_free(broker);

@@ -32,6 +32,8 @@ class Setting(Struct):
 
 
 class Options(Struct):
+    """The first release's layout, which the library must keep accepting."""
+
     _fields_ = [("size", c.c_size_t), ("directory", c.c_char_p), ("listen", c.c_char_p), ("topics", c.POINTER(NewTopic)),
                 ("topics_len", c.c_size_t), ("settings", c.POINTER(Setting)), ("settings_len", c.c_size_t), ("nodes", c.c_size_t)]
 

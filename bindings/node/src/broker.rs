@@ -58,6 +58,29 @@ impl Broker {
         self.broker.bootstrap().to_owned()
     }
 
+    /// The certificate that clients must trust.
+    #[napi(getter)]
+    pub fn ca_certificate(&self) -> Option<String> {
+        self.broker.ca_certificate().map(str::to_owned)
+    }
+
+    /// The settings with which a client logs in.
+    #[napi]
+    pub fn client_settings(
+        &self,
+        user: Option<String>,
+        mechanism: String,
+    ) -> napi::Result<Vec<Pair>> {
+        let settings = self.broker.client_settings(user.as_deref());
+        let settings = settings.and_then(|it| it.mechanism(&mechanism));
+        let pairs = settings.map_err(|error| to_js_error(&error))?.pairs();
+        let pair = |(name, value): (&str, String)| Pair {
+            name: name.to_owned(),
+            value,
+        };
+        Ok(pairs.into_iter().map(pair).collect())
+    }
+
     /// Whether any node is running.
     #[napi(getter)]
     pub fn running(&self) -> bool {

@@ -104,6 +104,12 @@ pub struct Options {
     pub topics: Vec<NewTopic>,
     /// Broker settings.
     pub settings: Vec<Pair>,
+    /// Whether clients connect with TLS.
+    pub tls: Option<bool>,
+    /// The users and their passwords.
+    pub users: Vec<Pair>,
+    /// The users that ACLs do not restrict.
+    pub super_users: Vec<String>,
 }
 
 impl From<Options> for ottla::Builder {
@@ -117,6 +123,15 @@ impl From<Options> for ottla::Builder {
         }
         for Pair { name, value } in options.settings {
             builder = builder.set(&name, &value);
+        }
+        if options.tls == Some(true) {
+            builder = builder.tls();
+        }
+        for Pair { name, value } in options.users {
+            builder = builder.user(&name, &value);
+        }
+        for name in options.super_users {
+            builder = builder.super_user(&name);
         }
         builder
     }

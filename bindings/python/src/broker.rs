@@ -64,6 +64,7 @@ impl Broker {
         nodes: usize,
         topics: Vec<NewTopic>,
         settings: Vec<(String, String)>,
+        security: (bool, Vec<(String, String)>, Vec<String>),
     ) -> PyResult<Broker> {
         let log = Arc::new(LogLines::default());
         let lines = log.clone();
@@ -78,6 +79,16 @@ impl Broker {
         for (key, value) in settings {
             builder = builder.set(&key, &value);
         }
+        let (tls, users, super_users) = security;
+        if tls {
+            builder = builder.tls();
+        }
+        for (name, password) in users {
+            builder = builder.user(&name, &password);
+        }
+        for name in super_users {
+            builder = builder.super_user(&name);
+        }
         let started = py.detach(|| builder.start());
         let broker = started.map_err(|error| exception(py, &error))?;
         Ok(Broker {
@@ -90,6 +101,25 @@ impl Broker {
     #[getter]
     fn bootstrap(&self) -> &str {
         self.broker.bootstrap()
+    }
+
+    #[getter]
+    fn ca_certificate(&self) -> Option<&str> {
+        self.broker.ca_certificate()
+    }
+
+    fn client_settings(
+        &self,
+        py: Python<'_>,
+        user: Option<&str>,
+        mechanism: &str,
+        java: bool,
+    ) -> PyResult<Vec<(&'static str, String)>> {
+        let settings = self.call(py, |it| it.client_settings(user)?.mechanism(mechanism))?;
+        Ok(match java {
+            true => settings.java_pairs(),
+            false => settings.pairs(),
+        })
     }
 
     #[getter]

@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_metadata::acl::Acl;
+use ottla_metadata::quota::QuotaEntity;
 use ottla_metadata::{Image, Resource, resource_type};
 
 use crate::new_topic::{NewTopic, Settings};
@@ -19,18 +21,51 @@ pub(crate) type Topics = BTreeMap<String, NewTopic>;
 /// The dynamic configs of everything except topics.
 pub(crate) type Configs = BTreeMap<Resource, Settings>;
 
+/// One rule about who may do what.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum AccessEntry {
+    Acl(Acl),
+    /// An entity, a key and the bits of the value.
+    Quota(QuotaEntity, String, u64),
+    /// A user and a SCRAM mechanism.
+    Credential(String, i8),
+}
+
+impl AccessEntry {
+    /// All entries of an image.
+    pub fn all(image: &Image) -> BTreeSet<AccessEntry> {
+        let acls = image.acls().iter();
+        let mut all: BTreeSet<_> = acls.map(|(_, it)| AccessEntry::Acl(it.clone())).collect();
+        for (entity, values) in image.quotas().iter() {
+            for (key, value) in values {
+                all.insert(AccessEntry::Quota(
+                    entity.clone(),
+                    key.clone(),
+                    value.to_bits(),
+                ));
+            }
+        }
+        for user in image.scram_users() {
+            let mechanisms = image.scram_user(user).into_iter().flat_map(BTreeMap::keys);
+            all.extend(mechanisms.map(|it| AccessEntry::Credential(user.to_owned(), *it)));
+        }
+        all
+    }
+}
+
 /// What exists in the broker at one moment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Inventory {
     pub topics: Topics,
     pub configs: Configs,
+    pub access: BTreeSet<AccessEntry>,
     /// The member ids of each group that has members.
     pub groups: BTreeMap<String, BTreeSet<String>>,
     pub transactional_ids: BTreeSet<String>,
 }
 
 impl Inventory {
-    /// The topics and configs of an image. Groups and transactional ids are left empty.
+    /// What an image contains. Groups and transactional ids are left empty.
     pub fn of(image: &Image) -> Inventory {
         let topics = image.topics();
         let topics = topics.filter(|topic| !INTERNAL_TOPICS.contains(&&*topic.name));
@@ -48,6 +83,7 @@ impl Inventory {
         Inventory {
             topics: topics.collect(),
             configs: configs.collect(),
+            access: AccessEntry::all(image),
             ..Inventory::default()
         }
     }
@@ -63,6 +99,7 @@ pub(crate) struct Baseline {
     /// The topics that appeared together with a service. They are kept while a service runs.
     pub service_topics: Topics,
     pub configs: Configs,
+    pub access: BTreeSet<AccessEntry>,
     /// The groups that appeared between tests. Each is forgotten once it has no members.
     pub adopted_groups: BTreeSet<String>,
     /// The groups that `keep_group` named.
@@ -83,6 +120,7 @@ impl Baseline {
         Baseline {
             declared_topics,
             configs: at_start.configs.clone(),
+            access: at_start.access.clone(),
             before_setup: Some(at_start),
             ..Baseline::default()
         }
@@ -122,6 +160,10 @@ impl Baseline {
             }
         }
         self.adopt_configs(&before.configs, &now.configs);
+        let is_removed = |it: &AccessEntry| before.access.contains(it) && !now.access.contains(it);
+        self.access.retain(|it| !is_removed(it));
+        self.access
+            .extend(now.access.difference(&before.access).cloned());
         groups
     }
 

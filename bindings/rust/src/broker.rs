@@ -13,8 +13,10 @@ use crate::embedded_node::EmbeddedNode;
 use crate::error::{Error, stopped_error};
 use crate::log::Log;
 use crate::new_topic::NewTopic;
+use crate::secured::Secured;
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::node::Node;
+use ottla_sasl::Secret;
 
 /// How long a dropped broker may take to stop cleanly.
 const DROP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -36,6 +38,7 @@ pub struct Broker {
     pub(crate) members: Vec<EmbeddedNode>,
     /// The network between the nodes, if this is a cluster.
     pub(crate) network: Option<NetworkFaults>,
+    pub(crate) secured: Option<Secured>,
     bootstrap: String,
     log: Log,
     /// Held while the wall clock is shifted.
@@ -49,16 +52,18 @@ pub struct Broker {
 impl Broker {
     pub(crate) fn begin(
         nodes: Vec<(Configuration, Option<Port>)>,
+        secured: Option<Secured>,
         topics: Vec<NewTopic>,
         log: Log,
     ) -> Result<Broker, Error> {
         let network = (nodes.len() > 1).then(NetworkFaults::default);
         let members = nodes.into_iter().map(|(configuration, controller)| {
-            EmbeddedNode::new(configuration, controller, network.clone())
+            EmbeddedNode::new(configuration, controller, network.clone(), secured.as_ref())
         });
         let mut broker = Broker {
             members: members.collect::<Result<_, _>>()?,
             network,
+            secured,
             bootstrap: String::new(),
             log,
             clock: Mutex::new(()),
@@ -66,13 +71,13 @@ impl Broker {
             round_robin: AtomicU32::new(0),
         };
         broker.start()?;
-        let own = usize::from(broker.is_cluster());
+        let own = broker.first_client_listener();
         let mut addresses = Vec::new();
         for member in &broker.members {
-            // In a cluster, the first listener is the inter-broker listener.
             addresses.extend(member.begin(&broker.log)?.split_off(own));
         }
         broker.bootstrap = addresses.join(",");
+        broker.store_credentials()?;
         broker.create_missing(&topics)?;
         let at_start = Inventory::of(&broker.latest_image()?);
         broker.baseline = Mutex::new(Baseline::new(topics, at_start));
@@ -169,8 +174,7 @@ impl Broker {
 
     /// Whether any client is connected to a running node.
     pub fn has_clients(&self) -> Result<bool, Error> {
-        // In a cluster, the first listener is for the nodes and the last for the controllers.
-        let first = usize::from(self.is_cluster());
+        let first = self.first_client_listener();
         for member in self.responsive()? {
             let listeners = first..member.configuration.listeners.client.len();
             let found = member.inspect(move |broker| {
@@ -200,6 +204,16 @@ impl Broker {
     /// Whether there is more than one node.
     pub(crate) fn is_cluster(&self) -> bool {
         self.members.len() > 1
+    }
+
+    /// In a cluster and in a secured broker, the first listener is for the nodes and the helpers.
+    pub(crate) fn first_client_listener(&self) -> usize {
+        usize::from(self.is_cluster() || self.secured.is_some())
+    }
+
+    /// The builder's users and their passwords.
+    pub(crate) fn users(&self) -> &[(String, Secret)] {
+        self.secured.as_ref().map_or(&[], |it| &it.options.users)
     }
 
     /// Fails if the broker is closed or belongs to the parent process.

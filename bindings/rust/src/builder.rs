@@ -11,6 +11,7 @@ use crate::broker::Broker;
 use crate::error::Error;
 use crate::log::{Log, emit};
 use crate::new_topic::NewTopic;
+use crate::secured::{Secured, SecurityOptions};
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::settings::{Asker, Settings, Source};
 
@@ -38,6 +39,7 @@ pub struct Builder {
     topics: Vec<NewTopic>,
     pub(crate) settings: Vec<(String, String)>,
     nodes: usize,
+    security: SecurityOptions,
     log: Log,
 }
 
@@ -60,6 +62,7 @@ impl Builder {
             topics: Vec::new(),
             settings: Vec::new(),
             nodes: 1,
+            security: SecurityOptions::default(),
             log: Arc::new(|_, _| {}),
         }
     }
@@ -110,6 +113,29 @@ impl Builder {
         self.set("listen", addresses)
     }
 
+    /// Encrypts the clients' connections with a generated certificate.
+    /// [`Broker::client_settings`] makes a client trust it.
+    pub fn tls(mut self) -> Builder {
+        self.security.tls = true;
+        self
+    }
+
+    /// Requires clients to log in, and adds a user for PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512. If a
+    /// name is repeated, the last password applies.
+    pub fn user(mut self, name: &str, password: &str) -> Builder {
+        let users = &mut self.security.users;
+        users.retain(|(other, _)| other != name);
+        users.push((name.to_owned(), password.into()));
+        self
+    }
+
+    /// Enables ACLs, and lets this user do everything. Other users may do only what an ACL allows.
+    /// The methods of [`Broker`] are exempt.
+    pub fn super_user(mut self, name: &str) -> Builder {
+        self.security.super_users.push(name.to_owned());
+        self
+    }
+
     /// Receives every log line. The function runs on the broker's thread, so it must return quickly
     /// and must not call the broker.
     pub fn log(mut self, take: impl Fn(Level, &str) + Send + Sync + 'static) -> Builder {
@@ -123,20 +149,24 @@ impl Builder {
             let invalid = |why| Error::invalid(format!("data directory {}: {why}", path.display()));
             self.directory = Some(ottla_runtime::paths::expand(path).map_err(invalid)?);
         }
+        let secured = Secured::new(&self.security, &self.gather(&[]))?;
         let nodes = match self.nodes {
             0 => return Err(Error::invalid("nodes must be at least 1, not 0")),
-            1 => vec![(self.single_node()?, None)],
-            count => nodes::configurations(&self, count)?,
+            1 => vec![(self.single_node(secured.as_ref())?, None)],
+            count => nodes::configurations(&self, secured.as_ref(), count)?,
         };
         // All nodes have the same warnings.
         for warning in &nodes[0].0.warnings {
             emit(&self.log, Level::Warn, warning);
         }
-        Broker::begin(nodes, self.topics, self.log)
+        Broker::begin(nodes, secured, self.topics, self.log)
     }
 
-    fn single_node(&self) -> Result<Configuration, Error> {
+    fn single_node(&self, secured: Option<&Secured>) -> Result<Configuration, Error> {
         let mut settings = self.gather(&[]);
+        if let Some(secured) = secured {
+            secured.apply(&mut settings)?;
+        }
         if let Some(path) = &self.directory {
             settings.set("data-dir", nodes::name(path)?, Source::Program);
             nodes::check(path, 1)?;

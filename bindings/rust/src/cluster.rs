@@ -62,7 +62,7 @@ impl Cluster {
     pub fn connect(bootstrap: &str) -> Result<Cluster, Error> {
         let mut cluster = Cluster {
             bootstrap: bootstrap.to_owned(),
-            clients: ConnectionPool::new(bootstrap.to_owned()),
+            clients: ConnectionPool::new(bootstrap.to_owned(), Vec::new()),
             before: Default::default(),
             round_robin: AtomicU32::new(0),
         };

@@ -21,14 +21,17 @@ const TIMEOUT_MS: u32 = 30_000;
 /// so that one that waits for a slow disk does not delay the others.
 pub(crate) struct ConnectionPool {
     servers: String,
+    /// The settings for logging in.
+    login: Vec<(&'static str, String)>,
     /// The idle client, and the process that started it. A forked child must not use it.
     idle: Mutex<Option<(Admin, u32)>>,
 }
 
 impl ConnectionPool {
-    pub(crate) fn new(servers: String) -> ConnectionPool {
+    pub(crate) fn new(servers: String, login: Vec<(&'static str, String)>) -> ConnectionPool {
         ConnectionPool {
             servers,
+            login,
             idle: Mutex::new(None),
         }
     }
@@ -53,7 +56,10 @@ impl ConnectionPool {
         let idle = locked(&self.idle).take();
         let client = match idle {
             Some((client, owner)) if owner == process => client,
-            _ => Admin::builder(&self.servers)
+            _ => (self.login.iter())
+                .fold(Admin::builder(&self.servers), |it, (key, value)| {
+                    it.set(key, value)
+                })
                 .set("client.id", FAULT_EXEMPT_CLIENT_ID)
                 .set("default.api.timeout.ms", TIMEOUT_MS)
                 .log(|_, _| {})

@@ -26,6 +26,7 @@ use crate::error::stopped_error;
 use crate::error::{Error, ErrorKind};
 use crate::locked;
 use crate::log::{Log, notes};
+use crate::secured::{Secured, random};
 use crate::transport::Body;
 use ottla_runtime::address::Address;
 use ottla_runtime::binding;
@@ -65,6 +66,7 @@ impl EmbeddedNode {
         mut configuration: Configuration,
         controller: Option<Port>,
         network: Option<NetworkFaults>,
+        secured: Option<&Secured>,
     ) -> Result<EmbeddedNode, Error> {
         let by = configuration.listeners.by.clone();
         let mut ports = Vec::new();
@@ -82,8 +84,9 @@ impl EmbeddedNode {
             Data::Directories(_) => Disk::Directory,
             Data::Memory => Disk::Memory(Memory::new(Media::new(MEMORY_DISK_BYTES))),
         };
+        let login = secured.map(Secured::internal_login).unwrap_or_default();
         Ok(EmbeddedNode {
-            clients: ConnectionPool::new(own.to_string()),
+            clients: ConnectionPool::new(own.to_string(), login),
             configuration,
             resources: Mutex::new(Some(Resources { disk, ports })),
             owner: std::process::id(),
@@ -162,13 +165,7 @@ impl EmbeddedNode {
             disk: self.disk_faults.clone(),
             network: self.network.clone(),
         };
-        let mut seed = [0; 32];
-        getrandom::fill(&mut seed).map_err(|error| {
-            Error::new(
-                ErrorKind::Broken,
-                format!("cannot get a random seed: {error}"),
-            )
-        })?;
+        let seed = random()?;
         let notes = notes(log, self.network.as_ref().map(|_| self.id()));
         let begin = || {
             let configuration = self.configuration.clone();

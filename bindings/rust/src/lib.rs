@@ -10,7 +10,7 @@
 //! | Purpose | Items |
 //! |---|---|
 //! | A client for any Kafka cluster | [`client`] |
-//! | An embedded broker or cluster | [`Broker`], [`Builder`], [`Error`] |
+//! | An embedded broker or cluster | [`Broker`], [`Builder`], [`ClientSettings`], [`Error`] |
 //! | The same helpers for an external cluster | [`Cluster`] |
 //! | Configuration | [`settings`], [`configuration`], [`listeners`], [`address`], [`paths`], [`security`] |
 //! | A node as `ottla serve` runs it | [`node`], [`directory`], [`binding`] |
@@ -19,10 +19,12 @@
 //! so many brokers can run in one process.
 #![forbid(unsafe_code)]
 
+mod access;
 mod admin;
 mod baseline;
 mod broker;
 mod builder;
+mod client_settings;
 mod cluster;
 mod connection_pool;
 mod embedded_node;
@@ -38,6 +40,7 @@ mod produce;
 mod records;
 mod reset;
 mod routing;
+mod secured;
 mod time;
 mod topics;
 mod transactions;
@@ -48,6 +51,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use broker::Broker;
 pub use builder::Builder;
+pub use client_settings::ClientSettings;
 pub use cluster::Cluster;
 pub use error::Error;
 pub use faults::Requests;

@@ -32,7 +32,8 @@ const SERVICE_STARTUP: Duration = Duration::from_secs(3);
 
 impl Broker {
     /// Restores a clean state: clears all faults, deletes all topics, groups and transactional
-    /// ids, restores dynamic configs, and recreates the builder's topics. Connections stay open.
+    /// ids, restores dynamic configs, ACLs, quotas and users, and recreates the builder's topics.
+    /// Connections stay open.
     ///
     /// A service that [`Broker::begin_test`] detected or [`Broker::keep_group`] named keeps its
     /// group. Its topics are emptied rather than recreated, so their offsets continue.
@@ -127,6 +128,7 @@ impl Broker {
     }
 
     fn restore(&self, baseline: &mut Baseline, test_topics: &[NewTopic]) -> Result<(), Error> {
+        self.restore_access(&baseline.access)?;
         self.restore_configs(&baseline.configs)?;
         let services = self.services(baseline)?;
         let has_service = !services.is_empty() || !baseline.transactional_ids.is_empty();

@@ -34,7 +34,7 @@ pub use mechanism::{Mechanism, ScramMechanism};
 pub use outcome::{AuthError, ClientError, ConfigError, Identity, ServerStep};
 pub use scram::{
     SaltedPasswordCache, ScramCredential, ScramUser, delegation_token_hmac,
-    delegation_token_password, random_salt,
+    delegation_token_password, random_salt, salted_password,
 };
 pub use secret::{Secret, SecretBytes};
 pub use server::ServerExchange;

@@ -4,14 +4,14 @@
 //! In a data directory, the nodes use `node-1`, `node-2` and so on. These are created together, so
 //! that their count is the cluster's size.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
+use ottla_broker::SecurityProtocol;
 use ottla_io::Port;
 
 use crate::builder::Builder;
 use crate::error::{Error, ErrorKind};
-use ottla_runtime::address::Named;
+use crate::secured::{Secured, list, named};
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::settings::{Settings, Source};
 
@@ -57,6 +57,7 @@ const ELECTION_STAGGER_MS: usize = 200;
 /// The configuration and the reserved controller port of each of `count` nodes.
 pub(crate) fn configurations(
     builder: &Builder,
+    secured: Option<&Secured>,
     count: usize,
 ) -> Result<Vec<(Configuration, Option<Port>)>, Error> {
     if count > MAX_NODES {
@@ -84,7 +85,7 @@ pub(crate) fn configurations(
     let mut all = Vec::new();
     for (node, port) in (1..).zip(ports) {
         let controller = format!("CONTROLLER://{}", port.address());
-        let configuration = configuration(builder, (node, count), &voters, &controller)?;
+        let configuration = configuration(builder, secured, (node, count), &voters, &controller)?;
         all.push((configuration, Some(port)));
     }
     if let Some(path) = &builder.directory {
@@ -96,13 +97,25 @@ pub(crate) fn configurations(
 /// The configuration of one of `count` nodes.
 fn configuration(
     builder: &Builder,
+    secured: Option<&Secured>,
     (node, count): (usize, usize),
     voters: &str,
     controller: &str,
 ) -> Result<Configuration, Error> {
     let mut settings = builder.gather(&defaults(count, node));
     let clients = clients(&settings)?;
-    let listen = format!("NODES://127.0.0.1:0,{clients},{controller}");
+    match secured {
+        Some(secured) => secured.apply(&mut settings)?,
+        None => settings.set(
+            "listen",
+            format!("NODES://127.0.0.1:0,{clients}"),
+            Source::Program,
+        ),
+    }
+    let listen = format!(
+        "{},{controller}",
+        settings.value("listen").unwrap_or_default()
+    );
     for (key, value) in [
         ("node.id", node.to_string()),
         ("controller.quorum.voters", voters.to_owned()),
@@ -149,7 +162,7 @@ fn create_directories(directory: &Path, count: usize) -> Result<(), Error> {
     check(directory, count)?;
     for node in 1..=count {
         let node_directory = node_directory(directory, node);
-        fs::create_dir_all(&node_directory).map_err(|error| {
+        ottla_runtime::directory::create(&node_directory).map_err(|error| {
             let node_directory = node_directory.display();
             Error::invalid(format!(
                 "data directory {node_directory}: {error}: use a writable directory"
@@ -177,19 +190,12 @@ fn defaults(count: usize, node: usize) -> Vec<(&'static str, String)> {
 /// The client listeners, each with a name.
 fn clients(settings: &Settings) -> Result<String, Error> {
     let listen = settings.find("listen").expect("listen has a default");
-    let list = Named::parse_list(&listen.value).map_err(|why| listen.wrong("listen", &why))?;
-    if list.is_empty() || list.iter().any(|named| named.address.port != 0) {
+    let clients = named(settings, "listen", SecurityProtocol::Plaintext)?;
+    if clients.is_empty() || clients.iter().any(|(_, named)| named.address.port != 0) {
         let why = "the nodes of a cluster cannot share a port: use port 0 to give each a free one";
         return Err(listen.wrong("listen", why).into());
     }
-    let list = list.into_iter().enumerate().map(|(at, named)| {
-        let name = named.name.unwrap_or_else(|| match at {
-            0 => "PLAINTEXT".to_owned(),
-            at => format!("PLAINTEXT_{}", at + 1),
-        });
-        format!("{name}://{}", named.address)
-    });
-    Ok(list.collect::<Vec<_>>().join(","))
+    Ok(list(&clients))
 }
 
 /// A path as the value of a setting.

@@ -8,4 +8,5 @@ mod groups;
 mod lifecycle;
 mod ottla_client;
 mod scenarios;
+mod security;
 mod topics;

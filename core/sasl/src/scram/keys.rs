@@ -95,7 +95,8 @@ pub(crate) fn random_text(seed: &[u8]) -> String {
     digits.into_iter().rev().collect()
 }
 
-pub(crate) fn salted_password(
+/// The PBKDF2 of a password, which AlterUserScramCredentials carries. It takes milliseconds.
+pub fn salted_password(
     mechanism: ScramMechanism,
     password: &Secret,
     salt: &[u8],
