@@ -176,6 +176,11 @@ pub const HELP: &[(&str, &str)] = &[
         "Request memory charged to connections that have not authenticated yet"),
     ("ottla_certificate_expiry_timestamp_seconds",
         "Unix time at which the first certificate in a listener's keystore or truststore expires"),
+    // Authorization
+    ("ottla_authorization_denials_total",
+        "Operations that the authorizer denied, by API"),
+    ("ottla_audit_lines_dropped_total",
+        "Audit lines that were dropped because of the rate limit"),
     // Memory and process
     ("ottla_request_bytes_held",
         "Memory held by requests in progress"),

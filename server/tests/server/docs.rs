@@ -15,6 +15,17 @@ use crate::client::Client;
 use crate::process::{Node, http, ottla};
 use crate::resource_limits::produced;
 
+/// Prefixes of the metrics that appear only on a secured node, or after a limit was exceeded.
+const CONDITIONAL: [&str; 7] = [
+    "ottla_audit_",
+    "ottla_authentications",
+    "ottla_authorization_",
+    "ottla_certificate_",
+    "ottla_connections_rejected",
+    "ottla_other_clients",
+    "ottla_unauthenticated_",
+];
+
 fn page(name: &str) -> (PathBuf, String) {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
         .join("../docs")
@@ -146,9 +157,8 @@ fn every_metric_has_a_help_text_that_matches_the_manual() {
         .collect();
     let missing: Vec<_> = reported.difference(&described).collect();
     assert!(missing.is_empty(), "add to metrics_help.rs: {missing:?}");
-    // These appear only when there are more clients than are listed by name.
     let mut unused = described.difference(&reported);
-    let unused = unused.find(|(name, _)| !name.starts_with("ottla_other_clients"));
+    let unused = unused.find(|(name, _)| !CONDITIONAL.iter().any(|it| name.starts_with(it)));
     assert_eq!(unused, None, "no node reports this metric");
 
     let (path, text) = page("metrics.md");
