@@ -59,7 +59,7 @@ impl Connection {
         (key, version): (ApiKey, i16),
         body: impl Fn(&mut Writer, i16) -> Result<(), EncodeError>,
     ) -> io::Result<Vec<u8>> {
-        let body = ottla_protocol::data(&|w: &mut Writer| body(w, version)).unwrap();
+        let body = ottla_protocol::data(|w: &mut Writer| body(w, version)).unwrap();
         let size = (10 + body.len() as u32).to_be_bytes();
         let (key, version) = (key.code().to_be_bytes(), version.to_be_bytes());
         let header: [&[u8]; 5] = [&size, &key, &version, &[0, 0, 0, 1, 0xff, 0xff], &body];
