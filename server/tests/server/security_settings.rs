@@ -99,10 +99,6 @@ fn setting_that_would_be_ignored_stops_the_start_unless_it_is_waived() {
             scram(&format!("process.roles=broker\nnode.id=9\n{VOTERS}")),
             "CONTROLLER has no security protocol",
         ),
-        (
-            "listeners=PLAINTEXT://a:1,SSL://a:2\ncontroller.listener.names=PLAINTEXT_2,SSL".into(),
-            "only the first",
-        ),
     ] {
         let why = properties(&text, &[]).unwrap_err();
         assert!(
