@@ -33,13 +33,15 @@ RECORDED = {
     "offsets.topic.num.partitions": "2", "transaction.state.log.num.partitions": "2",
     "share.coordinator.state.topic.num.partitions": "1",
 }
-# What each kind of broker needs beyond it: the directories hold ACLs. A killed broker's session is not waited out for long, and
+# The directories hold ACLs.
+AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+              "allow.everyone.if.no.acl.found": "true", "super.users": "User:ANONYMOUS"}
+# What each kind of broker needs beyond it. A killed broker's session is not waited out for long, and
 # what DeleteRecords has moved is on disk soon: Kafka answers it before.
 ONLY = {
-    brokers.Ottla: {"authorizer.class.name": ""},
+    brokers.Ottla: AUTHORIZER,
     brokers.Apache: {
-        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "allow.everyone.if.no.acl.found": "true", "super.users": "User:ANONYMOUS",
+        **AUTHORIZER,
         "broker.session.timeout.ms": "1500", "broker.heartbeat.interval.ms": "500",
         "log.flush.start.offset.checkpoint.interval.ms": "100", "log.initial.task.delay.ms": "100"},
 }
@@ -151,15 +153,21 @@ def served(tools, broker):
     return says
 
 
-def kept(tools, broker):
-    """What Apache Kafka says of what Ottla does not serve."""
+def security(tools, broker):
+    """The broker's SCRAM users, quotas and ACLs."""
     at = ["--bootstrap-server", broker.address]
-    says = {f"{kind} configured": in_order(tools(CONFIG, *at, "--describe", "--entity-type", kind))
-            for kind in ("users", "clients", "ips", "client-metrics")}
+    says = {f"{kind} configured": in_order(tools(CONFIG, *at, "--describe", "--entity-type", kind)) for kind in ("users", "clients", "ips")}
+    return {**says, "acls": tools("AclCommand", *at, "--list")}
+
+
+def kept(tools, broker):
+    """What Apache Kafka reports of the state that Ottla must preserve."""
+    at = ["--bootstrap-server", broker.address]
+    says = security(tools, broker)
+    says["client-metrics configured"] = in_order(tools(CONFIG, *at, "--describe", "--entity-type", "client-metrics"))
     # it names all groups that there are; those without members and commits expire at the next occasion
     says["groups configured"] = in_order("".join(re.findall(r"^\S.*\n(?:[ \t]+\S.*\n?)+", tools(
         CONFIG, *at, "--describe", "--entity-type", "groups"), re.M)))
-    says["acls"] = tools("AclCommand", *at, "--list")
     says["features"] = re.sub(r"\s+Epoch: \d+", "", tools("FeatureCommand", *at, "describe"))
     says["transactions"] = in_order(tools("TransactionsCommand", *at, "list"))
     says["share groups"] = group_lines(tools("consumer.group.ShareGroupCommand", *at, "--describe", "--all-groups", "--offsets"))

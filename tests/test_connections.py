@@ -121,7 +121,8 @@ def test_a_closed_connection_ends_no_other(broker, raw, topic):
 # ApiVersions (18): version 5 came with Apache Kafka 4.4, which the tests run beside 4.3.
 API_VERSIONS = 4 if brokers.APACHE else 5
 SERVED = {0: (0, 13), 1: (4, 18), 2: (1, 11), 3: (0, 13), 10: (0, 6), 17: (0, 1),
-          18: (0, API_VERSIONS), 19: (2, 7), 20: (1, 6), 22: (0, 5), 23: (2, 4), 32: (1, 4), 36: (0, 2), 55: (0, 2), 60: (0, 2)}
+          18: (0, API_VERSIONS), 19: (2, 7), 20: (1, 6), 22: (0, 5), 23: (2, 4), 32: (1, 4), 36: (0, 2), 55: (0, 2), 60: (0, 2),
+          29: (1, 3), 30: (1, 3), 31: (1, 3), 38: (1, 3), 39: (1, 2), 40: (1, 2), 41: (1, 3), 48: (0, 1), 49: (0, 1), 50: (0, 0), 51: (0, 0)}
 
 
 def advertised(connection, version):

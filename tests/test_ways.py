@@ -16,7 +16,7 @@ import brokers
 from abilities import CODECS, THEN
 from clients import CONFLUENT
 from directories import (GROUPS, METADATA, ONLY, RECORDED, complains, described, described_groups, end, expected, group_lines,
-                         in_order, kept, listed, records, served, sound, unpack)
+                         in_order, kept, listed, records, security, served, sound, unpack)
 from group_clients import Verifiable
 from wire import Connection, Record, batch
 
@@ -92,6 +92,8 @@ def test_kafkas_directory_is_served_and_given_back(tools, before, node, tmp_path
     says, keeps = served(tools, ottla), before(which)[1]
     assert says == before(which)[0]
     as_recorded(which, says, keeps)
+    for what, text in security(tools, ottla).items():
+        assert in_order(text) == in_order(keeps[what]), what
     told = written(ottla.address, "rolled")
     with Connection(ottla.address) as raw:
         raw.create("gone", 2)
@@ -209,7 +211,7 @@ def transactions(kafka, topic):
 
 
 def settled(tools, kafka):
-    """All that Apache Kafka can be told that Ottla has no word for, and what only Kafka writes."""
+    """Gives Apache Kafka every kind of state, including what only Kafka writes."""
     at = ["--bootstrap-server", kafka.address]
     alter = ["kafka.admin.ConfigCommand", *at, "--alter"]
     for feature in ("transaction.version=2", "group.version=1", "share.version=1"):
