@@ -91,6 +91,9 @@ class Broker:
         self.process = None
         self.host, self.port, self.controller_port = "127.0.0.1", 0, 0
         self.starts = 0
+        # Set by secured.py: the port of each listener, and the credentials for `address`.
+        self.ports = {}
+        self.login = None
 
     # What the two kinds of broker differ in
 
@@ -107,6 +110,14 @@ class Broker:
     @property
     def address(self):
         return f"{self.host}:{self.port}"
+
+    def address_of(self, listener):
+        return f"{self.host}:{self.ports[listener]}"
+
+    def connect(self, seconds=15):
+        """A raw connection to `address`, logged in if the node is secured."""
+        from wire import Connection
+        return self.login.connect(self.address, seconds) if self.login else Connection(self.address, seconds)
 
     @property
     def pid(self):
@@ -308,7 +319,7 @@ class Apache(Broker):
                 with Connection(f"{self.host}:{self.controller_port}", seconds=2) as c:
                     return bool(c.ask("ApiVersions", 3).api_keys)
             # The port opens before the broker is unfenced; a metadata answer that names a broker is the sign.
-            with Connection(self.address, seconds=2) as c:
+            with self.connect(seconds=2) as c:
                 return bool(c.ask("Metadata", 12, topics=[]).brokers)
         except (OSError, Refused):
             return False

@@ -88,10 +88,10 @@ class Tools:
             self.lines.put(line)
         self.lines.put(None)
 
-    def __call__(self, main, *arguments, stdin="", ok=True, seconds=90):
-        """Calls `main` (of org.apache.kafka.tools unless it has a dot); what it printed."""
+    def __call__(self, main, *arguments, stdin="", ok=True, seconds=90, properties=None):
+        """Calls `main` (of org.apache.kafka.tools unless it has a dot); what it printed. `properties` are system properties, and stay set."""
         call = {"main": main if main.startswith(("org.", "kafka.")) else T + main,
-                "args": [str(a) for a in arguments], "stdin": stdin}
+                "args": [str(a) for a in arguments], "stdin": stdin, "properties": properties or {}}
         self.process.stdin.write(json.dumps(call).encode() + b"\n")
         self.process.stdin.flush()
         try:

@@ -11,10 +11,11 @@ import re
 import pytest
 
 # They assert for the tests that call them: what differs is to be shown. Said before anybody loads them.
-pytest.register_assert_rewrite("abilities", "clients", "directories", "groups", "group_clients")
+pytest.register_assert_rewrite("abilities", "clients", "directories", "groups", "group_clients", "secured")
 
 import brokers  # noqa: E402
 from abilities import PARTITIONS  # noqa: E402
+from certificates import Authority, IdentityProvider  # noqa: E402
 from clients import Tools  # noqa: E402
 from directories import ONLY, RECORDED  # noqa: E402
 from wire import Connection  # noqa: E402
@@ -76,10 +77,20 @@ def broker(tmp_path_factory, request):
 @pytest.fixture
 def own(tmp_path):
     """Makes brokers of a test's own, not yet started: own(settings={..}, ..)."""
+    yield from _brokers_in(tmp_path)
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    """Like `own`, for brokers that the tests of a module share."""
+    yield from _brokers_in(tmp_path_factory.mktemp("shared"))
+
+
+def _brokers_in(directory):
     made = []
 
     def make(name="broker", kind=brokers.broker_in, **options):
-        node = kind(tmp_path / name, **options)
+        node = kind(directory / name, **options)
         made.append(node)
         _open.append(node)
         return node
@@ -105,6 +116,20 @@ def tools(tmp_path_factory):
     jvm = Tools(tmp_path_factory.mktemp("tools"))
     yield jvm
     jvm.close()
+
+
+@pytest.fixture(scope="module")
+def authority(tmp_path_factory):
+    """A certificate authority."""
+    return Authority(tmp_path_factory.mktemp("authority"))
+
+
+@pytest.fixture(scope="module")
+def provider(tmp_path_factory):
+    """A running OAuth server."""
+    server = IdentityProvider(tmp_path_factory.mktemp("provider"))
+    yield server
+    server.close()
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ from typing import Any, Self
 
 from brokers import Apache, Broker, Ottla, await_serving, free_port, random_id
 from confluent_kafka.admin import AdminClient, NewTopic
-from wire import Connection, Refused
+from wire import Refused
 
 # The key types of FindCoordinator.
 GROUP, TRANSACTION = 0, 1
@@ -84,7 +84,9 @@ class Cluster:
 
     def servers_of(self, *node_ids: int) -> dict[str, Any]:
         """The librdkafka settings that bootstrap from the given nodes."""
-        return {"bootstrap.servers": ",".join(self.nodes[node_id].address for node_id in node_ids), "log_level": 0}
+        nodes = [self.nodes[node_id] for node_id in node_ids]
+        security = nodes[0].login.librdkafka() if nodes[0].login else {}
+        return {"bootstrap.servers": ",".join(node.address for node in nodes), "log_level": 0, **security}
 
     def start(self, *node_ids: int) -> None:
         """Starts the given nodes, or all nodes, and waits until they serve."""
@@ -149,7 +151,7 @@ class Cluster:
 def _request(node: Broker, api: str, version: int, **fields: Any) -> Any:
     """Returns the node's response, or None if the node is unreachable."""
     try:
-        with Connection(node.address, seconds=2) as connection:
+        with node.connect(seconds=2) as connection:
             return connection.ask(api, version, **fields)
     except (OSError, Refused):
         return None

@@ -6,14 +6,20 @@ ours about a field cannot hide on both sides. Record batches are built here, sin
 
 W1: an answer belongs to the oldest unanswered request of its connection (its correlation id says so).
 W2: decoding an answer uses up every byte of it.
-W3: without quotas nobody is throttled: no answer says so.
+W3: no response reports a throttle time, unless the test has set `may_be_throttled`.
 """
 
+import functools
 import gzip
+import importlib
 import socket
 import struct
+import sys
+import tempfile
 import time
+import zipfile
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import kafka.codec
 import kafka.protocol.admin
@@ -21,7 +27,10 @@ import kafka.protocol.consumer
 import kafka.protocol.metadata
 import kafka.protocol.producer
 import kafka.protocol.sasl
+from kafka.protocol.api_message import ApiMessage
 from kafka.record.util import calc_crc32c
+
+import jvm
 
 FRAME_LIMIT = 200_000_000
 GZIP, SNAPPY, LZ4, ZSTD = 1, 2, 3, 4
@@ -33,19 +42,33 @@ class Refused(Exception):
     """The broker closed the connection without an answer."""
 
 
+@functools.cache
 def _message(name):
     protocol = kafka.protocol
     for module in (protocol.metadata, protocol.producer, protocol.consumer, protocol.admin, protocol.sasl):
         if hasattr(module, name):
             return getattr(module, name)
-    raise KeyError(name)
+    # kafka-python lacks this message, but can generate it from the definition in Kafka's jar.
+    # It reads definitions from a package.
+    with zipfile.ZipFile(next(jvm.JARS.glob("kafka-clients-*.jar"))) as jar, tempfile.TemporaryDirectory() as directory:
+        package = Path(directory, f"definition_of_{name}")
+        package.mkdir()
+        (package / "__init__.py").touch()
+        (package / f"{name}.json").write_bytes(jar.read(f"common/message/{name}.json"))
+        sys.path.append(directory)
+        try:
+            return type(ApiMessage)(name, (ApiMessage,), {}, load_json=importlib.import_module(package.name))
+        finally:
+            sys.path.remove(directory)
 
 
 def _built(shape, cls, version, values):
-    """`values` as an object of the message class; dictionaries inside become its nested structs."""
+    """`values` as an object of the message class; dictionaries inside become its nested structs. Fields of other versions are left out."""
     made = {}
     for name, value in values.items():
         inner = shape.fields[name]
+        if not inner.for_version_q(version):
+            continue
         if value is not None and inner.is_struct_array():
             value = [_built(inner, inner.data_class, version, v) for v in value]
         elif value is not None and inner.is_struct():
@@ -62,6 +85,11 @@ def request_body(name, version, **values):
 
 def api_key(name):
     return _message(name + "Request").API_KEY
+
+
+def last_version(name):
+    """The newest version that this module can encode."""
+    return _message(name + "Request").max_version
 
 
 def header(key, version, correlation, client="raw", flexible=False):
@@ -97,14 +125,15 @@ def response(name, version, payload):
 
 
 class Connection:
-    """One socket to a broker."""
+    """One socket to a broker. `source` is the local IP address."""
 
-    def __init__(self, address, seconds=15):
+    def __init__(self, address, seconds=15, source=None):
         host, port = address.rsplit(":", 1)
-        self.socket = socket.create_connection((host, int(port)), seconds)
+        self.socket = socket.create_connection((host, int(port)), seconds, source and (source, 0))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.waiting = []
         self.next = 1
+        self.may_be_throttled = False
 
     def __enter__(self):
         return self
@@ -126,16 +155,16 @@ class Connection:
 
     def receive_frame(self):
         """The next answer without its length prefix; Refused at the end of the stream."""
-        size = struct.unpack(">i", self._exactly(4))[0]
+        size = struct.unpack(">i", self.receive_bytes(4))[0]
         assert 4 <= size <= FRAME_LIMIT, f"an answer of {size} bytes"
-        return self._exactly(size)
+        return self.receive_bytes(size)
 
     def receive(self):
         """The decoded answer to the oldest request; W1."""
         name, version, correlation = self.waiting.pop(0)
         got, body = response(name, version, self.receive_frame())
         assert got == correlation, f"answer {got} to request {correlation}"
-        assert getattr(body, "throttle_time_ms", 0) == 0, "W3"
+        assert self.may_be_throttled or getattr(body, "throttle_time_ms", 0) == 0, "W3"
         return body
 
     def ask(self, name, version, client="raw", **values):
@@ -272,7 +301,7 @@ class Connection:
             assert got.error_code in (14, 15) and time.monotonic() < limit, got
             time.sleep(0.02)
 
-    def _exactly(self, size):
+    def receive_bytes(self, size):
         parts, missing = [], size
         while missing:
             try:

@@ -1,6 +1,7 @@
 // Runs Apache Kafka's own command line tools inside one JVM, since each start of a JVM costs seconds.
 //
-// In: one line of JSON per call on standard input: {"main": class, "args": [..], "stdin": text}.
+// In: one line of JSON per call on standard input: {"main": class, "args": [..], "stdin": text,
+//     "properties": {system property: value}}.
 // Out: one line of JSON per call on standard output: {"exit": code, "out": text, "err": text}.
 //
 // T1: a tool's exit ends the tool, never this process. The tools exit through Kafka's Exit class, whose
@@ -59,6 +60,7 @@ public class Tools {
         for (String line = calls.readLine(); line != null; line = calls.readLine()) {
             JsonNode call = json.readTree(line);
             String[] args = json.convertValue(call.get("args"), String[].class);
+            call.path("properties").fields().forEachRemaining(it -> System.setProperty(it.getKey(), it.getValue().asText()));
             ByteArrayOutputStream out = new ByteArrayOutputStream();
             ByteArrayOutputStream err = new ByteArrayOutputStream();
             PrintStream realErr = System.err;

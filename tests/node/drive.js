@@ -32,7 +32,11 @@ const codecs = {
 
 const [, , address, job, options] = process.argv;
 const { version } = require('kafkajs/package.json');
-const client = (retry) => new Kafka({ clientId: `kafkajs-${version}`, brokers: [address], logLevel: logLevel.NOTHING, retry });
+// Every job takes the option `security`: kafkajs's `ssl` and `sasl`, with `sasl.token` for OAUTHBEARER.
+const { ssl, sasl } = JSON.parse(options).security ?? {};
+const security = { ssl, sasl: sasl && { ...sasl, oauthBearerProvider: async () => ({ value: sasl.token }) } };
+const client = (retry) =>
+  new Kafka({ clientId: `kafkajs-${version}`, brokers: [address], logLevel: logLevel.NOTHING, retry, ...security });
 const kafka = client({ retries: 3 });
 
 // kafkajs makes one batch per partition of what it is given at once, however large: about 500,000 bytes here.
@@ -142,6 +146,25 @@ const jobs = {
       await producer.disconnect();
     }
     return told;
+  },
+
+  // Produces the values, and returns as many values as a member of the group then consumes.
+  async roundTrip({ topic, group, values }) {
+    const producer = kafka.producer();
+    await producer.connect();
+    await producer.send({ topic, messages: values.map((value) => ({ value })) });
+    await producer.disconnect();
+    const consumer = kafka.consumer({ groupId: group, maxWaitTimeInMs: 50 });
+    await consumer.connect();
+    await consumer.subscribe({ topics: [topic], fromBeginning: true });
+    const consumed = [];
+    await new Promise((resolve, reject) => {
+      consumer.on(consumer.events.CRASH, ({ payload }) => reject(payload.error));
+      const eachMessage = async ({ message }) => consumed.push(`${message.value}`) === values.length && resolve();
+      consumer.run({ eachMessage }).catch(reject);
+    });
+    await consumer.disconnect();
+    return consumed;
   },
 
   // Sends numbered records to partition 0 until SIGTERM, some at a time; one line [first number, count, offset] for
