@@ -165,7 +165,7 @@ impl Certificate {
         self.subject_der == self.issuer_der
     }
 
-    /// Whether Java accepts this certificate as the issuer of others when it is in a truststore.
+    /// Whether Java accepts this certificate as the issuer of others.
     pub(crate) fn may_issue(&self) -> bool {
         const KEY_CERT_SIGN: u8 = 0x04;
         if !self.is_v3 {
@@ -201,6 +201,16 @@ impl Certificate {
     }
 
     pub(crate) fn check_purpose(&self, purpose: Purpose) -> Result<(), String> {
+        const DIGITAL_SIGNATURE: u8 = 0x80;
+        let may_sign = self
+            .key_usage
+            .is_none_or(|bits| bits & DIGITAL_SIGNATURE != 0);
+        if purpose == Purpose::Client && !may_sign {
+            return Err(format!(
+                "the key usage of {self:?} does not include digitalSignature, which a client \
+                 needs; reissue it with keyUsage=digitalSignature"
+            ));
+        }
         let (oid, usage) = match purpose {
             Purpose::Server => ("1.3.6.1.5.5.7.3.1", "serverAuth"),
             Purpose::Client => ("1.3.6.1.5.5.7.3.2", "clientAuth"),
@@ -238,6 +248,11 @@ impl Certificate {
             Some(format!(
                 "{self:?} is a CA certificate, which Ottla does not accept as a peer's own; \
                  reissue it with basicConstraints=CA:FALSE"
+            ))
+        } else if !is_leaf && self.is_ca && !self.may_issue() {
+            Some(format!(
+                "the key usage of {self:?} does not include keyCertSign, so it cannot issue \
+                 certificates; reissue it with keyUsage=keyCertSign"
             ))
         } else {
             None

@@ -29,3 +29,13 @@ pub const PRINCIPAL_BYTES: usize = 32_767;
 
 /// How far an issuer's clock may be ahead of ours when a fresh certificate is loaded.
 pub const CLOCK_SKEW_SECONDS: u64 = 300;
+
+/// The certificates that a peer may send, including its own, as in Java.
+pub const CHAIN_CERTIFICATES: usize = 10;
+
+/// Their total size, as in Java.
+pub const CHAIN_BYTES: usize = 32 << 10;
+
+/// A peer's CA certificates with one subject that are tried; a cross-signed CA has two. The number
+/// of paths grows factorially with it, and the search runs on the thread that serves requests.
+pub const ISSUERS_PER_SUBJECT: usize = 2;

@@ -1,8 +1,9 @@
 //! Loads the trusted certificates, and verifies peers against them.
 //!
-//! rustls verifies chains, names and handshake signatures. This module adds two rules from Java. A
+//! rustls verifies chains, names and handshake signatures. This module adds rules from Java. A
 //! peer whose own certificate is in the truststore is trusted without a chain. A trusted
-//! certificate that is not a CA cannot vouch for any other certificate.
+//! certificate that is not a CA cannot vouch for any other certificate. Key usages
+//! apply, and the length of a chain is limited.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ use crate::certificate::{Certificate, Purpose};
 use crate::contents::Password;
 use crate::error::Error;
 use crate::settings::Source;
-use crate::{protocols, store};
+use crate::{limits, protocols, store};
 
 #[derive(Debug)]
 pub struct Trust {
@@ -108,6 +109,7 @@ impl Trust {
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), rustls::Error> {
+        let candidates = &candidates(leaf, issuers).map_err(rejection)?;
         let result = ParsedCertificate::try_from(leaf).and_then(|parsed| {
             if let Some(pinned) = self.pinned(leaf) {
                 pinned.check_validity(now.as_secs(), 0).map_err(rejection)?;
@@ -116,9 +118,15 @@ impl Trust {
             match (purpose, &self.client_chains) {
                 (Purpose::Server, _) => {
                     let (roots, all) = (&self.roots, self.algorithms.all);
-                    verify_server_cert_signed_by_trust_anchor(&parsed, roots, issuers, now, all)
+                    verify_server_cert_signed_by_trust_anchor(&parsed, roots, candidates, now, all)
                 }
-                (Purpose::Client, Some(it)) => it.verify_client_cert(leaf, issuers, now).map(drop),
+                (Purpose::Client, Some(it)) => {
+                    it.verify_client_cert(leaf, candidates, now)?;
+                    // rustls ignores the key usage.
+                    let own =
+                        Certificate::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
+                    own.check_purpose(purpose).map_err(rejection)
+                }
                 (Purpose::Client, None) => Err(CertificateError::UnknownIssuer.into()),
             }
         });
@@ -178,6 +186,35 @@ impl Trust {
         }
         verify_server_name(&ParsedCertificate::try_from(&leaf.into())?, host)
     }
+}
+
+/// The certificates of a peer's chain that the search for a path may use.
+fn candidates<'a>(
+    leaf: &[u8],
+    issuers: &'a [CertificateDer<'_>],
+) -> Result<Vec<CertificateDer<'a>>, String> {
+    let (count, max_count) = (1 + issuers.len(), limits::CHAIN_CERTIFICATES);
+    let bytes = leaf.len() + issuers.iter().map(|it| it.len()).sum::<usize>();
+    if count > max_count || bytes > limits::CHAIN_BYTES {
+        return Err(format!(
+            "the chain has {count} certificates and {bytes} bytes, but the limits are {max_count} \
+             and {}; remove the certificates that are not its issuers",
+            limits::CHAIN_BYTES
+        ));
+    }
+    let mut subjects = Vec::new();
+    let usable = issuers.iter().filter(|der| {
+        let Some(issuer) = Certificate::parse(der).ok().filter(Certificate::may_issue) else {
+            return false;
+        };
+        let earlier = subjects
+            .iter()
+            .filter(|it| **it == issuer.subject_der)
+            .count();
+        subjects.push(issuer.subject_der);
+        earlier < limits::ISSUERS_PER_SUBJECT
+    });
+    Ok(usable.map(|der| CertificateDer::from(&der[..])).collect())
 }
 
 fn rejection(cause: String) -> rustls::Error {

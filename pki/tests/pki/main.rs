@@ -1,5 +1,6 @@
 //! Tests with the files in `tests/fixtures`, and with handshakes in memory.
 
+mod chains;
 mod formats;
 mod generation;
 mod handshakes;
