@@ -1,17 +1,18 @@
 //! How far a connection is trusted, and the memory budget of the connections that have not
 //! authenticated. `authentication` decides the former, and `connections` enforces both.
 //!
-//! - Separate budget: unauthenticated connections never use the budget of authenticated ones.
-//! - No waiting: a full budget closes its largest user. Waiting for space would let a few large,
-//!   unfinished frames block every login.
+//! - Separate budgets: unauthenticated connections never use the budget of authenticated ones, or
+//!   that of another listener.
+//! - No waiting: a full budget closes the connection with the largest product of bytes and age.
+//!   Waiting for space would let unfinished frames block every login. By size alone, many slightly
+//!   smaller frames would displace a large token, and by age alone a few huge ones would.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use ottla_machine::Conn;
+use ottla_machine::{Conn, Time};
 
 use crate::limits;
-use crate::security_config::SecurityConfig;
 
 /// Which of a connection's requests may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,8 +21,8 @@ pub(crate) enum Admission {
     Unauthenticated,
     /// The peer is re-authenticating, or has failed to. Its frames start one at a time.
     Suspended,
-    /// Requests run until the session expires.
-    Expiring,
+    /// Requests run until the session expires at this time.
+    Expiring(Time),
     /// All requests run.
     Granted,
 }
@@ -29,71 +30,62 @@ pub(crate) enum Admission {
 impl Admission {
     /// Whether the connection's frames are ordinary requests.
     pub fn is_admitted(self) -> bool {
-        matches!(self, Admission::Expiring | Admission::Granted)
+        matches!(self, Admission::Expiring(_) | Admission::Granted)
+    }
+
+    /// Whether the session has expired.
+    pub fn has_expired(self, now: Time) -> bool {
+        matches!(self, Admission::Expiring(end) if end <= now)
     }
 }
 
-/// The bytes that unauthenticated connections have announced. A frame stays charged until the login
-/// ends, because the exchange may retain parts of it.
+/// The unauthenticated connections of a listener and the bytes that they have announced. A frame
+/// stays charged until the login ends, because the exchange may retain parts of it.
 #[derive(Clone, Debug)]
 pub(crate) struct LoginBudget {
-    /// `sasl.server.max.receive.size`, by listener.
-    max_frames: Vec<i32>,
+    /// `sasl.server.max.receive.size`.
+    pub max_frame: i32,
     limit: usize,
-    charges: BTreeMap<Conn, usize>,
-    /// The same charges. The last entry is the largest, and among equals the oldest.
-    by_size: BTreeSet<(usize, Reverse<Conn>)>,
+    /// The bytes of each connection, and the time of its first read.
+    charges: BTreeMap<Conn, (usize, Time)>,
     held: usize,
 }
 
 impl LoginBudget {
-    pub fn new(config: &SecurityConfig) -> LoginBudget {
-        let max_frames: Vec<i32> = config
-            .listeners
-            .iter()
-            .map(|it| it.max_receive_size)
-            .collect();
-        let largest = max_frames.iter().filter_map(|it| usize::try_from(*it).ok());
-        let two_frames = largest.max().unwrap_or(0).saturating_mul(2);
+    pub fn new(max_frame: i32) -> LoginBudget {
+        let two_frames = usize::try_from(max_frame).unwrap_or(0).saturating_mul(2);
         LoginBudget {
-            max_frames,
+            max_frame,
             limit: limits::UNAUTHENTICATED_BYTES.max(two_frames),
             charges: BTreeMap::new(),
-            by_size: BTreeSet::new(),
             held: 0,
         }
-    }
-
-    /// The size limit of a frame before the login.
-    pub fn max_frame(&self, listener: u16) -> i32 {
-        self.max_frames[usize::from(listener)]
     }
 
     pub fn held(&self) -> usize {
         self.held
     }
 
-    pub fn charge(&mut self, conn: Conn, bytes: usize) {
-        let total = self.release(conn) + bytes;
-        self.charges.insert(conn, total);
-        self.by_size.insert((total, Reverse(conn)));
-        self.held += total;
+    pub fn charge(&mut self, now: Time, conn: Conn, bytes: usize) {
+        self.charges.entry(conn).or_insert((0, now)).0 += bytes;
+        self.held += bytes;
     }
 
-    /// Removes a connection's charge, and returns it.
-    pub fn release(&mut self, conn: Conn) -> usize {
-        let bytes = self.charges.remove(&conn).unwrap_or(0);
-        self.by_size.remove(&(bytes, Reverse(conn)));
-        self.held -= bytes;
-        bytes
+    pub fn release(&mut self, conn: Conn) {
+        self.held -= self.charges.remove(&conn).map_or(0, |(bytes, _)| bytes);
     }
 
-    /// Takes the next connection to close, while the budget is exceeded.
-    pub fn evict(&mut self) -> Option<Conn> {
-        if self.held <= self.limit {
+    /// Takes the next connection to close, while there are too many or they hold too much.
+    pub fn evict(&mut self, now: Time) -> Option<Conn> {
+        let is_crowded = self.charges.len() > limits::UNAUTHENTICATED_CONNECTIONS;
+        if self.held <= self.limit && !is_crowded {
             return None;
         }
-        let (_, Reverse(conn)) = *self.by_size.last()?;
+        let (&conn, _) = self.charges.iter().max_by_key(|(conn, (bytes, since))| {
+            let age = now.after_ms(1).0.abs_diff(since.0);
+            let weight = if is_crowded { 1 } else { *bytes as u128 };
+            (weight * u128::from(age), Reverse(**conn))
+        })?;
         self.release(conn);
         Some(conn)
     }

@@ -58,7 +58,8 @@ pub(crate) struct Connections {
     held: usize,
     most_held: usize,
     most_frame: i32,
-    logins: LoginBudget,
+    /// By listener.
+    logins: Vec<LoginBudget>,
     limits: ConnectionLimits,
     /// The connections over a limit whose close is delayed. They are not in `all`.
     rejected: Timers<Conn>,
@@ -69,6 +70,17 @@ pub(crate) struct Connections {
     accepted: u64,
     repeated: LogThrottle,
     switch: Switch,
+}
+
+/// The size limit of a connection's next frame. Without a valid session, only a login may follow.
+fn max_frame(connection: &Connection, now: Now, logins: &[LoginBudget], of_requests: i32) -> i32 {
+    match connection.admission {
+        admission if admission.has_expired(now.mono) => limits::EXPIRED_FRAME_BYTES,
+        Admission::Expiring(_) | Admission::Granted => of_requests,
+        Admission::Unauthenticated | Admission::Suspended => {
+            logins[usize::from(connection.listener)].max_frame
+        }
+    }
 }
 
 impl Connections {
@@ -88,7 +100,9 @@ impl Connections {
             held: 0,
             most_held: config.queued_max_request_bytes,
             most_frame: config.socket_request_max_bytes,
-            logins: LoginBudget::new(&config.security),
+            logins: (config.security.listeners.iter())
+                .map(|it| LoginBudget::new(it.max_receive_size))
+                .collect(),
             limits: ConnectionLimits::new(config),
             rejected: Timers::default(),
             mutes: Mutes::default(),
@@ -134,7 +148,7 @@ impl Connections {
             connection.admission = admission;
         }
         if admission.is_admitted() {
-            self.logins.release(conn);
+            self.logins.iter_mut().for_each(|it| it.release(conn));
         }
     }
 
@@ -216,7 +230,7 @@ impl Connections {
         };
         self.idle.set(conn, None);
         self.awaited.remove(&conn);
-        self.logins.release(conn);
+        self.logins.iter_mut().for_each(|it| it.release(conn));
         (self.limits).on_closed(connection.listener, connection.caller.address);
         self.mutes.forget(conn);
         self.mutes.held -= connection.set_aside;
@@ -253,12 +267,14 @@ impl Connections {
     }
 
     /// The next request of a connection, with its response slot.
-    pub fn take(&mut self, conn: Conn, overlaps: impl Fn(&[u8]) -> Option<i16>) -> NextFrame {
+    pub fn take(
+        &mut self,
+        now: Now,
+        conn: Conn,
+        overlaps: impl Fn(&[u8]) -> Option<i16>,
+    ) -> NextFrame {
         match self.all.get_mut(&conn) {
-            Some(connection) if connection.admission == Admission::Unauthenticated => {
-                connection.take(self.logins.max_frame(connection.listener), overlaps)
-            }
-            Some(connection) => connection.take(self.most_frame, overlaps),
+            Some(it) => it.take(max_frame(it, now, &self.logins, self.most_frame), overlaps),
             None => NextFrame::Nothing,
         }
     }
@@ -348,20 +364,21 @@ impl Connections {
             return;
         };
         connection.is_served = true;
+        let max_frame = max_frame(connection, now, &self.logins, self.most_frame);
         if connection.admission == Admission::Unauthenticated {
-            if let Some((want, charge)) =
-                connection.want(self.logins.max_frame(connection.listener))
-            {
+            if let Some((want, charge)) = connection.want(max_frame) {
                 connection.on_receive_issued(0, now.mono);
                 fx.receive(conn, want);
-                self.charge_login(now, conn, charge, fx);
+                let listener = usize::from(connection.listener);
+                self.logins[listener].charge(now.mono, conn, charge);
+                self.evict_logins(now, listener, fx);
             }
             return;
         }
         if self.exceeding == Some(conn) && connection.receive_charge() == 0 {
             self.exceeding = None;
         }
-        let Some((want, charge)) = connection.want(self.most_frame) else {
+        let Some((want, charge)) = connection.want(max_frame) else {
             return;
         };
         let others = self.held - connection.unframed();
@@ -386,24 +403,23 @@ impl Connections {
         fx.receive(conn, want);
     }
 
-    fn charge_login(&mut self, now: Now, conn: Conn, bytes: usize, fx: &mut Effects<Broker>) {
-        self.logins.charge(conn, bytes);
-        while let Some(largest) = self.logins.evict() {
-            let peer = self.all.get(&largest).map_or("", |it| &it.peer);
+    fn evict_logins(&mut self, now: Now, listener: usize, fx: &mut Effects<Broker>) {
+        while let Some(conn) = self.logins[listener].evict(now.mono) {
+            let peer = self.all.get(&conn).map_or("", |it| &it.peer);
             let text = format!(
-                "closed the connection from {peer}: it holds the most memory of the connections \
-                 that have not logged in, and their budget is used up"
+                "closed the connection from {peer}: it has not logged in, and its listener has too \
+                 many such connections or they hold too much memory"
             );
             if let Some(text) = self.repeated.line(now.mono, "login budget", text) {
                 fx.note(Level::Warn, text);
             }
-            self.abort(largest, fx);
+            self.abort(conn, fx);
         }
     }
 
     /// The bytes that are charged to connections that have not authenticated.
     pub fn login_bytes(&self) -> usize {
-        self.logins.held()
+        self.logins.iter().map(LoginBudget::held).sum()
     }
 
     /// Ends the turn: sends output, resumes reading, and closes idle or stalled connections.
@@ -443,6 +459,13 @@ impl Connections {
             if self.all.get(&conn).is_some_and(|c| c.starved[place]) {
                 self.starved[place].rotate_right(1);
                 break;
+            }
+            // The frame may have become too large during the wait.
+            if self
+                .get(conn)
+                .is_some_and(|it| it.admission.has_expired(now.mono))
+            {
+                self.run(conn);
             }
         }
     }

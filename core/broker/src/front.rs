@@ -156,6 +156,11 @@ impl Front {
     /// Handles an accepted connection.
     pub fn on_opened(&mut self, now: Now, conn: Conn, peer: Peer, fx: &mut Effects<Broker>) {
         let listener = peer.listener;
+        // An unknown listener would count as PLAINTEXT.
+        let security = &self.context.config.security;
+        if usize::from(listener) >= security.listeners.len() && security.is_secured() {
+            return fx.close(conn, ottla_machine::CloseMode::Now);
+        }
         let quotas = self.context.image.quotas();
         (self.context.connections).on_opened(now, conn, peer, quotas, fx);
         self.authenticator
@@ -345,7 +350,7 @@ impl Front {
             .requests
             .min(limits::REQUESTS_IN_A_ROW.of(self.context.switch))
         {
-            match self.context.connections.take(conn, api::overlaps) {
+            match self.context.connections.take(now, conn, api::overlaps) {
                 NextFrame::Nothing => {
                     let connections = &mut self.context.connections;
                     connections.watch_for_close(conn, api::write_txn_markers::is_request);

@@ -25,9 +25,16 @@ pub const REQUESTS_AT_ONCE: Limit = Limit::new("requests at once", 256, 1);
 /// then.
 pub const HELD_BYTES: usize = 512 << 20;
 
-/// Request bytes held by all connections that have not authenticated. A login takes under 1 KiB, or
-/// a few KiB with an OAuth token.
+/// Request bytes held by a listener's connections that have not authenticated. A login takes under
+/// 1 KiB, or a few KiB with an OAuth token.
 pub const UNAUTHENTICATED_BYTES: usize = 16 << 20;
+
+/// The number of those connections. The driver buffers up to 64 KiB of each TLS handshake, but a
+/// lower limit would disturb the clients that reconnect together after a restart.
+pub const UNAUTHENTICATED_CONNECTIONS: usize = 4_096;
+
+/// The size of a frame after its session has expired. Only a SaslHandshake may follow.
+pub const EXPIRED_FRAME_BYTES: i32 = 4 << 10;
 
 /// ApiVersions requests before a login. A client needs a second one if its first is too new.
 pub const API_VERSIONS_BEFORE_LOGIN: u8 = 4;

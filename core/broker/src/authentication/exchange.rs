@@ -244,7 +244,10 @@ impl Authenticator {
                 renewable: login.session.map_or(Time::ZERO, |it| it.renewable),
             });
             self.timers.set(conn, None);
-            context.connections.admit(conn, Admission::Expiring);
+            let expires = now.mono.after_ms(lifetime_ms);
+            context
+                .connections
+                .admit(conn, Admission::Expiring(expires));
         } else {
             self.forget(conn);
             context.connections.admit(conn, Admission::Granted);

@@ -286,8 +286,8 @@ impl Authenticator {
         None
     }
 
-    /// Closes an unauthenticated connection whose length prefix is invalid. Returns whether the
-    /// connection is one.
+    /// Closes a connection without a valid session whose length prefix is invalid. Returns whether
+    /// the connection is one.
     pub fn on_bad_length(
         &mut self,
         context: &mut RequestContext,
@@ -295,16 +295,20 @@ impl Authenticator {
         conn: Conn,
         length: i32,
     ) -> bool {
-        let Some(login) = self.logins.get_mut(&conn).filter(|it| it.session.is_none()) else {
+        let Some(login) = self.logins.get_mut(&conn) else {
             return false;
         };
-        let why = format!(
-            "it announced {length} bytes before its login; the size must be from 1 to {} \
-             (sasl.server.max.receive.size)",
-            login.listener(context).max_receive_size
-        );
+        let why = match (&login.stage, login.session) {
+            (Stage::Authenticated, Some(session)) if now.mono < session.expires => return false,
+            (Stage::Authenticated, _) => Rejection::expired(),
+            _ => Rejection::malformed(format!(
+                "it announced {length} bytes before its login; the size must be from 1 to {} \
+                 (sasl.server.max.receive.size)",
+                login.listener(context).max_receive_size
+            )),
+        };
         login.stage = Stage::Closed;
-        (self.report).failure(context, now, conn, &Rejection::malformed(why));
+        self.report.failure(context, now, conn, &why);
         context.connections.end(conn);
         true
     }

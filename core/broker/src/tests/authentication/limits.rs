@@ -82,6 +82,47 @@ fn unfinished_frames_block_neither_logins_nor_authenticated_clients() {
 }
 
 #[test]
+fn old_unfinished_frames_give_way_to_a_larger_login_of_their_listener() {
+    const HOARDED: usize = 100_000;
+    let mut harness = secured(&[]);
+    let mut announce = |listener, length: usize, wait_ms| {
+        harness.pass_ms(wait_ms);
+        let conn = harness.connect_to(listener);
+        harness.send(conn, &(length as i32).to_be_bytes());
+        conn
+    };
+    let node = announce(CONTROLLER, 5 * HOARDED, 0);
+    let count = limits::UNAUTHENTICATED_BYTES / HOARDED;
+    let hoarders: Vec<Conn> = (0..count).map(|_| announce(SECURED, HOARDED, 0)).collect();
+    let login = announce(SECURED, 2 * HOARDED, 100);
+    assert!(harness.closed(hoarders[0]) && !harness.closed(login) && !harness.closed(node));
+}
+
+#[test]
+fn number_of_unauthenticated_connections_is_limited() {
+    let mut harness = secured(&[]);
+    let established = harness.try_login(&alice()).unwrap();
+    let (node, oldest) = (harness.connect_to(CONTROLLER), harness.connect_to(SECURED));
+    harness.pass_ms(1);
+    for number in 0..limits::UNAUTHENTICATED_CONNECTIONS as u64 {
+        let peer = ottla_machine::Peer {
+            listener: SECURED,
+            address: "a client".into(),
+        };
+        (harness.front).on_opened(harness.now, Conn(1000 + 2 * number), peer, &mut harness.fx);
+    }
+    harness.turn();
+    assert!(harness.closed(oldest) && !harness.closed(node) && harness.can_produce(established));
+}
+
+#[test]
+fn connection_of_an_unknown_listener_is_closed() {
+    let mut harness = secured(&[]);
+    let conn = harness.connect_to(CONTROLLER + 1);
+    assert!(harness.closed(conn));
+}
+
+#[test]
 fn api_versions_cannot_be_repeated_without_end() {
     let mut harness = secured(&[]);
     let conn = harness.connect_to(SECURED);

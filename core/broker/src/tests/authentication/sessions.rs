@@ -47,6 +47,24 @@ fn request_after_expiry_closes_the_connection() {
 }
 
 #[test]
+fn large_frame_needs_a_valid_session() {
+    for (wait_ms, reauthenticates, is_read) in [
+        (LIFETIME_MS - 1, false, true),
+        (LIFETIME_MS, false, false),
+        (LIFETIME_MS, true, false),
+    ] {
+        let (mut harness, conn) = with_session();
+        harness.pass_ms(wait_ms);
+        if reauthenticates {
+            harness.handshake(conn, 1, PLAIN);
+        }
+        harness.send(conn, &(90_i32 << 20).to_be_bytes());
+        assert_eq!(harness.closed(conn), !is_read);
+        assert_eq!(harness.page()["ottla_request_bytes_held"] > 0, is_read);
+    }
+}
+
+#[test]
 fn reauthentication_renews_a_session_even_after_its_expiry() {
     let (mut harness, conn) = with_session();
     for wait_ms in [LIFETIME_MS / 2, 2 * LIFETIME_MS] {
