@@ -218,6 +218,7 @@ fn check_keys(
         statics.unset(REBALANCE_DELAY);
     }
     let is_given_up = security::is_given_up(settings);
+    let is_secured = all.iter().any(|(key, it)| security::asks(key, &it.value));
     let mut wrong = Vec::new();
     let mut unknown_keys = UnknownKeys::default();
     let mut ignored = Vec::new();
@@ -225,8 +226,9 @@ fn check_keys(
     for (key, setting) in all.iter().filter(|(key, _)| is_kafkas(key)) {
         let is_security = security::asks(key, &setting.value);
         let Some(definition) = broker_key(key) else {
-            match is_security {
+            match is_security || is_misspelled_security(key, setting) {
                 true => problems.push(unknown(key, setting)),
+                false if is_of_a_client(key, setting) && !is_secured => {}
                 false => wrong.extend(unknown_keys.add(key, setting)),
             }
             continue;
@@ -274,6 +276,20 @@ fn check_keys(
     }
     warnings.extend(unknown_keys.warnings());
     Ok(statics)
+}
+
+/// Whether an unknown key may belong to a client that shares the environment, as the variable
+/// `KAFKA_SASL_USERNAME` does.
+fn is_of_a_client(key: &str, setting: &Setting) -> bool {
+    let is_kafkas = matches!(&setting.source, Source::Environment(it) if it.starts_with("KAFKA_"));
+    is_kafkas && security::resembles(key) && !key.starts_with("listener.")
+}
+
+/// Whether an unknown variable is certainly meant to secure this node.
+fn is_misspelled_security(key: &str, setting: &Setting) -> bool {
+    matches!(setting.source, Source::Environment(_))
+        && security::resembles(key)
+        && !is_of_a_client(key, setting)
 }
 
 /// Keys that are not in the catalog and only cause a warning.

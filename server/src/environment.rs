@@ -99,6 +99,7 @@ fn is_kafkas(key: &str) -> bool {
         || key.starts_with(providers::PREFIX)
         || removed(key).is_some()
         || security::asks(key, "")
+        || security::resembles(key)
         || (key.len() > SHORT && nearest(Scope::Broker, key).is_some())
 }
 

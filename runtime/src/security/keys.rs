@@ -51,6 +51,12 @@ pub fn asks(key: &str, value: &str) -> bool {
         || broker_key(key).is_some_and(|it| it.security && !is_default(it, value))
 }
 
+/// Whether an unknown key may be a misspelled setting for TLS or SASL.
+pub fn resembles(key: &str) -> bool {
+    let own = key.strip_prefix("listener.name.").unwrap_or(key);
+    own.starts_with("ssl.") || own.starts_with("sasl.")
+}
+
 fn is_default(definition: &Definition, value: &str) -> bool {
     definition.default().unwrap_or_default() == value
 }

@@ -26,7 +26,7 @@ use crate::settings::Misuse;
 
 pub(crate) use inputs::Inputs;
 pub(crate) use keys::is_per_listener;
-pub use keys::{AUTHORIZER, asked, asks, is_given_up, listener_key};
+pub use keys::{AUTHORIZER, asked, asks, is_given_up, listener_key, resembles};
 use oauth::OAuthSource;
 pub(crate) use refresher::{Refresher, RefresherThread};
 use tls::TlsEntry;

@@ -288,3 +288,22 @@ fn line_of_a_broken_secret_is_not_shown() {
     let why = properties(&format!("ssl.keystore.key=-----BEGIN\n{line}"), &[]).unwrap_err();
     assert!(why.contains("line 2") && !why.contains(line), "{why}");
 }
+
+#[test]
+fn misspelled_security_variable_stops_the_start_or_causes_a_warning() {
+    let with = |text, name| gather("a", text, &[(name, "required")], Serve::default());
+    for name in [
+        "KAFKA_LISTENER_NAME_SSL_CLIENT_AUTH",
+        "OTTLA_SSL_CLIENTAUTH",
+    ] {
+        assert!(
+            with(SCRAM, name).is_err_and(|it| it.contains(name)),
+            "{name}"
+        );
+    }
+    let name = "KAFKA_SSL_CLIENT_AUTHENTICATION";
+    for (text, is_warned) in [(SCRAM, true), ("", false)] {
+        let warnings = with(text, name).unwrap().warnings;
+        assert_eq!(warnings.iter().any(|it| it.contains(name)), is_warned);
+    }
+}
