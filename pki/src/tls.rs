@@ -96,6 +96,17 @@ impl Tls {
         Ok(true)
     }
 
+    /// Like [`Tls::reload`], but for a configuration that no peer has used, so the new files need
+    /// not be compatible with the old ones.
+    pub fn replace(&mut self, lookup: Lookup<'_>, now: SystemTime) -> Result<bool, Error> {
+        let settings = snapshot(self.usage, lookup)?;
+        if settings.fingerprint() == self.fingerprint {
+            return Ok(false);
+        }
+        *self = Tls::build(self.usage, &settings, seconds(now))?;
+        Ok(true)
+    }
+
     /// The configuration for accepted connections. `None` for [`Usage::Client`].
     pub fn server_config(&self) -> Option<Arc<ServerConfig>> {
         self.server.clone()

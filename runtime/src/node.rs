@@ -28,7 +28,7 @@ use crate::address::Address;
 use crate::binding::{self, Told};
 use crate::configuration::{Configuration, Data, directory_name};
 use crate::directory::{Claim, Untaken};
-use crate::security::{RefresherThread, TlsListeners};
+use crate::security::{Refresher, RefresherThread, TlsListeners};
 use crate::settings::Misuse;
 
 const JOURNAL_BYTES: &str = "log.flush.journal.max.bytes";
@@ -343,6 +343,9 @@ impl Node {
                 notes,
             },
         );
+        if refresher.as_ref().is_some_and(Refresher::has_keys) {
+            handle.send(BrokerCommand::HoldClients);
+        }
         handle.send(BrokerCommand::Start(Box::new(start)));
         let refresher = refresher.map(|it| it.start(handle.commands())).transpose();
         let running = NodeHandle {

@@ -176,6 +176,8 @@ pub const HELP: &[(&str, &str)] = &[
         "Request memory charged to connections that have not authenticated yet"),
     ("ottla_certificate_expiry_timestamp_seconds",
         "Unix time at which the first certificate in a listener's keystore or truststore expires"),
+    ("ottla_tls_reload_failed",
+        "1 if a listener cannot load the TLS stores that its settings name"),
     // Authorization
     ("ottla_authorization_denials_total",
         "Operations that the authorizer denied, by API"),

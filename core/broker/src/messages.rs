@@ -36,6 +36,11 @@ pub enum BrokerCommand {
         /// The client id in its requests.
         client_id: String,
     },
+    /// Sent before `Start`: the broker serves no client until [`BrokerCommand::ReleaseClients`].
+    /// The owner can then apply dynamic TLS settings first; see [`crate::Broker::holds_clients`].
+    HoldClients,
+    /// Ends [`BrokerCommand::HoldClients`].
+    ReleaseClients,
     /// Replaces the keys with which a listener verifies OAUTHBEARER tokens. See
     /// [`SecurityConfig::jwks_listeners`].
     Jwks {

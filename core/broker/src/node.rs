@@ -94,6 +94,8 @@ pub struct Broker {
     /// The online log directories with their ids. The first one holds the metadata log.
     dirs: Vec<(Dir, Uuid)>,
     shard_started: bool,
+    /// Whether the owner keeps the broker from serving clients.
+    is_held: bool,
     metadata_node_serves: bool,
     shard_clean: bool,
     names: Names,
@@ -121,6 +123,7 @@ impl Default for Broker {
             image: Arc::new(Image::new()),
             dirs: Vec::new(),
             shard_started: false,
+            is_held: false,
             metadata_node_serves: false,
             shard_clean: false,
             names: Names::new(BROKER_FILES),
@@ -148,6 +151,11 @@ impl Broker {
             BrokerCommand::Fail(fault) => self.front_mut().fail(*fault),
             BrokerCommand::Heal => self.front_mut().heal(),
             BrokerCommand::Disconnect { client_id } => self.front_mut().disconnect(&client_id, fx),
+            BrokerCommand::HoldClients => self.is_held = true,
+            BrokerCommand::ReleaseClients => {
+                self.is_held = false;
+                self.serve_when_ready(now, fx);
+            }
             BrokerCommand::Jwks { listener, keys } => {
                 self.front_mut().authenticator.set_jwks(listener, keys);
             }

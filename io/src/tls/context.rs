@@ -31,13 +31,14 @@ impl TlsContext {
         let Some(config) = self.source.server(listener) else {
             return Ok(None);
         };
-        let tls = ServerConnection::new(config).map_err(|error| {
+        let tls = ServerConnection::new(config.clone()).map_err(|error| {
             let failure = TlsFailure::NotConfigured;
             self.log.add(address, failure, &error.to_string());
             failure
         })?;
         let inbound = Inbound {
             listener,
+            config,
             address: address.into(),
             source: self.source.clone(),
             log: self.log.clone(),

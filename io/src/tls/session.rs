@@ -17,7 +17,7 @@ use ottla_driver::limits::SEND_BYTES;
 use ottla_driver::{Errno, SendError};
 use ottla_machine::TlsFailure;
 use ottla_machine::limits::TURN_BYTES;
-use rustls::Connection;
+use rustls::{Connection, ServerConfig, ServerConnection};
 use tokio::io::Interest;
 
 use super::failures::{FailureLog, classify};
@@ -66,6 +66,7 @@ impl fmt::Debug for Scratch {
 /// The origin of an accepted connection.
 pub(super) struct Inbound {
     pub(super) listener: u16,
+    pub(super) config: Arc<ServerConfig>,
     pub(super) address: Box<str>,
     pub(super) source: Arc<dyn Tls>,
     pub(super) log: Arc<FailureLog>,
@@ -130,7 +131,10 @@ impl Session {
 
     /// Continues the handshake with one read. Returns whether there was any input.
     pub(crate) fn handshake(&mut self, stream: &TcpStream, scratch: &mut Scratch) -> bool {
-        if !self.read_socket(stream, scratch, PROTOCOL_READ_BYTES) {
+        if !self.has_input {
+            self.use_current_config();
+        }
+        if !self.is_handshaking() || !self.read_socket(stream, scratch, PROTOCOL_READ_BYTES) {
             return false;
         }
         let mut input = &scratch.ciphertext[..];
@@ -139,6 +143,26 @@ impl Session {
         }
         self.unread = input.to_vec();
         true
+    }
+
+    /// An accepted connection may wait long for its first read. It must not be verified with a
+    /// configuration that has been replaced since.
+    fn use_current_config(&mut self) {
+        let Some(inbound) = &mut self.inbound else {
+            return;
+        };
+        let current = inbound.source.server(inbound.listener);
+        let Some(current) = current.filter(|it| !Arc::ptr_eq(it, &inbound.config)) else {
+            return;
+        };
+        inbound.config = current.clone();
+        match ServerConnection::new(current) {
+            Ok(tls) => {
+                self.tls = tls.into();
+                self.tls.set_buffer_limit(None);
+            }
+            Err(_) => self.end = Some(Err(Errno::Reset)),
+        }
     }
 
     /// Appends up to `most` bytes of plaintext. Returns their number, or 0 at the end of the stream.

@@ -27,6 +27,9 @@ const RETRIEVERS: [&str; 3] = [
 /// The shortest time between two scheduled fetches of a key set.
 const MIN_JWKS_REFRESH_MS: i64 = 100;
 
+/// The longest time between two reads of a key set in a file.
+const JWKS_FILE_REFRESH_MS: i64 = 500;
+
 /// Something that the node fetches again and again.
 #[derive(Clone, Debug)]
 pub(super) struct OAuthSource {
@@ -198,7 +201,10 @@ struct ListenerSettings<'a> {
 impl<'a> ListenerSettings<'a> {
     fn jwks(self, index: u16, jaas_file: Option<&str>) -> Result<OAuthSource, String> {
         let provider = self.provider(JWKS_URL, self.server_entry(jaas_file).as_ref())?;
-        let refresh_ms = self.number("sasl.oauthbearer.jwks.endpoint.refresh.ms");
+        let mut refresh_ms: i64 = self.number("sasl.oauthbearer.jwks.endpoint.refresh.ms");
+        if provider.as_ref().is_some_and(|it| it.0.is_file()) {
+            refresh_ms = refresh_ms.min(JWKS_FILE_REFRESH_MS);
+        }
         Ok(OAuthSource {
             listener: self.listener.to_owned(),
             kind: Kind::Jwks {

@@ -1,8 +1,12 @@
-//! The thread that reloads TLS keys, warns before certificates expire, and fetches OAuth key sets
-//! and tokens. A node without any of these has no such thread.
+//! The threads that reload TLS keys, warn before certificates expire, and fetch OAuth key sets and
+//! tokens. Each fetch has its own thread, so that a silent provider delays nothing else. A node
+//! without any of these has no such thread.
 //!
 //! After a failure, the node keeps what it has and the thread tries again. An error that repeats is
 //! logged once.
+//!
+//! - Dynamic stores first: the broker holds its clients until the stores that its metadata names
+//!   are loaded. If that fails, the listener rejects every handshake until it succeeds.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -21,6 +25,8 @@ use super::tls::{TlsEntry, TlsListeners};
 
 /// How often the thread checks the files, the dynamic settings and the count of unknown key ids.
 const POLL: Duration = Duration::from_millis(500);
+/// How often it checks during startup whether the broker waits for its stores.
+const STARTUP_POLL: Duration = Duration::from_millis(5);
 /// Any client can send an unknown key id, so that causes at most one fetch in this time.
 const UNKNOWN_KEY_PAUSE: Duration = Duration::from_secs(10);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -29,14 +35,17 @@ const WARNING_DAYS: u64 = 30;
 /// How long a stopping node waits for the thread, which may be waiting for an identity provider.
 const STOP_TIMEOUT: Duration = Duration::from_millis(200);
 
-type Notes = Box<dyn FnMut(Note) + Send>;
+const NO_KEYS: &str = "the JWKS has no usable signing key, so every token is rejected; it needs an \
+                       RSA key of 2048 to 8192 bits, or a P-256, P-384 or Ed25519 key";
 
-/// The state of the thread.
+type Notes = Box<dyn FnMut(Note) + Send>;
+/// The body of a thread. It returns when the receiver disconnects.
+type Work = Box<dyn FnOnce(&CommandSender<Broker>, &Receiver<()>) + Send>;
+
+/// The state of the threads.
 pub(crate) struct Refresher {
     listeners: Option<Arc<TlsListeners>>,
     entries: Vec<TlsEntry>,
-    /// The last error of each entry's reload.
-    errors: Vec<Option<ottla_pki::Error>>,
     fetches: Vec<Fetch>,
     /// The commands that the broker has not received yet.
     outbox: Vec<BrokerCommand>,
@@ -54,10 +63,10 @@ struct Fetch {
     unknown_keys: (u64, Instant),
 }
 
-/// Stops the thread when it is dropped.
+/// Stops the threads when it is dropped.
 pub(crate) struct RefresherThread {
-    stop: Option<Sender<()>>,
-    /// Disconnects when the thread ends. The lock only makes a node `Sync`.
+    stop: Vec<Sender<()>>,
+    /// Disconnects when all threads have ended. The lock only makes a node `Sync`.
     ended: Mutex<Receiver<()>>,
 }
 
@@ -77,7 +86,6 @@ impl Refresher {
         let mut refresher = Refresher {
             listeners,
             entries: entries.to_vec(),
-            errors: vec![None; entries.len()],
             fetches: Vec::new(),
             outbox: Vec::new(),
             statics: Arc::new(statics.clone()),
@@ -92,35 +100,54 @@ impl Refresher {
                 error: None,
                 unknown_keys: (0, Instant::now()),
             };
-            match fetch.attempt() {
-                Err(error) if source.is_misuse(&error) => {
-                    return Err(format!("listener {}: {error}", source.listener));
-                }
-                result => refresher
-                    .outbox
-                    .extend(fetch.report(result, &refresher.notes)),
+            let (command, error) = fetch.attempt();
+            if let Some(error) = error.as_ref().filter(|it| source.is_misuse(it)) {
+                return Err(format!("listener {}: {error}", source.listener));
             }
+            fetch.report(error, &refresher.notes);
+            refresher.outbox.extend(command);
             refresher.fetches.push(fetch);
         }
         Ok(Some(refresher))
     }
 
-    /// Starts the thread. The broker must have received its start command.
+    /// Whether the broker must get [`BrokerCommand::HoldClients`].
+    pub fn has_keys(&self) -> bool {
+        !self.entries.is_empty()
+    }
+
+    /// Starts the threads. The broker must have received its start command.
     pub fn start(mut self, broker: CommandSender<Broker>) -> io::Result<RefresherThread> {
         broker.send_all(self.outbox.drain(..));
-        let ((stop, stopped), (alive, ended)) = (channel(), channel::<()>());
-        let builder = thread::Builder::new().name("ottla-keys".to_owned());
-        builder.spawn(move || {
-            self.run(&broker, &stopped);
-            drop(alive);
-        })?;
-        Ok(RefresherThread {
-            stop: Some(stop),
+        let (alive, ended) = channel::<()>();
+        let mut threads = RefresherThread {
+            stop: Vec::new(),
             ended: Mutex::new(ended),
-        })
+        };
+        let mut spawn = |name: &str, work: Work| {
+            let ((stop, stopped), broker, alive) = (channel(), broker.clone(), alive.clone());
+            threads.stop.push(stop);
+            let builder = thread::Builder::new().name(name.to_owned());
+            builder.spawn(move || {
+                work(&broker, &stopped);
+                drop(alive);
+            })
+        };
+        for fetch in std::mem::take(&mut self.fetches) {
+            let notes = self.notes.clone();
+            spawn(
+                "ottla-oauth",
+                Box::new(move |to, stop| fetch.run(to, stop, &notes)),
+            )?;
+        }
+        if self.has_keys() {
+            spawn("ottla-keys", Box::new(move |to, stop| self.run(to, stop)))?;
+        }
+        Ok(threads)
     }
 
     fn run(mut self, broker: &CommandSender<Broker>, stopped: &Receiver<()>) {
+        let (mut is_held, mut next_reload) = (true, Instant::now() + POLL);
         let mut next_warning = Instant::now();
         loop {
             if next_warning <= Instant::now() {
@@ -129,84 +156,109 @@ impl Refresher {
                     log(&self.notes, level, text);
                 }
             }
-            let due = self
-                .fetches
-                .iter()
-                .map(|it| it.due.saturating_duration_since(Instant::now()));
-            if stopped.recv_timeout(due.fold(POLL, Duration::min)) != Err(RecvTimeoutError::Timeout)
-            {
+            let pause = if is_held { STARTUP_POLL } else { POLL };
+            if stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
-            self.reload(broker);
-            for fetch in &mut self.fetches {
-                if fetch.has_unknown_keys(broker) || fetch.due <= Instant::now() {
-                    let result = fetch.attempt();
-                    broker.send_all(fetch.report(result, &self.notes));
+            if is_held && broker.inspect(Broker::holds_clients) == Some(true) {
+                if self.reload(broker, true).is_some() {
+                    is_held = false;
+                    broker.send_all([BrokerCommand::ReleaseClients]);
                 }
+            } else if !is_held || next_reload <= Instant::now() {
+                next_reload = Instant::now() + POLL;
+                self.reload(broker, false);
             }
         }
     }
 
-    fn reload(&mut self, broker: &CommandSender<Broker>) {
-        let Some(listeners) = &self.listeners else {
-            return;
-        };
-        let Some(image) = broker.inspect(|it| it.committed_image().cloned()).flatten() else {
-            return;
-        };
+    /// Returns `None` if the broker has no metadata at the moment.
+    fn reload(&mut self, broker: &CommandSender<Broker>, is_first: bool) -> Option<()> {
+        let listeners = self.listeners.as_ref()?;
+        let image = broker.inspect(|it| it.committed_image().cloned())??;
         let node = NodeId(self.statics.integer("node.id") as i32);
         let running = self
             .statics
             .running(&image.layers(None, node, &self.statics));
-        for at in 0..self.entries.len() {
-            let result = self.entries[at].reload(&running);
-            let (entry, error) = (&self.entries[at], result.as_ref().err());
+        let (mut is_changed, mut lines) = (false, Vec::new());
+        for entry in &mut self.entries {
+            let before = (entry.error.clone(), entry.is_closed);
+            let is_reloaded = entry.reload(&running, is_first);
+            let is_new = before != (entry.error.clone(), entry.is_closed);
+            is_changed |= is_reloaded || is_new;
             let name = &entry.name;
-            if result == Ok(true) {
-                listeners.replace(self.entries.clone());
-                log(
-                    &self.notes,
+            if is_reloaded {
+                lines.push((
                     Level::Info,
                     format!("listener {name}: reloaded the TLS keys"),
-                );
-                entry
-                    .warnings()
-                    .for_each(|it| log(&self.notes, Level::Warn, it));
+                ));
+                lines.extend(entry.warnings().map(|it| (Level::Warn, it)));
             }
-            if let Some(error) = error.filter(|it| self.errors[at].as_ref() != Some(it)) {
-                let text = format!(
-                    "listener {name}: cannot reload, so the old TLS keys stay in use: {error}"
-                );
-                log(&self.notes, Level::Error, text);
+            if let Some(error) = entry.error.as_ref().filter(|_| is_new) {
+                let outcome = match entry.is_closed {
+                    true => {
+                        "cannot load the stores of its dynamic configs, so it rejects every \
+                             connection until you repair the files or the configs"
+                    }
+                    false => "cannot reload, so the old TLS keys stay in use",
+                };
+                lines.push((Level::Error, format!("listener {name}: {outcome}: {error}")));
             }
-            self.errors[at] = result.err();
         }
+        if is_changed {
+            listeners.replace(self.entries.clone());
+        }
+        for (level, text) in lines {
+            log(&self.notes, level, text);
+        }
+        Some(())
     }
 }
 
 impl Fetch {
-    /// Fetches once and schedules the next fetch.
-    fn attempt(&mut self) -> Result<BrokerCommand, ottla_oauth::Error> {
+    fn run(mut self, broker: &CommandSender<Broker>, stopped: &Receiver<()>, notes: &Mutex<Notes>) {
+        loop {
+            let pause = POLL.min(self.due.saturating_duration_since(Instant::now()));
+            if stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+            if self.has_unknown_keys(broker) || self.due <= Instant::now() {
+                let (command, error) = self.attempt();
+                broker.send_all(command);
+                self.report(error, notes);
+            }
+        }
+    }
+
+    /// Fetches once and schedules the next fetch. An empty key set is an error, but it still
+    /// replaces the keys, because the provider has withdrawn them.
+    fn attempt(&mut self) -> (Option<BrokerCommand>, Option<ottla_oauth::Error>) {
         // The jitter needs no cryptographic randomness.
         let fetched = self.source.fetch(RandomState::new().hash_one(0));
-        self.failures = fetched
+        let error = match &fetched {
+            Ok((BrokerCommand::Jwks { keys, .. }, _)) if keys.is_empty() => {
+                Some(ottla_oauth::Error {
+                    message: NO_KEYS.to_owned(),
+                    is_retriable: false,
+                })
+            }
+            fetched => fetched.as_ref().err().cloned(),
+        };
+        self.failures = error
             .as_ref()
-            .map_or(self.failures.saturating_add(1), |_| 0);
-        let delay = fetched
-            .as_ref()
-            .map_or(self.source.backoff(self.failures), |it| it.1);
+            .map_or(0, |_| self.failures.saturating_add(1));
+        let delay = match (&fetched, &error) {
+            (Ok((_, delay)), None) => *delay,
+            _ => self.source.backoff(self.failures),
+        };
         self.due = Instant::now() + delay;
-        fetched.map(|it| it.0)
+        (fetched.ok().map(|it| it.0), error)
     }
 
     /// Logs a new error or the end of one.
-    fn report(
-        &mut self,
-        result: Result<BrokerCommand, ottla_oauth::Error>,
-        notes: &Mutex<Notes>,
-    ) -> Option<BrokerCommand> {
+    fn report(&mut self, error: Option<ottla_oauth::Error>, notes: &Mutex<Notes>) {
         let listener = &self.source.listener;
-        let error = result.as_ref().err().map(ToString::to_string);
+        let error = error.as_ref().map(ToString::to_string);
         match &error {
             _ if error == self.error => {}
             Some(error) => log(
@@ -221,7 +273,6 @@ impl Fetch {
             ),
         }
         self.error = error;
-        result.ok()
     }
 
     /// Whether the provider may have rotated its keys, and a fetch is allowed.
@@ -277,7 +328,7 @@ fn log(notes: &Mutex<Notes>, level: Level, text: String) {
 
 impl Drop for RefresherThread {
     fn drop(&mut self) {
-        drop(self.stop.take());
+        self.stop.clear();
         let ended = self.ended.get_mut().unwrap_or_else(PoisonError::into_inner);
         let _ = ended.recv_timeout(STOP_TIMEOUT);
     }

@@ -24,6 +24,13 @@ pub(super) struct TlsEntry {
     pub name: String,
     protocol: SecurityProtocol,
     pub tls: Tls,
+    /// Whether other nodes need this listener to load their metadata.
+    is_controller: bool,
+    /// Whether the listener rejects every handshake, because it has never had the stores that the
+    /// dynamic settings name.
+    pub is_closed: bool,
+    /// Why the last reload failed.
+    pub error: Option<ottla_pki::Error>,
 }
 
 impl TlsEntry {
@@ -39,13 +46,26 @@ impl TlsEntry {
             name: name.to_owned(),
             protocol,
             tls: tls.map_err(|error| format!("listener {name}: {error}"))?,
+            is_controller: false,
+            is_closed: false,
+            error: None,
         })
     }
 
     /// Reloads the keys if the settings or their files have changed, and returns whether it did.
-    pub fn reload(&mut self, statics: &StaticConfig) -> Result<bool, ottla_pki::Error> {
+    /// `is_first` means that no client has been served, so the static stores must not stay in use.
+    pub fn reload(&mut self, statics: &StaticConfig, is_first: bool) -> bool {
         let lookup = |key: &str| setting(statics, &self.name, self.protocol, key);
-        self.tls.reload(&lookup, SystemTime::now())
+        let is_unused = is_first || self.is_closed;
+        let result = match is_unused {
+            true => self.tls.replace(&lookup, SystemTime::now()),
+            false => self.tls.reload(&lookup, SystemTime::now()),
+        };
+        // Without the controller listener, nobody could correct the settings.
+        self.is_closed = is_unused && result.is_err() && !self.is_controller;
+        let is_reloaded = result == Ok(true);
+        self.error = result.err();
+        is_reloaded
     }
 
     pub fn warnings(&self) -> impl Iterator<Item = String> {
@@ -130,6 +150,9 @@ pub(super) fn load(
             }
         }
     }
+    for entry in &mut entries {
+        entry.is_controller = usize::from(entry.index) >= inputs.listeners.client.len();
+    }
     warnings.extend(entries.iter().flat_map(TlsEntry::warnings));
     Ok(entries)
 }
@@ -161,9 +184,11 @@ impl TlsListeners {
         *self.entries.write().unwrap_or_else(PoisonError::into_inner) = entries;
     }
 
-    /// Reports when the certificates expire.
+    /// Reports when the certificates expire, and whether a reload has failed.
     pub fn inspect(&self, metrics: &mut dyn Inspect) {
         for entry in &*self.entries.read().unwrap_or_else(PoisonError::into_inner) {
+            let (labels, has_failed) = ([("listener", &*entry.name)], entry.error.is_some());
+            metrics.gauge("ottla_tls_reload_failed", &labels, has_failed.into());
             let trusted = entry.tls.trusted_certificates().iter();
             let trusted = trusted.map(Certificate::expiry).min();
             for (store, expiry) in [("keystore", entry.tls.expiry()), ("truststore", trusted)] {
@@ -181,7 +206,8 @@ impl TlsListeners {
 
     fn with<T>(&self, index: u16, read: impl FnOnce(&Tls) -> Option<T>) -> Option<T> {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
-        read(&entries.iter().find(|entry| entry.index == index)?.tls)
+        let entry = entries.iter().find(|entry| entry.index == index);
+        read(&entry.filter(|it| !it.is_closed)?.tls)
     }
 }
 

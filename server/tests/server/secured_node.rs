@@ -388,22 +388,125 @@ fn nodes_log_in_with_tokens_and_an_unknown_key_id_refreshes_the_key_set() {
     let old = rotate(&jwks, "old");
     fs::write(&file, &old).unwrap();
     let _controller = serve(dirs[0].path(), &first, &[]);
+    // Unlike a file, a URL is not polled.
+    let url = format!(
+        "sasl.oauthbearer.jwks.endpoint.url=http://{}/",
+        serve_file(&jwks)
+    );
+    let file_url = format!("sasl.oauthbearer.jwks.endpoint.url=file:{}", jwks.display());
     let second = format!("{shared}listeners=A://127.0.0.1:0\nprocess.roles=broker\nnode.id=2");
+    let second = second.replace(&file_url, &url);
     let broker = serve(dirs[1].path(), &second, &[]);
-    let is_accepted = |token: &str| {
-        let token = BearerToken::new(token.into(), Default::default()).unwrap();
-        let connection = Connection::open(broker.said("listening on ")[0], None).unwrap();
-        connection
-            .log_in(
-                Mechanism::OAuthBearer,
-                &Credentials::OAuthBearer(Some(token)),
-            )
-            .is_some()
-    };
-    assert!(is_accepted(&old));
+    assert!(accepts(&broker, &old));
     let new = rotate(&jwks, "new");
-    until("the new key", || is_accepted(&new));
-    assert!(!is_accepted(&old));
+    until("the new key", || accepts(&broker, &new));
+    assert!(!accepts(&broker, &old));
+}
+
+/// Responds to every HTTP request with the current content of a file.
+fn serve_file(path: &Path) -> std::net::SocketAddr {
+    let (listener, path) = (TcpListener::bind("127.0.0.1:0").unwrap(), path.to_owned());
+    let address = listener.local_addr().unwrap();
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = io::BufRead::lines(io::BufReader::new(&stream));
+            lines.map_while(Result::ok).find(String::is_empty);
+            let body = fs::read_to_string(&path).unwrap_or_default();
+            let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}", body.len());
+            let _ = write!(stream, "{head}\r\nConnection: close\r\n\r\n{body}");
+        }
+    });
+    address
+}
+
+fn accepts(node: &Node, token: &str) -> bool {
+    let token = BearerToken::new(token.into(), Default::default()).unwrap();
+    let credentials = Credentials::OAuthBearer(Some(token));
+    let connection = Connection::open(node.said("listening on ")[0], None).unwrap();
+    connection
+        .log_in(Mechanism::OAuthBearer, &credentials)
+        .is_some()
+}
+
+#[test]
+fn key_that_is_removed_from_a_file_stops_working_even_if_it_was_the_last() {
+    let dir = TempDir::new().unwrap();
+    let jwks = dir.path().join("jwks");
+    let token = rotate(&jwks, "only");
+    let settings = format!(
+        "listeners=SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=OAUTHBEARER\n\
+         sasl.oauthbearer.expected.issuer=us\nsasl.oauthbearer.expected.audience=kafka\n\
+         sasl.oauthbearer.jwks.endpoint.url=file:{}",
+        jwks.display()
+    );
+    let node = serve(dir.path(), &settings, &["--in-memory"]);
+    assert!(accepts(&node, &token));
+    fs::write(&jwks, r#"{"keys":[]}"#).unwrap();
+    until("the rejection", || !accepts(&node, &token));
+    until("the error", || {
+        log(dir.path()).contains("no usable signing key")
+    });
+    let (code, _, errors) = run(dir.path(), &["serve", "--config", "server.properties"]);
+    assert!(
+        code == 2 && errors.contains("no usable signing key"),
+        "{errors}"
+    );
+}
+
+#[test]
+fn restarted_listener_never_uses_the_store_that_a_dynamic_config_has_replaced() {
+    let dir = TempDir::new().unwrap();
+    let write = |file: &str, name: &str| {
+        let now = SystemTime::now();
+        let authority = Authority::generate("CA", now, 100 * DAY).unwrap();
+        let issued = authority
+            .issue(name, &["localhost"], now, 90 * DAY)
+            .unwrap();
+        fs::write(dir.path().join(file), issued.keystore()).unwrap();
+        authority.certificate().to_owned()
+    };
+    // A running node rejects the change of the name.
+    let (old, new) = (write("old.pem", "node"), write("new.pem", "renamed"));
+    let at = ottla_io::reserve("127.0.0.1:0").unwrap().address();
+    let at = at.to_string();
+    let settings = format!("listeners=SSL://{at}\nssl.keystore.location=old.pem\nlog.dirs=data");
+    let start = || serve(dir.path(), &settings, &["--metrics", "127.0.0.1:0"]);
+    let has_failed = |node: &Node| {
+        let at = node.said("metrics on http://")[0].trim_end_matches("/metrics");
+        http(at, "GET /metrics")
+            .1
+            .contains("ottla_tls_reload_failed{listener=\"SSL\"} 1")
+    };
+    let node = start();
+    assert!(!has_failed(&node));
+    let mut client = Connection::open(&at, Some(&old)).unwrap();
+    client.set_broker_config("listener.name.ssl.ssl.keystore.location", "new.pem");
+    until("the metric", || has_failed(&node));
+    node.stop(Signal::TERM);
+
+    let node = thread::scope(|scope| {
+        let node = scope.spawn(start);
+        // This client connects while the node starts.
+        let error = loop {
+            let error = Connection::open(&at, Some(&old)).err().expect("a failure");
+            if error.kind() != io::ErrorKind::ConnectionRefused || node.is_finished() {
+                break error;
+            }
+            thread::sleep(Duration::from_millis(1));
+        };
+        assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
+        node.join().unwrap()
+    });
+    Connection::open(&at, Some(&new)).unwrap();
+    node.stop(Signal::TERM);
+
+    fs::remove_file(dir.path().join("new.pem")).unwrap();
+    let node = start();
+    assert!(Connection::open(&at, Some(&old)).is_err() && has_failed(&node));
+    let repaired = write("new.pem", "repaired");
+    until("the repaired file", || {
+        Connection::open(&at, Some(&repaired)).is_ok()
+    });
 }
 
 const AUTHORIZER: &str =
@@ -438,8 +541,7 @@ fn broker_enforces_its_acls_only_if_the_controller_has_no_authorizer() {
     let permissive = format!("{AUTHORIZER}\nsuper.users=User:ANONYMOUS");
     let denied = ErrorCode::TopicAuthorizationFailed.code();
     for (on_controller, expected) in [("", denied), (&permissive, 0)] {
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
-        let at = free.unwrap();
+        let at = ottla_io::reserve("127.0.0.1:0").unwrap().address();
         let shared = format!(
             "controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@{at}\n\
              log.dirs=data\nlisteners=PLAINTEXT://127.0.0.1:0"

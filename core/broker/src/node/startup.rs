@@ -182,12 +182,18 @@ impl Broker {
         self.command_shard(now, ShardCommand::Start(Box::new(shard)));
     }
 
+    /// Whether the broker has caught up, and waits only for [`crate::BrokerCommand::ReleaseClients`].
+    pub fn holds_clients(&self) -> bool {
+        self.is_held && self.can_serve()
+    }
+
+    fn can_serve(&self) -> bool {
+        matches!(self.state, NodeState::Opening) && self.shard_started && self.metadata_node_serves
+    }
+
     /// Starts serving clients once the shard and the metadata node are both ready.
     pub(super) fn serve_when_ready(&mut self, now: Now, fx: &mut Effects<Broker>) {
-        if !matches!(self.state, NodeState::Opening)
-            || !self.shard_started
-            || !self.metadata_node_serves
-        {
+        if self.is_held || !self.can_serve() {
             return;
         }
         self.state = NodeState::Serving;

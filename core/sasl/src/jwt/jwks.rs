@@ -40,7 +40,7 @@ pub struct Jwks {
 }
 
 impl Jwks {
-    /// Parses a key set. It skips keys that cannot verify signatures, and fails if none remain.
+    /// Parses a key set. It skips keys that cannot verify signatures, so the set may be empty.
     pub fn parse(document: &[u8]) -> Result<Jwks, ConfigError> {
         if MAX_JWKS_BYTES < document.len() {
             let why = format!("the JWKS exceeds {MAX_JWKS_BYTES} bytes");
@@ -58,12 +58,6 @@ impl Jwks {
             return Err(ConfigError(why));
         }
         let keys: Arc<[Key]> = listed.iter().filter_map(Key::parse).collect();
-        if keys.is_empty() {
-            return Err(ConfigError::new(
-                "the JWKS has no usable signing key; it needs an RSA key of 2048 to 8192 bits, or \
-                 a P-256, P-384 or Ed25519 key",
-            ));
-        }
         Ok(Jwks { keys })
     }
 

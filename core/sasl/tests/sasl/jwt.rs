@@ -106,13 +106,17 @@ fn every_claim_is_checked() {
 }
 
 #[test]
-fn key_set_without_a_usable_key_is_rejected() {
+fn unusable_keys_are_skipped() {
     for key in [
         json!({"kty": "oct", "k": "AAAA"}),
         json!({"kty": "RSA", "n": "AQAB", "e": "AQAB"}),
         json!(null),
     ] {
-        assert!(Jwks::parse(json!({"keys": [key]}).to_string().as_bytes()).is_err());
+        assert!(
+            Jwks::parse(json!({"keys": [key]}).to_string().as_bytes())
+                .unwrap()
+                .is_empty()
+        );
     }
     assert!(Jwks::parse("[".repeat(100_000).as_bytes()).is_err());
 }
