@@ -357,8 +357,32 @@ mod tests {
             let free_port = of(&[&alone[..], &[free_port]].concat(), 1).unwrap();
             assert!(!free_port.names_others());
             let closed = [&alone[..], &[("listeners", "PLAINTEXT://:9092")]].concat();
-            assert_eq!(of(&closed, 1), Ok(Quorum::default()));
+            let mut closed = of(&closed, 1).unwrap();
+            closed.settings.fallback = QuorumSettings::default().fallback;
+            assert_eq!(closed, Quorum::default());
         }
+    }
+
+    #[test]
+    fn only_a_single_plaintext_controller_listener_has_a_fallback() {
+        let fallback = |names, map| {
+            let settings = [
+                ("controller.listener.names", names),
+                ("listener.security.protocol.map", map),
+            ];
+            of(&settings, 1).unwrap().settings.fallback
+        };
+        assert_eq!(
+            fallback("CONTROLLER", "CONTROLLER:SSL"),
+            ListenerFallback::Never
+        );
+        assert_eq!(
+            fallback("CONTROLLER,B", "B:PLAINTEXT"),
+            ListenerFallback::Never
+        );
+        let secured = ["B", "SASL_PLAINTEXT", "SASL_SSL", "SSL"].map(String::from);
+        let expected = ListenerFallback::Except(secured.into());
+        assert_eq!(fallback("CONTROLLER", "A:PLAINTEXT,B:SSL"), expected);
     }
 
     #[test]
