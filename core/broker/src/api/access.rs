@@ -1,15 +1,10 @@
 //! The access rule of an API, and the gate that enforces it before the API starts. Not an API.
 
 use ottla_machine::plant;
-use ottla_protocol::messages::alter_replica_log_dirs_response::{
-    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
-};
-use ottla_protocol::messages::{
-    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, DescribeLogDirsResponse, FetchRequest,
-    refusal,
-};
-use ottla_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Reader, Writer};
+use ottla_protocol::messages::{DescribeLogDirsResponse, FetchRequest, refusal};
+use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
+use super::rejections;
 use super::security_requests::{refuse_quotas, refuse_users};
 use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
@@ -75,7 +70,9 @@ pub(crate) fn reject(
             ApiKey::DescribeLogDirs if version < 3 => {
                 Ok(DescribeLogDirsResponse::default().encode(w, version))
             }
-            ApiKey::AlterReplicaLogDirs => refuse_moves(call, code, w),
+            ApiKey::AlterPartitionReassignments => rejections::of_reassignments(call, code, w),
+            ApiKey::AlterReplicaLogDirs => rejections::of_log_dir_moves(call, code, w),
+            ApiKey::ElectLeaders => rejections::of_elections(call, code, w),
             ApiKey::AlterClientQuotas => refuse_quotas(call, code, w),
             ApiKey::AlterUserScramCredentials => refuse_users(call, code, w),
             _ => refusal::refuse(key, version, &call.body, code, w),
@@ -88,29 +85,4 @@ pub(crate) fn reject(
     decoded?;
     context.counters.error(key, error);
     Ok(reply)
-}
-
-/// Rejects an entire AlterReplicaLogDirs request. The request lists topics by directory and the
-/// response does not, so the generated response would name none.
-fn refuse_moves(
-    call: &ApiCall,
-    error_code: i16,
-    w: &mut Writer,
-) -> Result<Result<(), EncodeError>, DecodeError> {
-    let reader = &mut Reader::of_request(&call.body);
-    let request = AlterReplicaLogDirsRequest::decode(reader, call.version)?;
-    let refuse = |index: &i32| AlterReplicaLogDirPartitionResult {
-        partition_index: *index,
-        error_code,
-    };
-    let topics = request.dirs.into_iter().flat_map(|dir| dir.topics);
-    let results = topics.map(|topic| AlterReplicaLogDirTopicResult {
-        partitions: topic.partitions.iter().map(refuse).collect(),
-        topic_name: topic.name,
-    });
-    let response = AlterReplicaLogDirsResponse {
-        throttle_time_ms: 0,
-        results: results.collect(),
-    };
-    Ok(response.encode(w, call.version))
 }

@@ -104,12 +104,16 @@ impl Page {
     fn reject(&mut self, context: &mut RequestContext, name: &str, code: ErrorCode) {
         let key = ApiKey::DescribeTopicPartitions;
         context.counters.error(key, code);
+        let operations = match code {
+            ErrorCode::TopicAuthorizationFailed | ErrorCode::InvalidRequest => auth::NOT_REQUESTED,
+            _ => self.guard.operations(Resource::Topic(name)),
+        };
         self.response
             .topics
             .push(DescribeTopicPartitionsResponseTopic {
                 error_code: code.code(),
                 name: Some(name.to_owned().into()),
-                topic_authorized_operations: auth::NOT_REQUESTED,
+                topic_authorized_operations: operations,
                 ..DescribeTopicPartitionsResponseTopic::default()
             });
     }

@@ -164,12 +164,11 @@ fn respond(context: &mut RequestContext, call: &ApiCall, request: &MetadataReque
     };
     for topic in &mut topics {
         let is_denied = topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
-        let name = topic.name.as_deref().unwrap_or_default();
-        topic.topic_authorized_operations =
-            match request.include_topic_authorized_operations && !is_denied {
-                true => guard.operations(Resource::Topic(name)),
-                false => auth::NOT_REQUESTED,
-            };
+        let is_reported = request.include_topic_authorized_operations && !is_denied;
+        topic.topic_authorized_operations = match topic.name.as_deref() {
+            Some(name) if is_reported => guard.operations(Resource::Topic(name)),
+            _ => auth::NOT_REQUESTED,
+        };
     }
     let mut response = response(context, call, topics);
     if request.include_cluster_authorized_operations {

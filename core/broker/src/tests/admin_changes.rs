@@ -362,7 +362,7 @@ fn elect_leaders_goes_to_the_controller() {
         harness.controller(|_| Response::Refused(refused));
         harness.pass_ms(30_000);
         let nobody = if version > 0 {
-            (7, vec![])
+            (7, vec![7; 2])
         } else {
             (0, vec![7; 2])
         };

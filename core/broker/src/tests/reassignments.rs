@@ -67,7 +67,7 @@ fn reassignments_go_to_the_controller() {
             AlterPartitionReassignments,
             version,
             AlterPartitionReassignmentsResponse,
-            |it| assert_eq!((it.error_code, it.responses.len()), (7, 0))
+            |it| assert_eq!((it.error_code, it.responses.len()), (7, 1))
         );
     }
 }
