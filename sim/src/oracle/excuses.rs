@@ -95,7 +95,9 @@ pub(super) fn loses(scene: &Scene<'_>, how: &Death) -> bool {
 /// topic is deleted.
 pub(super) fn may_have_checked_expiry(scene: &Scene<'_>) -> bool {
     let often = setting(scene, "offsets.retention.check.interval.ms", CHECKS);
-    scene.at >= often * MS || !scene.ledger.unsure.is_empty()
+    scene.at >= often * MS
+        || !scene.ledger.unsure.is_empty()
+        || scene.script.deleted_by_users().next().is_some()
 }
 
 /// Whether a commit that was written between these times may have expired at `now`.

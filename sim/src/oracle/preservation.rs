@@ -213,6 +213,7 @@ fn may_shrink(scene: &Scene<'_>, name: &str) -> bool {
     let is_it = |topic: &u32| name == format!("t{topic}");
     name.starts_with("__")
         || scene.ledger.compacted.contains(name)
+        || scene.script.deleted_by_users().any(|it| it == name)
         || scene.script.operations().any(|op| match op {
             Operation::DeleteTopic { topic, .. } => is_it(topic),
             Operation::Reassign { place, .. } => is_it(&place.topic),

@@ -80,6 +80,17 @@ impl Script {
         ops.map(|op| &op.what)
     }
 
+    /// The topics that the users of a secured run try to delete.
+    pub fn deleted_by_users(&self) -> impl Iterator<Item = &str> {
+        let users = self.security.iter().flat_map(|it| &it.users);
+        users
+            .flat_map(|it| &it.steps)
+            .filter_map(|step| match &step.action {
+                security::Action::DeleteTopic(name, _) => Some(&**name),
+                _ => None,
+            })
+    }
+
     /// Whether a power loss may lose acknowledged writes.
     pub fn is_lossy(&self) -> bool {
         self.settings
