@@ -3,15 +3,15 @@
 //! A node may decide with any metadata from what it had when the request was sent up to what is
 //! committed now. For a forwarded request, this *window* starts at the node that lags most.
 //!
-//! - `authentication`: A login succeeds only with a password of its window, and is not rejected if
+//! - Authentication: A login succeeds only with a password of its window, and is not rejected if
 //!   it has the only one. It never changes a connection's user. A request without a session, or
 //!   after its expiry, gets no response and has no effect.
-//! - `authorization`: A request that its whole window denies is rejected and has no effect. One
+//! - Authorization: A request that its whole window denies is rejected and has no effect. One
 //!   that its whole window allows is not denied. A denied request returns no records and has no
 //!   effect, except that a broker may forward a request again after it was executed.
-//! - `security-changes`: An acknowledged change is committed. ACLs, passwords, quotas and the
+//! - Changes: An acknowledged change is committed. ACLs, passwords, quotas and the
 //!   users' topics change only as requested, so acknowledged changes survive.
-//! - `quotas`: While a quota does not change, a connection transfers in any period at most the
+//! - Quotas: While a quota does not change, a connection transfers in any period at most the
 //!   quota for that period and for `quota.window.num` windows, plus two requests.
 //!
 //! An effect is a change of the metadata, or a request's tag in any committed batch.
@@ -36,10 +36,7 @@ use crate::security::request::{Body, Outcome, UserRequest, tags};
 pub(super) use model::facts;
 use model::{Fact, Facts, Subject};
 
-const AUTHENTICATION: &str = "authentication";
-const AUTHORIZATION: &str = "authorization";
-const CHANGES: &str = "security-changes";
-const QUOTAS: &str = "quotas";
+const NAME: &str = "security";
 
 /// The errors that Kafka may return before it authorizes a request, or instead of a denial.
 const INCONCLUSIVE: [ErrorCode; 6] = [
@@ -85,7 +82,7 @@ struct Transfer {
 
 impl Oracle for Security {
     fn name(&self) -> &'static str {
-        AUTHORIZATION
+        NAME
     }
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
@@ -196,7 +193,7 @@ impl Security {
             } else {
                 "it changes the user"
             };
-            return fired(AUTHENTICATION, format!("{request:?} succeeded, but {why}"));
+            return fired(NAME, format!("{request:?} succeeded, but {why}"));
         }
         if error == 0 {
             let lifetime = scene
@@ -208,10 +205,7 @@ impl Security {
                 .insert(request.link, (user.to_owned(), scene.at + lifetime));
         } else if error == ErrorCode::SaslAuthenticationFailed.code() {
             if self.window(sent.offset).all(is_valid) {
-                return fired(
-                    AUTHENTICATION,
-                    format!("{request:?} is valid, but was rejected"),
-                );
+                return fired(NAME, format!("{request:?} is valid, but was rejected"));
             }
             self.sessions.remove(&request.link);
         }
@@ -226,28 +220,28 @@ impl Security {
         outcome: Outcome,
     ) -> Verdict {
         let (request, error) = (&sent.request, ErrorCode::from_code(outcome.error));
-        let fail = |oracle, why: &str| {
+        let fail = |why: &str| {
             let user = sent.user.as_deref().unwrap_or("an unknown user");
             fired(
-                oracle,
+                NAME,
                 format!("{request:?} of {user} got {outcome:?}, but {why}"),
             )
         };
         let Some(user) = &sent.user else {
-            return fail(AUTHENTICATION, "its connection has no valid session");
+            return fail("its connection has no valid session");
         };
         let (is_possible, is_certain) = self.permission(scene, sent);
         let is_denied = outcome.is_denial();
         if is_denied && is_certain {
-            return fail(AUTHORIZATION, "the ACLs allow it");
+            return fail("the ACLs allow it");
         }
         let is_rejected =
             is_denied || outcome.is_withheld || error.is_some_and(|it| INCONCLUSIVE.contains(&it));
         if !is_possible && !is_rejected {
-            return fail(AUTHORIZATION, "the ACLs deny it");
+            return fail("the ACLs deny it");
         }
         if is_rejected && outcome.records > 0 {
-            return fail(AUTHORIZATION, "a rejection must have no records");
+            return fail("a rejection must have no records");
         }
         if is_denied && !(model::is_forwarded(action) && scene.script.is_cluster()) {
             self.requests
@@ -256,7 +250,7 @@ impl Security {
             for (effect, causes) in &mut self.effects {
                 causes.retain(|id| *id != request.id);
                 if causes.is_empty() {
-                    return fail(AUTHORIZATION, &format!("it has caused {effect}"));
+                    return fail(&format!("it has caused {effect}"));
                 }
             }
         }
@@ -271,7 +265,7 @@ impl Security {
                     .all(|it| added.contains(it) || !model::removes(action, it))
         };
         if !self.window(sent.offset).any(is_done) {
-            return fail(CHANGES, "its change is not committed");
+            return fail("its change is not committed");
         }
         match action {
             Action::Produce(_, bytes, _) => {
@@ -311,7 +305,7 @@ impl Security {
     fn on_effect(&mut self, scene: &Scene<'_>, effect: String, mut ids: Vec<u32>) -> Verdict {
         let Some(last) = ids.last().map(|id| &self.requests[id]) else {
             return fired(
-                CHANGES,
+                NAME,
                 format!("{effect} is committed, but was not requested"),
             );
         };
@@ -319,13 +313,8 @@ impl Security {
             !self.requests[id].is_denied && self.permission(scene, &self.requests[id]).0
         });
         if ids.is_empty() {
-            let oracle = if last.user.is_some() {
-                AUTHORIZATION
-            } else {
-                AUTHENTICATION
-            };
             return fired(
-                oracle,
+                NAME,
                 format!("{effect} is committed, but {last:?} is not allowed"),
             );
         }
@@ -359,10 +348,7 @@ impl Security {
             if total > allowed + 2 * largest {
                 let (ms, request) = (period / MS, &sent.request);
                 let what = format!("{total} bytes in {ms} ms exceed {rate} bytes per second");
-                return fired(
-                    QUOTAS,
-                    format!("{what}, the quota of {user}, at {request:?}"),
-                );
+                return fired(NAME, format!("{what}, the quota of {user}, at {request:?}"));
             }
         }
         self.transfers.insert(key, transfers);

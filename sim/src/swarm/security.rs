@@ -102,9 +102,11 @@ impl Generator<'_> {
             first.push(Action::FindCoordinator(kind, self.name()));
         }
         first.extend((0..3).map(|_| self.alter_quota()));
+        // The final clients must be able to read everything in time.
+        let mut rate = 0;
         for is_fetch in [false, true].into_iter().filter(|_| limits_workload) {
             let (user, with_client_id) = (APP.to_owned(), self.stream.coin());
-            let rate = self.stream.size(20_000, 200_000) as u32;
+            rate = rate.max(self.stream.size(20_000, 200_000) as u32);
             first.push(Action::AlterQuota(
                 QuotaTarget {
                     user,

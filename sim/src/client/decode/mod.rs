@@ -291,7 +291,9 @@ fn fetch(
             parts.push((named.clone(), fetched));
         }
     }
-    if all && response.error_code == 0 {
+    // A throttled fetch returns no partitions.
+    let is_withheld = response.throttle_time_ms > 0 && parts.is_empty();
+    if all && !is_withheld && response.error_code == 0 {
         asked.all()?;
     }
     Ok(Reply::Fetch {
