@@ -29,7 +29,7 @@ use super::{Oracle, Scene, Verdict, fired};
 use crate::history::Seen;
 use crate::net::Link;
 use crate::observer::{ClusterEvent, NodeView};
-use crate::script::security::Action;
+use crate::script::security::{Action, FetchKind};
 use crate::script::{MS, Nanos, SECOND};
 use crate::security::accounts::{self, QUOTA_WINDOW_SECONDS};
 use crate::security::request::{Body, Outcome, UserRequest, tags};
@@ -271,6 +271,8 @@ impl Security {
             Action::Produce(_, bytes, _) => {
                 self.on_transfer(scene, sent, (user, false), (*bytes).into())
             }
+            // As in Kafka, client quotas do not apply to an authorized replica.
+            Action::Fetch(_, FetchKind::Replica) => Ok(()),
             Action::Fetch(..) => {
                 self.on_transfer(scene, sent, (user, true), outcome.records as u64)
             }
