@@ -52,7 +52,7 @@ public class Load {
         for (String line; (line = input.readLine()) != null; ) {
             JsonNode command = JSON.readTree(line);
             var topic = new Topic(command.get("servers").asText(), command.get("topic").asText(),
-                    command.get("partitions").asInt());
+                    command.get("partitions").asInt(), command.get("truststore").asText());
             switch (command.get("command").asText()) {
                 case "run" -> print(new Run(topic, command).measure());
                 case "touch" -> print(Map.of("seconds", touch(topic)));
@@ -90,7 +90,17 @@ public class Load {
         return reader.records;
     }
 
-    record Topic(String servers, String name, int partitions) {
+    /** A topic, and how to reach it. An empty truststore means plaintext. */
+    record Topic(String servers, String name, int partitions, String truststore) {
+        Map<String, Object> settings(Map<String, Object> more) {
+            var settings = new HashMap<>(more);
+            settings.put("bootstrap.servers", servers);
+            if (!truststore.isEmpty()) {
+                settings.putAll(Map.of("security.protocol", "SSL", "ssl.truststore.type", "PEM", "ssl.truststore.location", truststore));
+            }
+            return settings;
+        }
+
         List<TopicPartition> all() {
             return IntStream.range(0, partitions).mapToObj(n -> new TopicPartition(name, n)).toList();
         }
@@ -100,13 +110,13 @@ public class Load {
         }
 
         KafkaProducer<byte[], byte[]> producer(int lingerMs) {
-            Map<String, Object> settings = Map.of("bootstrap.servers", servers, "acks", "all", "linger.ms", lingerMs);
+            var settings = settings(Map.of("acks", "all", "linger.ms", lingerMs));
             return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
         }
 
         /** A consumer without a group, positioned at the start or the end of every partition. */
         KafkaConsumer<byte[], byte[]> consumer(String position) {
-            Map<String, Object> settings = Map.of("bootstrap.servers", servers, "auto.offset.reset", position);
+            var settings = settings(Map.of("auto.offset.reset", position));
             var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
             consumer.assign(all());
             all().forEach(consumer::position);

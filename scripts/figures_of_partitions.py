@@ -25,7 +25,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+import secured
 from brokers import Broker, Ottla, wait_until
+from certificates import Authority
 from figures_of_clusters import IDLE, SETTINGS, Cluster
 from load import Generator, Shape, Topic
 from measuring import RECORD, Shipped, compiled, settled
@@ -61,6 +63,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument("--warm-up", type=float, default=75, metavar="SECONDS", help="load that warms up the JVMs before the first measured run (default 75)")
     group.add_argument("--wide", type=int, default=10_000, metavar="N", help="partitions of the wide cell (default 10000)")
     group.add_argument("--wide-kafka", action="store_true", help="run the wide cell on Kafka too (takes minutes)")
+    group.add_argument("--tls", action="store_true", help="connect the producer and the consumer with TLS; needs --nodes 1")
     group.add_argument("--floor", action="store_true", help="after each round on one node, run the same loads on a bare program")
     group.add_argument("--set", type=setting, action="append", default=[], metavar="KEY=VALUE", help="a setting for Ottla; may be repeated")
     group.add_argument("--label", help="Ottla's name in the results (default: Ottla, and the settings)")
@@ -75,11 +78,14 @@ def setting(text: str) -> tuple[str, str]:
 
 
 @contextlib.contextmanager
-def running(directory: Path, kind: type[Broker], nodes: int, settings: Mapping[str, str]) -> Iterator[Cluster]:
+def running(directory: Path, kind: type[Broker], nodes: int, settings: Mapping[str, str], has_tls: bool) -> Iterator[Cluster]:
     """Starts brokers on an empty directory, and kills them at the end."""
     if nodes == 1:
         cluster = Cluster(directory)
-        cluster.nodes[1] = kind(directory, settings=settings)
+        node = cluster.nodes[1] = kind(directory, settings=settings)
+        if has_tls:
+            secured.listen(node, {"PLAINTEXT": "PLAINTEXT", "SSL": "SSL", "CONTROLLER": "PLAINTEXT"})
+            node.settings |= secured.tls_settings(Authority(directory / "ca"))
     else:
         cluster = Cluster.static(directory, nodes, kind, {**SETTINGS, **settings})
     try:
@@ -95,6 +101,8 @@ def create(cluster: Cluster, partitions: int) -> Topic:
     cluster.create_topic(name, partitions, len(nodes))
     topic = Topic(cluster.address, name, partitions, [node.pid for node in nodes], [node.data for node in nodes])
     wait_until(cluster.fully_replicated, f"the replicas of {name}", seconds=300, pause=0.2)
+    if "SSL" in (first := cluster.nodes[1]).ports:
+        return dataclasses.replace(topic, servers=first.address_of("SSL"), truststore=first.settings["ssl.truststore.location"])
     return topic
 
 
@@ -170,7 +178,7 @@ class Matrix:
     def start(self, broker: str) -> Iterator[Cluster]:
         directory = Path(tempfile.mkdtemp(dir=self.directory))
         kind, settings = (Shipped, PROMPT_DELETION) if broker == KAFKA else (Ottla, dict(self.options.set))
-        with running(directory, kind, self.nodes, settings) as cluster:
+        with running(directory, kind, self.nodes, settings, self.options.tls) as cluster:
             yield cluster
         evict(directory)
         self.stopped.append(directory)

@@ -44,6 +44,8 @@ class Topic:
     # The brokers' process ids and log directories.
     pids: Sequence[int]
     directories: Sequence[Path]
+    # The CA's certificate, if `servers` uses TLS.
+    truststore: str = ""
 
 
 @dataclass(frozen=True)
@@ -204,7 +206,8 @@ class Generator:
         return self._receive()["records"]
 
     def _send(self, command: str, topic: Topic, **fields: Any) -> None:
-        message = {"command": command, "servers": topic.servers, "topic": topic.topic, "partitions": topic.partitions, **fields}
+        message = {"command": command, "servers": topic.servers, "topic": topic.topic, "partitions": topic.partitions,
+                   "truststore": topic.truststore, **fields}
         print(json.dumps(message), file=self.process.stdin, flush=True)
 
     def _receive(self) -> dict[str, Any]:
