@@ -32,6 +32,28 @@ internal static class Behavior
         return broker;
     }
 
+    public static async Task TokenProviderLogsInAndItsExceptionIsReported()
+    {
+        using var broker = new Broker(new Dictionary<string, string>
+        {
+            ["listen"] = "SASL_PLAINTEXT://127.0.0.1:0", ["sasl.enabled.mechanisms"] = "OAUTHBEARER", ["sasl.oauthbearer.allow.unsigned.tokens"] = "true",
+        });
+        Admin Using(Func<Task<Token>> provider) => new(broker.BootstrapServers, new Settings
+        {
+            ["security.protocol"] = "SASL_PLAINTEXT", ["sasl.mechanism"] = "OAUTHBEARER", TokenProvider = provider, Quiet = true,
+        });
+        // An unsigned token for alice that expires in 2100.
+        await using var valid = Using(async () =>
+        {
+            await Task.Yield();
+            return new Token("eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbGljZSIsImV4cCI6NDEwMjQ0NDgwMH0.", DateTimeOffset.UtcNow.AddHours(1));
+        });
+        Expect((await valid.ListTopicsAsync()).Count == 0);
+        await using var broken = Using(() => throw new InvalidOperationException("the vault is sealed"));
+        var error = await Throws<OttlaException>(() => broken.ListTopicsAsync());
+        Expect(error.Kind == ErrorKind.Authentication && error.Message.Contains("the vault is sealed"));
+    }
+
     private static Consumer Member(Broker broker, Func<Rebalance, Task>? onRebalance = null)
     {
         var consumer = new Consumer(broker.BootstrapServers, new() { ["group.id"] = "g", ["heartbeat.interval.ms"] = "50" }, onRebalance);

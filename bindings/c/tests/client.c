@@ -331,6 +331,42 @@ static void producer_logs_in_with_the_settings_of_a_secured_broker(void) {
     ottla_producer_free(producer), ottla_settings_free(settings), ottla_free(secured);
 }
 
+static void provide_nothing(void *context, OttlaTokenReply *reply) { (void)context, ottla_token_fail(reply, "the vault is sealed"); }
+static void close_descriptor(void *context) { close(*(int *)context); }
+
+static void client_logs_in_and_releases_its_token_provider(void) {
+    OttlaUser alice = {"alice", "secret"};
+    OttlaOptions secured = {.size = sizeof secured, .users = &alice, .users_len = 1, .flags = OTTLA_TLS};
+    OttlaSetting oauth[] = {{"security.protocol", "SASL_PLAINTEXT"}, {"sasl.mechanism", "OAUTHBEARER"}};
+    OttlaClientOptions options = options_with(oauth, 0);
+    OttlaBroker *kafka;
+    OttlaSettings *settings;
+    OttlaAdmin *admin;
+    OK(ottla_new(&secured, &kafka));
+    OK(ottla_client_settings(kafka, NULL, "SCRAM-SHA-256", &settings));
+    options.settings = ottla_settings_at(settings, 0), options.settings_len = ottla_settings_len(settings);
+    OK(ottla_admin_new(ottla_bootstrap(kafka), &options, &admin));
+    OK(ottla_admin_run(admin, "list_topics", NULL, NULL));
+    ottla_admin_free(admin), ottla_settings_free(settings);
+    // The context is released both after a failed start and after a close.
+    for (size_t count = 1; count <= 2; count++) {
+        int ends[2];
+        EXPECT(pipe(ends) == 0);
+        options.settings = oauth, options.settings_len = count;
+        options.token_provider = provide_nothing, options.token_context = &ends[1], options.token_release = close_descriptor;
+        if (count == 1) {
+            FAILS(INVALID, "sasl.mechanism", ottla_admin_new(ottla_bootstrap(kafka), &options, &admin));
+        } else {
+            OK(ottla_admin_new(ottla_bootstrap(kafka), &options, &admin));
+            FAILS(AUTHENTICATION, "the vault is sealed", ottla_admin_run(admin, "list_topics", NULL, NULL));
+            ottla_admin_free(admin);
+        }
+        EXPECT(is_readable(ends[0], TIMEOUT_MS));
+        close(ends[0]);
+    }
+    ottla_free(kafka);
+}
+
 int main(void) {
     OK(ottla_new(NULL, &broker));
     OK(ottla_runtime_new(&runtime));
@@ -343,6 +379,7 @@ int main(void) {
     unresponsive_broker_gives_timeouts_with_unknown_outcome();
     producer_logs_in_with_the_settings_of_a_secured_broker();
     forked_child_gets_errors();
+    client_logs_in_and_releases_its_token_provider();
     ottla_runtime_free(runtime);
     ottla_free(broker);
     return 0;

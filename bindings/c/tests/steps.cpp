@@ -185,8 +185,24 @@ static void check_the_rest() {
     }
 }
 
+static void check_token_provider() {
+    const OttlaUser alice{"alice", "secret"};
+    const OttlaSetting settings[] = {{"sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER"}, {"sasl.oauthbearer.allow.unsigned.tokens", "true"}};
+    OttlaOptions secured{};
+    secured.size = sizeof secured, secured.users = &alice, secured.users_len = 1, secured.settings = settings, secured.settings_len = 2;
+    ottla::Broker broker(&secured);
+    ottla::Options options{nullptr, true};
+    // The client retries after the exception. The token is unsigned, and expires in 2100.
+    options.token_provider = [calls = 0]() mutable {
+        if (calls++ == 0) throw std::runtime_error("the vault is sealed");
+        return ottla::Token{"eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbGljZSIsImV4cCI6NDEwMjQ0NDgwMH0.", 0, {{"pool", "a"}}};
+    };
+    ottla::Admin admin(broker.bootstrap(), {{"security.protocol", "SASL_PLAINTEXT"}, {"sasl.mechanism", "OAUTHBEARER"}}, options);
+    assert(admin.run("list_topics") == "[]");
+}
+
 int main(int argc, char **) {
-    if (argc > 1) return check_the_rest(), 0;
+    if (argc > 1) return check_the_rest(), check_token_provider(), 0;
     Clients clients;
     for (string line; std::getline(std::cin, line);) {
         std::istringstream words(line);

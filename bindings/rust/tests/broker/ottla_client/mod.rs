@@ -5,6 +5,7 @@ mod consumer;
 mod guide;
 mod producer;
 mod scenarios;
+mod security;
 mod transactions;
 
 use std::time::{Duration, Instant};
