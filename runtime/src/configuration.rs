@@ -117,6 +117,10 @@ impl Configuration {
         };
         let (statics, warnings) = (&mut configuration.statics, &mut configuration.warnings);
         configuration.security = Security::read(inputs, statics, problems, warnings)?;
+        if configuration.unprotected {
+            let protocols = configuration.listeners.protocols.values_mut();
+            protocols.for_each(|it| *it = Default::default());
+        }
         let warning = configuration.warn_of_readable_metadata();
         configuration.warnings.extend(warning);
         Ok(configuration)

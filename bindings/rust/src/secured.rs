@@ -81,8 +81,8 @@ impl Secured {
                  use: remove it, and configure the clients' listeners with listen and advertise"
             )));
         }
-        if !options.super_users.is_empty() && security::is_given_up(settings) {
-            let why = format!("super users need ACLs, which an empty {AUTHORIZER} disables");
+        if security::is_given_up(settings) {
+            let why = format!("an empty {AUTHORIZER} disables TLS, users and super users");
             return Err(Error::invalid(format!("{why}: remove one of them")));
         }
         let password = u128::from_be_bytes(random()?);

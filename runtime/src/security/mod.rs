@@ -2,9 +2,8 @@
 //! runs.
 //!
 //! - No ignored setting: one that Ottla cannot honor stops the start.
-//! - No downgrade: a listener that is configured for TLS or SASL never serves plaintext. Overriding
-//!   `authorizer.class.name` with an empty value disables ACLs and lets the node start despite
-//!   unusable security settings, but its secured listeners then reject every connection.
+//! - No downgrade: a listener that is configured for TLS or SASL serves plaintext only if the
+//!   operator has disabled all security, by overriding `authorizer.class.name` with an empty value.
 //! - No secrets in errors or warnings.
 
 mod inputs;
@@ -50,22 +49,17 @@ impl Security {
         mut problems: Vec<String>,
         warnings: &mut Vec<String>,
     ) -> Result<Security, Misuse> {
-        problems.extend(keys::problems(inputs));
-        let loaded = match problems.is_empty() {
-            true => Security::load(inputs, statics),
-            false => Err(problems.join("\n")),
-        };
-        match loaded {
-            Ok((security, found)) => {
-                warnings.extend(found);
-                Ok(security)
-            }
-            Err(why) if is_given_up(inputs.settings) => {
-                warnings.push(warnings::of_waiver(inputs, &why));
-                Security::closed(inputs, statics).map_err(Misuse)
-            }
-            Err(why) => Err(Misuse(why)),
+        if is_given_up(inputs.settings) {
+            warnings.extend(warnings::of_waiver(inputs));
+            return Security::open(inputs, statics).map_err(Misuse);
         }
+        problems.extend(keys::problems(inputs));
+        if !problems.is_empty() {
+            return Err(Misuse(problems.join("\n")));
+        }
+        let (security, found) = Security::load(inputs, statics).map_err(Misuse)?;
+        warnings.extend(found);
+        Ok(security)
     }
 
     /// The keys for the driver, if any connection uses TLS.
@@ -95,22 +89,14 @@ impl Security {
         Ok((Security { config, tls, oauth }, warnings))
     }
 
-    /// Drops the security settings, and turns each secured listener into a TLS listener without a
-    /// certificate, on which every handshake fails.
-    fn closed(inputs: Inputs<'_>, statics: &mut StaticConfig) -> Result<Security, String> {
+    /// Drops the security settings, and makes every listener plaintext.
+    fn open(inputs: Inputs<'_>, statics: &mut StaticConfig) -> Result<Security, String> {
         for key in statics.all().clone().keys().filter(|it| *it != AUTHORIZER) {
             if broker_key(key).is_some_and(|it| it.security) {
                 statics.unset(key);
             }
         }
-        let map = inputs.listeners.protocols.iter().map(|(name, protocol)| {
-            let protocol = if protocol.is_secured() {
-                "SSL"
-            } else {
-                "PLAINTEXT"
-            };
-            format!("{name}:{protocol}")
-        });
+        let map = (inputs.listeners.protocols.keys()).map(|name| format!("{name}:PLAINTEXT"));
         let map = map.collect::<Vec<_>>().join(",");
         statics.set(MAP, &map).map_err(|bad| bad.to_string())?;
         Ok(Security {

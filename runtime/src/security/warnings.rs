@@ -7,7 +7,7 @@ use ottla_pki::PrincipalMapper;
 use ottla_sasl::{Credentials, Mechanism};
 
 use super::inputs::{Inputs, Served};
-use super::keys::{AUTHORIZER, OF_THE_AUTHORIZER, has_authorizer, is_given_up, requests};
+use super::keys::{AUTHORIZER, OF_THE_AUTHORIZER, asked, has_authorizer, requests};
 use super::tls::{CLIENT_AUTH, TlsEntry, setting};
 use crate::listeners::MAP;
 
@@ -21,14 +21,6 @@ pub(super) fn find(
     tls: &[TlsEntry],
 ) -> Vec<String> {
     let mut warnings = unused(inputs);
-    let secured = inputs.secured().join(", ");
-    if is_given_up(inputs.settings) && !secured.is_empty() {
-        warnings.push(format!(
-            "{} disables only ACLs: clients of {secured} must still use TLS or SASL. {}",
-            inputs.settings.asker.empties(AUTHORIZER),
-            how_to_open(inputs)
-        ));
-    }
     let served = inputs.served();
     let is_any_authenticated = served.iter().any(|it| authenticates(it, config, statics));
     for listener in &served {
@@ -57,30 +49,16 @@ pub(super) fn find(
     warnings
 }
 
-/// The warning for a node that starts despite the errors in `why`.
-pub(super) fn of_waiver(inputs: Inputs<'_>, why: &str) -> String {
+/// The warning for a node that ignores its security settings, if it has any.
+pub(super) fn of_waiver(inputs: Inputs<'_>) -> Option<String> {
     let waiver = inputs.settings.asker.empties(AUTHORIZER);
-    let secured = inputs.secured().join(", ");
-    if secured.is_empty() {
-        let ignored = requests(inputs.settings, |_| true).join("; ");
-        return format!("security is disabled by {waiver}; ignoring these settings: {ignored}");
-    }
-    format!(
-        "{waiver} lets the node start with unusable security settings, but these listeners reject \
-         every connection: {secured}. {} The cause: {}",
-        how_to_open(inputs),
-        why.replace('\n', "; ")
-    )
-}
-
-fn how_to_open(inputs: Inputs<'_>) -> String {
-    let map = inputs
-        .listeners
-        .protocols
-        .keys()
-        .map(|name| format!("{name}:PLAINTEXT"));
-    let map = map.collect::<Vec<_>>().join(",");
-    format!("To open them to everyone, also set {MAP}={map}.")
+    let ignored = asked(inputs.settings, inputs.listeners).join("; ");
+    (!ignored.is_empty()).then(|| {
+        format!(
+            "security is disabled by {waiver}; ignoring these settings: {ignored}. Every listener \
+             is plaintext, and every client has full access"
+        )
+    })
 }
 
 /// Reports the settings of a feature that is off, although the node has some protection.

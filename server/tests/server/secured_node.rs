@@ -323,7 +323,7 @@ fn keys_reload_from_a_changed_file_or_setting_and_a_bad_file_changes_nothing() {
 }
 
 #[test]
-fn waived_listener_without_keys_rejects_every_connection() {
+fn waiver_opens_a_listener_without_keys() {
     let dir = TempDir::new().unwrap();
     let settings = "listeners=SASL_SSL://127.0.0.1:0\nssl.keystore.location=missing";
     fs::write(dir.path().join("a.properties"), settings).unwrap();
@@ -335,8 +335,8 @@ fn waived_listener_without_keys_rejects_every_connection() {
         &["--override", "authorizer.class.name="],
     );
     let mut plaintext = Connection::open(node.said("listening on ")[0], None).unwrap();
-    assert!(plaintext.create_topic("orders").is_err());
-    assert!(log(dir.path()).contains("reject every connection: SASL_SSL"));
+    plaintext.create_topic("orders").unwrap();
+    assert!(log(dir.path()).contains("SASL_SSL for the listener SASL_SSL"));
 }
 
 /// Writes a key set with one new key, and returns a token that the key has signed.

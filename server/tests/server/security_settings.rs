@@ -112,31 +112,21 @@ fn setting_that_would_be_ignored_stops_the_start_unless_it_is_waived() {
             "{text}: {warnings}"
         );
         assert!(!format!("{waived:?}").contains("hunter2"), "{text}");
-        let first = waived.listeners.protocol(&waived.listeners.client[0].name);
-        assert_eq!(
-            waived.security.config.protocol(0).uses_tls(),
-            first.is_secured(),
-            "{text}"
-        );
+        assert!(!waived.security.config.is_secured(), "{text}");
     }
 }
 
 #[test]
-fn waiver_leaves_a_usable_listener_secured() {
+fn only_an_override_waives_security() {
     let found = properties(&format!("{SCRAM}\n{ACLS}"), WAIVER).unwrap();
+    assert!(!found.security.config.is_secured() && !found.listeners.is_secured());
+    assert_eq!(found.statics.configured("authorizer.class.name"), Some(""));
+    assert!(found.warnings[0].contains("Every listener is plaintext"));
+    let in_file = properties(&format!("{SCRAM}\n{}", WAIVER[0]), &[]).unwrap();
     assert_eq!(
-        found.security.config.protocol(0),
+        in_file.security.config.protocol(0),
         SecurityProtocol::SaslPlaintext
     );
-    assert_eq!(found.statics.configured("authorizer.class.name"), Some(""));
-    assert!(
-        found.warnings[0].contains("disables only ACLs"),
-        "{:?}",
-        found.warnings
-    );
-    let advice = found.warnings[0].rsplit_once("also set ").unwrap().1;
-    let opened = properties(SCRAM, &[WAIVER[0], advice.trim_end_matches('.')]).unwrap();
-    assert!(!opened.security.config.is_secured());
 }
 
 #[test]
