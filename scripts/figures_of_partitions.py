@@ -234,7 +234,7 @@ class Matrix:
         """Runs `bench/floor.c`."""
         self.delete_kafka_topic()
         directory = Path(tempfile.mkdtemp(dir=self.directory))
-        command = [compiled("floor", self.directory), directory, str(self.options.seconds), *map(str, self.options.counts)]
+        command = list(map(str, [compiled("floor", self.directory), directory, self.options.seconds, *self.options.counts]))
         for line in subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.splitlines():
             cell, partitions, rate, cpu = line.split()
             self.report(FLOOR, f"floor-{cell}", int(partitions), {"records_per_second": float(rate), "cpu_per_gb": float(cpu)})
