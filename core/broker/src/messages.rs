@@ -60,7 +60,7 @@ pub enum BrokerCommand {
 }
 
 /// A broker's startup parameters.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct StartBroker {
     /// The operator's settings; `node.id` is among them.
     pub settings: Arc<StaticConfig>,
@@ -79,6 +79,21 @@ pub struct StartBroker {
     pub dir_names: Vec<String>,
     /// The random seed. It must differ in each run, because the incarnation id derives from it.
     pub seed: [u8; 32],
+}
+
+/// Omits the seed, because nonces and salts derive from it.
+impl std::fmt::Debug for StartBroker {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("StartBroker")
+            .field("settings", &self.settings)
+            .field("listeners", &self.listeners)
+            .field("controller", &self.controller)
+            .field("quorum", &self.quorum)
+            .field("security", &self.security)
+            .field("dirs", &self.dirs)
+            .field("dir_names", &self.dir_names)
+            .finish_non_exhaustive()
+    }
 }
 
 /// A message from a broker to its owner.

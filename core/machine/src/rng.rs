@@ -4,14 +4,23 @@
 //! Each component gets its own child generator when it is created. Removing an event from a
 //! simulation therefore does not change the values that other components generate.
 
+use std::fmt;
+
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 
 /// A stream of random numbers that is fully determined by its seed.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Rng {
     seed: [u8; 32],
     stream: ChaCha8Rng,
+}
+
+/// Hides the state, because nonces and salts derive from it.
+impl fmt::Debug for Rng {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Rng").finish_non_exhaustive()
+    }
 }
 
 impl Rng {
@@ -64,6 +73,11 @@ mod tests {
         parent.next_u64();
         assert_eq!(before, parent.child(3).next_u64());
         assert_ne!(before, parent.child(4).next_u64());
+    }
+
+    #[test]
+    fn debug_output_hides_the_seed() {
+        assert_eq!(format!("{:?}", Rng::new([7; 32])), "Rng { .. }");
     }
 
     #[test]
