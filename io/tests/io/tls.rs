@@ -375,7 +375,7 @@ fn corrupt_record_closes_the_connection() {
 }
 
 #[test]
-fn new_keys_apply_to_new_connections_and_other_listeners_stay_plaintext() {
+fn new_keys_apply_to_new_handshakes_and_other_listeners_stay_plaintext() {
     let (old, new) = (Keys::matching(ALL_VERSIONS), Keys::matching(ALL_VERSIONS));
     let listeners = [(); 3].map(|()| bind("127.0.0.1:0").unwrap());
     let (secure, plain) = (listeners[0].address(), listeners[2].address());
@@ -385,7 +385,9 @@ fn new_keys_apply_to_new_connections_and_other_listeners_stay_plaintext() {
     for keys in [&old, &new] {
         let stream = dial(secure);
         let conn = node.accept(1);
-        *old.server.lock().unwrap() = new.server.lock().unwrap().clone();
+        // The keys at the start of the handshake apply, even to a connection accepted earlier.
+        let current = keys.server.lock().unwrap().clone();
+        *old.server.lock().unwrap() = current;
         peers.push((conn, handshake(keys, stream)));
         assert_eq!(node.next(), TestEvent::Secured(conn, None));
     }

@@ -16,13 +16,14 @@ use crate::process::{Node, http, ottla};
 use crate::resource_limits::produced;
 
 /// Prefixes of the metrics that appear only on a secured node, or after a limit was exceeded.
-const CONDITIONAL: [&str; 7] = [
+const CONDITIONAL: [&str; 8] = [
     "ottla_audit_",
     "ottla_authentications",
     "ottla_authorization_",
     "ottla_certificate_",
     "ottla_connections_rejected",
     "ottla_other_clients",
+    "ottla_tls_",
     "ottla_unauthenticated_",
 ];
 
