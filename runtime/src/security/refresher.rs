@@ -188,10 +188,13 @@ impl Refresher {
             is_changed |= is_reloaded || is_new;
             let name = &entry.name;
             if is_reloaded {
-                lines.push((
-                    Level::Info,
-                    format!("listener {name}: reloaded the TLS keys"),
-                ));
+                // An operator who has seen the error must also see its end.
+                let level = if before.0.is_some() {
+                    Level::Warn
+                } else {
+                    Level::Info
+                };
+                lines.push((level, format!("listener {name}: reloaded the TLS keys")));
                 lines.extend(entry.warnings().map(|it| (Level::Warn, it)));
             }
             if let Some(error) = entry.error.as_ref().filter(|_| is_new) {

@@ -31,6 +31,12 @@ pub(super) fn find(
                 .map(|it| format!("listener {}: {it}", listener.name)),
         );
     }
+    let has_comma = |user: &&str| user.replace(' ', "").contains(",User:");
+    if let Some(user) = statics.super_users().find(has_comma) {
+        warnings.push(format!(
+            "super.users has the single principal {user}: separate principals with semicolons"
+        ));
+    }
     if has_authorizer(inputs.settings) && inputs.quorum.names_others() {
         let routes = Destination::ALL
             .into_iter()
@@ -38,9 +44,14 @@ pub(super) fn find(
         for route in routes.filter_map(|to| config.route(to)) {
             let principal = own_principal(route, statics, tls);
             if let Some(own) = principal.filter(|own| statics.super_users().all(|it| it != own)) {
+                // Making that principal a super user would give every client full access.
+                let fix = match own == "User:ANONYMOUS" {
+                    true => "require a login on that listener, with SASL or ssl.client.auth",
+                    false => "add it on every node",
+                };
                 warnings.push(format!(
                     "this node connects to the listener {} of other nodes as {own}, which is not in \
-                     super.users, so they may deny its requests: add it on every node",
+                     super.users, so they may deny its requests: {fix}",
                     route.listener
                 ));
             }
