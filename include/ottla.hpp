@@ -165,7 +165,7 @@ inline void provide_token(void *context, OttlaTokenReply *reply) noexcept {
         const Token token = (*static_cast<TokenProvider *>(context))();
         if (token.value.find('\0') != std::string::npos) throw Error("the token contains a NUL");
         const auto extensions = pairs(token.extensions);
-        check(ottla_token_set(reply, token.value.c_str(), token.expires_at_ms, extensions.data(), extensions.size()));
+        detail::check(ottla_token_set(reply, token.value.c_str(), token.expires_at_ms, extensions.data(), extensions.size()));
     } catch (const std::exception &error) {
         ottla_token_fail(reply, error.what());
     } catch (...) {

@@ -45,7 +45,8 @@ def pytest_runtest_logreport(report):
     ledger = os.environ.get("OTTLA_SKIPPED")
     if report.skipped and ledger and "PYTEST_XDIST_WORKER" not in os.environ:
         with open(ledger, "a") as lines:
-            lines.write(f"{report.nodeid}: {report.longrepr[2].removeprefix('Skipped: ')}\n")
+            why = getattr(report, "wasxfail", None) or report.longrepr[2].removeprefix("Skipped: ")
+            lines.write(f"{report.nodeid}: {why}\n")
 
 
 def _ended(broker):

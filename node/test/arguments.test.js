@@ -12,12 +12,14 @@ after(() => kafka.close())
 const VALID = {
   advance: { ms: 0 },
   beginTest: { topics: [] },
+  clientSettings: { user: 'alice', options: {} },
   createTopic: { name: 'letters', partitions: 1, settings: {} },
   cut: { one: 1, other: 2 },
   delay: { api: 'Fetch', ms: 0, which: {} },
   disconnect: { clientId: 'app' },
   expireMember: { group: 'readers', clientId: 'app' },
   isolateLeader: { topic: 'orders', partition: 0 },
+  kafkajsConfig: { user: 'alice', options: {} },
   keepGroup: { group: 'readers' },
   leader: { topic: 'orders', partition: 0 },
   loseAnswer: { api: 'Fetch', which: {} },
@@ -31,10 +33,16 @@ const VALID = {
 }
 for (const method of ['start', 'stop', 'crash', 'powerCut', 'pause', 'resume', 'cutClients', 'isolate', 'diskFull']) VALID[method] = { node: 1 }
 
+/** These methods throw instead of returning a promise. */
+const SYNCHRONOUS = ['clientSettings', 'kafkajsConfig']
+
 const methods = Object.getOwnPropertyNames(Broker.prototype).filter((name) => name !== 'constructor' && typeof kafka[name] === 'function')
 for (const method of methods) {
   test(`${method} rejects wrong and surplus arguments`, async () => {
-    const call = (given) => (method === 'read' ? kafka.read(...given).next() : kafka[method](...given))
+    const call = (given) => {
+      if (SYNCHRONOUS.includes(method)) return new Promise((resolve) => resolve(kafka[method](...given)))
+      return method === 'read' ? kafka.read(...given).next() : kafka[method](...given)
+    }
     const valid = Object.values(VALID[method] ?? {})
     for (const [index, name] of Object.keys(VALID[method] ?? {}).entries()) {
       await assert.rejects(call(valid.with(index, true)), { name: 'TypeError', message: new RegExp(`^${name} must be `) })
