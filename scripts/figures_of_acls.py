@@ -5,6 +5,7 @@ record and is not synced, so the authorizer's share of the time is as large as i
 """
 
 import contextlib
+import statistics
 from pathlib import Path
 
 from brokers import Broker, Ottla
@@ -13,7 +14,8 @@ from secured import AUTHORIZER, LITERAL, PREFIXED, Acl, Operation, Resource
 from wire import Connection, batch, request_frame
 
 ACLS = 10_000
-REQUESTS_PER_TURN = 10_000
+# The machine's speed drifts, so the brokers alternate often.
+REQUESTS_PER_TURN, TURNS_PER_ROUND = 200, 40
 TOPIC = "team-1234-orders"
 
 
@@ -49,7 +51,10 @@ def measure(directory: Path, rounds: int) -> None:
             connections.append(stack.enter_context(Connection(node.address, 60)))
             connections[-1].create(TOPIC)
         create_acls(connections[1])
-        turns = [list(map(microseconds_per_request, nodes, connections)) for _ in range(rounds)]
-    show("produce without an authorizer", [without for without, _ in turns], "µs")
-    show(f"produce with {ACLS:,} ACLs", [with_acls for _, with_acls in turns], "µs")
-    show("ratio", [with_acls / without for without, with_acls in turns], "", "<= 1.05")
+        results = []
+        for _ in range(rounds):
+            turns = [list(map(microseconds_per_request, nodes, connections)) for _ in range(TURNS_PER_ROUND)]
+            results.append(list(map(statistics.median, zip(*turns))))
+    show("produce without an authorizer", [without for without, _ in results], "µs")
+    show(f"produce with {ACLS:,} ACLs", [with_acls for _, with_acls in results], "µs")
+    show("ratio", [with_acls / without for without, with_acls in results], "", "<= 1.05")

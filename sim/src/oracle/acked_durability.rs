@@ -8,6 +8,7 @@ use std::ops::Range;
 use super::{Oracle, Scene, Verdict, fetch_offset, fired};
 use crate::history::{Fetched, FetchedBatch, Named, Partition, RecordId, Reply, Seen, SentRequest};
 use crate::ledger::{Acked, Book};
+use crate::security::accounts::NAMESPACE;
 
 #[derive(Clone, Debug, Default)]
 pub struct AckedDurability {
@@ -63,6 +64,8 @@ impl AckedDurability {
             let truth = scene.observer.partitions.get(partition);
             if scene.ledger.may_be_deleted(&partition.topic)
                 || scene.is_refused(*partition)
+                // The final clients do not read the topics of restricted users.
+                || scene.name(*partition).starts_with(NAMESPACE)
                 || truth.is_some_and(|it| it.unclean)
             {
                 continue;

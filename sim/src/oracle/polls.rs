@@ -15,6 +15,7 @@ use crate::history::{Ask, Fetched, Named, Reply, Seen, SentRequest};
 use crate::ledger::same;
 use crate::on_disk;
 use crate::script::{MS, Nanos, Operation, SECOND};
+use crate::security::accounts::APP;
 
 #[derive(Clone, Debug, Default)]
 pub struct Polls {
@@ -196,6 +197,7 @@ fn check_omitted(scene: &Scene<'_>, asked: &SentRequest, parts: &[(Named, Fetche
     };
     let room = |bytes: &i32| u64::from(bytes.unsigned_abs());
     let most = room(max_bytes).min(setting(scene, "fetch.max.bytes", MAX_BYTES));
+    let most = scene.script.fetch_quotas(APP).fold(most, u64::min);
     let largest = largest(scene);
     // The first batch of a response is complete even if it exceeds the limit.
     let takes = |bytes: &i32| room(bytes).max(largest);

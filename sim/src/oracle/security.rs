@@ -243,7 +243,10 @@ impl Security {
         if is_rejected && outcome.records > 0 {
             return fail("a rejection must have no records");
         }
-        if is_denied && !(model::is_forwarded(action) && scene.script.is_cluster()) {
+        // An ACL can change between an auto-creation and the response that describes the topic.
+        let is_checked_twice = is_possible && matches!(action, Action::Metadata(_, true));
+        let is_remote = model::is_forwarded(action) && scene.script.is_cluster();
+        if is_denied && !is_checked_twice && !is_remote {
             self.requests
                 .entry(request.id)
                 .and_modify(|it| it.is_denied = true);

@@ -96,7 +96,9 @@ impl Oracle for TransactionIndex {
 fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
     let (partition, end) = (replica.partition, replica.high_watermark);
     let truth = scene.observer.partitions.get(&partition);
-    let Some(truth) = truth.filter(|it| !it.unclean && it.highest_start == 0) else {
+    // Each replica applies retention by itself.
+    let truth = truth.filter(|it| it.highest_start == 0 && replica.log_start == 0);
+    let Some(truth) = truth.filter(|it| !it.unclean) else {
         return Ok(());
     };
     let (dir, spans) = (&truth.log.dir, spans.iter().filter(|it| it.first < end));
@@ -135,7 +137,9 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
             ),
         );
     }
-    let mut views = scene.broker.iter().flat_map(|it| it.logs());
+    // The node may still be deleting its replica of an earlier assignment.
+    let views = scene.broker.iter().flat_map(|it| it.logs());
+    let mut views = views.filter(|it| !it.leaving);
     let view =
         views.find(|it| (it.id.topic_id.0, it.id.index) == (partition.topic, partition.index));
     let Some(view) = view.filter(|_| !is_compacted) else {

@@ -91,6 +91,19 @@ impl Script {
             })
     }
 
+    /// A user's fetch quotas, in bytes per second. A quota also limits a response's size.
+    pub fn fetch_quotas(&self, user: &str) -> impl Iterator<Item = u64> {
+        let users = self.security.iter().flat_map(|it| &it.users);
+        users
+            .flat_map(|it| &it.steps)
+            .filter_map(move |step| match &step.action {
+                security::Action::AlterQuota(of, rate) if of.is_fetch && of.user == user => {
+                    rate.map(u64::from)
+                }
+                _ => None,
+            })
+    }
+
     /// Whether a power loss may lose acknowledged writes.
     pub fn is_lossy(&self) -> bool {
         self.settings
