@@ -140,6 +140,9 @@ pub struct PartitionTruth {
     pub current_since: Option<Nanos>,
     /// The nodes that acted as its leader, in any epoch, after their last turn.
     acting: [bool; MAX_NODES],
+    /// The highest high watermark that a leader has had. It exceeds the end of `log` if the leader
+    /// deleted its replica in the same turn, so that the observer could not read the batches.
+    pub highest_watermark: i64,
     /// The highest log start offset that a leader has had.
     pub highest_start: i64,
     /// Whether an unclean election, which its settings allow, may have replaced committed data.
@@ -159,6 +162,7 @@ impl PartitionTruth {
         high_watermark: i64,
         is_current: bool,
     ) -> Option<ClusterEvent> {
+        self.highest_watermark = self.highest_watermark.max(high_watermark);
         if high_watermark <= self.log.end() || self.unclean {
             return None;
         }
@@ -332,6 +336,7 @@ impl Observer {
                     established: None,
                     current_since: None,
                     acting: [false; MAX_NODES],
+                    highest_watermark: 0,
                     highest_start: 0,
                     unclean: false,
                     expirable_below: 0,

@@ -124,13 +124,14 @@ impl Replication {
             }
         }
         let to = replica.high_watermark.min(written);
-        if to > truth.log.end().max(replica.log_start) {
+        if to > truth.highest_watermark.max(replica.log_start) {
             let why = format!(
                 "the high watermark is {to}, but no leader's has passed {}",
-                truth.log.end()
+                truth.highest_watermark
             );
             return violation(scene, node, partition, &why);
         }
+        let to = to.min(truth.log.end().max(replica.log_start));
         self.compare(scene, node, partition, to, false)
             .or_else(|why| {
                 violation(
