@@ -340,6 +340,14 @@ impl Replica {
     ) -> Result<(), AppendRejection> {
         assert!(self.leader.is_none(), "a leader does not follow");
         self.leaders_high_watermark = self.leaders_high_watermark.max(high_watermark);
+        // An empty log fetches without an epoch, so the leader cannot make it truncate the epoch of
+        // a term in which this replica led and wrote nothing.
+        let is_older = |first: Header| first.partition_leader_epoch < self.log.latest_epoch().0;
+        if self.log.assigned() == self.log.start_offset()
+            && Header::parse(&batches).is_ok_and(is_older)
+        {
+            self.log.end_epoch();
+        }
         plant!(self.log.switch(), "batch-of-later-epoch-replicated" => let epoch = LeaderEpoch(i32::MAX));
         while let Some(size) = next_batch_size(&batches, epoch)? {
             self.log.append_as_follower(now, batches.split_to(size))?;

@@ -212,6 +212,22 @@ fn after_a_power_cut(world: World) -> World {
 }
 
 #[test]
+fn former_leader_with_an_empty_log_accepts_batches_of_an_older_epoch() {
+    let mut world = following(3);
+    for leader in [1, 2] {
+        world.cluster.elect(1, 0, leader);
+        world.follow();
+        world.run();
+    }
+    // The fetch from before the elections may still be in flight.
+    world.rounds.drain(..world.rounds.len() - 1);
+    give(&mut world, 0, |_| {});
+    give(&mut world, 0, |it| it.records = led(0, 1, &["a", "b"]));
+    let round = world.rounds.last().expect("it follows");
+    assert_eq!(round.wanted[0].from, Offset(2));
+}
+
+#[test]
 fn follower_fetches_again_after_it_has_promised() {
     let mut world = following(3);
     give(&mut world, 0, |it| it.records = led(0, 1, &["a", "b"]));
