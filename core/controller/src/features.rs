@@ -2,15 +2,21 @@
 //! one.
 
 use ottla_metadata::FeatureRange;
-use ottla_metadata::levels::{METADATA_VERSION, READABLE, TRANSACTION_VERSION};
+use ottla_metadata::levels::{
+    GROUP_VERSION, METADATA_VERSION, READABLE, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
+};
 
 /// The feature that enables eligible leader replicas (KIP-966).
 pub(crate) const ELR_VERSION: &str = "eligible.leader.replicas.version";
 
-/// The initial features of a new cluster. The newer group protocols are off until they are served.
+/// The initial features of a new cluster. They are those of Kafka 4.3, so that it can open the
+/// data directory.
 pub const FRESH_FEATURES: &[(&str, i16)] = &[
     (METADATA_VERSION, 30),
     (ELR_VERSION, 1),
+    (GROUP_VERSION, 1),
+    (SHARE_VERSION, 1),
+    (STREAMS_VERSION, 1),
     (TRANSACTION_VERSION, 2),
 ];
 
@@ -18,11 +24,11 @@ pub const FRESH_FEATURES: &[(&str, i16)] = &[
 /// served, because a cluster may have been finalized at them.
 pub const READABLE_FEATURES: &[(&str, i16, i16)] = &[
     (ELR_VERSION, 0, 1),
-    ("group.version", 0, 1),
+    (GROUP_VERSION, 0, 1),
     ("kraft.version", 0, 1),
     (METADATA_VERSION, *READABLE.start(), *READABLE.end()),
-    ("share.version", 0, 2),
-    ("streams.version", 0, 1),
+    (SHARE_VERSION, 0, 2),
+    (STREAMS_VERSION, 0, 1),
     (TRANSACTION_VERSION, 0, 2),
 ];
 

@@ -14,7 +14,7 @@ use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_protocol::Uuid;
 
 use crate::acl::Acls;
-use crate::config::{Layers, StaticConfig};
+use crate::config::{GroupConfig, Layers, StaticConfig};
 use crate::map::Map;
 use crate::quota::Quotas;
 use crate::{
@@ -246,6 +246,19 @@ impl Image {
         Layers {
             topic: topic.and_then(|name| self.config(&Resource::topic(name))),
             broker: self.config(&Resource::broker(node)),
+            cluster: self.config(&Resource::cluster()),
+            statics,
+        }
+    }
+
+    /// The effective configs of a group.
+    pub fn group_config<'a>(&'a self, group: &str, statics: &'a StaticConfig) -> GroupConfig<'a> {
+        let resource = Resource {
+            kind: resource_type::GROUP,
+            name: group.to_owned(),
+        };
+        GroupConfig {
+            own: self.config(&resource),
             cluster: self.config(&Resource::cluster()),
             statics,
         }

@@ -13,6 +13,12 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// The feature for the transaction protocol: 1 has flexible records, 2 an epoch per transaction
 /// (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
+/// The feature that enables consumer groups (KIP-848).
+pub const GROUP_VERSION: &str = "group.version";
+/// The feature for share groups: 1 enables them (KIP-932), and 2 their dead letters (KIP-1191).
+pub const SHARE_VERSION: &str = "share.version";
+/// The feature that enables streams groups (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
 
 /// The levels whose records are parsed or retained: 3.3-IV3 to 4.4-IV2.
 pub const READABLE: RangeInclusive<i16> = 7..=33;

@@ -11,7 +11,9 @@
 use std::borrow::Cow;
 
 use ottla_machine::{Now, plant};
-use ottla_metadata::levels::{METADATA_VERSION, READABLE, TRANSACTION_VERSION};
+use ottla_metadata::levels::{
+    GROUP_VERSION, METADATA_VERSION, READABLE, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
+};
 use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_protocol::messages::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -36,11 +38,14 @@ pub(super) const API: Api = Api {
 
 /// The supported features with their lowest and highest levels. Features that Ottla does not
 /// implement are omitted.
-pub(super) const FEATURES: [(&str, i16, i16); 4] = [
+pub(super) const FEATURES: [(&str, i16, i16); 7] = [
     (METADATA_VERSION, *READABLE.start(), *READABLE.end()),
     ("kraft.version", 0, 1),
     ("eligible.leader.replicas.version", 0, 1),
     (TRANSACTION_VERSION, 0, 2),
+    (GROUP_VERSION, 0, 1),
+    (SHARE_VERSION, 0, 2),
+    (STREAMS_VERSION, 0, 1),
 ];
 
 fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {

@@ -45,6 +45,7 @@ pub(crate) mod expire_delegation_token;
 pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
 pub(crate) mod forwarded;
+pub(crate) mod group_features;
 pub(crate) mod group_requests;
 pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;

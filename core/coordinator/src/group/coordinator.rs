@@ -14,7 +14,7 @@ use super::record::Record;
 use super::soft::GroupSoftState;
 use super::turn::Turn;
 use super::view::{GroupView, Timer};
-use super::{classic, consumer, delete, describe, list, offsets, restore};
+use super::{classic, consumer, delete, describe, list, offsets, restore, share, streams};
 
 impl Replicated for Groups {
     type Request = Request;
@@ -51,6 +51,9 @@ impl Replicated for Groups {
             Cause::ViewChanged => {
                 soft.deletion_cursor = ScanCursor::default();
                 turn.continue_next_turn(Timer::Deletion);
+                consumer::on_topic_deleted(&mut soft.consumer, &mut turn);
+                share::on_topic_deleted(&mut soft.share, &mut turn);
+                streams::on_topic_deleted(&mut soft.streams, &mut turn);
             }
             Cause::Returned(never) => match never {},
             Cause::Computed(never) => match never {},
@@ -101,6 +104,8 @@ fn on_request<E: Emit>(
         }
         Request::Describe(group) => describe::describe(classic, turn, ticket, &group),
         Request::DescribeConsumers(group) => consumer::describe(turn, ticket, &group),
+        Request::Share(request) => share::on_request(&mut soft.share, turn, ticket, request),
+        Request::Streams(request) => streams::on_request(&mut soft.streams, turn, ticket, request),
         Request::List { states, kinds } => {
             list::list(classic, &mut soft.listings, turn, ticket, states, kinds)
         }
@@ -114,10 +119,12 @@ fn on_timer<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>, timer: T
         Timer::Member(group, member) => classic::member_expired(classic, turn, &group, &member),
         Timer::Join(group) => classic::join_expired(classic, turn, &group),
         Timer::Sync(group) => classic::sync_expired(classic, turn, &group),
-        Timer::ConsumerSession(group) => consumer::remove_members(turn, &group),
+        Timer::Consumer(timer) => consumer::on_timer(&mut soft.consumer, turn, timer),
+        Timer::Share(timer) => share::on_timer(&mut soft.share, turn, timer),
+        Timer::Streams(timer) => streams::on_timer(&mut soft.streams, turn, timer),
         Timer::Expiry => offsets::expire(classic, &mut soft.expiry_cursor, turn),
         Timer::Deletion => offsets::remove_deleted_topics(classic, &mut soft.deletion_cursor, turn),
-        Timer::Restore => restore::restore_slice(classic, &mut soft.restore_cursor, turn),
+        Timer::Restore => restore::restore_slice(soft, turn),
         Timer::List(ticket) => list::continue_listing(classic, &mut soft.listings, turn, ticket),
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn delete<E: Emit>(
             write_tombstones(turn, group, stored);
         }
     }
-    turn.respond_to_deletion(group, ticket, Response::Deleted(deleted));
+    turn.respond_when_committed(group, ticket, Response::Deleted(deleted));
 }
 
 fn write_tombstones<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &StoredGroup) {
@@ -43,9 +43,9 @@ fn write_tombstones<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &
             commit: None,
         });
     }
-    modern::write_tombstones(turn, group, stored, |_| true);
+    modern::write_tombstones(turn, group, stored);
     // Kafka creates a simple group for standalone commits, and only this tombstone removes it.
-    if stored.metadata.is_some() || stored.modern.is_none() {
+    if stored.metadata.is_some() || !stored.is_modern() {
         turn.append(Record::Group {
             group: Arc::clone(group),
             metadata: None,

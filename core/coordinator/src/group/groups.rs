@@ -138,17 +138,17 @@ impl Groups {
                     stored.metadata = None;
                 }
             }
-            Record::Modern {
-                kind,
-                subject,
-                key,
-                value,
-                ..
-            } => {
-                if value.is_some() || self.groups.contains_key(group) {
-                    let stored = self.entry(group, offset);
-                    stored.apply_modern(*kind, *subject, key, value.as_ref());
-                }
+            Record::Consumer(_, record) => {
+                self.entry(group, offset)
+                    .apply_modern(|it| &mut it.consumer, record);
+            }
+            Record::Share(_, record) => {
+                self.entry(group, offset)
+                    .apply_modern(|it| &mut it.share, record);
+            }
+            Record::Streams(_, record) => {
+                self.entry(group, offset)
+                    .apply_modern(|it| &mut it.streams, record);
             }
             Record::Unknown => {}
         }

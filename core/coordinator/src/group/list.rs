@@ -8,11 +8,10 @@ use std::sync::Arc;
 use ottla_machine::{Emit, Ticket, sometimes};
 
 use super::classic::{ClassicGroup, ClassicGroups};
-use super::consumer;
 use super::limits;
 use super::messages::{GroupListing, Response};
 use super::record::GroupType;
-use super::status::state;
+use super::status;
 use super::stored::StoredGroup;
 use super::turn::Turn;
 use super::view::Timer;
@@ -102,10 +101,8 @@ impl GroupScan {
         if !self.kinds.is_empty() && !self.kinds.iter().any(|it| it == kind.name()) {
             return;
         }
-        let state = match stored.and_then(consumer::state_of) {
-            Some(progress) => Some(progress.name()),
-            None => state(stored, live).map(|it| it.name()),
-        };
+        let state = stored.and_then(StoredGroup::modern_state);
+        let state = state.or_else(|| status::state(stored, live).map(|it| it.name()));
         let matches =
             |state: &&str| self.states.is_empty() || self.states.contains(&state.to_lowercase());
         let Some(state) = state.filter(matches) else {

@@ -4,17 +4,17 @@
 //!
 //! | Layer | Modules |
 //! |---|---|
-//! | Dispatch | `coordinator`, and `soft`, which combines the soft state of the modules below |
-//! | Operations on groups of any type | `offsets`, `describe`, `list`, `delete`, `restore` |
+//! | Dispatch | `coordinator`, `restore`, and `soft`, which combines the soft state of the modules below |
+//! | Operations on groups of any type | `offsets`, `describe`, `list`, `delete` |
 //! | Queries across protocols | `status` |
-//! | Protocols | `classic`, `consumer` |
+//! | Protocols | `classic`, `consumer`, `share`, `streams` |
 //! | Shared by consumer, share and streams groups | `modern` |
 //! | The context of one decision | `turn` |
-//! | Hard state | `groups`, `stored` |
+//! | Hard state | `groups`, `stored`, `state` |
 //! | Data | `record`, `messages`, `view`, `limits` |
 //!
-//! A new group protocol is a directory beside `classic`. It owns its soft state and its handlers,
-//! and is wired into `coordinator`, `restore` and `status`.
+//! Each protocol's directory has its soft state and its handlers. Its records, hard state and
+//! messages are in the files of the same name in `record`, `state` and `messages`.
 
 mod classic;
 mod consumer;
@@ -29,18 +29,22 @@ mod modern;
 mod offsets;
 mod record;
 mod restore;
+mod share;
 mod soft;
+mod state;
 mod status;
 mod stored;
+mod streams;
 mod turn;
 mod view;
 
 pub use groups::Groups;
 pub use messages::*;
-pub use record::{ClassicGroupMetadata, CommittedOffset, GroupType, Record, StoredMember};
+pub use record::*;
 pub use soft::GroupSoftState;
+pub use state::*;
 pub use stored::StoredGroup;
-pub use view::{GroupCoordinatorConfig, GroupView, Timer};
+pub use view::*;
 
 /// The `__consumer_offsets` partition of a group: Java's hash of the name, made positive, modulo
 /// `partitions`.

@@ -6,18 +6,14 @@ use std::sync::Arc;
 
 use ottla_machine::Emit;
 
-use super::classic::ClassicGroups;
+use super::soft::GroupSoftState;
 use super::turn::Turn;
 use super::view::Timer;
-use super::{consumer, limits};
+use super::{consumer, limits, share, streams};
 
-/// Restores the next groups after `cursor`, and advances it.
-pub(super) fn restore_slice<E: Emit>(
-    classic: &mut ClassicGroups,
-    cursor: &mut Option<Arc<str>>,
-    turn: &mut Turn<'_, E>,
-) {
-    let Some(after) = cursor.take() else {
+/// Restores the next groups and advances the cursor.
+pub(super) fn restore_slice<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>) {
+    let Some(after) = soft.restore_cursor.take() else {
         return;
     };
     let max = limits::RESTORED.of(turn.view.switch);
@@ -28,14 +24,20 @@ pub(super) fn restore_slice<E: Emit>(
             .as_ref()
             .is_some_and(|it| !it.members.is_empty())
         {
-            classic.get_or_restore(turn, group);
+            soft.classic.get_or_restore(turn, group);
         }
-        if stored.modern.as_ref().is_some_and(|it| it.has_members()) {
-            consumer::start_sessions(turn, group);
+        if let Some(stored) = &stored.consumer {
+            consumer::restore(&mut soft.consumer, turn, group, stored);
         }
-        *cursor = Some(Arc::clone(group));
+        if let Some(stored) = &stored.share {
+            share::restore(&mut soft.share, turn, group, stored);
+        }
+        if let Some(stored) = &stored.streams {
+            streams::restore(&mut soft.streams, turn, group, stored);
+        }
+        soft.restore_cursor = Some(Arc::clone(group));
     }
-    if cursor.is_some() {
+    if soft.restore_cursor.is_some() {
         turn.continue_next_turn(Timer::Restore);
     }
 }

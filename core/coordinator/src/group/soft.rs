@@ -1,6 +1,6 @@
 //! Group state that is not in the log. It is discarded when the leader term ends.
 //!
-//! Each part is defined beside the code that uses it, and only the dispatcher sees all of them.
+//! Each part is defined beside the code that uses it, and only the dispatch layer sees all of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,13 +8,19 @@ use std::sync::Arc;
 use ottla_machine::{Rng, Ticket};
 
 use super::classic::ClassicGroups;
+use super::consumer::ConsumerGroups;
 use super::list::GroupScan;
 use super::offsets::ScanCursor;
+use super::share::ShareGroups;
+use super::streams::StreamsGroups;
 
 /// A leader term's state that is not in the log.
 #[derive(Clone, Debug)]
 pub struct GroupSoftState {
     pub(super) classic: ClassicGroups,
+    pub(super) consumer: ConsumerGroups,
+    pub(super) share: ShareGroups,
+    pub(super) streams: StreamsGroups,
     /// The last group that was restored from the log; `None` once all are.
     pub(super) restore_cursor: Option<Arc<str>>,
     /// The position of the scan for expired offsets.
@@ -29,6 +35,9 @@ impl GroupSoftState {
     pub(super) fn new(rng: Rng) -> GroupSoftState {
         GroupSoftState {
             classic: ClassicGroups::new(rng),
+            consumer: ConsumerGroups::default(),
+            share: ShareGroups::default(),
+            streams: StreamsGroups::default(),
             restore_cursor: Some("".into()),
             expiry_cursor: ScanCursor::default(),
             deletion_cursor: ScanCursor::default(),

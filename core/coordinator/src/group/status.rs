@@ -26,7 +26,7 @@ pub(super) fn state(
         return Some(live.state(metadata));
     }
     let has_classic_members = metadata.is_some_and(|it| !it.members.is_empty());
-    let has_modern_members = stored?.modern.as_ref().is_some_and(|it| it.has_members());
+    let has_modern_members = stored?.modern_members() > 0;
     Some(match has_classic_members || has_modern_members {
         true => ClassicGroupState::Stable,
         false => ClassicGroupState::Empty,

@@ -1,12 +1,14 @@
-//! One group's state in the log: its metadata, its offsets, and any records of other types.
+//! One group's state in the log: its metadata, its offsets and its members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ottla_machine::Offset;
 
-use super::record::{ClassicGroupMetadata, CommittedOffset, GroupType, RecordSubject};
+use super::record::{
+    ClassicGroupMetadata, CommittedOffset, GroupType, Logged, ModernRecord, Record,
+};
+use super::state::{ConsumerGroup, ModernGroup, ShareGroup, StreamsGroup};
 
 /// Committed offsets by topic and partition.
 pub type OffsetsByTopic = BTreeMap<Arc<str>, BTreeMap<i32, CommittedOffset>>;
@@ -23,31 +25,21 @@ pub struct StoredGroup {
     pub topics: OffsetsByTopic,
     /// The offset of the group's latest record.
     pub changed: Offset,
-    /// The records of a consumer, share or streams group.
-    pub modern: Option<Box<ModernGroup>>,
+    /// The consumer group. At the end of a log, at most one of these three is present.
+    pub consumer: Option<Box<ConsumerGroup>>,
+    /// The share group.
+    pub share: Option<Box<ShareGroup>>,
+    /// The streams group.
+    pub streams: Option<Box<StreamsGroup>>,
 }
 
-/// A non-classic group: the data needed to list and delete it, and to describe a consumer group.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ModernGroup {
-    /// The group type.
-    pub kind: GroupType,
-    /// The record values, by subject and key.
-    pub records: BTreeMap<(RecordSubject, Bytes), Bytes>,
-}
-
-impl ModernGroup {
-    /// Whether it has members.
-    pub fn has_members(&self) -> bool {
-        self.records
-            .keys()
-            .any(|(subject, _)| *subject == RecordSubject::Member)
-    }
-
-    /// Whether a classic member can take the group over, which requires an empty consumer group.
-    pub(super) fn is_convertible(&self) -> bool {
-        self.kind == GroupType::Consumer && !self.has_members()
-    }
+/// Evaluates `$query` on the modern group, if there is one.
+macro_rules! modern {
+    ($stored:expr, $it:ident => $query:expr) => {
+        None.or_else(|| $stored.consumer.as_deref().map(|$it| $query))
+            .or_else(|| $stored.share.as_deref().map(|$it| $query))
+            .or_else(|| $stored.streams.as_deref().map(|$it| $query))
+    };
 }
 
 impl StoredGroup {
@@ -57,20 +49,49 @@ impl StoredGroup {
             metadata: None,
             topics: OffsetsByTopic::new(),
             changed,
-            modern: None,
+            consumer: None,
+            share: None,
+            streams: None,
         }
     }
 
     /// The group type.
     pub fn kind(&self) -> GroupType {
-        self.modern
-            .as_ref()
-            .map_or(GroupType::Classic, |modern| modern.kind)
+        match (&self.consumer, &self.share, &self.streams) {
+            (Some(_), ..) => GroupType::Consumer,
+            (_, Some(_), _) => GroupType::Share,
+            (.., Some(_)) => GroupType::Streams,
+            _ => GroupType::Classic,
+        }
+    }
+
+    /// The number of members of a modern group; 0 for a classic group.
+    pub fn modern_members(&self) -> usize {
+        modern!(self, it => it.membership.members.len()).unwrap_or(0)
+    }
+
+    /// Kafka's name for the state of a modern group.
+    pub fn modern_state(&self) -> Option<&'static str> {
+        modern!(self, it => it.state_name())
+    }
+
+    /// Whether this is a modern group whose members may consume `topic`.
+    pub(super) fn is_modern_subscriber(&self, topic: &str) -> bool {
+        modern!(self, it => it.is_subscribed(topic)).unwrap_or(false)
+    }
+
+    /// The records that delete a modern group, except for its offsets.
+    pub(super) fn modern_tombstones(&self, group: &Arc<str>) -> Vec<Record> {
+        let wrapped = modern!(self, it => {
+            let records = it.tombstones().into_iter();
+            records.map(|record| Logged::record(Arc::clone(group), record)).collect()
+        });
+        wrapped.unwrap_or_default()
     }
 
     /// Whether this is a consumer, share or streams group.
     pub(super) fn is_modern(&self) -> bool {
-        self.modern.is_some()
+        self.kind() != GroupType::Classic
     }
 
     /// The committed offset of a partition.
@@ -80,7 +101,7 @@ impl StoredGroup {
 
     /// Whether no record of the group remains.
     pub(super) fn is_empty(&self) -> bool {
-        !self.is_classic && self.topics.is_empty() && self.modern.is_none()
+        !self.is_classic && self.topics.is_empty() && !self.is_modern()
     }
 
     pub(super) fn put(&mut self, topic: &Arc<str>, partition: i32, commit: CommittedOffset) {
@@ -91,32 +112,21 @@ impl StoredGroup {
         remove(&mut self.topics, topic, partition);
     }
 
-    pub(super) fn apply_modern(
+    /// Applies a record to the modern group in the field that `select` returns.
+    pub(super) fn apply_modern<G: ModernGroup>(
         &mut self,
-        kind: GroupType,
-        subject: RecordSubject,
-        key: &Bytes,
-        value: Option<&Bytes>,
+        select: impl FnOnce(&mut StoredGroup) -> &mut Option<Box<G>>,
+        record: &ModernRecord<G::Protocol>,
     ) {
-        let Some(value) = value else {
-            if let Some(modern) = &mut self.modern {
-                modern.records.remove(&(subject, key.clone()));
-                if modern.records.is_empty() {
-                    self.modern = None;
-                }
-            }
-            return;
-        };
-        let modern = self.modern.get_or_insert_with(|| {
-            Box::new(ModernGroup {
-                kind,
-                records: BTreeMap::new(),
-            })
-        });
-        modern.kind = kind;
-        // A simple group has been converted to this type.
-        self.is_classic = self.metadata.is_some();
-        modern.records.insert((subject, key.clone()), value.clone());
+        let slot = select(self);
+        let modern = slot.get_or_insert_default();
+        modern.apply(record);
+        if modern.has_no_records() {
+            *slot = None;
+        } else {
+            // A simple group has been converted to this type.
+            self.is_classic = self.metadata.is_some();
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use ottla_machine::{Decision, Now, Release, Ticket, Time};
 
 use super::groups::Groups;
 use super::messages::{JoinGroupResult, Response, SyncGroupResult};
-use super::record::{ClassicGroupMetadata, Record};
+use super::record::{ClassicGroupMetadata, Logged, ModernRecord, Record};
 use super::stored::StoredGroup;
 use super::view::{GroupView, Timer};
 
@@ -47,6 +47,11 @@ impl<'a, E> Turn<'a, E> {
 
     pub fn append(&mut self, record: Record) {
         self.decision.records.push(record);
+    }
+
+    /// Appends a record of a modern group.
+    pub fn write<P: Logged>(&mut self, group: &Arc<str>, record: ModernRecord<P>) {
+        self.append(P::record(Arc::clone(group), record));
     }
 
     /// Appends a classic group's metadata.
@@ -96,9 +101,9 @@ impl<'a, E> Turn<'a, E> {
         }
     }
 
-    /// Responds to a deletion once this decision's records are committed. If it has none, waits for
-    /// the records that already deleted the data, which may have no other waiter.
-    pub fn respond_to_deletion(&mut self, group: &str, ticket: Ticket, response: Response) {
+    /// Responds once this decision's records are committed, or the group's last record if it has
+    /// none. No response then exposes an epoch or a deletion that a failover could take back.
+    pub fn respond_when_committed(&mut self, group: &str, ticket: Ticket, response: Response) {
         if self.decision.records.is_empty() {
             self.respond_after_group(group, ticket, response);
         } else {

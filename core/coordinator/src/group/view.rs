@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_machine::{Rng, Switch, Ticket};
 use ottla_metadata::Image;
-use ottla_metadata::config::StaticConfig;
+use ottla_metadata::config::{GroupConfig, StaticConfig};
 
 /// The external inputs of group decisions.
 #[derive(Clone, Debug)]
@@ -19,6 +19,13 @@ pub struct GroupView {
     pub switch: Switch,
 }
 
+impl GroupView {
+    /// The effective configs of a group.
+    pub fn config(&self, group: &str) -> GroupConfig<'_> {
+        self.image.group_config(group, &self.settings.statics)
+    }
+}
+
 /// The node's group coordinator settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupCoordinatorConfig {
@@ -26,8 +33,8 @@ pub struct GroupCoordinatorConfig {
     pub min_session_timeout_ms: i32,
     /// `group.max.session.timeout.ms`.
     pub max_session_timeout_ms: i32,
-    /// `group.consumer.session.timeout.ms`.
-    pub consumer_session_timeout_ms: i64,
+    /// All settings, for the defaults and bounds of group configs.
+    pub statics: StaticConfig,
     /// Whether `group.max.size` allows `member` to join.
     pub max_size: usize,
     /// `group.initial.rebalance.delay.ms`.
@@ -48,7 +55,7 @@ impl GroupCoordinatorConfig {
         GroupCoordinatorConfig {
             min_session_timeout_ms: int("group.min.session.timeout.ms"),
             max_session_timeout_ms: int("group.max.session.timeout.ms"),
-            consumer_session_timeout_ms: statics.integer("group.consumer.session.timeout.ms"),
+            statics: statics.clone(),
             max_size: size("group.max.size"),
             initial_rebalance_delay_ms: statics.integer("group.initial.rebalance.delay.ms").max(0),
             offset_metadata_max_bytes: size("offset.metadata.max.bytes"),
@@ -76,8 +83,24 @@ pub enum Timer {
     Deletion,
     /// Restores the next groups from the log.
     Restore,
-    /// The session timeout of a consumer group's members, which cannot send heartbeats here.
-    ConsumerSession(Arc<str>),
+    /// A deadline of a consumer group.
+    Consumer(ConsumerTimer),
+    /// A deadline of a share group.
+    Share(ShareTimer),
+    /// A deadline of a streams group.
+    Streams(StreamsTimer),
     /// Continues a long listing.
     List(Ticket),
 }
+
+/// The deadlines of consumer groups.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ConsumerTimer {}
+
+/// The deadlines of share groups.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ShareTimer {}
+
+/// The deadlines of streams groups.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StreamsTimer {}

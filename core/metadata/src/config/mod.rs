@@ -12,6 +12,7 @@ mod check;
 mod definition;
 mod describe;
 mod documentation;
+mod group;
 mod keys;
 mod layers;
 mod listener;
@@ -30,6 +31,7 @@ pub use describe::{
     ConfigEntry, Synonym, describe_broker, describe_client_metrics, describe_cluster,
     describe_group, describe_topic,
 };
+pub use group::GroupConfig;
 pub use keys::{HIDDEN, broker_key, definitions, displayed, is_sensitive, lookup};
 pub use layers::{ConfigSource, Layers, Resolved};
 pub use listener::{ListenerLevel, ListenerSetting};

@@ -23,11 +23,7 @@ pub(in crate::group) fn join<E: Emit>(
         return turn.joined(ticket, JoinGroupResult::error_result(error, &join.member));
     }
     let stored = turn.stored(&join.group);
-    if stored.is_some_and(|it| {
-        it.modern
-            .as_ref()
-            .is_some_and(|modern| !modern.is_convertible())
-    }) {
+    if stored.is_some_and(|it| it.share.is_some() || it.modern_members() > 0) {
         let error = ErrorCode::InconsistentGroupProtocol;
         return turn.joined(ticket, JoinGroupResult::error_result(error, ""));
     }
@@ -123,10 +119,10 @@ impl ClassicGroup {
             return turn.joined(ticket, JoinGroupResult::error_result(error, ""));
         }
         let stored = turn.stored(&self.group);
-        let converted = stored.filter(|it| it.modern.is_some());
+        let converted = stored.filter(|it| it.is_modern());
         let is_new = stored.is_none() || converted.is_some();
         if let Some(stored) = converted {
-            modern::write_tombstones(turn, &self.group, stored, |_| true);
+            modern::write_tombstones(turn, &self.group, stored);
         }
         if is_new {
             let metadata = ClassicGroupMetadata {

@@ -19,7 +19,7 @@ pub(in crate::group) fn delete<E: Emit>(
     topics: &[(Arc<str>, Vec<i32>)],
 ) {
     if let Err(error) = validate_group(classic, turn, group) {
-        return turn.respond_to_deletion(group, ticket, Response::OffsetsDeleted(Err(error)));
+        return turn.respond_when_committed(group, ticket, Response::OffsetsDeleted(Err(error)));
     }
     let mut results = Vec::new();
     let subscribed_topics = subscribed_topics(classic.by_id.get(group), turn.stored(group));
@@ -50,7 +50,7 @@ pub(in crate::group) fn delete<E: Emit>(
             }
         }
     }
-    turn.respond_to_deletion(group, ticket, Response::OffsetsDeleted(Ok(results)));
+    turn.respond_when_committed(group, ticket, Response::OffsetsDeleted(Ok(results)));
 }
 
 fn validate_group<E>(

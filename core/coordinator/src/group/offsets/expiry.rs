@@ -216,7 +216,7 @@ fn delete_if_unused<E: Emit>(
     let live = classic.by_id.get(group);
     let expects = live.is_some_and(|it| it.expects_members());
     let open = turn.hard.has_open_transaction(group);
-    let is_used = has_offsets || expects || open || stored.modern.is_some();
+    let is_used = has_offsets || expects || open || stored.is_modern();
     // A simple group also needs a tombstone, as in DeleteGroups.
     if state == ClassicGroupState::Empty && !is_used {
         sometimes!(turn.fx, "a group expired");

@@ -1,5 +1,10 @@
-//! Owned records of `__consumer_offsets`, converted from and to Kafka's keys and values. Types 0 to
-//! 2 are offset commits and classic group metadata. Other types are retained unparsed.
+//! Owned records of `__consumer_offsets`, converted from and to Kafka's keys and values. This file
+//! has types 0 to 2: offset commits and classic group metadata.
+
+mod consumer;
+mod modern;
+mod share;
+mod streams;
 
 use std::sync::Arc;
 
@@ -7,7 +12,12 @@ use bytes::Bytes;
 use ottla_machine::Offset;
 use ottla_protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
 use ottla_protocol::messages::{GroupMetadataKey, GroupRecord, OffsetCommitKey, OffsetCommitValue};
-use ottla_protocol::{DecodeError, EncodeError, Reader, Uuid};
+use ottla_protocol::{DecodeError, EncodeError, Uuid};
+
+pub use self::consumer::*;
+pub use self::modern::{GroupEpoch, MemberState, ModernRecord, Partitions, Protocol, TargetEpoch};
+pub use self::share::*;
+pub use self::streams::*;
 
 /// The protocol of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,34 +65,38 @@ pub enum Record {
         /// The group metadata.
         metadata: Option<Arc<ClassicGroupMetadata>>,
     },
-    /// A record of a consumer, share or streams group, retained unparsed.
-    Modern {
-        /// The group.
-        group: Arc<str>,
-        /// The group type.
-        kind: GroupType,
-        /// The record's subject.
-        subject: RecordSubject,
-        /// The encoded key.
-        key: Bytes,
-        /// The value, unless deleted. For types that are never queried, it only marks presence.
-        value: Option<Bytes>,
-    },
-    /// An unknown record type.
+    /// A record of this consumer group.
+    Consumer(Arc<str>, ConsumerRecord),
+    /// A record of this share group.
+    Share(Arc<str>, ShareGroupRecord),
+    /// A record of this streams group.
+    Streams(Arc<str>, StreamsRecord),
+    /// A record of an unknown type.
     Unknown,
 }
 
-/// The subject of a retained record. Kafka does not load a log whose tombstones violate this order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RecordSubject {
-    /// The group itself.
-    Group,
-    /// A member.
-    Member,
-    /// Any other subject, such as subscription metadata.
-    Other,
-    /// A member's current or target assignment.
-    Assignment,
+/// A protocol whose records are a variant of [`Record`].
+pub trait Logged: Protocol {
+    /// Wraps a record of `group`.
+    fn record(group: Arc<str>, record: ModernRecord<Self>) -> Record;
+}
+
+impl Logged for Consumer {
+    fn record(group: Arc<str>, record: ModernRecord<Consumer>) -> Record {
+        Record::Consumer(group, record)
+    }
+}
+
+impl Logged for Share {
+    fn record(group: Arc<str>, record: ModernRecord<Share>) -> Record {
+        Record::Share(group, record)
+    }
+}
+
+impl Logged for Streams {
+    fn record(group: Arc<str>, record: ModernRecord<Streams>) -> Record {
+        Record::Streams(group, record)
+    }
 }
 
 /// A committed offset.
@@ -167,21 +181,12 @@ const EXPIRING_COMMIT_VERSION: i16 = 1;
 impl Record {
     /// Decodes a record.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Record, DecodeError> {
-        let mut reader = Reader::new(key);
-        if let Some((kind, subject)) = modern_record_type(reader.i16()?) {
-            // Every key type starts with the group id.
-            return Ok(Record::Modern {
-                group: (*reader.string(false)?).into(),
-                kind,
-                subject,
-                key: Bytes::copy_from_slice(key),
-                value: value.map(|value| match kind {
-                    GroupType::Consumer => Bytes::copy_from_slice(value),
-                    _ => Bytes::new(),
-                }),
-            });
-        }
-        Ok(match GroupRecord::decode(key, value)? {
+        let record = match GroupRecord::decode(key, value) {
+            // Kafka skips a record that a newer release wrote.
+            Err(DecodeError::Version { .. }) if record_type(key) > 2 => return Ok(Record::Unknown),
+            record => record?,
+        };
+        Ok(match record {
             GroupRecord::LegacyOffsetCommit(key, value) => Record::Commit {
                 group: (*key.group).into(),
                 topic: (*key.topic).into(),
@@ -214,7 +219,11 @@ impl Record {
                 group: (*key.group).into(),
                 metadata: value.map(|value| Arc::new(metadata(value))),
             },
-            _ => Record::Unknown,
+            record => match record_type(key) {
+                10..=15 => modern(share::decode(record)),
+                17.. => modern(streams::decode(record)),
+                _ => modern(consumer::decode(record)),
+            },
         })
     }
 
@@ -259,8 +268,9 @@ impl Record {
                 let value = metadata.as_deref().map(group_value);
                 GroupRecord::GroupMetadata(key, value).encode(GROUP_VERSION)
             }
-            // The coordinator writes only tombstones for modern groups.
-            Record::Modern { key, .. } => Ok((key.clone(), None)),
+            Record::Consumer(group, record) => consumer::encode(group, record).encode(0),
+            Record::Share(group, record) => share::encode(group, record).encode(0),
+            Record::Streams(group, record) => streams::encode(group, record).encode(0),
             Record::Unknown => Ok((Bytes::new(), None)),
         }
     }
@@ -270,27 +280,20 @@ impl Record {
         match self {
             Record::Commit { group, .. }
             | Record::Group { group, .. }
-            | Record::Modern { group, .. } => Some(group),
+            | Record::Consumer(group, _)
+            | Record::Share(group, _)
+            | Record::Streams(group, _) => Some(group),
             Record::Unknown => None,
         }
     }
 }
 
-/// Classifies the record types of consumer, share and streams groups.
-fn modern_record_type(record_type: i16) -> Option<(GroupType, RecordSubject)> {
-    Some(match record_type {
-        3 => (GroupType::Consumer, RecordSubject::Group),
-        5 => (GroupType::Consumer, RecordSubject::Member),
-        7 | 8 => (GroupType::Consumer, RecordSubject::Assignment),
-        4 | 6 | 16 => (GroupType::Consumer, RecordSubject::Other),
-        11 => (GroupType::Share, RecordSubject::Group),
-        10 => (GroupType::Share, RecordSubject::Member),
-        12..=15 => (GroupType::Share, RecordSubject::Other),
-        17 => (GroupType::Streams, RecordSubject::Group),
-        19 => (GroupType::Streams, RecordSubject::Member),
-        20..=23 => (GroupType::Streams, RecordSubject::Other),
-        _ => return None,
-    })
+fn modern<P: Logged>(decoded: Option<(Arc<str>, ModernRecord<P>)>) -> Record {
+    decoded.map_or(Record::Unknown, |(group, record)| P::record(group, record))
+}
+
+fn record_type(key: &[u8]) -> i16 {
+    key.first_chunk().map_or(-1, |it| i16::from_be_bytes(*it))
 }
 
 fn metadata(value: GroupMetadataValue<'_>) -> ClassicGroupMetadata {

@@ -1,11 +1,18 @@
 //! Group requests and responses. They own their data, because a request may wait for other
 //! requests, and a response for the high watermark.
 
+mod consumer;
+mod share;
+mod streams;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_protocol::{ErrorCode, Uuid};
 
+pub use self::consumer::*;
+pub use self::share::*;
+pub use self::streams::*;
 use super::record::GroupType;
 use crate::transaction::Producer;
 
@@ -60,6 +67,10 @@ pub enum Request {
     Describe(Arc<str>),
     /// Describes a consumer group (KIP-848).
     DescribeConsumers(Arc<str>),
+    /// A request to a share group.
+    Share(ShareGroupRequest),
+    /// A request to a streams group.
+    Streams(StreamsRequest),
     /// Lists the groups.
     List {
         /// The states to include, in lower case. Empty means all.
@@ -155,6 +166,10 @@ pub struct NewCommit {
 /// A group coordinator response: the variant named after the request, or `Refused`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
+    /// The response of a share group.
+    Share(ShareGroupResponse),
+    /// The response of a streams group.
+    Streams(StreamsResponse),
     /// The result of `Join`.
     Joined(Box<JoinGroupResult>),
     /// The result of `Sync`.
@@ -327,71 +342,4 @@ pub struct GroupListing {
     pub state: &'static str,
     /// The group type.
     pub kind: GroupType,
-}
-
-/// The state of a consumer group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConsumerGroupState {
-    /// The group has no members.
-    Empty,
-    /// The target assignment is older than the group epoch.
-    Assigning,
-    /// Some members have not reached their target assignment.
-    Reconciling,
-    /// All members have reached their target assignment.
-    Stable,
-}
-
-impl ConsumerGroupState {
-    /// Kafka's name for the state.
-    pub fn name(self) -> &'static str {
-        match self {
-            ConsumerGroupState::Empty => "Empty",
-            ConsumerGroupState::Assigning => "Assigning",
-            ConsumerGroupState::Reconciling => "Reconciling",
-            ConsumerGroupState::Stable => "Stable",
-        }
-    }
-}
-
-/// The description of a consumer group (KIP-848).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConsumerGroupDescription {
-    /// The group's state.
-    pub state: ConsumerGroupState,
-    /// The group epoch.
-    pub epoch: i32,
-    /// The group epoch from which the target assignment was computed.
-    pub assignment_epoch: i32,
-    /// The assignor that most members prefer, if any has a preference.
-    pub assignor: Option<Arc<str>>,
-    /// The members.
-    pub members: Vec<ConsumerGroupMember>,
-}
-
-/// The description of a member of a consumer group.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ConsumerGroupMember {
-    /// The member id.
-    pub id: Arc<str>,
-    /// The group instance id of a static member.
-    pub instance: Option<Arc<str>>,
-    /// The member's rack.
-    pub rack: Option<Arc<str>>,
-    /// The member epoch.
-    pub epoch: i32,
-    /// The client id.
-    pub client_id: Arc<str>,
-    /// The client's address.
-    pub client_host: Arc<str>,
-    /// The subscribed topic names.
-    pub topics: Vec<Arc<str>>,
-    /// The subscribed topic regex.
-    pub pattern: Option<Arc<str>>,
-    /// Whether the member uses the classic protocol.
-    pub is_classic: bool,
-    /// The current assignment, by topic.
-    pub assigned: Vec<(Uuid, Vec<i32>)>,
-    /// The target assignment, by topic.
-    pub target: Vec<(Uuid, Vec<i32>)>,
 }
