@@ -173,6 +173,7 @@ impl Configuration {
         }
         for key in [
             "offsets.topic.replication.factor",
+            "share.coordinator.state.topic.replication.factor",
             "transaction.state.log.replication.factor",
         ] {
             if self.statics.explicit(key).is_none() {
@@ -381,6 +382,10 @@ fn warn_of_replication_factors(settings: &Settings, warnings: &mut Vec<String>) 
         (
             "transaction.state.log.replication.factor",
             "__transaction_state, which transactions need,",
+        ),
+        (
+            "share.coordinator.state.topic.replication.factor",
+            "__share_group_state, which share groups need,",
         ),
     ] {
         let asked = settings.find(key);

@@ -23,6 +23,8 @@ struct InternalTopic {
     name: &'static str,
     partitions: &'static str,
     replication_factor: &'static str,
+    /// The setting for its `min.insync.replicas`, if it has one.
+    min_isr: Option<&'static str>,
     /// In the order in which Kafka writes them.
     configs: &'static [(&'static str, Value)],
 }
@@ -38,6 +40,7 @@ const CONSUMER_OFFSETS: InternalTopic = InternalTopic {
     name: "__consumer_offsets",
     partitions: "offsets.topic.num.partitions",
     replication_factor: "offsets.topic.replication.factor",
+    min_isr: None,
     configs: &[
         ("compression.type", Value::Fixed("producer")),
         ("cleanup.policy", Value::Fixed("compact")),
@@ -54,6 +57,7 @@ const TRANSACTION_STATE: InternalTopic = InternalTopic {
     name: "__transaction_state",
     partitions: "transaction.state.log.num.partitions",
     replication_factor: "transaction.state.log.replication.factor",
+    min_isr: Some(TRANSACTION_MIN_ISR),
     configs: &[
         ("compression.type", Value::Fixed("uncompressed")),
         ("cleanup.policy", Value::Fixed("compact")),
@@ -66,14 +70,30 @@ const TRANSACTION_STATE: InternalTopic = InternalTopic {
     ],
 };
 
-const TOPICS: [InternalTopic; 2] = [CONSUMER_OFFSETS, TRANSACTION_STATE];
+const SHARE_MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
 
-/// Ottla never creates this topic, but may inherit it from Kafka.
-const SHARE_GROUP_STATE: &str = "__share_group_state";
+const SHARE_GROUP_STATE: InternalTopic = InternalTopic {
+    name: "__share_group_state",
+    partitions: "share.coordinator.state.topic.num.partitions",
+    replication_factor: "share.coordinator.state.topic.replication.factor",
+    min_isr: Some(SHARE_MIN_ISR),
+    configs: &[
+        ("compression.type", Value::Fixed("producer")),
+        ("cleanup.policy", Value::Fixed("delete")),
+        (MIN_ISR, Value::Setting(SHARE_MIN_ISR)),
+        (
+            "segment.bytes",
+            Value::Setting("share.coordinator.state.topic.segment.bytes"),
+        ),
+        ("retention.ms", Value::Fixed("-1")),
+    ],
+};
+
+const TOPICS: [InternalTopic; 3] = [CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE];
 
 /// Whether a coordinator keeps its state in the topic.
 pub(crate) fn is_internal(name: &str) -> bool {
-    name == SHARE_GROUP_STATE || TOPICS.iter().any(|topic| topic.name == name)
+    TOPICS.iter().any(|topic| topic.name == name)
 }
 
 /// The request that creates an internal topic, or `None` if `name` is not one. Pass settings that
@@ -120,12 +140,12 @@ pub(crate) fn choose_replication(image: &Image, ctx: &DecisionContext<'_>, reque
     }
     let statics = ctx.view.statics.for_cluster_size(image.brokers().count());
     request.replication_factor = topic.replicas(&statics);
-    if topic.name == TRANSACTION_STATE.name {
+    if let Some(setting) = topic.min_isr {
         // The broker derived a minimum ISR of 1 from its own, possibly lower, broker count.
         let is_minimal =
             |it: &&mut (String, Option<String>)| it.0 == MIN_ISR && it.1.as_deref() == Some("1");
         if let Some((_, value)) = request.configs.iter_mut().find(is_minimal) {
-            *value = Some(statics.integer(TRANSACTION_MIN_ISR).to_string());
+            *value = Some(statics.integer(setting).to_string());
         }
     }
 }
@@ -167,8 +187,8 @@ pub(crate) fn extend_to(
     results.into_iter().collect()
 }
 
-/// Raises the minimum ISR of `__transaction_state` when its last partition has reached three
-/// replicas. Raising it earlier would block transactions until the new replicas catch up.
+/// Raises the minimum ISR of an internal topic when its last partition has reached three replicas.
+/// Raising it earlier would block its coordinators until the new replicas catch up.
 /// `before` is a partition of `topic` as it was before the latest ISR change.
 pub(crate) fn raise_min_isr(
     draft: &mut Draft,
@@ -178,9 +198,10 @@ pub(crate) fn raise_min_isr(
 ) {
     let was_growing = !before.adding.is_empty()
         && before.replicas.len() - before.adding.len() < INTERNAL_TOPIC_REPLICAS;
-    if topic.name.as_ref() != TRANSACTION_STATE.name || !was_growing {
+    let internal = TOPICS.iter().find(|it| it.name == &*topic.name);
+    let (Some(setting), true) = (internal.and_then(|it| it.min_isr), was_growing) else {
         return;
-    }
+    };
     let image = draft.image();
     let has_grown = image.topic(topic.id).is_some_and(|topic| {
         let mut partitions = topic.partitions.iter();
@@ -189,7 +210,7 @@ pub(crate) fn raise_min_isr(
         })
     });
     let statics = ctx.view.statics.for_cluster_size(INTERNAL_TOPIC_REPLICAS);
-    let min_isr = statics.integer(TRANSACTION_MIN_ISR);
+    let min_isr = statics.integer(setting);
     let layers = image.layers(Some(&topic.name), ctx.view.node, &statics);
     if !has_grown || layers.integer(MIN_ISR) >= min_isr {
         return;

@@ -131,10 +131,12 @@ impl StaticConfig {
         let mut scaled = self.clone();
         let replicas = brokers.clamp(1, INTERNAL_TOPIC_REPLICAS);
         scaled.scale("offsets.topic.replication.factor", replicas);
-        scaled.scale("transaction.state.log.replication.factor", replicas);
-        let replicas = scaled.integer("transaction.state.log.replication.factor");
-        let min_isr = if replicas >= 3 { 2 } else { 1 };
-        scaled.scale("transaction.state.log.min.isr", min_isr);
+        for prefix in ["transaction.state.log", "share.coordinator.state.topic"] {
+            let factor = format!("{prefix}.replication.factor");
+            scaled.scale(&factor, replicas);
+            let min_isr = if scaled.integer(&factor) >= 3 { 2 } else { 1 };
+            scaled.scale(&format!("{prefix}.min.isr"), min_isr);
+        }
         scaled
     }
 

@@ -397,12 +397,9 @@ fn settings_without_effect_are_listed_except_security_settings() {
         ("log.flush.scheduler.interval.ms", "5"),
         ("offsets.topic.replication.factor", "1"),
         ("ssl.keystore.location", "/somewhere"),
-        ("share.coordinator.state.topic.min.isr", "2"),
+        ("share.coordinator.threads", "2"),
     ]);
-    let ignored = [
-        "background.threads",
-        "share.coordinator.state.topic.min.isr",
-    ];
+    let ignored = ["background.threads", "share.coordinator.threads"];
     assert_eq!(statics.without_effect(), ignored);
 }
 
@@ -474,6 +471,9 @@ fn internal_topic_defaults_scale_with_the_cluster_unless_set() {
     assert_eq!(scaled(&[(replicas, "3")], 1), [1, 3, 2]);
     let min_isr = "transaction.state.log.min.isr";
     assert_eq!(scaled(&[(min_isr, "1")], 3), [3, 3, 1]);
+    let of_three = statics(&[]).for_cluster_size(3);
+    let share = |name| of_three.integer(&format!("share.coordinator.state.topic.{name}"));
+    assert_eq!(["replication.factor", "min.isr"].map(share), [3, 2]);
 }
 
 #[test]

@@ -98,8 +98,11 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "delete.topic.enable" Boolean "true" any High readonly
         => "Allows clients to delete topics.";
     "early.start.listeners" List null any High readonly;
-    "errors.deadletterqueue.auto.create.topics.enable" Boolean "false" any Medium cluster;
-    "errors.deadletterqueue.topic.name.prefix" String "dlq." any Medium cluster;
+    "errors.deadletterqueue.auto.create.topics.enable" Boolean "false" any Medium cluster
+        => "Whether the broker creates a share group's dead-letter topic if it does not exist.";
+    "errors.deadletterqueue.topic.name.prefix" String "dlq." any Medium cluster
+        => "The prefix that the names of dead-letter topics must have. If empty, any name is \
+            allowed.";
     "fetch.max.bytes" Int "57671680" [1024..] Medium readonly
         => "Limits the size of the records in one fetch response.";
     "fetch.purgatory.purge.interval.requests" Int "1000" any Medium readonly;
@@ -508,17 +511,31 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "server.max.startup.time.ms" Long "9223372036854775807" [0..] Medium readonly internal;
     "share.coordinator.append.linger.ms" Int "-1" [-1..] Medium readonly;
     "share.coordinator.cached.buffer.max.bytes" Int "1048588" [524288..] Medium cluster;
-    "share.coordinator.cold.partition.snapshot.interval.ms" Int "300000" [1..] Low readonly internal;
+    "share.coordinator.cold.partition.snapshot.interval.ms" Int "300000" [1..] Low readonly internal
+        => "How often the share coordinator writes new snapshots of idle share partitions, so \
+            that their old records can be pruned.";
     "share.coordinator.load.buffer.size" Int "5242880" [1..] High readonly;
-    "share.coordinator.snapshot.update.records.per.snapshot" Int "500" [0..500] Medium readonly;
-    "share.coordinator.state.topic.compression.codec" Int "0" any High readonly;
-    "share.coordinator.state.topic.min.isr" Short "2" [1..] High readonly;
-    "share.coordinator.state.topic.num.partitions" Int "50" [1..] High readonly;
-    "share.coordinator.state.topic.prune.interval.ms" Int "300000" [1..] Low readonly internal;
-    "share.coordinator.state.topic.replication.factor" Short "3" [1..] High readonly;
-    "share.coordinator.state.topic.segment.bytes" Int "104857600" [1..] High readonly;
+    "share.coordinator.snapshot.update.records.per.snapshot" Int "500" [0..500] Medium readonly
+        => "How many updates the share coordinator writes between two snapshots of a share \
+            partition.";
+    "share.coordinator.state.topic.compression.codec" Int "0" any High readonly
+        => "The compression of `__share_group_state`: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or \
+            4 (zstd).";
+    "share.coordinator.state.topic.min.isr" Short "2" [1..] High readonly
+        => "The `min.insync.replicas` of `__share_group_state`. If unset, it is 2 when the topic \
+            has three or more replicas, and 1 otherwise.";
+    "share.coordinator.state.topic.num.partitions" Int "50" [1..] High readonly
+        => "The partition count that `__share_group_state` is created with.";
+    "share.coordinator.state.topic.prune.interval.ms" Int "300000" [1..] Low readonly internal
+        => "How often the share coordinator deletes redundant records from its log.";
+    "share.coordinator.state.topic.replication.factor" Short "3" [1..] High readonly
+        => "The replication factor that `__share_group_state` is created with. If unset, the \
+            topic gets one replica per broker, up to three.";
+    "share.coordinator.state.topic.segment.bytes" Int "104857600" [1..] High readonly
+        => "The segment size that `__share_group_state` is created with.";
     "share.coordinator.threads" Int "1" [1..] Medium readonly;
-    "share.coordinator.write.timeout.ms" Int "5000" [1..] High readonly;
+    "share.coordinator.write.timeout.ms" Int "5000" [1..] High readonly
+        => "How long a request to the share coordinator waits for replication.";
     "share.fetch.purgatory.purge.interval.requests" Int "1000" any Medium readonly;
     "socket.connection.setup.timeout.max.ms" Long "30000" any Medium readonly;
     "socket.connection.setup.timeout.ms" Long "10000" any Medium readonly;

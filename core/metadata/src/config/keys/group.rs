@@ -8,8 +8,11 @@ pub(super) const KEYS: &[Definition] = keys! { Group
     "consumer.assignor.offload.enable" Boolean "true" any Medium dynamic internal;
     "consumer.heartbeat.interval.ms" Int "5000" [1..] Medium dynamic;
     "consumer.session.timeout.ms" Int "45000" [1..] Medium dynamic;
-    "errors.deadletterqueue.copy.record.enable" Boolean "false" any Medium dynamic;
-    "errors.deadletterqueue.topic.name" String "" any Medium dynamic;
+    "errors.deadletterqueue.copy.record.enable" Boolean "false" any Medium dynamic
+        => "Whether a dead letter has the key and value of the original record.";
+    "errors.deadletterqueue.topic.name" String "" any Medium dynamic
+        => "The topic for a share group's rejected and undeliverable records. If empty, they are \
+            only archived.";
     "share.assignment.interval.ms" Int "1000" [0..] Medium dynamic;
     "share.assignor.offload.enable" Boolean "true" any Medium dynamic internal;
     "share.auto.offset.reset" String "latest" [reset] Medium dynamic;

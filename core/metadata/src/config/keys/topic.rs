@@ -19,7 +19,8 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
         => "The level used when the broker compresses batches with zstd.";
     "delete.retention.ms" Long "86400000" [0..] Medium dynamic
         => "How long compaction keeps tombstones, so that consumers can still see the deletions.";
-    "errors.deadletterqueue.group.enable" Boolean "false" any Medium dynamic;
+    "errors.deadletterqueue.group.enable" Boolean "false" any Medium dynamic
+        => "Whether share groups may write dead letters to this topic.";
     "file.delete.delay.ms" Long "60000" [0..] Medium dynamic;
     "flush.messages" Long "9223372036854775807" [1..] Medium dynamic
         => "Forces an fsync of a partition after this many records.";
