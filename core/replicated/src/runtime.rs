@@ -258,6 +258,17 @@ impl<R: Replicated> Runtime<R> {
         outcome
     }
 
+    /// The external calls that a decision has made due although the high watermark has not moved,
+    /// such as retries.
+    pub fn due_calls(&mut self) -> Vec<R::Call> {
+        let mut calls = Vec::new();
+        if let Some(term) = &mut self.term {
+            self.state
+                .committed(&mut term.soft, self.high_watermark.plus(-1), &mut calls);
+        }
+        calls
+    }
+
     /// Ends the leader term, because the leader resigned or was fenced, or an accepted append
     /// failed. Returns the outstanding tickets, which the owner must fail with `NOT_CONTROLLER` or
     /// `NOT_COORDINATOR`.
