@@ -318,11 +318,26 @@ class Apache(Broker):
             if "broker" not in self.roles:
                 with Connection(f"{self.host}:{self.controller_port}", seconds=2) as c:
                     return bool(c.ask("ApiVersions", 3).api_keys)
-            # The port opens before the broker is unfenced; a metadata answer that names a broker is the sign.
+            # The port opens before the broker is unfenced, and only then does Metadata list it.
             with self.connect(seconds=2) as c:
-                return bool(c.ask("Metadata", 12, topics=[]).brokers)
+                metadata = c.ask("Metadata", 12, topics=None, allow_auto_topic_creation=False)
+                node_id = int(self.settings.get("node.id", self.VOTER_SETTINGS["node.id"]))
+                return any(it.node_id == node_id for it in metadata.brokers) and _leads(c, node_id, metadata)
         except (OSError, Refused):
             return False
+
+
+def _leads(connection, node_id, metadata):
+    """Whether a broker serves the partitions that `metadata` says it leads.
+
+    Kafka publishes new metadata before it makes its replicas leaders, and responds with
+    NOT_LEADER_OR_FOLLOWER or UNKNOWN_TOPIC_OR_PARTITION in between.
+    """
+    topics = [{"name": topic.name, "partitions": [
+        {"partition_index": it.partition_index, "current_leader_epoch": -1, "timestamp": -2}
+        for it in topic.partitions if it.leader_id == node_id]} for topic in metadata.topics]
+    response = connection.ask("ListOffsets", 7, replica_id=-1, isolation_level=0, topics=topics)
+    return not any(it.error_code in (3, 6) for topic in response.topics for it in topic.partitions)
 
 
 def broker_in(directory, **options):
