@@ -101,3 +101,50 @@ fn put_string(bytes: &mut Vec<u8>, text: &str) {
     bytes.extend(text.encode_utf16().flat_map(u16::to_le_bytes));
     put_int(bytes, text.encode_utf16().count());
 }
+
+#[cfg(test)]
+mod tests {
+    use ottla_machine::LeaderEpoch;
+    use ottla_metadata::ImageBuilder;
+    use ottla_protocol::Uuid;
+    use ottla_protocol::messages::{
+        MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+    };
+
+    use super::*;
+
+    #[test]
+    fn the_hash_equals_that_of_hash4j() {
+        let topic_id = Uuid([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16]);
+        let brokers = [(1, Some("zone-é")), (2, Some("a")), (3, None)].map(|(broker_id, rack)| {
+            MetadataRecord::RegisterBroker(RegisterBrokerRecord {
+                broker_id,
+                rack: rack.map(Into::into),
+                ..RegisterBrokerRecord::default()
+            })
+        });
+        let name = "orders".into();
+        let topic = [MetadataRecord::Topic(TopicRecord { name, topic_id })];
+        let partitions = [0, 1].map(|partition_id| {
+            MetadataRecord::Partition(PartitionRecord {
+                partition_id,
+                topic_id,
+                replicas: vec![1, 2, 3],
+                isr: vec![1],
+                ..PartitionRecord::default()
+            })
+        });
+        let mut builder = ImageBuilder::new();
+        for (offset, record) in (0..).zip(brokers.into_iter().chain(topic).chain(partitions)) {
+            let bytes = record.encode(record.write_version()).unwrap();
+            builder
+                .apply(Offset(offset), LeaderEpoch(0), &bytes)
+                .unwrap();
+        }
+        let image = builder.image();
+        let mut hashes = MetadataHashes::default();
+        let hash = hashes.of_topics(image, ["missing", "orders"].into_iter());
+        assert_eq!(hash, -1_704_257_517_954_339_834);
+        assert_eq!(hashes.of_topics(image, ["missing"].into_iter()), 0);
+    }
+}
