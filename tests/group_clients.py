@@ -89,6 +89,10 @@ class Confluent(Member):
     name = "confluent-kafka"
 
 
+class ConfluentShare(Member):
+    name = "confluent-kafka-share"
+
+
 class KafkaPython(Member):
     name = "kafka-python"
 
@@ -174,3 +178,15 @@ class Verifiable(Member):
     def committed(self):
         return [(o["partition"], o["offset"]) for e in self.events() if e["name"] == "offsets_committed" and e["success"]
                 for o in e["offsets"]]
+
+
+class VerifiableShare(Verifiable):
+    """Apache Kafka's VerifiableShareConsumer, which acknowledges its records before it polls again."""
+
+    name = "VerifiableShareConsumer"
+
+    def command(self):
+        config = self.directory / f"{self.who}.properties"
+        config.write_text("fetch.max.wait.ms=100\nreconnect.backoff.max.ms=200\nmetadata.max.age.ms=1000\n")
+        return jvm.java("org.apache.kafka.tools.VerifiableShareConsumer", "--bootstrap-server", self.address, "--topic", self.topic,
+                        "--group-id", self.group, "--acknowledgement-mode", "sync", "--verbose", "--command-config", config)

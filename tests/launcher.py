@@ -14,7 +14,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from wire import Refused
 
 # The key types of FindCoordinator.
-GROUP, TRANSACTION = 0, 1
+GROUP, TRANSACTION, SHARE = 0, 1, 2
 
 
 class Cluster:
@@ -139,10 +139,10 @@ class Cluster:
         return True
 
     def coordinators(self, key_type: int, keys: Iterable[str]) -> dict[str, int]:
-        """The coordinator of each group or transactional id that currently has one."""
+        """The coordinator of each group, transactional id or share partition that currently has one."""
         wanted = list(keys)
         for node in self._running():
-            response = _request(node, "FindCoordinator", 4, key_type=key_type, coordinator_keys=wanted)
+            response = _request(node, "FindCoordinator", 6 if key_type == SHARE else 4, key_type=key_type, coordinator_keys=wanted)
             if response and (found := {it.key: it.node_id for it in response.coordinators if not it.error_code}):
                 return found
         return {}

@@ -43,6 +43,10 @@ def confluent(address, options):
         "enable.auto.commit": False, "session.timeout.ms": options["session_ms"], "fetch.wait.max.ms": 50,
         "heartbeat.interval.ms": options["beat_ms"], "topic.metadata.refresh.interval.ms": options.get("refresh_ms", 1000),
         "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200, "retry.backoff.ms": 20, "debug": "cgrp", "log_level": 7}
+    if options.get("group_protocol") == "consumer":
+        # The broker sets the timeouts in this protocol.
+        del settings["session.timeout.ms"], settings["heartbeat.interval.ms"]
+        settings["group.protocol"] = "consumer"
     if options.get("instance"):
         settings["group.instance.id"] = options["instance"]
     if options.get("strategy"):
@@ -64,6 +68,20 @@ def confluent(address, options):
                 say(committed=[[p.partition, p.offset] for p in done if not p.error])
             except confluent_kafka.KafkaException as error:
                 say(refused=str(error))
+    consumer.close()
+
+
+def confluent_share(address, options):
+    consumer = confluent_kafka.ShareConsumer({
+        "bootstrap.servers": address, "group.id": options["group"], "fetch.wait.max.ms": 100,
+        "topic.metadata.refresh.interval.ms": 1000, "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200})
+    consumer.subscribe([options["topic"]])
+    while not stopping:
+        batch = [m for m in consumer.poll(0.1) if not m.error()]
+        for message in batch:
+            say(record=[message.partition(), message.offset(), message.value().decode()])
+        if batch:
+            consumer.commit_sync()
     consumer.close()
 
 
@@ -138,5 +156,5 @@ if __name__ == "__main__":
     if client == "aiokafka":
         asyncio.run(aio(address, options))
     else:
-        {"confluent-kafka": confluent, "kafka-python": kafka_python}[client](address, options)
+        {"confluent-kafka": confluent, "confluent-kafka-share": confluent_share, "kafka-python": kafka_python}[client](address, options)
     say(closed=True)
