@@ -241,6 +241,7 @@ impl Front {
         reconfiguration::on_image(context, &image);
         context.image = image;
         api::partition_calls::markers::on_image(context, now);
+        context.calls.share_state.reroute();
     }
 
     /// Handles the quorum's response to another node.
@@ -353,7 +354,7 @@ impl Front {
             match self.context.connections.take(now, conn, api::overlaps) {
                 NextFrame::Nothing => {
                     let connections = &mut self.context.connections;
-                    connections.watch_for_close(conn, api::write_txn_markers::is_request);
+                    connections.watch_for_close(conn, api::late_requests::is_unsafe_late);
                     return connections.read(now, conn, fx);
                 }
                 NextFrame::BadLength(length) if self.is_foreign(now, conn, length) => {
@@ -433,6 +434,7 @@ impl Front {
 
     /// Serves this node's requests to itself, and delivers their responses.
     fn serve_own(&mut self, now: Now) {
+        api::share_state::send(&mut self.context, now);
         while let Some(call) = self.context.calls.own.pop_front() {
             let reply_to = call.reply_to;
             match api::start(&mut self.context, now, call) {
@@ -442,6 +444,10 @@ impl Front {
             }
         }
         api::partition_calls::handle_local_responses(&mut self.context, now);
+        while let Some((ticket, response)) = self.context.calls.request_results.pop_front() {
+            let answer = ottla_shard::Answer::ShareState(response);
+            self.on_result(now, ticket, PartResult::Shard(answer));
+        }
     }
 
     /// Passes a request to its API.

@@ -223,6 +223,27 @@ pub const REJECTED_MARKER_BACKOFF_MS: i64 = 1_000;
 /// sender learns which markers were written and does not have to abandon the request.
 pub const MARKER_REPLICATION_TIMEOUT_MS: i64 = 20_000;
 
+/// How long another broker may take to respond to a share state request. It exceeds the default of
+/// `share.coordinator.write.timeout.ms`, so that a slow follower does not break the connection.
+pub const SHARE_STATE_TIMEOUT_MS: i64 = 10_000;
+
+/// How long a share state operation is retried. It covers the failover of a silent coordinator, and
+/// a share consumer's request (`request.timeout.ms`) still gets the error in time.
+pub const SHARE_STATE_RETRY_MS: i64 = 15_000;
+
+/// The first and the longest backoff of a share state operation or a dead letter.
+pub const SHARE_BACKOFF_MS: (i64, i64) = (10, 250);
+
+/// Share state requests in flight to another broker. Kafka serves them one at a time, so later
+/// operations wait here and form larger requests.
+pub const SHARE_STATE_REQUESTS: usize = 8;
+
+/// Share state requests in flight to this node. One sync commits them all.
+pub const LOCAL_SHARE_STATE_REQUESTS: usize = 1_024;
+
+/// Share partitions in one share state request.
+pub const SHARE_STATE_PARTITIONS: Limit = Limit::new("share partitions in a state request", 256, 1);
+
 /// Markers in one WriteTxnMarkers request to another broker, which appends them in few steps.
 pub const MARKERS_PER_REQUEST: usize = 1_000;
 

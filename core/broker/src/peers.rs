@@ -1,5 +1,5 @@
 //! This node's requests to other nodes: the quorum's requests, its own and forwarded controller
-//! requests, replica fetches and transaction requests.
+//! requests, replica fetches, and the requests of its partitions and coordinators.
 //!
 //! The inputs are a [`PeerCall`] with its destination, and the driver's events for outgoing
 //! connections. The outputs are socket effects and the result of each call.
@@ -15,6 +15,7 @@ pub(crate) mod describe_cluster;
 pub(crate) mod end_offsets;
 mod lane;
 pub(crate) mod log_bounds;
+pub(crate) mod partition_requests;
 mod probes;
 pub(crate) mod raft;
 mod raft_request;
@@ -23,7 +24,6 @@ pub(crate) mod replicas;
 mod security;
 #[cfg(test)]
 mod tests;
-pub(crate) mod transactions;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,10 +48,10 @@ use ottla_shard::{FetchRound, Fetched, Follower, PartitionId};
 use self::end_offsets::EndOffsetsRequest;
 use self::lane::Lane;
 use self::log_bounds::LogBounds;
+use self::partition_requests::PartitionRequest;
 use self::replica_session::{ReplicaFetch, ReplicaSession};
 use self::replicas::FetchSettings;
 use self::security::PeerSecurity;
-use self::transactions::TransactionRequest;
 use crate::Broker;
 use crate::boot::cluster_discovery::ClusterReport;
 use crate::envelope;
@@ -72,8 +72,8 @@ pub(crate) enum PeerCall {
     Forwarded(Forwarded),
     /// Checks that the controller has an authorizer, before it gets this request.
     AuthorizerCheck(Forwarded),
-    /// A transaction request for one of this node's partitions.
-    Called(RequestId, TransactionRequest),
+    /// A request for one of this node's partitions.
+    Called(RequestId, PartitionRequest),
     /// Queries the cluster id of the node at this address.
     Cluster(Endpoint),
     /// Checks whether a broker is listening at an address.
@@ -164,7 +164,8 @@ impl PeerCall {
             }
             PeerCall::Controller(..) => limits::CONTROLLER_TIMEOUT_MS,
             PeerCall::Forwarded(_) | PeerCall::AuthorizerCheck(_) => limits::FORWARDED_TIMEOUT_MS,
-            PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
+            PeerCall::Called(_, PartitionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
+            PeerCall::Called(_, PartitionRequest::ShareState(_)) => limits::SHARE_STATE_TIMEOUT_MS,
             PeerCall::Called(..) | PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => {
                 limits::CONTROLLER_TIMEOUT_MS
             }

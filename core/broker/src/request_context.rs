@@ -238,6 +238,9 @@ impl RequestContext {
 
     /// The client id and address of a request's sender, for log messages.
     pub fn client(&self, call: &ApiCall) -> String {
+        if call.caller.proof == crate::caller::Proof::ThisNode {
+            return "this broker".to_owned();
+        }
         let header = RequestHeader::read(&mut Reader::new(&call.head)).ok();
         let id = header.and_then(|header| header.client_id);
         let connection = call

@@ -223,13 +223,14 @@ impl Shard {
                 self.on_coordinate(now, ticket, id, CoordinatorRequest::Group(request), fx);
             }
             ShardCommand::Transact(ticket, id, request) => {
-                self.on_coordinate(
-                    now,
-                    ticket,
-                    id,
-                    CoordinatorRequest::Transaction(request),
-                    fx,
-                );
+                let request = CoordinatorRequest::Transaction(request);
+                self.on_coordinate(now, ticket, id, request, fx);
+            }
+            ShardCommand::ShareState(ticket, id, request) => {
+                self.on_coordinate(now, ticket, id, CoordinatorRequest::ShareState(request), fx);
+            }
+            ShardCommand::StateReturned(id, call) => {
+                self.coordinator_host().on_state_returned(now, id, call, fx);
             }
             ShardCommand::EndTransaction(ticket, id, end) => {
                 if let Some(slot) = self.route_write(now, ticket, id, fx) {

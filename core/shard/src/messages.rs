@@ -1,9 +1,11 @@
 //! The messages between a shard and its owner: [`ShardCommand`] and [`ShardReply`].
 //!
 //! Invariants
-//! - Every `Append`, `Read`, `Query`, `Coordinate`, `Transact` and `EndTransaction` gets exactly
-//!   one `Answer` with its ticket, possibly in the same call, unless it was forgotten first.
-//! - Every [`ShardReply::Call`] gets exactly one [`ShardCommand::Called`].
+//! - Every `Append`, `Read`, `Query`, `Coordinate`, `Transact`, `ShareState` and `EndTransaction`
+//!   gets exactly one `Answer` with its ticket, possibly in the same call, unless it was forgotten
+//!   first.
+//! - Every [`ShardReply::Call`] gets exactly one [`ShardCommand::Called`], or for share state
+//!   one [`ShardCommand::StateReturned`].
 //! - A watch fires at most once. The next `Read` with the same key rearms it.
 
 use std::collections::BTreeSet;
@@ -11,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_coordinator as group;
-use ottla_coordinator::transaction;
+use ottla_coordinator::{share, transaction};
 pub use ottla_log::{EndTransaction, ProducerEntry};
 use ottla_machine::{Dir, LeaderEpoch, NodeId, Offset, Parts, ProducerId, Rng, Ticket, Time};
 use ottla_metadata::Image;
@@ -46,10 +48,14 @@ pub enum ShardCommand {
     Coordinate(Ticket, PartitionId, group::Request),
     /// A request about transactions, to the partition of `__transaction_state` that has them.
     Transact(Ticket, PartitionId, transaction::Request),
+    /// A request about a share partition, to the partition of `__share_group_state` that has it.
+    ShareState(Ticket, PartitionId, share::Request),
     /// Appends a transaction marker.
     EndTransaction(Ticket, PartitionId, EndTransaction),
     /// The result of a call.
     Called(CallId, Result<(), ErrorCode>),
+    /// A [`PartitionCall::ShareState`] with its responses.
+    StateReturned(CallId, share::StateCall),
     /// The leader's response to the fetch with this number, or `None` if it is unreachable.
     Fetched(NodeId, u64, Option<Vec<Fetched>>),
     /// The outcome of the ISR proposal made in this leader epoch.
@@ -152,6 +158,8 @@ pub enum PartitionCall {
     WriteMarkers(transaction::Markers),
     /// Ensures that the coordinator knows of the partition before a transaction starts in it.
     AddPartition(AddPartition),
+    /// Sends requests to the share coordinators. Completes when each has a response.
+    ShareState(share::StateCall),
 }
 
 /// AddPartitionsToTxn as sent by a partition leader (KIP-890).
@@ -400,6 +408,8 @@ pub enum Answer {
     Group(group::Response),
     /// The result of `Transact`.
     Transaction(transaction::Response),
+    /// The result of `ShareState`.
+    ShareState(share::Response),
     /// An error, for any command.
     Refused(Refused),
 }

@@ -16,10 +16,12 @@ use crate::PartitionId;
 pub(crate) const GROUPS_TOPIC: &str = "__consumer_offsets";
 /// The topic whose partitions hold the transactions.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+/// The topic whose partitions hold the state of share partitions.
+pub(crate) const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// Whether the partitions of this topic host a coordinator.
 pub(crate) fn has_coordinator(topic: &str) -> bool {
-    [GROUPS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic)
+    [GROUPS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC].contains(&topic)
 }
 
 /// The broker settings that apply to every topic, and that no topic can override.

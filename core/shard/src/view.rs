@@ -2,6 +2,7 @@
 //! coordinators, and checks of its invariants.
 
 use ottla_coordinator::Groups;
+use ottla_coordinator::share::ShareStates;
 use ottla_coordinator::transaction::Transactions;
 use ottla_log::{Log, LogPhase, ProducerView};
 use ottla_machine::{LeaderEpoch, Offset};
@@ -107,6 +108,13 @@ impl Shard {
     pub fn transactions(&self) -> impl Iterator<Item = (PartitionId, &Transactions, Offset)> {
         self.active_coordinators()
             .filter_map(|(id, it)| Some((id, it.transactions()?, it.end_offset())))
+    }
+
+    /// The share partitions of each loaded partition that this node leads, with the end offset of
+    /// the replay.
+    pub fn share_states(&self) -> impl Iterator<Item = (PartitionId, &ShareStates, Offset)> {
+        self.active_coordinators()
+            .filter_map(|(id, it)| Some((id, it.share_states()?, it.end_offset())))
     }
 
     fn active_coordinators(&self) -> impl Iterator<Item = (PartitionId, &CoordinatorRuntime)> {

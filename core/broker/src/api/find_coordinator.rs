@@ -1,19 +1,21 @@
 //! FindCoordinator: key 10, versions 0 to 6.
 //!
-//! The coordinator is the leader of the key's partition of `__consumer_offsets` (groups, type 0) or
-//! `__transaction_state` (transactional ids, type 1). If that topic is missing, it is created and
-//! the client is told to retry. Other types get INVALID_REQUEST.
+//! The coordinator is the leader of the key's partition of `__consumer_offsets` (groups, type 0),
+//! `__transaction_state` (transactional ids, type 1) or `__share_group_state` (share partitions,
+//! type 2). If that topic is missing, it is created and the client is told to retry. Other types
+//! get INVALID_REQUEST.
 //!
 //! Needs Describe on each group or transactional id, and ClusterAction for share keys (type 2). The
 //! node creates the topic as itself, but only for an authorized key.
 //!
-//! Version notes: 1: key types. 4: multiple keys, each with its own error.
+//! Version notes: 1: key types. 4: multiple keys, each with its own error. 6: type 2.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use ottla_controller::internal_topic;
 use ottla_coordinator::partition_of;
+use ottla_coordinator::share::SharePartitionKey;
 use ottla_machine::{Now, Time};
 use ottla_metadata::{Partition, Topic};
 use ottla_protocol::messages::FindCoordinatorRequest;
@@ -21,7 +23,10 @@ use ottla_protocol::messages::find_coordinator_response::{Coordinator, FindCoord
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::group_requests::code;
-use super::{Access, Api, ApiOutcome, auto_create, group_requests, never, transaction_requests};
+use super::{
+    Access, Api, ApiOutcome, auto_create, group_requests, never, share_group_state,
+    transaction_requests,
+};
 use crate::auth::{Guard, Operation, Resource};
 use crate::cluster::{self, BrokerAddress};
 use crate::pending_request::ApiCall;
@@ -38,13 +43,24 @@ pub(super) const API: Api = Api {
 };
 
 const FIRST_WITH_MANY: i16 = 4;
+const FIRST_WITH_SHARE_KEYS: i16 = 6;
+const SHARE: i8 = 2;
 
 /// The topic for a coordinator type.
-fn topic_of(kind: i8) -> Option<&'static str> {
+fn topic_of(kind: i8, version: i16) -> Option<&'static str> {
     match kind {
         0 => Some(group_requests::TOPIC),
         1 => Some(transaction_requests::TOPIC),
+        SHARE if version >= FIRST_WITH_SHARE_KEYS => Some(share_group_state::TOPIC),
         _ => None,
+    }
+}
+
+/// The text whose hash determines a key's partition, or `None` for an invalid share key.
+fn canonical(kind: i8, key: &str) -> Option<Cow<'_, str>> {
+    match kind {
+        SHARE => SharePartitionKey::parse(key).map(|it| it.to_string().into()),
+        _ => Some(key.into()),
     }
 }
 
@@ -53,7 +69,7 @@ fn permission(kind: i8, key: &str) -> Option<(Operation, Resource<'_>)> {
     match kind {
         0 => Some((Operation::Describe, Resource::Group(key))),
         1 => Some((Operation::Describe, Resource::TransactionalId(key))),
-        2 => Some((Operation::ClusterAction, Resource::Cluster)),
+        SHARE => Some((Operation::ClusterAction, Resource::Cluster)),
         _ => None,
     }
 }
@@ -69,8 +85,9 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     };
     let is_allowed = |key: &Cow<'_, str>| {
         permission(kind, key).is_none_or(|(operation, resource)| guard.allows(operation, resource))
+            && canonical(kind, key).is_some()
     };
-    let name = topic_of(kind).filter(|_| keys.iter().any(is_allowed));
+    let name = topic_of(kind, call.version).filter(|_| keys.iter().any(is_allowed));
     let topic = name.and_then(|name| topic(context, now, name, &call));
     if let Some(until) = awaited(context, now, topic.as_deref(), &request) {
         context.departures.wait(call, until);
@@ -120,12 +137,16 @@ fn find<'a>(
     kind: i8,
     key: Cow<'a, str>,
 ) -> Coordinator<'a> {
-    let found = match topic_of(kind) {
-        Some(_) => leader(context, topic, call.listener, &key).ok_or((
+    let found = match (topic_of(kind, call.version), canonical(kind, &key)) {
+        (Some(_), Some(key)) => leader(context, topic, call.listener, &key).ok_or((
             ErrorCode::CoordinatorNotAvailable,
             "The coordinator is not available.",
         )),
-        None => Err((
+        (Some(_), None) => Err((
+            ErrorCode::InvalidRequest,
+            "A share coordinator key must have the form groupId:topicId:partition.",
+        )),
+        (None, _) => Err((
             ErrorCode::InvalidRequest,
             "Unsupported coordinator key type.",
         )),

@@ -51,6 +51,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;
 pub(crate) mod join_group;
+pub(crate) mod late_requests;
 pub(crate) mod leave_group;
 pub(crate) mod list_config_resources;
 pub(crate) mod list_groups;
@@ -71,6 +72,8 @@ mod renew_delegation_token;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 pub(crate) mod security_requests;
+pub(crate) mod share_group_state;
+pub(crate) mod share_state;
 pub(crate) mod sync_group;
 pub(crate) mod token_requests;
 pub(crate) mod transaction_requests;
@@ -183,6 +186,11 @@ static TABLE: &[Api] = &[
     describe_topic_partitions::API,
     raft::ADD_RAFT_VOTER,
     raft::REMOVE_RAFT_VOTER,
+    share_group_state::INITIALIZE,
+    share_group_state::READ,
+    share_group_state::WRITE,
+    share_group_state::DELETE,
+    share_group_state::READ_SUMMARY,
 ];
 
 /// The APIs of the controller listener: the quorum's, those of other nodes, and admin requests.
@@ -250,11 +258,16 @@ pub(crate) fn serves(key: ApiKey, version: i16, of_controller: bool) -> bool {
 }
 
 /// The API key of a request that may run concurrently with earlier ones of that key on its
-/// connection: Produce and OffsetCommit. Run one at a time, each would wait for its own sync, and a
-/// consumer that commits every record would delay its heartbeats.
+/// connection: Produce, OffsetCommit and WriteShareGroupState. Run one at a time, each would wait
+/// for its own sync, and a consumer that commits every record would delay its heartbeats.
 pub(crate) fn overlaps(frame: &[u8]) -> Option<i16> {
     let kind = i16::from_be_bytes(*frame.first_chunk()?);
-    let may = [ApiKey::Produce, ApiKey::OffsetCommit].map(ApiKey::code);
+    let may = [
+        ApiKey::Produce,
+        ApiKey::OffsetCommit,
+        ApiKey::WriteShareGroupState,
+    ]
+    .map(ApiKey::code);
     may.contains(&kind).then_some(kind)
 }
 

@@ -9,10 +9,10 @@ use ottla_protocol::messages::{AddPartitionsToTxnResponse, ResponseHeader};
 use ottla_protocol::{ErrorCode, Reader};
 use ottla_shard::{AddPartition, CallId, PartitionCall, ShardCommand};
 
-use super::transaction_requests;
+use super::{share_state, transaction_requests};
 use crate::calls::{CallPurpose, local_version};
 use crate::connection::Reply;
-use crate::peers::transactions::TransactionRequest;
+use crate::peers::partition_requests::PartitionRequest;
 use crate::pending_request::RequestId;
 use crate::request_context::RequestContext;
 
@@ -21,6 +21,7 @@ pub(crate) fn on_call(context: &mut RequestContext, now: Now, id: CallId, call: 
     match call {
         PartitionCall::WriteMarkers(decided) => markers::write(context, now, id, decided),
         PartitionCall::AddPartition(add) => verify(context, now, id, add),
+        PartitionCall::ShareState(call) => share_state::submit_call(context, now, id, call),
     }
 }
 
@@ -37,7 +38,7 @@ fn verify(context: &mut RequestContext, now: Now, id: CallId, add: AddPartition)
     };
     let (purpose, request) = (
         CallPurpose::Verification(id),
-        TransactionRequest::AddPartition(add),
+        PartitionRequest::AddPartition(add),
     );
     match coordinator == context.config.node_id {
         true => context.calls.submit(now.mono, purpose, &request),
@@ -76,6 +77,9 @@ pub(crate) fn on_response(
     match purpose.expect("a request ends once") {
         CallPurpose::Markers(leader, decisions) => {
             markers::on_response(context, now, leader, &decisions, response);
+        }
+        CallPurpose::ShareState(node, key, operations) => {
+            share_state::on_response(context, now, (node, key), &operations, response);
         }
         CallPurpose::Verification(call) => {
             let error = verification_error(response);

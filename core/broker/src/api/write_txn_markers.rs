@@ -5,14 +5,13 @@
 //! the markers.
 //!
 //! Below `transaction.version` 2 a partition cannot tell a late marker from one for the producer's
-//! next transaction. So a request is dropped if its sender has given up on it, which shows in two
-//! ways: the sender has closed the connection, or has sent markers on a newer one.
+//! next transaction. So a request is dropped if its sender has given up on it (`late_requests`).
 //!
 //! Needs ClusterAction, or Alter on the cluster.
 //!
 //! Version notes: 2: the `transaction.version` of the decision.
 
-use ottla_machine::{NodeId, Now, ProducerId, plant};
+use ottla_machine::{Now, ProducerId};
 use ottla_protocol::messages::WriteTxnMarkersRequest;
 use ottla_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
@@ -22,8 +21,9 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{EndTransaction, ShardCommand};
 
 use super::group_requests::code;
-use super::{Access, Api, ApiOutcome, refused, when_complete};
+use super::{Access, Api, ApiOutcome, late_requests, refused, when_complete};
 use crate::auth::{Operation, Resource};
+use crate::calls::Traffic;
 use crate::cluster;
 use crate::connection::Reply;
 use crate::limits;
@@ -53,13 +53,7 @@ fn authorize(context: &mut RequestContext, call: &ApiCall) -> Result<(), ErrorCo
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, version) = (call.body.clone(), call.version);
     let request = WriteTxnMarkersRequest::decode(&mut Reader::of_request(&body), version)?;
-    if is_superseded(context, &call) {
-        let text = format!(
-            "dropped a late WriteTxnMarkers request from {}: that broker has since sent markers on \
-             a newer connection",
-            context.client(&call)
-        );
-        context.warn_throttled(now, "late transaction markers", text);
+    if late_requests::is_superseded(context, now, &call, Traffic::Markers) {
         return Ok(ApiOutcome::Now(Reply::Close));
     }
     let deadline = now.mono.after_ms(limits::MARKER_REPLICATION_TIMEOUT_MS);
@@ -86,37 +80,6 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         }
     }
     Ok(when_complete(context, now, pending))
-}
-
-/// Whether a frame is a WriteTxnMarkers request.
-pub(crate) fn is_request(frame: &[u8]) -> bool {
-    let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
-    key.and_then(ApiKey::from_i16) == Some(API.key)
-}
-
-/// Whether the broker that sent this request has sent markers on a newer connection. A broker uses
-/// one connection for markers at a time, and resends whatever was in flight when it replaces it.
-fn is_superseded(context: &mut RequestContext, call: &ApiCall) -> bool {
-    plant!(context.switch, "late-marker-applied" => return false);
-    let Some(conn) = call.reply_to.conn() else {
-        return false;
-    };
-    let connection = context.connections.get(conn);
-    let sender = connection.and_then(|it| broker_of(&it.client_id));
-    let Some(sender) = sender.filter(|id| context.image.broker(*id).is_some()) else {
-        return false;
-    };
-    // The driver numbers accepted connections in ascending order.
-    let newest = context.calls.marker_senders.entry(sender).or_insert(conn);
-    *newest = conn.max(*newest);
-    conn < *newest
-}
-
-/// The broker that sends markers under this client id, in Ottla's or Kafka's spelling.
-fn broker_of(client_id: &str) -> Option<NodeId> {
-    let id = client_id.strip_prefix("broker-")?;
-    let id = id.strip_suffix("-txn-marker-sender").unwrap_or(id);
-    id.parse().ok().map(NodeId)
 }
 
 /// Maps an error to one that a transaction coordinator retries. Kafka's coordinator gives up on a

@@ -161,6 +161,7 @@ impl Session {
             | Answer::DiskSpace { .. }
             | Answer::Producers(_)
             | Answer::Group(_)
+            | Answer::ShareState(_)
             | Answer::Transaction(_) => {
                 unreachable!("the shard responds to a read with records or an error")
             }

@@ -9,6 +9,8 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
+use crate::share_state_codec;
+
 /// The APIs that each peer currently denies.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Denials(BTreeSet<(Endpoint, ApiKey)>);
@@ -69,6 +71,10 @@ fn first_error(key: ApiKey, version: i16, r: &mut Reader<'_>) -> Result<i16, Dec
             let topics = markers.iter().flat_map(|it| &it.topics);
             let mut partitions = topics.flat_map(|it| &it.partitions);
             partitions.next().map(|it| it.error_code)
+        }
+        _ if share_state_codec::is_api(key) => {
+            let responses = share_state_codec::decode_response(key, r, version)?;
+            responses.first().map(|(_, it)| it.error().code())
         }
         // All other responses between nodes start with the throttle time and the error.
         _ => Some(r.i32().and_then(|_| r.i16())?),

@@ -8,7 +8,7 @@ use ottla_controller::Request;
 use ottla_quorum::PeerRequest;
 
 use super::PeerCall;
-use super::transactions::TransactionRequest;
+use super::partition_requests::PartitionRequest;
 use crate::security_config::Destination;
 
 /// One of the connections to a peer.
@@ -34,6 +34,8 @@ pub(super) enum Lane {
     Markers,
     /// AddPartitionsToTxn.
     Verifications,
+    /// Requests to share coordinators, which wait for the followers of their logs.
+    ShareState,
     /// Checks whether a broker is listening.
     Probes,
     /// The same on the inter-broker listener, if that is secured.
@@ -66,8 +68,9 @@ impl Lane {
             },
             PeerCall::Forwarded(_) | PeerCall::AuthorizerCheck(_) => Lane::Forwarded,
             PeerCall::Replicate(..) | PeerCall::Bounds(_) => Lane::Replicas,
-            PeerCall::Called(_, TransactionRequest::WriteMarkers(_)) => Lane::Markers,
-            PeerCall::Called(_, TransactionRequest::AddPartition(_)) => Lane::Verifications,
+            PeerCall::Called(_, PartitionRequest::WriteMarkers(_)) => Lane::Markers,
+            PeerCall::Called(_, PartitionRequest::AddPartition(_)) => Lane::Verifications,
+            PeerCall::Called(_, PartitionRequest::ShareState(_)) => Lane::ShareState,
             PeerCall::Probe(probe) if probe.is_secured => Lane::SecuredProbes,
             PeerCall::Probe(_) => Lane::Probes,
             PeerCall::EndOffsets(_) => Lane::Metrics,
@@ -87,6 +90,7 @@ impl Lane {
             Lane::Replicas
             | Lane::Markers
             | Lane::Verifications
+            | Lane::ShareState
             | Lane::SecuredProbes
             | Lane::Metrics => Some(Destination::Broker),
             Lane::Probes => None,

@@ -214,10 +214,7 @@ fn markers() -> PeerCall {
         version: 2,
         partitions: BTreeMap::new(),
     };
-    PeerCall::Called(
-        RequestId(1),
-        TransactionRequest::WriteMarkers(vec![markers]),
-    )
+    PeerCall::Called(RequestId(1), PartitionRequest::WriteMarkers(vec![markers]))
 }
 
 fn reassignment() -> PeerCall {

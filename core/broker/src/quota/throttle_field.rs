@@ -12,6 +12,11 @@ fn offset(key: ApiKey, version: i16, length: usize) -> Option<usize> {
         ApiKey::SaslHandshake
         | ApiKey::SaslAuthenticate
         | ApiKey::WriteTxnMarkers
+        | ApiKey::InitializeShareGroupState
+        | ApiKey::ReadShareGroupState
+        | ApiKey::WriteShareGroupState
+        | ApiKey::DeleteShareGroupState
+        | ApiKey::ReadShareGroupStateSummary
         | ApiKey::Vote
         | ApiKey::BeginQuorumEpoch
         | ApiKey::EndQuorumEpoch

@@ -518,6 +518,11 @@ impl Harness {
                 let refused = ottla_coordinator::transaction::Response::Refused(error);
                 vec![ShardReply::Answer(ticket, Answer::Transaction(refused))]
             }
+            ShardCommand::ShareState(ticket, ..) => {
+                let refused =
+                    ottla_coordinator::share::Response::Refused(ErrorCode::NotCoordinator, None);
+                vec![ShardReply::Answer(ticket, Answer::ShareState(refused))]
+            }
             ShardCommand::EndTransaction(ticket, ..) => {
                 vec![ShardReply::Answer(
                     ticket,
@@ -526,6 +531,7 @@ impl Harness {
             }
             ShardCommand::Start(_)
             | ShardCommand::Called(..)
+            | ShardCommand::StateReturned(..)
             | ShardCommand::Image(_)
             | ShardCommand::ReadsSince(_)
             | ShardCommand::Stop => {

@@ -21,7 +21,7 @@ use ottla_shard::{AddPartition, Answer, CallId, PartitionCall, ShardCommand, Sha
 use super::harness::{Harness, batch, opened, request};
 use super::produces::produce_as;
 use crate::limits;
-use crate::peers::transactions::TransactionRequest;
+use crate::peers::partition_requests::PartitionRequest;
 use crate::pending_request::RequestId;
 
 /// A COMMIT marker for partition 0 of "t".
@@ -58,7 +58,7 @@ impl Harness {
 
     fn sent_markers(&mut self) -> Option<Sent> {
         let (to, id, request) = self.front.context.calls.others.pop_front()?;
-        let TransactionRequest::WriteMarkers(parts) = request else {
+        let PartitionRequest::WriteMarkers(parts) = request else {
             panic!("{request:?}");
         };
         let producers = parts.iter().map(|it| it.producer.0.0).collect();
@@ -198,7 +198,7 @@ fn marker_with_an_old_producer_epoch_is_logged_and_abandoned() {
 }
 
 fn markers_frame(client_id: &str) -> Vec<u8> {
-    let markers = TransactionRequest::WriteMarkers(vec![markers(1)]);
+    let markers = PartitionRequest::WriteMarkers(vec![markers(1)]);
     let key = ApiKey::WriteTxnMarkers;
     let frame = ottla_protocol::request(key, 1, 42, Some(client_id), |w| markers.encode(w, 1));
     frame.expect("it fits").bytes.to_vec()

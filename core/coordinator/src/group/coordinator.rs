@@ -1,8 +1,6 @@
 //! Implements [`Replicated`] for [`Groups`]: dispatches each request and timer to its handler,
 //! together with the part of the soft state that the handler needs.
 
-use std::convert::Infallible;
-
 use ottla_machine::{
     Cause, Deadlines, Decision, Emit, Entry, NoJob, Now, Offset, Replicated, Ticket,
 };
@@ -22,7 +20,7 @@ impl Replicated for Groups {
     type Record = Record;
     type View = GroupView;
     type Soft = GroupSoftState;
-    type Call = Infallible;
+    type Call = crate::share::StateCall;
     type Timer = Timer;
     type Job = NoJob;
 
@@ -55,7 +53,7 @@ impl Replicated for Groups {
                 share::on_topic_deleted(&mut soft.share, &mut turn);
                 streams::on_topic_deleted(&mut soft.streams, &mut turn);
             }
-            Cause::Returned(never) => match never {},
+            Cause::Returned(_) => {}
             Cause::Computed(never) => match never {},
         }
         turn.decision
@@ -72,7 +70,7 @@ impl Replicated for Groups {
         }
     }
 
-    fn committed(&self, _: &mut GroupSoftState, _: Offset, _: &mut Vec<Infallible>) {}
+    fn committed(&self, _: &mut GroupSoftState, _: Offset, _: &mut Vec<Self::Call>) {}
 
     fn waiting(soft: &GroupSoftState) -> Vec<Ticket> {
         soft.waiting()

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_coordinator as group;
-use ottla_coordinator::transaction;
-use ottla_machine::{LeaderEpoch, NoJob, Replicated, Rng, Switch};
+use ottla_coordinator::{share, transaction};
+use ottla_machine::{LeaderEpoch, NoJob, Offset, Replicated, Rng, Switch};
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::{DecodeError, EncodeError, ErrorCode};
@@ -19,6 +19,17 @@ pub(crate) struct TermStart<'a> {
     pub rng: Rng,
     pub switch: Switch,
     pub epoch: LeaderEpoch,
+}
+
+/// Work that a coordinator hands to its host.
+#[derive(Clone, Debug)]
+pub(crate) enum CoordinatorCall {
+    /// Writes the markers of a decided transaction.
+    Markers(transaction::Markers),
+    /// Sends a group coordinator's requests to the share coordinators.
+    ShareState(share::StateCall),
+    /// Deletes the records of the coordinator's own log below this offset.
+    Prune(Offset),
 }
 
 /// A record of a coordinator's log: a key, and a value or `None` for a tombstone.
@@ -39,8 +50,8 @@ pub(crate) trait CoordinatorKind:
     fn answer(response: Self::Response) -> Answer;
     /// The response for an error.
     fn error_response(error: ErrorCode) -> Answer;
-    /// The transaction markers that a call has to write.
-    fn markers(call: Self::Call) -> transaction::Markers;
+    /// Wraps a call for the host.
+    fn call(call: Self::Call) -> CoordinatorCall;
 }
 
 impl LogRecord for group::Record {
@@ -60,6 +71,16 @@ impl LogRecord for transaction::Record {
 
     fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         transaction::Record::encode(self)
+    }
+}
+
+impl LogRecord for share::Record {
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
+        share::Record::decode(key, value)
+    }
+
+    fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
+        share::Record::encode(self)
     }
 }
 
@@ -85,8 +106,8 @@ impl CoordinatorKind for group::Groups {
         Answer::Group(group::Response::Refused(error))
     }
 
-    fn markers(never: Self::Call) -> transaction::Markers {
-        match never {}
+    fn call(call: share::StateCall) -> CoordinatorCall {
+        CoordinatorCall::ShareState(call)
     }
 }
 
@@ -112,7 +133,33 @@ impl CoordinatorKind for transaction::Transactions {
         Answer::Transaction(transaction::Response::Refused(error))
     }
 
-    fn markers(markers: transaction::Markers) -> transaction::Markers {
-        markers
+    fn call(markers: transaction::Markers) -> CoordinatorCall {
+        CoordinatorCall::Markers(markers)
+    }
+}
+
+impl CoordinatorKind for share::ShareStates {
+    fn view(term: TermStart<'_>) -> share::ShareView {
+        share::ShareView {
+            image: term.image,
+            settings: share::ShareCoordinatorConfig::new(term.statics),
+            switch: term.switch,
+        }
+    }
+
+    fn set_image(view: &mut share::ShareView, image: Arc<Image>) {
+        view.image = image;
+    }
+
+    fn answer(response: share::Response) -> Answer {
+        Answer::ShareState(response)
+    }
+
+    fn error_response(error: ErrorCode) -> Answer {
+        Answer::ShareState(share::Response::Refused(error, None))
+    }
+
+    fn call(share::Prune(before): share::Prune) -> CoordinatorCall {
+        CoordinatorCall::Prune(before)
     }
 }

@@ -1,7 +1,7 @@
-//! Hosted coordinators: one per `__consumer_offsets` or `__transaction_state` partition that this
-//! node leads.
+//! Hosted coordinators: one per partition of `__consumer_offsets`, `__transaction_state` or
+//! `__share_group_state` that this node leads.
 //!
-//! `kind` defines how groups and transactions differ, `runtime` wraps both in one type, `log`
+//! `kind` defines how the three kinds differ, `runtime` wraps them in one type, `log`
 //! writes their logs and `replay` applies batches that were read. [`crate::coordinators`] delivers
 //! requests, deadlines and the high watermark to them.
 
@@ -13,7 +13,7 @@ mod runtime;
 use bytes::Bytes;
 use ottla_machine::Offset;
 
-pub(crate) use kind::TermStart;
+pub(crate) use kind::{CoordinatorCall, TermStart};
 pub(crate) use log::CoordinatorLog;
 pub(crate) use runtime::{CoordinatorOutput, CoordinatorRequest, CoordinatorRuntime};
 

@@ -1,16 +1,16 @@
-//! One type for both kinds of coordinator. It forwards each call to the group or transaction
-//! runtime of the partition.
+//! One type for all kinds of coordinator. It forwards each call to the partition's runtime.
 
 use ottla_coordinator as group;
-use ottla_coordinator::transaction::{self, Markers, Transactions};
+use ottla_coordinator::share::{self, ShareStates};
+use ottla_coordinator::transaction::{self, Transactions};
 use ottla_coordinator::{Groups, Timer};
 use ottla_machine::{Cause, Emit, Entry, Now, Offset, ProducerId, Ticket, Time};
 use ottla_protocol::{DecodeError, ErrorCode};
-use ottla_replicated::{AppendRejection, CommitOutcome, Runtime};
+use ottla_replicated::{AppendRejection, CommitOutcome, Runtime, StepOutcome};
 
-use super::kind::{CoordinatorKind, LogRecord, TermStart};
+use super::kind::{CoordinatorCall, CoordinatorKind, LogRecord, TermStart};
 use super::log::CoordinatorLog;
-use crate::settings::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::settings::{GROUPS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::{Answer, ShardEffects};
 
 /// A request to a coordinator.
@@ -18,6 +18,7 @@ use crate::{Answer, ShardEffects};
 pub(crate) enum CoordinatorRequest {
     Group(group::Request),
     Transaction(transaction::Request),
+    ShareState(share::Request),
 }
 
 impl CoordinatorRequest {
@@ -26,22 +27,24 @@ impl CoordinatorRequest {
         match self {
             CoordinatorRequest::Group(_) => Groups::error_response(error),
             CoordinatorRequest::Transaction(_) => Transactions::error_response(error),
+            CoordinatorRequest::ShareState(_) => ShareStates::error_response(error),
         }
     }
 }
 
-/// A coordinator's responses, and the transaction markers to write.
+/// A coordinator's responses, and its calls.
 #[derive(Default)]
 pub(crate) struct CoordinatorOutput {
     pub answers: Vec<(Ticket, Answer)>,
-    pub markers: Vec<Markers>,
+    pub calls: Vec<CoordinatorCall>,
 }
 
-/// The runtime of a group or transaction coordinator.
+/// The runtime of a coordinator.
 #[derive(Clone)]
 pub(crate) enum CoordinatorRuntime {
     Groups(Box<TypedRuntime<Groups>>),
     Transactions(Box<TypedRuntime<Transactions>>),
+    ShareStates(Box<TypedRuntime<ShareStates>>),
 }
 
 /// One runtime, with the read-only inputs of its leader term once that has started.
@@ -56,6 +59,7 @@ macro_rules! each {
         match $runtime {
             CoordinatorRuntime::Groups($it) => $what,
             CoordinatorRuntime::Transactions($it) => $what,
+            CoordinatorRuntime::ShareStates($it) => $what,
         }
     };
 }
@@ -71,6 +75,9 @@ impl CoordinatorRuntime {
             TRANSACTIONS_TOPIC => Some(CoordinatorRuntime::Transactions(Box::new(
                 TypedRuntime::new(Transactions::new(), start),
             ))),
+            SHARE_STATE_TOPIC => Some(CoordinatorRuntime::ShareStates(Box::new(
+                TypedRuntime::new(ShareStates::new(), start),
+            ))),
             _ => None,
         }
     }
@@ -79,7 +86,7 @@ impl CoordinatorRuntime {
     pub fn groups(&self) -> Option<&Groups> {
         match self {
             CoordinatorRuntime::Groups(it) => Some(it.runtime.state()),
-            CoordinatorRuntime::Transactions(_) => None,
+            _ => None,
         }
     }
 
@@ -87,7 +94,15 @@ impl CoordinatorRuntime {
     pub fn transactions(&self) -> Option<&Transactions> {
         match self {
             CoordinatorRuntime::Transactions(it) => Some(it.runtime.state()),
-            CoordinatorRuntime::Groups(_) => None,
+            _ => None,
+        }
+    }
+
+    /// The share partitions, if it is a share coordinator.
+    pub fn share_states(&self) -> Option<&ShareStates> {
+        match self {
+            CoordinatorRuntime::ShareStates(it) => Some(it.runtime.state()),
+            _ => None,
         }
     }
 
@@ -107,10 +122,11 @@ impl CoordinatorRuntime {
         each!(self, it => it.runtime.check());
     }
 
-    /// Whether a corrupt batch loses only its own records. A lost offset is committed again, but a
-    /// partly known transaction could end with the wrong outcome.
+    /// Whether a corrupt batch loses only its own records. A lost offset is committed again, and a
+    /// lost acknowledgement causes a redelivery, but a partly known transaction could end with the
+    /// wrong outcome.
     pub fn tolerates_corruption(&self) -> bool {
-        matches!(self, CoordinatorRuntime::Groups(_))
+        !matches!(self, CoordinatorRuntime::Transactions(_))
     }
 
     /// The error response for this kind of coordinator.
@@ -118,6 +134,7 @@ impl CoordinatorRuntime {
         match self {
             CoordinatorRuntime::Groups(_) => Groups::error_response(error),
             CoordinatorRuntime::Transactions(_) => Transactions::error_response(error),
+            CoordinatorRuntime::ShareStates(_) => ShareStates::error_response(error),
         }
     }
 
@@ -168,9 +185,12 @@ impl CoordinatorRuntime {
             (CoordinatorRuntime::Transactions(it), CoordinatorRequest::Transaction(request)) => {
                 it.step(now, Cause::Request(ticket, request), log, fx)
             }
+            (CoordinatorRuntime::ShareStates(it), CoordinatorRequest::ShareState(request)) => {
+                it.step(now, Cause::Request(ticket, request), log, fx)
+            }
             (runtime, _) => CoordinatorOutput {
                 answers: vec![(ticket, runtime.error_response(ErrorCode::NotCoordinator))],
-                markers: Vec::new(),
+                calls: Vec::new(),
             },
         }
     }
@@ -207,20 +227,26 @@ impl CoordinatorRuntime {
             CoordinatorRuntime::Transactions(it) => {
                 it.step(now, Cause::Expired(transaction::Timer::Expiry), log, fx)
             }
+            CoordinatorRuntime::ShareStates(_) => CoordinatorOutput::default(),
         }
     }
 
-    /// Handles a transaction whose markers are all written.
-    pub fn on_markers_written(
+    /// Handles a call that has completed.
+    pub fn on_returned(
         &mut self,
         now: Now,
-        markers: Markers,
+        call: CoordinatorCall,
         log: &mut CoordinatorLog<'_>,
         fx: &mut ShardEffects,
     ) -> CoordinatorOutput {
-        match self {
-            CoordinatorRuntime::Transactions(it) => it.step(now, Cause::Returned(markers), log, fx),
-            CoordinatorRuntime::Groups(_) => CoordinatorOutput::default(),
+        match (self, call) {
+            (CoordinatorRuntime::Transactions(it), CoordinatorCall::Markers(markers)) => {
+                it.step(now, Cause::Returned(markers), log, fx)
+            }
+            (CoordinatorRuntime::Groups(it), CoordinatorCall::ShareState(call)) => {
+                it.step(now, Cause::Returned(call), log, fx)
+            }
+            _ => CoordinatorOutput::default(),
         }
     }
 
@@ -270,7 +296,8 @@ impl<T: CoordinatorKind> TypedRuntime<T> {
             .as_mut()
             .expect("only an active coordinator is stepped");
         T::set_image(view, log.image.clone());
-        outcome(runtime.step(now, view, cause, log, fx))
+        let stepped = runtime.step(now, view, cause, log, fx);
+        outcome(stepped, runtime.due_calls())
     }
 
     fn on_time(
@@ -284,11 +311,12 @@ impl<T: CoordinatorKind> TypedRuntime<T> {
             .as_mut()
             .expect("only an active coordinator is stepped");
         T::set_image(view, log.image.clone());
-        outcome(runtime.on_time(now, view, log, fx))
+        let stepped = runtime.on_time(now, view, log, fx);
+        outcome(stepped, runtime.due_calls())
     }
 }
 
-fn outcome<T: CoordinatorKind>(outcome: ottla_replicated::StepOutcome<T>) -> CoordinatorOutput {
+fn outcome<T: CoordinatorKind>(outcome: StepOutcome<T>, calls: Vec<T::Call>) -> CoordinatorOutput {
     let replies = outcome.replies.into_iter();
     let replies = replies.map(|(ticket, response)| (ticket, T::answer(response)));
     let refused = outcome.refused.into_iter().map(|(ticket, why)| {
@@ -301,7 +329,7 @@ fn outcome<T: CoordinatorKind>(outcome: ottla_replicated::StepOutcome<T>) -> Coo
     });
     CoordinatorOutput {
         answers: replies.chain(refused).collect(),
-        markers: Vec::new(),
+        calls: calls.into_iter().map(T::call).collect(),
     }
 }
 
@@ -311,6 +339,6 @@ fn committed<T: CoordinatorKind>(outcome: CommitOutcome<T>) -> CoordinatorOutput
         answers: answers
             .map(|(ticket, response)| (ticket, T::answer(response)))
             .collect(),
-        markers: outcome.calls.into_iter().map(T::markers).collect(),
+        calls: outcome.calls.into_iter().map(T::call).collect(),
     }
 }

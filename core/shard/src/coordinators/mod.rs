@@ -21,6 +21,7 @@ mod loader;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ottla_coordinator::share::StateCall;
 use ottla_coordinator::transaction::Markers;
 use ottla_machine::{Emit, Now, Offset, Rng, Spend, Ticket, plant, sometimes};
 use ottla_metadata::config::StaticConfig;
@@ -29,8 +30,8 @@ use ottla_record::Compression;
 use ottla_replica::{Leader, Replica};
 
 use crate::coordinator::{
-    Coordinator, CoordinatorLog, CoordinatorOutput, CoordinatorRequest, CoordinatorRuntime,
-    CoordinatorStage, TermStart,
+    Coordinator, CoordinatorCall, CoordinatorLog, CoordinatorOutput, CoordinatorRequest,
+    CoordinatorRuntime, CoordinatorStage, TermStart,
 };
 use crate::metadata_cache::MetadataCache;
 use crate::operations::Operations;
@@ -49,27 +50,34 @@ pub(crate) struct Coordinators {
     /// Slots whose timer has expired.
     due: VecDeque<u32>,
     topic_deleted: bool,
-    marker_calls: BTreeMap<CallId, MarkerCall>,
+    calls: BTreeMap<CallId, OpenCall>,
+    /// The logs to prune: slot, generation, and the first offset that stays.
+    prunes: VecDeque<(u32, u32, Offset)>,
     /// `offsets.topic.compression.codec`, if it is valid.
     offsets_compression: Option<Compression>,
+    /// `share.coordinator.state.topic.compression.codec`, if it is valid.
+    share_compression: Option<Compression>,
     /// The parent of each coordinator's random stream. `None` until the shard is started.
     rng: Option<Rng>,
 }
 
-/// Transaction markers that are being written.
+/// A coordinator's call that has not returned.
 #[derive(Clone, Debug)]
-struct MarkerCall {
+struct OpenCall {
     slot: u32,
     generation: u32,
-    /// `None` if the coordinator has been unloaded since it made the call.
+    /// Whether the coordinator has been unloaded since it made the call.
+    is_disowned: bool,
+    /// The markers of a transaction coordinator's call.
     markers: Option<Markers>,
 }
 
 impl Coordinators {
     pub fn start(&mut self, statics: &StaticConfig, rng: Rng) {
         self.rng = Some(rng);
-        let codec = i16::try_from(statics.integer("offsets.topic.compression.codec"));
-        self.offsets_compression = codec.ok().and_then(|it| Compression::from_bits(it).ok());
+        let codec = |name| Compression::from_bits(i16::try_from(statics.integer(name)).ok()?).ok();
+        self.offsets_compression = codec("offsets.topic.compression.codec");
+        self.share_compression = codec("share.coordinator.state.topic.compression.codec");
     }
 
     pub fn on_timer(&mut self, slot: u32) {
@@ -81,19 +89,27 @@ impl Coordinators {
     }
 
     pub fn has_work(&self) -> bool {
-        !self.loading.is_empty() || !self.due.is_empty() || self.topic_deleted
+        !self.loading.is_empty()
+            || !self.due.is_empty()
+            || self.topic_deleted
+            || !self.prunes.is_empty()
+    }
+
+    /// Takes the next log to prune: its slot and generation, and the first offset that stays.
+    pub fn next_prune(&mut self) -> Option<(u32, u32, Offset)> {
+        self.prunes.pop_front()
     }
 
     pub fn owns_call(&self, call: CallId) -> bool {
-        self.marker_calls.contains_key(&call)
+        self.calls.contains_key(&call)
     }
 
     /// Keeps the results of an unloaded coordinator's calls from its successor. The successor sends
     /// the markers again, and must not complete a transaction while those are in flight.
     fn disown_calls(&mut self, slot: u32, fx: &ShardEffects) {
         plant!(fx, "predecessors-markers-complete-transaction" => return);
-        for call in self.marker_calls.values_mut().filter(|it| it.slot == slot) {
-            call.markers = None;
+        for call in self.calls.values_mut().filter(|it| it.slot == slot) {
+            call.is_disowned = true;
         }
     }
 }
@@ -193,12 +209,36 @@ impl CoordinatorHost<'_> {
         result: Result<(), ErrorCode>,
         fx: &mut ShardEffects,
     ) {
-        if let Some(call) = self.state.marker_calls.remove(&call)
-            && let (Some(markers), Ok(())) = (call.markers, result)
-            && self.partitions.is_current(call.slot, call.generation)
+        if let Some(mut open) = self.state.calls.remove(&call)
+            && let (Some(markers), Ok(())) = (open.markers.take(), result)
         {
-            self.drive(now, call.slot, fx, |runtime, log, fx| {
-                runtime.on_markers_written(now, markers, log, fx)
+            self.on_returned(now, &open, CoordinatorCall::Markers(markers), fx);
+        }
+    }
+
+    /// Handles the result of a [`PartitionCall::ShareState`].
+    pub fn on_state_returned(
+        &mut self,
+        now: Now,
+        id: CallId,
+        call: StateCall,
+        fx: &mut ShardEffects,
+    ) {
+        if let Some(open) = self.state.calls.remove(&id) {
+            self.on_returned(now, &open, CoordinatorCall::ShareState(call), fx);
+        }
+    }
+
+    fn on_returned(
+        &mut self,
+        now: Now,
+        open: &OpenCall,
+        call: CoordinatorCall,
+        fx: &mut ShardEffects,
+    ) {
+        if !open.is_disowned && self.partitions.is_current(open.slot, open.generation) {
+            self.drive(now, open.slot, fx, |runtime, log, fx| {
+                runtime.on_returned(now, call, log, fx)
             });
         }
     }
@@ -282,6 +322,7 @@ impl CoordinatorHost<'_> {
         let compression = match coordinator.runtime {
             CoordinatorRuntime::Groups(_) => self.state.offsets_compression,
             CoordinatorRuntime::Transactions(_) => None,
+            CoordinatorRuntime::ShareStates(_) => self.state.share_compression,
         };
         let max_bytes = partition.settings.log.max_message_bytes;
         let replica = partition
@@ -314,15 +355,25 @@ impl CoordinatorHost<'_> {
         for (ticket, answer) in output.answers {
             self.tickets.respond(ticket, answer, fx);
         }
-        for markers in output.markers {
-            let id = CallId(self.operations.next_number());
-            let call = MarkerCall {
-                slot,
-                generation: self.partitions.generation(slot),
-                markers: Some(markers.clone()),
+        for call in output.calls {
+            let generation = self.partitions.generation(slot);
+            let (markers, call) = match call {
+                CoordinatorCall::Markers(it) => (Some(it.clone()), PartitionCall::WriteMarkers(it)),
+                CoordinatorCall::ShareState(it) => (None, PartitionCall::ShareState(it)),
+                CoordinatorCall::Prune(before) => {
+                    self.state.prunes.push_back((slot, generation, before));
+                    continue;
+                }
             };
-            self.state.marker_calls.insert(id, call);
-            fx.reply(ShardReply::Call(id, PartitionCall::WriteMarkers(markers)));
+            let id = CallId(self.operations.next_number());
+            let open = OpenCall {
+                slot,
+                generation,
+                is_disowned: false,
+                markers,
+            };
+            self.state.calls.insert(id, open);
+            fx.reply(ShardReply::Call(id, call));
         }
     }
 

@@ -69,7 +69,7 @@ impl Shard {
         self.appender().append_marker(now, slot, ticket, end, fx);
     }
 
-    /// Routes a group or transaction request to the coordinator of partition `id`.
+    /// Routes a request to the coordinator of partition `id`.
     pub(crate) fn on_coordinate(
         &mut self,
         now: Now,
@@ -119,6 +119,24 @@ impl Shard {
                 Err(ErrorCode::CoordinatorLoadInProgress)
             }
             Some(CoordinatorStage::Failed) | None => Err(ErrorCode::NotCoordinator),
+        }
+    }
+
+    /// Raises the start offset of the next log whose coordinator has found redundant records.
+    /// Followers do the same, and the next retention check deletes the segments. A crash may bring
+    /// the records back, which is harmless.
+    pub(super) fn prune_coordinator_log(&mut self, fx: &mut ShardEffects) {
+        if let Some((slot, generation, before)) = self.coordinators.next_prune()
+            && self.partitions.is_current(slot, generation)
+            && let partition = &mut self.partitions[slot]
+            && partition.coordinator.is_some()
+            && let Some(replica) = partition.replica_mut()
+            && replica.log().start_offset() < before
+        {
+            replica.log_mut().advance_start(before);
+            partition.record_offsets(&mut self.dirs, fx);
+            partition.wake_followers(fx);
+            self.partitions.mark_dirty(slot);
         }
     }
 

@@ -36,6 +36,7 @@ impl Shard {
                 self.execute(now, read, fx);
             }
             self.coordinator_host().expire_some(now, fx);
+            self.prune_coordinator_log(fx);
         }
         self.isr.check_some(now, &mut self.partitions, fx);
         self.settle_dirty(now, fx);

@@ -14,7 +14,7 @@ use crate::api::transaction_requests;
 use crate::calls::CallPurpose;
 use crate::calls::markers::{Decision, decision};
 use crate::cluster;
-use crate::peers::transactions::TransactionRequest;
+use crate::peers::partition_requests::PartitionRequest;
 use crate::request_context::RequestContext;
 
 /// Starts writing the markers of a decision.
@@ -65,7 +65,7 @@ fn attempt(context: &mut RequestContext, now: Now, key: Decision) {
         if leader == context.config.node_id {
             let parts = vec![part];
             let purpose = CallPurpose::markers(leader, &parts);
-            let request = TransactionRequest::WriteMarkers(parts);
+            let request = PartitionRequest::WriteMarkers(parts);
             context.calls.submit(now.mono, purpose, &request);
         } else {
             context.calls.markers.enqueue(leader, part);
@@ -78,7 +78,7 @@ fn send_queued(context: &mut RequestContext, leader: NodeId) {
     plant!(context.switch, "late-marker-applied" => context.calls.markers.on_request_ended(leader));
     if let Some(parts) = context.calls.markers.next_request(leader) {
         let purpose = CallPurpose::markers(leader, &parts);
-        let request = TransactionRequest::WriteMarkers(parts);
+        let request = PartitionRequest::WriteMarkers(parts);
         context.calls.send(leader, purpose, request);
     }
 }

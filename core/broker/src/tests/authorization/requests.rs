@@ -88,6 +88,7 @@ pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Case {
         of_groups,
         of_offsets,
         of_transactions,
+        of_share_state,
     ];
     let found = match (key, of_controller) {
         (ApiKey::Fetch, true) => Some(fetch(version).by_id(false).needs(ClusterAction, Cluster)),
@@ -575,6 +576,53 @@ fn of_partitions(key: ApiKey, v: i16) -> Option<Case> {
         .needs_any(&[(ClusterAction, Cluster), (Alter, Cluster)]),
         _ => return None,
     })
+}
+
+fn of_share_state(key: ApiKey, v: i16) -> Option<Case> {
+    macro_rules! state_case {
+        ($module:ident::$request:ident, $topic:ident, $response:ident) => {
+            case!(
+                v,
+                $request {
+                    group_id: "g".into(),
+                    topics: vec![$module::$topic {
+                        topic_id: TOPIC_ID,
+                        partitions: vec![Default::default()],
+                    }],
+                },
+                $response
+            )
+        };
+    }
+    let case = match key {
+        ApiKey::InitializeShareGroupState => state_case!(
+            initialize_share_group_state_request::InitializeShareGroupStateRequest,
+            InitializeStateData,
+            InitializeShareGroupStateResponse
+        ),
+        ApiKey::ReadShareGroupState => state_case!(
+            read_share_group_state_request::ReadShareGroupStateRequest,
+            ReadStateData,
+            ReadShareGroupStateResponse
+        ),
+        ApiKey::WriteShareGroupState => state_case!(
+            write_share_group_state_request::WriteShareGroupStateRequest,
+            WriteStateData,
+            WriteShareGroupStateResponse
+        ),
+        ApiKey::DeleteShareGroupState => state_case!(
+            delete_share_group_state_request::DeleteShareGroupStateRequest,
+            DeleteStateData,
+            DeleteShareGroupStateResponse
+        ),
+        ApiKey::ReadShareGroupStateSummary => state_case!(
+            read_share_group_state_summary_request::ReadShareGroupStateSummaryRequest,
+            ReadStateSummaryData,
+            ReadShareGroupStateSummaryResponse
+        ),
+        _ => return None,
+    };
+    Some(case.needs(ClusterAction, Cluster))
 }
 
 fn of_groups(key: ApiKey, v: i16) -> Option<Case> {

@@ -1,8 +1,9 @@
-//! The requests that brokers send each other for transactions: WriteTxnMarkers from a coordinator
-//! to a leader, and AddPartitionsToTxn from a leader to a coordinator.
+//! The requests that brokers send each other for their partitions and coordinators:
+//! WriteTxnMarkers, AddPartitionsToTxn and the share state RPCs.
 
 use std::ops::RangeInclusive;
 
+use ottla_coordinator::share;
 use ottla_coordinator::transaction::Markers;
 use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -13,20 +14,25 @@ use ottla_protocol::messages::write_txn_markers_request::{
 use ottla_protocol::{ApiKey, EncodeError, Writer};
 use ottla_shard::AddPartition;
 
+use crate::share_state_codec;
+
 /// A request that is encoded once the receiver's version is known.
 #[derive(Clone, Debug)]
-pub(crate) enum TransactionRequest {
+pub(crate) enum PartitionRequest {
     /// The markers of one or more transactions, for partitions that the receiver leads.
     WriteMarkers(Vec<Markers>),
     /// Adds a partition to a transaction, or verifies that it was added.
     AddPartition(AddPartition),
+    /// One or more requests to share coordinators, with the same group and kind of operation.
+    ShareState(Vec<share::Request>),
 }
 
-impl TransactionRequest {
+impl PartitionRequest {
     pub fn key(&self) -> ApiKey {
         match self {
-            TransactionRequest::WriteMarkers(_) => ApiKey::WriteTxnMarkers,
-            TransactionRequest::AddPartition(_) => ApiKey::AddPartitionsToTxn,
+            PartitionRequest::WriteMarkers(_) => ApiKey::WriteTxnMarkers,
+            PartitionRequest::AddPartition(_) => ApiKey::AddPartitionsToTxn,
+            PartitionRequest::ShareState(all) => share_state_codec::api_key(&all[0].operation),
         }
     }
 
@@ -34,19 +40,21 @@ impl TransactionRequest {
     pub fn versions(&self) -> RangeInclusive<i16> {
         match self {
             // Kafka 4.1 and older have version 1 only. It omits the transaction version.
-            TransactionRequest::WriteMarkers(_) => 1..=2,
+            PartitionRequest::WriteMarkers(_) => 1..=2,
             // Versions below 4 are for clients.
-            TransactionRequest::AddPartition(_) => 4..=5,
+            PartitionRequest::AddPartition(_) => 4..=5,
+            PartitionRequest::ShareState(_) => ottla_protocol::versions(self.key()),
         }
     }
 
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         match self {
-            TransactionRequest::WriteMarkers(all) => {
+            PartitionRequest::WriteMarkers(all) => {
                 let markers = all.iter().map(marker).collect();
                 WriteTxnMarkersRequest { markers }.encode(w, version)
             }
-            TransactionRequest::AddPartition(add) => add_partition(add).encode(w, version),
+            PartitionRequest::AddPartition(add) => add_partition(add).encode(w, version),
+            PartitionRequest::ShareState(all) => share_state_codec::encode_request(all, w, version),
         }
     }
 }
