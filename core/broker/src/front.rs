@@ -60,6 +60,7 @@ pub(crate) struct Front {
 struct WorkBudget {
     requests: usize,
     reads: usize,
+    shares: usize,
     commands: usize,
     batches: usize,
 }
@@ -76,6 +77,7 @@ impl Front {
         let budget = WorkBudget {
             requests: limits::REQUESTS_AT_ONCE.of(switch),
             reads: limits::READS_AT_ONCE.of(switch),
+            shares: limits::SHARE_VISITS.of(switch),
             commands: limits::COMMANDS_AT_ONCE.of(switch),
             batches: limits::BATCHES_AT_ONCE.of(switch),
         };
@@ -115,6 +117,7 @@ impl Front {
         self.serving = false;
         self.heal();
         self.context.departures.give_up();
+        self.context.shares.stop();
         self.context
             .shard_commands
             .push_back(ShardCommand::AbortRebalances);
@@ -201,9 +204,11 @@ impl Front {
             self.context.departures.miss(now, broker);
         }
         self.authenticator.forget(conn);
+        self.context.shares.on_closed(conn);
         for waiting in self.context.connections.on_closed(conn) {
             match waiting {
                 Waiter::Session(index) => self.context.sessions.on_closed(index),
+                Waiter::Share(_) => {}
                 Waiter::Request(index) => {
                     if let Some((_, unanswered)) = self.context.pending.close(index) {
                         self.context.forget(unanswered);
@@ -220,9 +225,13 @@ impl Front {
                 Waiter::Session(index) => {
                     self.context.sessions.on_result(index, ticket, answer);
                 }
+                Waiter::Share(index) => self.context.shares.on_answer(now, index, ticket, answer),
                 Waiter::Request(_) => self.on_result(now, ticket, PartResult::Shard(answer)),
             },
-            ShardReply::Ready(key) => self.context.sessions.on_ready(key),
+            ShardReply::Ready(key) => match Waiter::from_request(key.session) {
+                Waiter::Share(index) => self.context.shares.on_ready(index, key),
+                _ => self.context.sessions.on_ready(key),
+            },
             ShardReply::Elected => self.context.sessions.on_elected(now.mono),
             ShardReply::Call(id, call) => {
                 api::partition_calls::on_call(&mut self.context, now, id, call);
@@ -239,6 +248,7 @@ impl Front {
             .departures
             .on_image(now.mono, &context.image, &image);
         reconfiguration::on_image(context, &image);
+        context.shares.on_image(&image);
         context.image = image;
         api::partition_calls::markers::on_image(context, now);
         context.calls.share_state.reroute();
@@ -332,6 +342,9 @@ impl Front {
         }
         self.retry_after_election(now, fx);
         self.serve_own(now);
+        while api::share_progress::work(&mut self.context, now, &mut self.left.shares) {
+            self.serve_own(now);
+        }
         self.fetches(now);
         self.write_log(now, fx);
     }
@@ -519,6 +532,7 @@ impl Front {
     pub fn on_time(&mut self, now: Now) {
         api::partition_calls::markers::retry(&mut self.context, now);
         self.context.sessions.on_time(now.mono);
+        self.context.shares.on_time(now.mono);
         let at_once = limits::UNWATCHES_AT_ONCE.of(self.context.switch);
         self.context
             .sessions
@@ -550,6 +564,7 @@ impl Front {
             self.authenticator.deadline(),
             self.context.pending.deadline(),
             self.context.sessions.deadline(),
+            self.context.shares.deadline(),
             self.context.calls.deadline(),
             self.context.forwarded.deadline(),
             self.context.departures.deadline(),
@@ -567,6 +582,7 @@ impl Front {
         self.authenticator.check(&self.context);
         self.context.pending.check();
         self.context.sessions.check();
+        self.context.shares.check();
     }
 
     /// Reports metrics.

@@ -48,6 +48,7 @@ mod request_context;
 mod request_faults;
 mod request_header;
 mod security_config;
+mod share;
 mod share_state_codec;
 #[cfg(test)]
 mod tests;

@@ -103,6 +103,26 @@ pub const UNWATCHES_AT_ONCE: Limit = Limit::new("watches given up at once", 256,
 /// Partitions in all cached fetch sessions, about 100 MiB. Beyond it, new sessions are not cached.
 pub const SESSION_PARTITIONS: usize = 1 << 20;
 
+/// Partitions in one share session. Every ShareFetch visits all of them in one step.
+pub const SHARE_SESSION_PARTITIONS: usize = 10_000;
+
+/// Share partitions per broker, about 100 MiB without records in flight.
+pub const SHARE_PARTITIONS: usize = 1 << 17;
+
+/// A share partition without records in flight is evicted this long after its last fetch. Loading
+/// it again takes one call to the share coordinator.
+pub const SHARE_IDLE_MS: i64 = 60_000;
+
+/// The backoff after a share partition has failed to load.
+pub const SHARE_LOAD_BACKOFF_MS: i64 = 250;
+
+/// The share partitions and share requests that continue per step or settle.
+pub const SHARE_VISITS: Limit = Limit::new("share partitions visited", 256, 1);
+
+/// How often a ShareFetch that would otherwise respond reads again after finding only undeliverable
+/// records.
+pub const SHARE_REREADS: usize = 8;
+
 /// A cached fetch session that was idle this long may be replaced by any other.
 pub const SESSION_IDLE_MS: i64 = 120_000;
 

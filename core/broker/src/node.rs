@@ -405,6 +405,7 @@ impl Broker {
         }
         if let Some(front) = &self.front {
             let since = front.context.sessions.reads_since();
+            let since = since.min(front.context.shares.reads_since());
             self.command_shard(now, ShardCommand::ReadsSince(since));
             self.deliver_shard_effects(now, fx);
         }

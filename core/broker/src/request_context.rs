@@ -34,6 +34,7 @@ use crate::pending_request::{ApiCall, PendingRequests, ReplyTarget};
 use crate::producer_ids::ProducerIds;
 use crate::quorum_view::QuorumView;
 use crate::quota::{ClientQuotas, Mutations};
+use crate::share::Shares;
 use crate::waiter::Waiter;
 
 /// The result of one part of a request.
@@ -88,6 +89,8 @@ pub(crate) struct RequestContext {
     pub pending: PendingRequests<PartResult>,
     /// The fetch sessions.
     pub sessions: Sessions,
+    /// The share sessions and share partitions.
+    pub shares: Shares,
     /// The leased block of producer ids.
     pub producer_ids: ProducerIds,
     /// Topics being auto-created.
@@ -124,6 +127,7 @@ impl RequestContext {
         RequestContext {
             connections: Connections::new(&config, switch),
             sessions: Sessions::new(&config, rng, switch),
+            shares: Shares::new(&config, switch),
             usage: ClientQuotas::new(&config.statics),
             authorizer: Authorizer::new(&config.statics, switch),
             audit: Audit::new(Authorizer::is_configured(&config.statics)),

@@ -21,6 +21,10 @@ pub const REPAIR_BYTES: u64 = 4 << 20;
 /// enough to be cheap to copy from the page cache.
 pub const BLOCK_BYTES: u32 = 16 << 10;
 
+/// The batches that one range read examines. It covers a share consumer's default of 500 records
+/// even if each has its own batch.
+pub const RANGE_BATCHES: usize = 1024;
+
 /// The maximum size of one write, so that a backlog does not become one huge system call.
 pub const WRITE_BYTES: Limit = Limit::new("bytes of a write to a log", 8 << 20, 1);
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_coordinator as group;
 use ottla_coordinator::{share, transaction};
-pub use ottla_log::{EndTransaction, ProducerEntry};
+pub use ottla_log::{BatchRange, EndTransaction, ProducerEntry, RangeRead};
 use ottla_machine::{Dir, LeaderEpoch, NodeId, Offset, Parts, ProducerId, Rng, Ticket, Time};
 use ottla_metadata::Image;
 use ottla_protocol::{ErrorCode, Uuid};
@@ -191,6 +191,16 @@ pub enum Isolation {
     Replica(Follower),
 }
 
+impl Isolation {
+    /// The records visible to a range read.
+    pub(crate) fn of_range(read: &RangeRead) -> Isolation {
+        match read.skips_aborted {
+            true => Isolation::ReadCommitted,
+            false => Isolation::ReadUncommitted,
+        }
+    }
+}
+
 /// One fetch from one leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchRound {
@@ -314,6 +324,15 @@ pub enum Query {
         /// Which replicas may respond.
         source: Source,
     },
+    /// ShareFetch: the complete batches that cover a range of offsets. Only the leader responds.
+    Batches {
+        /// The leader epoch of the share partition.
+        current_leader_epoch: LeaderEpoch,
+        /// The range. A read that skips aborted records ends at the last stable offset.
+        read: RangeRead,
+        /// Requests one `Ready` with this key when more data is visible or the state changes.
+        watch: WatchKey,
+    },
     /// OffsetForLeaderEpoch: the end offset of a leader epoch.
     EpochEnd {
         /// The client's leader epoch; `NONE` is not checked.
@@ -378,6 +397,13 @@ pub enum Answer {
         offset: Offset,
         /// -1 when there is none.
         leader_epoch: LeaderEpoch,
+    },
+    /// The result of `Query::Batches`.
+    Batches {
+        /// The batches.
+        range: BatchRange,
+        /// The end of the records that the reader can see.
+        visible_end: Offset,
     },
     /// The result of `Query::EpochEnd`.
     EpochEnd {

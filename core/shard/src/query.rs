@@ -68,9 +68,14 @@ impl PendingQuery {
         }
     }
 
+    /// Whether the query may not wait for uncached data again.
+    pub fn is_last_try(&self) -> bool {
+        limits::CACHE_MISSES <= self.misses
+    }
+
     /// Counts a wait for uncached data. Returns `false` if the query has waited too often.
     pub fn count_miss(&mut self, absent: &Absent) -> bool {
-        if self.misses >= limits::CACHE_MISSES {
+        if self.is_last_try() {
             return false;
         }
         match *absent {

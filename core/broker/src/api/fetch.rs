@@ -28,7 +28,7 @@ use ottla_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
     NodeEndpoint, PartitionData,
 };
-use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Hole, Reader, Records};
+use ottla_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Hole, Reader, Records, Writer};
 use ottla_shard::{Delivered, Follower, Isolation, ShardCommand, Source};
 
 use super::{Access, Api, ApiOutcome, access, authorize_replica, epoch, isolation, never};
@@ -213,7 +213,8 @@ fn replica(request: &FetchRequest<'_>, version: i16) -> Option<Follower> {
     (id >= 0).then_some(Follower { node, epoch })
 }
 
-fn size(wire: i32) -> usize {
+/// Converts a size from the wire, where negative values mean zero.
+pub(super) fn size(wire: i32) -> usize {
     usize::try_from(wire).unwrap_or(0)
 }
 
@@ -309,7 +310,12 @@ fn respond_within_quota(context: &mut RequestContext, index: u32) {
         session_id: context.sessions.discard_fetch(index),
         ..FetchResponse::default()
     };
-    let reply = encode(context, &call, &response, Vec::new());
+    let reply = encode_with_batches(
+        context,
+        &call,
+        |w| response.encode(w, call.version),
+        Vec::new(),
+    );
     context.reply(call.reply_to, reply);
 }
 
@@ -376,7 +382,7 @@ fn deliver(context: &mut RequestContext, index: u32) -> usize {
     }
     let bytes = pieces.iter().map(Parts::len).sum();
     context.counters.fetched(to_follower, bytes);
-    let reply = encode(context, &call, &response, pieces);
+    let reply = encode_with_batches(context, &call, |w| response.encode(w, call.version), pieces);
     let size = reply.size();
     context.sessions.finish_fetch(index);
     context.reply(call.reply_to, reply);
@@ -384,15 +390,13 @@ fn deliver(context: &mut RequestContext, index: u32) -> usize {
 }
 
 /// Encodes a response around its batches.
-fn encode(
+pub(super) fn encode_with_batches(
     context: &mut RequestContext,
     call: &ApiCall,
-    response: &FetchResponse<'_>,
+    body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     pieces: Vec<Parts>,
 ) -> Reply {
-    let frame = ottla_protocol::response(call.key, call.version, call.correlation_id, |w| {
-        response.encode(w, call.version)
-    });
+    let frame = ottla_protocol::response(call.key, call.version, call.correlation_id, body);
     context.count_response(call);
     match frame {
         Ok(frame) => Reply::Parts(fill(frame.bytes, &frame.holes, pieces)),

@@ -72,7 +72,11 @@ mod renew_delegation_token;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 pub(crate) mod security_requests;
+pub(crate) mod share_acknowledge;
+pub(crate) mod share_fetch;
 pub(crate) mod share_group_state;
+pub(crate) mod share_progress;
+pub(crate) mod share_requests;
 pub(crate) mod share_state;
 pub(crate) mod sync_group;
 pub(crate) mod token_requests;
@@ -184,6 +188,8 @@ static TABLE: &[Api] = &[
     consumer_group_describe::API,
     list_config_resources::API,
     describe_topic_partitions::API,
+    share_fetch::API,
+    share_acknowledge::API,
     raft::ADD_RAFT_VOTER,
     raft::REMOVE_RAFT_VOTER,
     share_group_state::INITIALIZE,

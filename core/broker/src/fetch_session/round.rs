@@ -159,6 +159,7 @@ impl Session {
             | Answer::Location(_)
             | Answer::Relocating
             | Answer::DiskSpace { .. }
+            | Answer::Batches { .. }
             | Answer::Producers(_)
             | Answer::Group(_)
             | Answer::ShareState(_)

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | Produce | when it starts | it is served, and later requests wait |
 //! | Fetch | when it responds | it gets an empty response, and is not charged |
+//! | ShareFetch | when it responds | it is served without records |
 //! | any other | when it starts, and for its response | it is served, and later requests wait |
 //!
 //! - One delay: every response reports how long its connection remains muted.
@@ -83,10 +84,12 @@ impl RequestContext {
         }
     }
 
-    /// Charges a request that is about to start. Produce and Fetch charge their own.
+    /// Charges a request that is about to start. Produce and fetches charge their own.
     pub fn charge_request(&mut self, call: &ApiCall) {
-        if !matches!(call.key, ApiKey::Produce | ApiKey::Fetch)
-            && let Some((conn, payer)) = self.payer(call)
+        if !matches!(
+            call.key,
+            ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch
+        ) && let Some((conn, payer)) = self.payer(call)
         {
             let cost = cost::REQUEST_NS + cost::of_fields(call.body.len());
             let delay = self.charge(&payer, QuotaKey::RequestPercentage, cost);
@@ -148,7 +151,7 @@ impl RequestContext {
             && let Some((_, payer)) = self.payer(call)
         {
             let mut cost = cost::of_fields(body.len());
-            if call.key == ApiKey::Fetch {
+            if matches!(call.key, ApiKey::Fetch | ApiKey::ShareFetch) {
                 // Only a rejected fetch gets here.
                 cost += cost::REQUEST_NS;
             }

@@ -618,6 +618,7 @@ impl Harness {
             Query::ListOffset { .. } if self.refuses.is_some() => {
                 refused(self.refuses.unwrap_or(ErrorCode::None))
             }
+            Query::Batches { .. } => refused(ErrorCode::NotLeaderOrFollower),
             Query::Producers => Answer::Producers(Vec::new()),
             Query::ListOffset { timestamp, .. } => Answer::Offset {
                 timestamp: -1,

@@ -25,7 +25,7 @@ use smallvec::SmallVec;
 use crate::disk::DirectoryState;
 use crate::disk::ops::PendingOp;
 use crate::limits::{FIRST_ALLOCATION, LARGE_BATCH, MAX_ALLOCATION, PIN_SHARE, WRITE_BYTES};
-use crate::read::tail_cache::{Cached, CachedBytes};
+use crate::read::tail_cache::{BatchKind, Cached, CachedBytes};
 use crate::{Dirty, Log, LogEvent, LogPhase};
 
 /// The operation that the writer is waiting for.
@@ -399,6 +399,7 @@ impl Log {
                     file,
                     position,
                     len: pending.header.size() as u32,
+                    kind: BatchKind::of(&pending.header),
                     held,
                 };
                 self.cache.push(batch, self.switch);

@@ -39,9 +39,15 @@ impl AbortedTransactions {
 
     /// The producer IDs and first offsets of the transactions that overlap `from..upto`.
     pub(crate) fn within(&self, from: Offset, upto: Offset) -> Vec<(i64, i64)> {
+        let overlapping = self.overlapping(from, upto);
+        overlapping.map(|a| (a.producer_id, a.first)).collect()
+    }
+
+    /// The transactions that overlap `from..upto`.
+    pub(crate) fn overlapping(&self, from: Offset, upto: Offset) -> impl Iterator<Item = Aborted> {
         let first = self.0.partition_point(|known| known.last < from.0);
-        let reach = self.0[first..].iter().filter(|a| a.first < upto.0);
-        reach.map(|a| (a.producer_id, a.first)).collect()
+        let later = self.0[first..].iter().copied();
+        later.filter(move |a| a.first < upto.0)
     }
 
     /// The offset of the first abort marker at or after `from`.

@@ -12,6 +12,7 @@
 //! - Visible corruption: a batch whose offsets are out of order or outside its segment is reported
 //!   as corruption. A read neither skips it nor waits for it.
 
+pub(crate) mod batch_range;
 pub(crate) mod blocks;
 pub(crate) mod tail_cache;
 pub(crate) mod time_lookup;
@@ -57,10 +58,7 @@ impl Log {
         if from >= upto {
             return Ok(nothing);
         }
-        let is_open = |batch: &Cached| {
-            let segment = self.segments.range(..=batch.base.0).next_back();
-            segment.and_then(|(_, segment)| segment.file()) == Some(batch.file)
-        };
+        let is_open = |batch: &Cached| self.is_open(batch);
         let recent = self
             .cache
             .read(from, upto, max_bytes, at_least_one, is_open);
@@ -98,6 +96,12 @@ impl Log {
             parts,
             next: Offset(found.header.next_offset()),
         })
+    }
+
+    /// Whether the file of a cached batch is still open.
+    fn is_open(&self, batch: &Cached) -> bool {
+        let segment = self.segments.range(..=batch.base.0).next_back();
+        segment.and_then(|(_, segment)| segment.file()) == Some(batch.file)
     }
 
     pub(crate) fn readable(&self) -> Result<(), Absent> {

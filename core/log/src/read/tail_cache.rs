@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ottla_machine::{File, Offset, Part, Parts, Switch};
+use ottla_record::Header;
 
 use crate::limits::{CACHE_BATCHES, CACHE_BYTES, PLACE_BYTES};
 
@@ -48,6 +49,25 @@ impl CachedBytes {
     }
 }
 
+/// The part of a batch's header that decides whether a share group delivers its records.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BatchKind {
+    Plain,
+    /// Records of a transaction of this producer.
+    Transactional(i64),
+    Control,
+}
+
+impl BatchKind {
+    pub(crate) fn of(header: &Header) -> BatchKind {
+        match (header.is_control(), header.is_transactional()) {
+            (true, _) => BatchKind::Control,
+            (false, true) => BatchKind::Transactional(header.producer_id),
+            (false, false) => BatchKind::Plain,
+        }
+    }
+}
+
 /// A cached batch.
 #[derive(Clone, Debug)]
 pub(crate) struct Cached {
@@ -56,6 +76,7 @@ pub(crate) struct Cached {
     pub(crate) file: File,
     pub(crate) position: u64,
     pub(crate) len: u32,
+    pub(crate) kind: BatchKind,
     pub(crate) held: CachedBytes,
 }
 
@@ -137,6 +158,12 @@ impl TailCache {
     /// The batch that contains `offset`.
     pub(crate) fn at(&self, offset: Offset) -> Option<&Cached> {
         self.find(offset).map(|at| &self.batches[at])
+    }
+
+    /// The batches from the one that contains `offset` on, or none if that one is not cached.
+    pub(crate) fn iter_from(&self, offset: Offset) -> impl Iterator<Item = &Cached> {
+        let first = self.find(offset).unwrap_or(self.batches.len());
+        self.batches.range(first..)
     }
 
     /// Returns complete batches below `upto`, starting with the one that contains `from`, and the

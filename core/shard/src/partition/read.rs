@@ -161,6 +161,23 @@ impl QueryEvaluator<'_> {
                     end_offset,
                 })
             }
+            Query::Batches {
+                current_leader_epoch,
+                read,
+                ..
+            } => {
+                replica.validate_epoch(current_leader_epoch)?;
+                let end = visible(replica, Isolation::of_range(&read));
+                let log = replica.log();
+                let range = log.read_range(self.blocks, read, end, pending.is_last_try())?;
+                if end <= range.offsets.end {
+                    require_flush(replica, end, pending.end)?;
+                }
+                Ok(Answer::Batches {
+                    range,
+                    visible_end: end,
+                })
+            }
             // Followers respond too (KIP-664): a transaction can hang on one replica only.
             Query::Producers => Ok(Answer::Producers(
                 replica.log().producer_entries().collect(),

@@ -6,7 +6,7 @@ use ottla_replica::{Leader, LeaderTerm, Replica};
 
 use super::{Partition, Partitions, Wait};
 use crate::tickets::Tickets;
-use crate::{Isolation, Read, ReadAnswer, ShardEffects, ShardReply};
+use crate::{Isolation, Read, ReadAnswer, ShardEffects, ShardReply, WatchKey};
 
 impl Partition {
     /// Makes an open replica leader or follower, as its metadata specifies, and fails the writes
@@ -132,14 +132,19 @@ impl Partitions {
                 Isolation::ReadCommitted => answer.last_stable_offset,
                 Isolation::Replica(_) => answer.next,
             };
-            let partition = &mut self[slot];
-            partition.watches.arm(key, read.isolation, seen);
-            // Records that the reader has not seen may fire the watch, and those that are not
-            // promised need a sync now.
-            let is_quiet = |it: &Replica| seen.min(it.promised()) >= it.log().assigned();
-            if !partition.replica().is_some_and(is_quiet) {
-                self.mark_dirty(slot);
-            }
+            self.arm(slot, key, read.isolation, seen);
+        }
+    }
+
+    /// Arms a watch for a reader that has seen everything below `seen`.
+    pub fn arm(&mut self, slot: u32, key: WatchKey, isolation: Isolation, seen: Offset) {
+        let partition = &mut self[slot];
+        partition.watches.arm(key, isolation, seen);
+        // Records that the reader has not seen may fire the watch, and those that are not promised
+        // need a sync now.
+        let is_quiet = |it: &Replica| seen.min(it.promised()) >= it.log().assigned();
+        if !partition.replica().is_some_and(is_quiet) {
+            self.mark_dirty(slot);
         }
     }
 }

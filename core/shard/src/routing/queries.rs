@@ -74,6 +74,13 @@ impl Shard {
                 self.isr.throttle_read(now, partition, read, answer);
                 self.partitions.watch(slot, read, answer);
             }
+            (
+                QueryKind::Other(_, Query::Batches { read, watch, .. }),
+                Answer::Batches { visible_end, .. },
+            ) => {
+                let isolation = Isolation::of_range(read);
+                self.partitions.arm(slot, *watch, isolation, *visible_end);
+            }
             (_, Answer::Location(location)) => location.future = self.relocations.future(id),
             _ => {}
         }

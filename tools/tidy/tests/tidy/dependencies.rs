@@ -24,6 +24,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("oauth", 2),
     ("core/quorum", 3),
     ("core/replica", 3),
+    ("core/share", 3),
     ("core/controller", 3),
     ("core/coordinator", 3),
     ("core/client", 3),

@@ -89,6 +89,7 @@ pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Case {
         of_offsets,
         of_transactions,
         of_share_state,
+        of_share_partitions,
     ];
     let found = match (key, of_controller) {
         (ApiKey::Fetch, true) => Some(fetch(version).by_id(false).needs(ClusterAction, Cluster)),
@@ -574,6 +575,38 @@ fn of_partitions(key: ApiKey, v: i16) -> Option<Case> {
             WriteTxnMarkersResponse
         )
         .needs_any(&[(ClusterAction, Cluster), (Alter, Cluster)]),
+        _ => return None,
+    })
+}
+
+fn of_share_partitions(key: ApiKey, v: i16) -> Option<Case> {
+    let (group_id, member_id) = (Some("g".into()), Some("m".into()));
+    Some(match key {
+        ApiKey::ShareFetch => case!(
+            v,
+            ShareFetchRequest {
+                group_id: group_id,
+                member_id: member_id,
+                topics: vec![share_fetch_request::FetchTopic {
+                    topic_id: TOPIC_ID,
+                    partitions: vec![Default::default()],
+                }],
+            },
+            ShareFetchResponse
+        )
+        .needs(Read, Group)
+        .needs(Read, Topic)
+        .by_id(true),
+        // Topics are checked only within a session; see `tests/shares`.
+        ApiKey::ShareAcknowledge => case!(
+            v,
+            ShareAcknowledgeRequest {
+                group_id: group_id,
+                member_id: member_id,
+            },
+            ShareAcknowledgeResponse
+        )
+        .needs(Read, Group),
         _ => return None,
     })
 }

@@ -1,0 +1,260 @@
+//! Matches fetches with share partitions.
+//!
+//! A fetch tries its partitions in turn. It reads from each one that may have records, acquires
+//! them, and completes when it has tried all and has some. Otherwise it waits, and a partition that
+//! changes offers itself to its fetches, oldest first. A share partition has one read in flight, so
+//! two fetches never read the same records.
+
+use ottla_machine::Time;
+use ottla_metadata::Image;
+use ottla_protocol::ErrorCode;
+use ottla_shard::{Answer, BatchRange, PartitionId, Query, RangeRead, ShardCommand};
+use ottla_share::{AcquireMode, Demand};
+
+use super::hosted::{Hosted, Reading, shard_failure};
+use super::outbox::{Failure, Outbox};
+use super::request::{Delivery, Fetch, ShareRequest, ShortRead};
+use super::settings::GroupSettings;
+use super::{Shares, leader_epoch};
+use crate::limits;
+
+impl Shares {
+    /// Continues a request, and queues it for its response if it is complete.
+    pub(super) fn advance(&mut self, now: Time, image: &Image, number: u64) {
+        let Some(request) = self.requests.get_mut(&number) else {
+            return;
+        };
+        let is_delayed = request.rejection.is_some() && request.until.is_some();
+        if 0 < request.uncommitted || is_delayed {
+            return;
+        }
+        let wanted = request
+            .fetch
+            .as_mut()
+            .map(|it| std::mem::take(&mut it.wanted));
+        for id in wanted.unwrap_or_default() {
+            self.register(now, image, number, id);
+        }
+        let request = self.requests.get_mut(&number).expect("it was just found");
+        if let Some(fetch) = &mut request.fetch {
+            if fetch.is_reading {
+                return;
+            }
+            if self.sessions.is_open(&request.member, fetch.session) {
+                while let Some(index) = fetch
+                    .candidates
+                    .pop_front()
+                    .filter(|_| !fetch.limits.is_exhausted())
+                {
+                    if try_read(self.table.get_mut(index), number, fetch, &mut self.outbox) {
+                        return;
+                    }
+                }
+                let can_wait = request.until.is_some() && fetch.failed < fetch.registered.len();
+                if can_wait && !fetch.has_records() {
+                    return;
+                }
+            } else {
+                // The end of the session may have released these records.
+                fetch.results.retain(|_, result| result.is_err());
+            }
+        }
+        let request = self.remove(number);
+        self.completed.extend(request);
+    }
+
+    /// Adds a fetch to a share partition, which is created if necessary.
+    fn register(&mut self, now: Time, image: &Image, number: u64, id: PartitionId) {
+        let Some(ShareRequest {
+            member,
+            fetch: Some(fetch),
+            ..
+        }) = self.requests.get_mut(&number)
+        else {
+            return;
+        };
+        let found = leader_epoch(image, self.node, id).and_then(|epoch| {
+            let index = self.table.find(&member.group, id).or_else(|| {
+                let settings = GroupSettings::of(&self.statics, image, &member.group);
+                let key = (member.group.clone(), id);
+                (self.table).insert(|handle| Hosted::new(handle, key, epoch, settings, self.switch))
+            });
+            index.ok_or_else(too_many_partitions)
+        });
+        match found {
+            Ok(index) => {
+                let hosted = self.table.get_mut(index);
+                hosted.fetches.insert(number);
+                hosted.last_fetch = now;
+                if hosted.is_unloaded() {
+                    self.table.touch(index);
+                }
+                fetch.registered.push(index);
+                fetch.candidates.push_back(index);
+            }
+            Err(failure) => drop(fetch.results.insert(id, Err(failure))),
+        }
+    }
+
+    /// Passes a share partition's error to its fetches, or starts a read for the oldest one.
+    pub(super) fn offer(&mut self, index: u32) {
+        let hosted = self.table.get_mut(index);
+        let abandoned = hosted.abandoned_read.take().map(|it| it.request);
+        if let Some(fetch) = abandoned.and_then(|it| self.requests.get_mut(&it)?.fetch.as_mut()) {
+            fetch.is_reading = false;
+            self.runnable.extend(abandoned);
+        }
+        let failure = hosted.failure.take();
+        let mut next = 0;
+        while (failure.is_some() || hosted.next_read(1).is_some())
+            && let Some(&number) = hosted.fetches.range(next..).next()
+        {
+            next = number + 1;
+            let Some(ShareRequest {
+                member,
+                until,
+                fetch: Some(fetch),
+                ..
+            }) = self.requests.get_mut(&number)
+            else {
+                continue;
+            };
+            if let Some(failure) = &failure {
+                fetch.fail(hosted.id, failure.clone());
+                self.runnable.push_back(number);
+            } else if !self.sessions.is_open(member, fetch.session) {
+                self.runnable.push_back(number);
+            } else if until.is_none() || fetch.has_records() {
+                // It completes as soon as it has tried its remaining candidates.
+            } else if !fetch.is_reading {
+                try_read(hosted, number, fetch, &mut self.outbox);
+            } else if fetch.candidates.back() != Some(&index) {
+                fetch.candidates.push_back(index);
+            }
+        }
+    }
+
+    /// Acquires the records of a read for the fetch that requested it.
+    pub(super) fn on_read(&mut self, now: Time, index: u32, read: Reading, answer: Answer) {
+        let hosted = self.table.get_mut(index);
+        // The read has replaced the watch.
+        hosted.visible_end = None;
+        let Some(ShareRequest {
+            member,
+            fetch: Some(fetch),
+            ..
+        }) = self.requests.get_mut(&read.request)
+        else {
+            return;
+        };
+        fetch.is_reading = false;
+        self.runnable.push_back(read.request);
+        let Answer::Batches { range, visible_end } = answer else {
+            return fetch.fail(hosted.id, shard_failure(answer));
+        };
+        if read.skips_aborted != hosted.settings.is_read_committed {
+            return fetch.candidates.push_back(index);
+        }
+        // The next batch extends past the visible end, so only more data can help.
+        let is_stuck = range.offsets.is_empty() && !fetch.has_records();
+        hosted.visible_end = Some(match is_stuck {
+            true => visible_end.min(read.offsets.start),
+            false => visible_end,
+        });
+        if !self.sessions.is_open(member, fetch.session) {
+            return;
+        }
+        let (from, bytes) = (read.offsets.start, range.records.len());
+        let could_grow = visible_end < read.offsets.end && visible_end <= range.offsets.end;
+        if could_grow && (1..fetch.limits.min_bytes).contains(&bytes) {
+            let short = ShortRead {
+                from,
+                visible_end,
+                bytes,
+            };
+            fetch.short_reads.insert(index, short);
+            if fetch.short_reads.values().map(|it| it.bytes).sum::<usize>() < fetch.limits.min_bytes
+            {
+                return;
+            }
+        }
+        let has_skipped = !range.skipped.is_empty();
+        let demand = Demand {
+            member: member.id.clone(),
+            max_records: fetch.limits.max_records,
+            mode: fetch.limits.mode,
+        };
+        if let Some(delivery) = acquire(now, hosted, demand, &read, range) {
+            fetch.deliver(now, hosted.id, delivery);
+            self.sessions.on_served(member, hosted.id);
+        } else if has_skipped && fetch.skips < limits::SHARE_REREADS {
+            // Beyond that limit, only a fetch that still waits is offered the partition again.
+            fetch.skips += 1;
+            fetch.candidates.push_back(index);
+        }
+    }
+}
+
+/// Starts a read of a share partition for a fetch, if it may find records. Returns whether it did.
+fn try_read(hosted: &mut Hosted, number: u64, fetch: &mut Fetch, outbox: &mut Outbox) -> bool {
+    let Some(offsets) = hosted.next_read(fetch.limits.max_records) else {
+        return false;
+    };
+    let short = fetch.short_reads.get(&hosted.handle.index);
+    let is_repeat = short
+        .is_some_and(|it| (it.from, Some(it.visible_end)) == (offsets.start, hosted.visible_end));
+    if is_repeat || fetch.limits.is_exhausted() || fetch.results.contains_key(&hosted.id) {
+        return false;
+    }
+    let query = Query::Batches {
+        current_leader_epoch: hosted.leader_epoch(),
+        read: RangeRead {
+            from: offsets.start,
+            to: offsets.end,
+            max_bytes: fetch.limits.max_bytes,
+            at_least_one: !fetch.has_records(),
+            skips_aborted: hosted.settings.is_read_committed,
+        },
+        watch: hosted.handle.watch(),
+    };
+    let command = ShardCommand::Query(hosted.handle.ticket(), hosted.id, query);
+    outbox.commands.push_back(command);
+    hosted.reading = Some(Reading {
+        request: number,
+        offsets,
+        skips_aborted: hosted.settings.is_read_committed,
+    });
+    fetch.is_reading = true;
+    true
+}
+
+fn acquire(
+    now: Time,
+    hosted: &mut Hosted,
+    mut demand: Demand,
+    read: &Reading,
+    range: BatchRange,
+) -> Option<Delivery> {
+    let settings = hosted.settings.partition;
+    let partition = hosted.partition_mut()?;
+    // Records that were released during the read must not add to the excess over the limit.
+    let needed = partition.next_read(demand.max_records, &settings);
+    if needed.is_none_or(|it| it.end < read.offsets.end) {
+        demand.mode = AcquireMode::RecordLimit;
+    }
+    for offsets in range.skipped {
+        partition.skip(offsets);
+    }
+    let acquired = partition.acquire(now, &demand, range.offsets, &settings);
+    let records = range.records;
+    (!acquired.is_empty()).then_some(Delivery { acquired, records })
+}
+
+fn too_many_partitions() -> Failure {
+    let message = format!(
+        "The broker has reached its limit of {} share partitions. Add brokers, or use fewer share \
+         groups.",
+        limits::SHARE_PARTITIONS
+    );
+    Failure::new(ErrorCode::UnknownServerError, message)
+}

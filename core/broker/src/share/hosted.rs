@@ -1,0 +1,448 @@
+//! A share partition on its leader: loads it, writes its changes, and tracks its waiters.
+//!
+//! | stage | event | next |
+//! |---|---|---|
+//! | Unloaded | a fetch waits, and the backoff is over | Loading |
+//! | Loading | the state has a start offset | Active |
+//! | Loading | it has none | Resetting |
+//! | Resetting | the shard has found the offset | Active; it serves once that has committed |
+//! | Active | revalidation finds other state | Unloaded |
+//! | any | a call fails, or the leader epoch ends | Unloaded |
+//!
+//! Unloading drops all locks, and fails the acknowledgements that have not committed. At most one
+//! call to the share coordinator and one shard query are in flight.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use ottla_coordinator::share::{Operation, Request, Response, SharePartitionKey};
+use ottla_machine::{LeaderEpoch, Now, Offset, Switch, Time, plant, quoted};
+use ottla_protocol::ErrorCode;
+use ottla_shard::{Answer, Isolation, PartitionId, Query, ShardCommand, Source};
+use ottla_share::{AcknowledgeError, Acknowledgement, SharePartition, WriteNumber};
+
+use super::outbox::{Failure, Handle, Outbox};
+use super::settings::{GroupSettings, OffsetReset};
+use super::stored;
+use crate::limits;
+
+/// The timestamps with which ListOffsets requests the ends of a log.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+#[derive(Clone, Debug)]
+enum Stage {
+    Unloaded,
+    Loading,
+    Resetting {
+        state_epoch: i32,
+        /// The end offset, while a lookup by time is in flight.
+        latest: Option<Offset>,
+    },
+    Active(Box<Active>),
+}
+
+#[derive(Clone, Debug)]
+struct Active {
+    partition: SharePartition,
+    state_epoch: i32,
+    /// Whether the share coordinator has a start offset.
+    is_initialized: bool,
+    call: Option<Call>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Call {
+    Write,
+    Revalidation,
+}
+
+/// A read of the log that is in flight.
+#[derive(Clone, Debug)]
+pub(super) struct Reading {
+    /// The request that it is for.
+    pub request: u64,
+    pub offsets: Range<Offset>,
+    pub skips_aborted: bool,
+}
+
+/// A share partition, loaded or not.
+#[derive(Clone, Debug)]
+pub(super) struct Hosted {
+    pub handle: Handle,
+    pub group: Arc<str>,
+    pub id: PartitionId,
+    pub settings: GroupSettings,
+    /// The leader epoch, or the reason why this broker does not lead the partition.
+    pub epoch: Result<LeaderEpoch, Failure>,
+    /// The fetches in progress, oldest first.
+    pub fetches: BTreeSet<u64>,
+    pub last_fetch: Time,
+    pub reading: Option<Reading>,
+    /// The read that was in flight at the last unloading. Its result will be dropped.
+    pub abandoned_read: Option<Reading>,
+    /// The end of the visible records, while a watch will report that it has moved.
+    pub visible_end: Option<Offset>,
+    /// An error to report to the fetches.
+    pub failure: Option<Failure>,
+    /// The requests whose acknowledgements have committed or failed, to be informed.
+    pub finished: Vec<(u64, Result<(), Failure>)>,
+    /// The requests that wait for a write.
+    uncommitted: VecDeque<(WriteNumber, u64)>,
+    stage: Stage,
+    needs_revalidation: bool,
+    /// The end of the backoff after a failed read of the state.
+    retry_at: Option<Time>,
+    switch: Switch,
+}
+
+impl Hosted {
+    pub fn new(
+        handle: Handle,
+        (group, id): (Arc<str>, PartitionId),
+        epoch: LeaderEpoch,
+        settings: GroupSettings,
+        switch: Switch,
+    ) -> Hosted {
+        Hosted {
+            handle,
+            group,
+            id,
+            settings,
+            epoch: Ok(epoch),
+            fetches: BTreeSet::new(),
+            last_fetch: Time::ZERO,
+            reading: None,
+            abandoned_read: None,
+            visible_end: None,
+            failure: None,
+            finished: Vec::new(),
+            uncommitted: VecDeque::new(),
+            stage: Stage::Unloaded,
+            needs_revalidation: false,
+            retry_at: None,
+            switch,
+        }
+    }
+
+    pub fn partition_mut(&mut self) -> Option<&mut SharePartition> {
+        match &mut self.stage {
+            Stage::Active(active) => Some(&mut active.partition),
+            _ => None,
+        }
+    }
+
+    pub fn is_unloaded(&self) -> bool {
+        matches!(self.stage, Stage::Unloaded)
+    }
+
+    /// The offsets to read for a fetch, if a read can start and may find records.
+    pub fn next_read(&self, max_records: u32) -> Option<Range<Offset>> {
+        let Stage::Active(active) = &self.stage else {
+            return None;
+        };
+        let may_be_stale = self.needs_revalidation || active.call == Some(Call::Revalidation);
+        if self.reading.is_some() || may_be_stale || !active.is_initialized {
+            return None;
+        }
+        let offsets = (active.partition).next_read(max_records, &self.settings.partition)?;
+        (self.visible_end.is_none_or(|end| offsets.start < end)).then_some(offsets)
+    }
+
+    /// Applies a request's acknowledgements. Returns whether their result comes later.
+    pub fn acknowledge(
+        &mut self,
+        now: Time,
+        request: u64,
+        member: &str,
+        acknowledgements: &[Acknowledgement],
+    ) -> Result<bool, Failure> {
+        let settings = self.settings.partition;
+        let partition = self.partition_mut().ok_or_else(not_acquired)?;
+        let write = partition.acknowledge(now, member, acknowledgements, &settings);
+        let write = write.map_err(rejection)?;
+        let must_wait = partition.committed() < write;
+        if must_wait {
+            self.uncommitted.push_back((write, request));
+        }
+        Ok(must_wait)
+    }
+
+    pub fn release_member(&mut self, member: &str) {
+        let settings = self.settings.partition;
+        if let Some(partition) = self.partition_mut() {
+            partition.release_member(member, &settings);
+        }
+    }
+
+    pub fn on_dead_lettered(&mut self, offsets: Range<Offset>) {
+        if let Some(partition) = self.partition_mut() {
+            partition.on_dead_lettered(offsets);
+        }
+    }
+
+    pub fn revalidate(&mut self) {
+        plant!(self.switch, "share-reset-offsets-ignored" => return);
+        self.needs_revalidation = !self.is_unloaded();
+    }
+
+    pub fn reconfigure(
+        &mut self,
+        epoch: Result<LeaderEpoch, Failure>,
+        settings: GroupSettings,
+        outbox: &mut Outbox,
+    ) {
+        // The isolation level may have changed.
+        (self.settings, self.visible_end) = (settings, None);
+        if self.epoch != epoch {
+            // Even if this broker leads again, another one may have led in between.
+            self.failure = epoch.clone().err();
+            self.epoch = epoch;
+            plant!(self.switch, "share-state-survives-leader-change" => return);
+            self.unload(self.failure.clone(), outbox);
+        }
+    }
+
+    /// Discards the state. `cause` is the error for uncommitted acknowledgements.
+    pub fn unload(&mut self, cause: Option<Failure>, outbox: &mut Outbox) {
+        let cause = cause.unwrap_or_else(|| ErrorCode::NotLeaderOrFollower.into());
+        let failed = self.uncommitted.drain(..);
+        (self.finished).extend(failed.map(|(_, request)| (request, Err(cause.clone()))));
+        if matches!(self.stage, Stage::Active(_)) {
+            let unwatch = ShardCommand::Unwatch(self.handle.watch(), self.id);
+            outbox.commands.push_back(unwatch);
+        }
+        self.abandoned_read = self.reading.take().or(self.abandoned_read.take());
+        self.handle.generation = self.handle.generation.wrapping_add(1);
+        (self.stage, self.visible_end) = (Stage::Unloaded, None);
+        self.needs_revalidation = false;
+    }
+
+    /// Expires locks, and issues the next call and the dead letters that are due.
+    pub fn settle(&mut self, now: Time, outbox: &mut Outbox) {
+        self.retry_at.take_if(|at| *at <= now);
+        let Ok(leader_epoch) = self.epoch else {
+            return;
+        };
+        let operation = match &mut self.stage {
+            Stage::Unloaded if self.retry_at.is_none() && !self.fetches.is_empty() => {
+                self.stage = Stage::Loading;
+                Operation::Read { leader_epoch }
+            }
+            Stage::Active(active) => {
+                active.partition.on_time(now, &self.settings.partition);
+                for letter in active.partition.take_dead_letters() {
+                    let letter = (self.handle, self.group.clone(), self.id, letter);
+                    outbox.dead_letters.push_back(letter);
+                }
+                if active.call.is_some() {
+                    return;
+                } else if let Some(write) = active.partition.take_write() {
+                    active.call = Some(Call::Write);
+                    stored::write(write, active.state_epoch, leader_epoch)
+                } else if self.needs_revalidation && self.retry_at.is_none() {
+                    (active.call, self.needs_revalidation) = (Some(Call::Revalidation), false);
+                    Operation::Read { leader_epoch }
+                } else {
+                    return;
+                }
+            }
+            _ => return,
+        };
+        let key = SharePartitionKey {
+            group: self.group.clone(),
+            topic_id: self.id.topic_id,
+            partition: self.id.index,
+        };
+        (outbox.state_calls).push_back((self.handle, Request { key, operation }));
+    }
+
+    /// Handles the share coordinator's response.
+    pub fn on_state(&mut self, now: Time, response: Response, outbox: &mut Outbox) {
+        let call = match &mut self.stage {
+            Stage::Active(active) => active.call.take(),
+            _ => None,
+        };
+        if call == Some(Call::Write) {
+            return self.on_written(response, outbox);
+        }
+        let state = stored::read(response, &self.settings.partition, self.switch);
+        match (&self.stage, state) {
+            (_, Err(failure)) => self.on_read_failed(now, failure, outbox),
+            (Stage::Active(active), Ok((state_epoch, loaded))) => {
+                let is_same = loaded.is_some_and(|it| active.partition.matches_stored(&it));
+                if state_epoch != active.state_epoch || !is_same {
+                    self.unload(None, outbox);
+                }
+            }
+            (_, Ok((state_epoch, Some(partition)))) => self.activate(partition, state_epoch, true),
+            (_, Ok((state_epoch, None))) => {
+                let latest = None;
+                self.stage = Stage::Resetting {
+                    state_epoch,
+                    latest,
+                };
+                let is_earliest = self.settings.reset == OffsetReset::Earliest;
+                self.list_offset(if is_earliest { EARLIEST } else { LATEST }, outbox);
+            }
+        }
+    }
+
+    fn on_written(&mut self, response: Response, outbox: &mut Outbox) {
+        let failure = stored::failure(response);
+        plant!(self.switch, "share-failed-write-confirmed" => let failure = None::<Failure>);
+        if let Some(failure) = failure {
+            self.warn("write", &failure, outbox);
+            return self.unload(Some(failure), outbox);
+        }
+        let Stage::Active(active) = &mut self.stage else {
+            return;
+        };
+        active.partition.on_committed();
+        active.is_initialized = true;
+        let committed = active.partition.committed();
+        while let Some((_, request)) = self.uncommitted.pop_front_if(|it| it.0 <= committed) {
+            self.finished.push((request, Ok(())));
+        }
+    }
+
+    fn on_read_failed(&mut self, now: Time, failure: Failure, outbox: &mut Outbox) {
+        self.warn("load", &failure, outbox);
+        self.retry_at = Some(now.after_ms(limits::SHARE_LOAD_BACKOFF_MS));
+        // Java's share consumer treats this error in a fetch as fatal, so fetches keep waiting.
+        if failure.code != ErrorCode::CoordinatorNotAvailable {
+            self.failure = Some(failure.clone());
+        } else if matches!(self.stage, Stage::Active(_)) {
+            self.needs_revalidation = true;
+            return;
+        }
+        self.unload(Some(failure), outbox);
+    }
+
+    fn warn(&self, action: &str, failure: &Failure, outbox: &mut Outbox) {
+        outbox.warnings.push(format!(
+            "cannot {action} the state of share group {} for partition {} of topic {}: {}{}; the \
+             next fetch loads it again",
+            quoted(&self.group),
+            self.id.index,
+            self.id.topic_id,
+            failure.code,
+            (failure.message.as_ref()).map_or(String::new(), |it| format!(" {}", quoted(it))),
+        ));
+    }
+
+    fn list_offset(&self, timestamp: i64, outbox: &mut Outbox) {
+        let query = Query::ListOffset {
+            current_leader_epoch: self.leader_epoch(),
+            timestamp,
+            isolation: Isolation::ReadUncommitted,
+            source: Source::Leader,
+        };
+        let command = ShardCommand::Query(self.handle.ticket(), self.id, query);
+        outbox.commands.push_back(command);
+    }
+
+    /// Handles an offset lookup for `share.auto.offset.reset`.
+    pub fn on_offset(&mut self, now: Now, answer: Answer, outbox: &mut Outbox) {
+        let Stage::Resetting {
+            state_epoch,
+            latest,
+        } = &mut self.stage
+        else {
+            return;
+        };
+        let Answer::Offset { offset, .. } = answer else {
+            self.retry_at = Some(now.mono.after_ms(limits::SHARE_LOAD_BACKOFF_MS));
+            self.failure = Some(shard_failure(answer));
+            return self.unload(None, outbox);
+        };
+        let start = match (self.settings.reset, *latest) {
+            // The end is looked up first, so that no record can fall between the two lookups.
+            (OffsetReset::ByDuration(age_ms), None) => {
+                *latest = Some(offset);
+                return self.list_offset(now.wall.0.saturating_sub(age_ms).max(0), outbox);
+            }
+            (_, Some(latest)) if offset < Offset(0) => latest,
+            _ => offset,
+        };
+        let state_epoch = *state_epoch;
+        self.activate(
+            SharePartition::starting_at(start, self.switch),
+            state_epoch,
+            false,
+        );
+    }
+
+    fn activate(&mut self, partition: SharePartition, state_epoch: i32, is_initialized: bool) {
+        self.stage = Stage::Active(Box::new(Active {
+            partition,
+            state_epoch,
+            is_initialized,
+            call: None,
+        }));
+    }
+
+    pub fn leader_epoch(&self) -> LeaderEpoch {
+        *self.epoch.as_ref().unwrap_or(&LeaderEpoch::NONE)
+    }
+
+    /// Whether nothing would be lost by discarding it.
+    pub fn is_idle(&self) -> bool {
+        let has_work = matches!(&self.stage, Stage::Active(it) if !it.partition.is_idle());
+        !has_work && self.fetches.is_empty() && self.reading.is_none()
+    }
+
+    pub fn deadline(&self) -> Option<Time> {
+        let expiry = match &self.stage {
+            Stage::Active(active) if self.epoch.is_ok() => active.partition.deadline(),
+            _ => None,
+        };
+        expiry.into_iter().chain(self.retry_at).min()
+    }
+
+    pub fn check(&self) {
+        if let Stage::Active(active) = &self.stage {
+            active.partition.check();
+        }
+    }
+}
+
+/// The error in a shard's answer to a query.
+pub(super) fn shard_failure(answer: Answer) -> Failure {
+    match answer {
+        Answer::Refused(refused) => Failure {
+            code: refused.error,
+            message: refused.message,
+        },
+        _ => unreachable!("the shard responds to a query with its result or an error"),
+    }
+}
+
+/// The error for acknowledgements in a share partition that is not loaded, and so has no locks.
+pub(super) fn not_acquired() -> Failure {
+    let message = "The records are not acquired: their locks have expired, or the leader has \
+                   changed. They will be delivered again.";
+    Failure::new(ErrorCode::InvalidRecordState, message)
+}
+
+fn rejection(error: AcknowledgeError) -> Failure {
+    let message = match error {
+        AcknowledgeError::NotAcquired(offset) => format!(
+            "Offset {offset} is not acquired. Its lock may have expired \
+             (share.record.lock.duration.ms)."
+        ),
+        AcknowledgeError::OtherOwner(offset) => format!(
+            "Another member has acquired offset {offset}. This member's lock may have expired \
+             (share.record.lock.duration.ms)."
+        ),
+        AcknowledgeError::RenewalDisabled => {
+            "The group does not allow renewing locks (share.renew.acknowledge.enable).".to_owned()
+        }
+        AcknowledgeError::NeverDelivered(offset) => {
+            let message = format!("Offset {offset} is beyond the records in flight.");
+            return Failure::new(ErrorCode::InvalidRequest, message);
+        }
+    };
+    Failure::new(ErrorCode::InvalidRecordState, message)
+}

@@ -1,0 +1,162 @@
+//! A ShareFetch or ShareAcknowledge request in progress.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_machine::{Offset, Parts, Time};
+use ottla_shard::PartitionId;
+use ottla_share::{AcquireMode, Acquired};
+
+use super::outbox::Failure;
+use super::sessions::{Member, SessionId};
+use crate::pending_request::ApiCall;
+
+/// A request, with its results so far.
+#[derive(Clone, Debug)]
+pub(crate) struct ShareRequest {
+    /// The request without its body.
+    pub call: ApiCall,
+    pub member: Member,
+    /// The result of each partition's acknowledgements.
+    pub acknowledged: BTreeMap<PartitionId, Result<(), Failure>>,
+    /// The number of those results that depend on a write that has not committed.
+    pub(super) uncommitted: usize,
+    /// When the wait for records ends, or `None` if it is over.
+    pub until: Option<Time>,
+    /// The fetch, if the request has one.
+    pub fetch: Option<Fetch>,
+    /// An error for the entire request, which is reported at `until`.
+    pub rejection: Option<Failure>,
+}
+
+impl ShareRequest {
+    /// Creates a request that neither fetches nor waits.
+    pub fn new(call: ApiCall, member: Member) -> ShareRequest {
+        ShareRequest {
+            call,
+            member,
+            acknowledged: BTreeMap::new(),
+            uncommitted: 0,
+            until: None,
+            fetch: None,
+            rejection: None,
+        }
+    }
+
+    /// Ends the wait for records.
+    pub(super) fn expire(&mut self) {
+        self.until = None;
+        if let Some(fetch) = &mut self.fetch {
+            fetch.waive_min_bytes();
+        }
+    }
+}
+
+/// The limits of a fetch. The maximums shrink as it acquires records.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FetchLimits {
+    pub max_records: u32,
+    pub max_bytes: usize,
+    pub min_bytes: usize,
+    pub mode: AcquireMode,
+}
+
+impl FetchLimits {
+    /// Whether the fetch can take no more records.
+    pub fn is_exhausted(&self) -> bool {
+        self.max_records == 0 || self.max_bytes == 0
+    }
+}
+
+/// The records that a fetch has acquired in one partition.
+#[derive(Clone, Debug)]
+pub(crate) struct Delivery {
+    pub acquired: Vec<Acquired>,
+    /// The complete batches that contain them.
+    pub records: Parts,
+}
+
+impl Delivery {
+    /// The number of acquired offsets.
+    pub fn count(&self) -> i64 {
+        let ranges = self.acquired.iter().map(|it| &it.offsets);
+        ranges.map(|it| it.end.0 - it.start.0).sum()
+    }
+}
+
+/// A read that was not acquired, because it had less than `min_bytes`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ShortRead {
+    pub from: Offset,
+    pub visible_end: Offset,
+    pub bytes: usize,
+}
+
+/// The fetch of a request. It reads one partition at a time, so it never exceeds its limits.
+#[derive(Clone, Debug)]
+pub(crate) struct Fetch {
+    /// The result of each partition that has records or an error.
+    pub results: BTreeMap<PartitionId, Result<Delivery, Failure>>,
+    pub(super) session: SessionId,
+    pub(super) limits: FetchLimits,
+    /// The partitions to fetch, until the fetch registers with them.
+    pub(super) wanted: Vec<PartitionId>,
+    /// The share partitions that list this fetch.
+    pub(super) registered: Vec<u32>,
+    /// The number of those that have failed.
+    pub(super) failed: usize,
+    /// The share partitions to try next.
+    pub(super) candidates: VecDeque<u32>,
+    pub(super) short_reads: BTreeMap<u32, ShortRead>,
+    pub(super) is_reading: bool,
+    /// The number of reads that found only undeliverable records.
+    pub(super) skips: usize,
+    /// When it first acquired records.
+    pub(super) reads_since: Option<Time>,
+}
+
+impl Fetch {
+    /// Creates a fetch of `wanted`, in that order.
+    pub fn new(session: SessionId, limits: FetchLimits, wanted: Vec<PartitionId>) -> Fetch {
+        Fetch {
+            results: BTreeMap::new(),
+            session,
+            limits,
+            wanted,
+            registered: Vec::new(),
+            failed: 0,
+            candidates: VecDeque::new(),
+            short_reads: BTreeMap::new(),
+            is_reading: false,
+            skips: 0,
+            reads_since: None,
+        }
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        self.reads_since.is_some()
+    }
+
+    /// Adds the records of a partition, and deducts them from the limits.
+    pub(super) fn deliver(&mut self, now: Time, id: PartitionId, delivery: Delivery) {
+        let count = u32::try_from(delivery.count()).unwrap_or(u32::MAX);
+        self.limits.max_records = self.limits.max_records.saturating_sub(count);
+        self.limits.max_bytes = self.limits.max_bytes.saturating_sub(delivery.records.len());
+        self.reads_since.get_or_insert(now);
+        self.results.insert(id, Ok(delivery));
+        self.waive_min_bytes();
+    }
+
+    /// Records the error of a registered partition, unless that has a result.
+    pub(super) fn fail(&mut self, id: PartitionId, failure: Failure) {
+        self.results.entry(id).or_insert_with(|| {
+            self.failed += 1;
+            Err(failure)
+        });
+    }
+
+    /// Accepts any amount of records from now on, and retries the reads that were too short.
+    pub(super) fn waive_min_bytes(&mut self) {
+        self.limits.min_bytes = 0;
+        (self.candidates).extend(std::mem::take(&mut self.short_reads).into_keys());
+    }
+}

@@ -1,0 +1,43 @@
+//! A share partition (KIP-932): the delivery state of one partition's records for one share group.
+//!
+//! The partition leader owns a [`SharePartition`], and does its I/O:
+//!
+//! | the owner | with | and reports to |
+//! |---|---|---|
+//! | reads the log | [`SharePartition::next_read`] | [`SharePartition::skip`], [`SharePartition::acquire`] |
+//! | writes to the share coordinator | [`SharePartition::take_write`] | [`SharePartition::on_committed`] |
+//! | produces dead letters | [`SharePartition::take_dead_letters`] | [`SharePartition::on_dead_lettered`] |
+//!
+//! | a record is | event | next |
+//! |---|---|---|
+//! | Available | it is acquired | Acquired, with one more delivery |
+//! | Available | it is deleted, aborted or a control record | Archived |
+//! | Acquired | accept | Acknowledged |
+//! | Acquired | gap | Archived |
+//! | Acquired | renew | Acquired, with a new deadline |
+//! | Acquired | release or lock expiry, below the delivery limit | Available |
+//! | Acquired | reject; release or lock expiry at the limit | Archived, or Archiving with dead letters |
+//! | Archiving | its dead letter is done | Archived |
+//!
+//! Every transition except acquisition and renewal is persisted. There is no rollback: if a write
+//! fails, the owner discards the share partition and loads it again.
+//!
+//! Invariants:
+//! - Start offset: it passes only Acknowledged and Archived records.
+//! - Exclusive locks: a record has at most one owner, and only the owner can acknowledge it.
+//! - Persisted first: a released record is not acquired, and no dead letter is requested, before
+//!   that transition has committed.
+//! - Single write: at most one write is in flight.
+//! - No work per record: an operation's cost depends on the number of ranges.
+#![forbid(unsafe_code)]
+
+pub mod limits;
+mod messages;
+mod partition;
+mod ranges;
+
+pub use messages::{
+    AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireMode, Acquired, Cause, DeadLetter,
+    Demand, RecordState, Settings, StateRange, StateWrite, WriteNumber,
+};
+pub use partition::SharePartition;

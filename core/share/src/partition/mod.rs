@@ -1,0 +1,95 @@
+//! The state of a share partition. Each submodule has one group of its transitions.
+
+mod acknowledgement;
+mod acquisition;
+mod persistence;
+
+use ottla_machine::{Offset, Switch, Time, plant};
+
+use crate::WriteNumber;
+use crate::ranges::{Delivery, Persistence, Ranges, State};
+
+/// The delivery state of one partition for one share group.
+#[derive(Clone, Debug)]
+pub struct SharePartition {
+    ranges: Ranges,
+    /// No lock expires before this time. Acknowledgements do not update it, to avoid a scan.
+    next_expiry: Option<Time>,
+    /// Whether there are changes that no write carries yet.
+    has_unwritten: bool,
+    /// Whether those changes justify a write of their own.
+    needs_write: bool,
+    /// The last write that was issued, and the last that has committed.
+    issued: WriteNumber,
+    committed: WriteNumber,
+    /// The start offset and delivery complete count of the last write, or of the loaded state.
+    stored: (Offset, i32),
+    dead_letters_in_flight: usize,
+    switch: Switch,
+}
+
+impl SharePartition {
+    /// The first offset whose delivery is not complete.
+    pub fn start_offset(&self) -> Offset {
+        self.ranges.start()
+    }
+
+    /// The offset after the last record in flight.
+    pub fn end_offset(&self) -> Offset {
+        self.ranges.end()
+    }
+
+    /// The number of Acknowledged and Archived records at or above the start offset.
+    pub fn delivery_complete_count(&self) -> i32 {
+        i32::try_from(self.ranges.counts().complete).unwrap_or(i32::MAX)
+    }
+
+    /// The number of records that members have locked.
+    pub fn acquired_count(&self) -> i64 {
+        self.ranges.counts().acquired
+    }
+
+    /// Whether the share coordinator has everything, so that discarding this loses nothing.
+    pub fn is_idle(&self) -> bool {
+        let counts = self.ranges.counts();
+        let in_progress = counts.acquired + counts.archiving + counts.dead_lettering;
+        in_progress == 0 && self.last_change() == self.committed
+    }
+
+    /// When to call [`SharePartition::on_time`].
+    pub fn deadline(&self) -> Option<Time> {
+        self.next_expiry
+    }
+
+    /// Records that ranges have changed, and advances the start offset past the complete ones.
+    fn on_changed(&mut self) {
+        self.has_unwritten = true;
+        self.needs_write = true;
+        let is_done: fn(&Delivery) -> bool = Delivery::is_complete;
+        plant!(self.switch, "share-start-passes-released-records" => let is_done = |it: &Delivery| it.is_complete() || it.persistence == Persistence::Unwritten);
+        self.ranges.advance_start(is_done);
+    }
+
+    fn on_locked(&mut self, until: Time) {
+        self.next_expiry = Some(self.next_expiry.map_or(until, |next| next.min(until)));
+    }
+
+    /// Panics if an invariant is violated.
+    pub fn check(&self) {
+        self.ranges.check();
+        let in_flight = self.issued.0 - self.committed.0;
+        assert!(in_flight <= 1, "single write");
+        for (offsets, delivery) in self.ranges.iter() {
+            let is_tracked = match delivery.persistence {
+                Persistence::Unwritten => self.has_unwritten,
+                Persistence::Writing => in_flight == 1,
+                Persistence::Committed => true,
+            };
+            assert!(is_tracked, "a write carries the change of {offsets:?}");
+            if let State::Acquired { until, .. } = delivery.state {
+                let has_timer = self.next_expiry.is_some_and(|next| next <= until);
+                assert!(has_timer, "the lock of {offsets:?} expires on time");
+            }
+        }
+    }
+}
