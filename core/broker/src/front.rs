@@ -29,6 +29,7 @@ use crate::fetch_session::FetchStatus;
 use crate::foreign_protocol::ForeignProtocol;
 use crate::forwarding;
 use crate::limits;
+use crate::peers::end_offsets::EndOffsetsRequest;
 use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget, RequestId};
 use crate::reconfiguration;
 use crate::request_context::{PartResult, RequestContext};
@@ -292,6 +293,18 @@ impl Front {
         self.on_result(now, ticket, PartResult::Controller(response));
     }
 
+    /// Handles a leader's high watermarks for a pending request. Those that failed are missing.
+    pub fn on_end_offsets(
+        &mut self,
+        now: Now,
+        request: &EndOffsetsRequest,
+        offsets: &[(ottla_shard::PartitionId, ottla_machine::Offset)],
+    ) {
+        for (slot, answer) in request.results(offsets) {
+            self.on_result(now, slot, PartResult::Shard(answer));
+        }
+    }
+
     fn on_result(&mut self, now: Now, ticket: Ticket, answer: PartResult) {
         if let Some(pending) = self.context.pending.fill(ticket, answer) {
             self.finish(now, pending);
@@ -305,7 +318,12 @@ impl Front {
             return self.on_forwarded(now, pending.call, None);
         }
         let reply_to = pending.call.reply_to;
-        let reply = api::finish(&mut self.context, now, pending);
+        let reply = match api::resume(&mut self.context, now, pending) {
+            api::Resumed::Waiting(waiter) => {
+                return self.context.set_waiter(reply_to, Some(waiter));
+            }
+            api::Resumed::Complete(pending) => api::finish(&mut self.context, now, pending),
+        };
         self.context.reply(reply_to, reply);
     }
 

@@ -2,6 +2,10 @@
 
 use ottla_machine::Limit;
 
+/// The partitions of one DescribeShareGroupOffsets request. Each costs a query to a share
+/// coordinator and one to its leader, even if the request only names its group.
+pub const SHARE_OFFSETS_DESCRIBED: usize = 100_000;
+
 /// The read-ahead per connection: a few batches, small enough to stay in the L2 cache. A larger
 /// frame gets exactly its announced size.
 pub const READ_AHEAD: Limit = Limit::new("bytes read ahead", 256 << 10, 4);

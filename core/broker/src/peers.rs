@@ -102,7 +102,7 @@ pub(crate) enum PeerResult {
     /// The next query after an out-of-range fetch, or the completed fetch.
     Bounds(Result<Box<LogBounds>, (NodeId, u64, Vec<Fetched>)>),
     /// The high watermarks that a leader has reported; none if the request failed.
-    EndOffsets(NodeId, Vec<(PartitionId, Offset)>),
+    EndOffsets(EndOffsetsRequest, Vec<(PartitionId, Offset)>),
     /// The version and the body of the response.
     Called(RequestId, Option<(i16, Bytes)>),
     /// The node's cluster, or `None` if the query failed.
@@ -467,7 +467,7 @@ impl Peers {
                 let offsets = result
                     .ok()
                     .and_then(|(version, body)| request.decode(version, &body));
-                PeerResult::EndOffsets(request.leader, offsets.unwrap_or_default())
+                PeerResult::EndOffsets(request, offsets.unwrap_or_default())
             }
             (PeerCall::Bounds(bounds), result) => {
                 let (leader, number) = (bounds.leader, bounds.number);

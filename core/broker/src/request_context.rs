@@ -30,6 +30,7 @@ use crate::fetch_session::Sessions;
 use crate::forwarding::Forwarding;
 use crate::log_throttle::LogThrottle;
 use crate::partial_rejection::RejectedTopics;
+use crate::peers::end_offsets::EndOffsetsRequest;
 use crate::pending_request::{ApiCall, PendingRequests, ReplyTarget};
 use crate::producer_ids::ProducerIds;
 use crate::quorum_view::QuorumView;
@@ -77,6 +78,8 @@ pub(crate) struct RequestContext {
     pub requests: VecDeque<(Ticket, Request)>,
     /// Quorum requests from other nodes, delivered in this step.
     pub raft: VecDeque<(Ticket, PeerRequest)>,
+    /// Queries to other partition leaders for pending requests, sent in this step.
+    pub end_offset_requests: VecDeque<EndOffsetsRequest>,
     /// Client requests for a remote controller, forwarded in this step.
     pub forwarded: Forwarding,
     /// Whether the controller is another node or currently unknown.
@@ -139,6 +142,7 @@ impl RequestContext {
             shard_commands: VecDeque::new(),
             requests: VecDeque::new(),
             raft: VecDeque::new(),
+            end_offset_requests: VecDeque::new(),
             forwarded: Forwarding::default(),
             controller_is_elsewhere: false,
             controller_versions: None,

@@ -68,7 +68,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
 }
 
 /// The client host in Kafka's format, `/address`.
-fn host(context: &RequestContext, call: &ApiCall) -> String {
+pub(super) fn host(context: &RequestContext, call: &ApiCall) -> String {
     let connection = call
         .reply_to
         .conn()

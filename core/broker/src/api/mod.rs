@@ -11,6 +11,7 @@ pub(crate) mod alter_client_quotas;
 pub(crate) mod alter_configs;
 pub(crate) mod alter_partition_reassignments;
 pub(crate) mod alter_replica_log_dirs;
+pub(crate) mod alter_share_group_offsets;
 pub(crate) mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
 pub(crate) mod auto_create;
@@ -25,6 +26,7 @@ pub(crate) mod create_topics;
 pub(crate) mod delete_acls;
 pub(crate) mod delete_groups;
 pub(crate) mod delete_records;
+pub(crate) mod delete_share_group_offsets;
 pub(crate) mod delete_topics;
 pub(crate) mod describe_acls;
 pub(crate) mod describe_client_quotas;
@@ -35,6 +37,7 @@ pub(crate) mod describe_groups;
 pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_producers;
 pub(crate) mod describe_quorum;
+pub(crate) mod describe_share_group_offsets;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
 pub(crate) mod describe_user_scram_credentials;
@@ -74,6 +77,9 @@ pub(crate) mod sasl_handshake;
 pub(crate) mod security_requests;
 pub(crate) mod share_acknowledge;
 pub(crate) mod share_fetch;
+pub(crate) mod share_group_describe;
+pub(crate) mod share_group_heartbeat;
+pub(crate) mod share_group_requests;
 pub(crate) mod share_group_state;
 pub(crate) mod share_progress;
 pub(crate) mod share_requests;
@@ -107,6 +113,14 @@ pub(crate) enum ApiOutcome {
     Later(Waiter),
     /// The request waits, and is not cancelled if the connection closes.
     Parked,
+}
+
+/// The state of a request after one of its stages.
+pub(crate) enum Resumed {
+    /// It waits for its next stage.
+    Waiting(Waiter),
+    /// It has all its results.
+    Complete(PendingRequest<PartResult>),
 }
 
 /// One API.
@@ -188,6 +202,8 @@ static TABLE: &[Api] = &[
     consumer_group_describe::API,
     list_config_resources::API,
     describe_topic_partitions::API,
+    share_group_heartbeat::API,
+    share_group_describe::API,
     share_fetch::API,
     share_acknowledge::API,
     raft::ADD_RAFT_VOTER,
@@ -197,6 +213,9 @@ static TABLE: &[Api] = &[
     share_group_state::WRITE,
     share_group_state::DELETE,
     share_group_state::READ_SUMMARY,
+    describe_share_group_offsets::API,
+    alter_share_group_offsets::API,
+    delete_share_group_offsets::API,
 ];
 
 /// The APIs of the controller listener: the quorum's, those of other nodes, and admin requests.
@@ -313,8 +332,24 @@ fn is_administrative(key: ApiKey) -> bool {
             DeleteGroups,
             DeleteRecords,
             OffsetDelete,
+            ApiKey::AlterShareGroupOffsets,
+            ApiKey::DeleteShareGroupOffsets,
         ]
         .contains(&key)
+}
+
+/// Starts the next stage of a pending request, if its API has one.
+pub(crate) fn resume(
+    context: &mut RequestContext,
+    now: Now,
+    pending: PendingRequest<PartResult>,
+) -> Resumed {
+    match pending.call.key {
+        ApiKey::DescribeShareGroupOffsets => {
+            describe_share_group_offsets::resume(context, now, pending)
+        }
+        _ => Resumed::Complete(pending),
+    }
 }
 
 /// Builds the response to a pending request.

@@ -68,10 +68,27 @@ impl Broker {
             }
             moved = true;
         }
+        moved |= self.query_end_offsets(now);
         self.probe_brokers(now);
         while let Some(answered) = self.peers.as_mut().and_then(|it| it.next_result(now, fx)) {
             self.on_peer_result(now, answered, fx);
             moved = true;
+        }
+        moved
+    }
+
+    /// Sends the queries of pending requests to partition leaders. Returns whether there were any.
+    fn query_end_offsets(&mut self, now: Now) -> bool {
+        let requests = std::mem::take(&mut self.front_mut().context.end_offset_requests);
+        let moved = !requests.is_empty();
+        for request in requests {
+            let config = Arc::clone(&self.front_mut().context.config);
+            match cluster::inter_broker_endpoint(&config, &self.image, request.leader) {
+                Some(at) => self
+                    .peers_mut()
+                    .send(now, &at, PeerCall::EndOffsets(request)),
+                None => self.front_mut().on_end_offsets(now, &request, &[]),
+            }
         }
         moved
     }
@@ -131,8 +148,12 @@ impl Broker {
             PeerResult::Replicated(leader, number, fetched) => {
                 self.on_replicated(now, (leader, number), fetched);
             }
-            PeerResult::EndOffsets(leader, offsets) => {
-                self.end_offsets.on_response(now.mono, leader, offsets);
+            PeerResult::EndOffsets(request, offsets) if request.has_waiter() => {
+                self.front_mut().on_end_offsets(now, &request, &offsets);
+            }
+            PeerResult::EndOffsets(request, offsets) => {
+                self.end_offsets
+                    .on_response(now.mono, request.leader, offsets);
             }
             PeerResult::Bounds(Ok(next)) => self.query_bounds(now, next),
             PeerResult::Bounds(Err((leader, number, fetched))) => {

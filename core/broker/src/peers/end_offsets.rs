@@ -1,33 +1,74 @@
-//! The ListOffsets request with which a group coordinator gets end offsets for consumer lag.
+//! The ListOffsets request with which a group coordinator gets end offsets for consumer lag,
+//! and a broker those for DescribeShareGroupOffsets.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use ottla_machine::{LeaderEpoch, NodeId, Offset};
+use ottla_machine::{LeaderEpoch, NodeId, Offset, Ticket};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use ottla_protocol::{EncodeError, Reader, Uuid, Writer};
-use ottla_shard::PartitionId;
+use ottla_protocol::{EncodeError, ErrorCode, Reader, Uuid, Writer};
+use ottla_shard::{Answer, PartitionId, Refused};
 
 /// The versions with leader epochs, which keep a deposed leader from responding.
 pub(super) const VERSIONS: RangeInclusive<i16> = 4..=11;
 
 /// A consumer's request returns the high watermark, not the log end offset.
 const CONSUMER_REPLICA_ID: i32 = -1;
-const LATEST: i64 = -1;
+pub(crate) const LATEST: i64 = -1;
 
 /// A request for the high watermarks of partitions that one broker leads.
 #[derive(Clone, Debug)]
 pub(crate) struct EndOffsetsRequest {
     pub leader: NodeId,
     topics: BTreeMap<Arc<str>, (Uuid, Vec<ListOffsetsPartition>)>,
+    /// The slots of the pending request that waits, by partition. Empty for metrics.
+    slots: BTreeMap<PartitionId, Vec<Ticket>>,
 }
 
 impl EndOffsetsRequest {
     pub fn new(leader: NodeId) -> EndOffsetsRequest {
-        let topics = BTreeMap::new();
-        EndOffsetsRequest { leader, topics }
+        EndOffsetsRequest {
+            leader,
+            topics: BTreeMap::new(),
+            slots: BTreeMap::new(),
+        }
+    }
+
+    /// Whether a pending request waits for the response.
+    pub fn has_waiter(&self) -> bool {
+        !self.slots.is_empty()
+    }
+
+    /// Adds a partition whose offset fills `slot`.
+    pub fn add_for(&mut self, slot: Ticket, topic: &Arc<str>, id: PartitionId, epoch: LeaderEpoch) {
+        // The leader would reject a duplicate partition.
+        if !self.slots.contains_key(&id) {
+            self.add(topic, id, epoch);
+        }
+        self.slots.entry(id).or_default().push(slot);
+    }
+
+    /// The result for each slot, given the offsets that the leader has returned.
+    pub fn results(&self, offsets: &[(PartitionId, Offset)]) -> Vec<(Ticket, Answer)> {
+        let offsets: BTreeMap<PartitionId, Offset> = offsets.iter().copied().collect();
+        let result = |id| match offsets.get(id) {
+            Some(offset) => Answer::Offset {
+                timestamp: LATEST,
+                offset: *offset,
+                leader_epoch: LeaderEpoch::NONE,
+            },
+            None => Answer::Refused(Refused {
+                error: ErrorCode::LeaderNotAvailable,
+                message: None,
+                record_errors: Vec::new(),
+                log_start_offset: Offset(-1),
+            }),
+        };
+        let slots = self.slots.iter();
+        let results = slots.flat_map(|(id, slots)| slots.iter().map(move |it| (*it, result(id))));
+        results.collect()
     }
 
     pub fn add(&mut self, topic: &Arc<str>, partition: PartitionId, epoch: LeaderEpoch) {

@@ -53,7 +53,7 @@ impl Replicated for Groups {
                 share::on_topic_deleted(&mut soft.share, &mut turn);
                 streams::on_topic_deleted(&mut soft.streams, &mut turn);
             }
-            Cause::Returned(_) => {}
+            Cause::Returned(call) => share::on_returned(&mut soft.share, &mut turn, &call),
             Cause::Computed(never) => match never {},
         }
         turn.decision
@@ -70,7 +70,9 @@ impl Replicated for Groups {
         }
     }
 
-    fn committed(&self, _: &mut GroupSoftState, _: Offset, _: &mut Vec<Self::Call>) {}
+    fn committed(&self, soft: &mut GroupSoftState, offset: Offset, calls: &mut Vec<Self::Call>) {
+        soft.share.committed(self, offset, calls);
+    }
 
     fn waiting(soft: &GroupSoftState) -> Vec<Ticket> {
         soft.waiting()
@@ -102,10 +104,15 @@ fn on_request<E: Emit>(
         }
         Request::Describe(group) => describe::describe(classic, turn, ticket, &group),
         Request::DescribeConsumers(group) => consumer::describe(turn, ticket, &group),
-        Request::Share(request) => share::on_request(&mut soft.share, turn, ticket, request),
+        Request::Share(request) => {
+            share::on_request(&mut soft.share, classic, turn, ticket, request);
+        }
         Request::Streams(request) => streams::on_request(&mut soft.streams, turn, ticket, request),
         Request::List { states, kinds } => {
             list::list(classic, &mut soft.listings, turn, ticket, states, kinds)
+        }
+        Request::Delete(group) if turn.stored(&group).is_some_and(|it| it.share.is_some()) => {
+            share::delete(&mut soft.share, turn, ticket, &group);
         }
         Request::Delete(group) => delete::delete(classic, turn, ticket, &group),
     }

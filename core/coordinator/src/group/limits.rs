@@ -20,3 +20,14 @@ pub const EXPIRY_COMMITS: Limit = Limit::new("commits looked at for expiry", 102
 
 /// Groups checked for expiration per slice.
 pub const EXPIRY_GROUPS: Limit = Limit::new("groups looked at for expiry", 256, 1);
+
+/// The heartbeat interval of a share group's member whose first partitions are being initialized,
+/// in milliseconds. With the usual interval, a new queue would be idle for 5 seconds.
+pub const SHARE_STARTUP_HEARTBEAT_MS: i64 = 100;
+
+/// The admin requests that may wait for one share group's call to the share coordinators.
+pub const SHARE_ADMIN_QUEUE: usize = 16;
+
+/// How far a share group's epoch advances after FENCED_STATE_EPOCH. State that an earlier group of
+/// the same name has left behind can have any epoch.
+pub const SHARE_FENCED_EPOCH_STEP: i32 = 1_000;

@@ -45,9 +45,11 @@ impl GroupSoftState {
         }
     }
 
-    /// The requests that wait for other members, or for the next slice of a listing.
+    /// The requests that wait for other members, for the share coordinators, or for the next slice
+    /// of a listing.
     pub(super) fn waiting(&self) -> Vec<Ticket> {
         let listings = self.listings.keys().copied();
-        self.classic.tickets().chain(listings).collect()
+        let others = listings.chain(self.share.tickets());
+        self.classic.tickets().chain(others).collect()
     }
 }

@@ -99,7 +99,14 @@ pub enum ConsumerTimer {}
 
 /// The deadlines of share groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ShareTimer {}
+pub enum ShareTimer {
+    /// The session timeout of a member.
+    Session(Arc<str>, Arc<str>),
+    /// Continues a group's work with the share coordinators.
+    State(Arc<str>),
+    /// Continues the scan for groups with state of deleted topics.
+    DeletedTopics,
+}
 
 /// The deadlines of streams groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,6 +2,7 @@
 //! at a time.
 
 use ottla_controller::Response;
+use ottla_coordinator::ShareGroupResponse;
 use ottla_machine::Conn;
 use ottla_metadata::acl::Operation::*;
 use ottla_metadata::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
@@ -113,6 +114,7 @@ fn run(harness: &mut Harness, target: Target, case: &Case) -> Outcome {
     had_effect |= harness.commands > 0 || !harness.requests.is_empty();
     for reply in harness.held.iter_mut().flatten() {
         use ottla_coordinator::Response::{Offsets, OffsetsDeleted};
+        let share = |it| Answer::Group(ottla_coordinator::Response::Share(it));
         // These APIs report denied topics only if the group has no error.
         match (reply, target.key) {
             (ShardReply::Answer(_, it), ApiKey::OffsetFetch) => {
@@ -120,6 +122,12 @@ fn run(harness: &mut Harness, target: Target, case: &Case) -> Outcome {
             }
             (ShardReply::Answer(_, it), ApiKey::OffsetDelete) => {
                 *it = Answer::Group(OffsetsDeleted(Ok(Vec::new())))
+            }
+            (ShardReply::Answer(_, it), ApiKey::AlterShareGroupOffsets) => {
+                *it = share(ShareGroupResponse::OffsetsAltered(Default::default()))
+            }
+            (ShardReply::Answer(_, it), ApiKey::DeleteShareGroupOffsets) => {
+                *it = share(ShareGroupResponse::OffsetsDeleted(Default::default()))
             }
             _ => {}
         }
@@ -188,6 +196,8 @@ fn audited_request_outlives_its_connection() {
         DeleteRecords,
         DeleteGroups,
         OffsetDelete,
+        AlterShareGroupOffsets,
+        DeleteShareGroupOffsets,
         AlterReplicaLogDirs,
     ];
     for (target, case) in targets().into_iter().filter(|it| keys.contains(&it.0.key)) {

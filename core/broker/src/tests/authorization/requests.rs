@@ -77,6 +77,8 @@ macro_rules! case {
     };
 }
 
+mod share_groups;
+
 /// The case for an API version on a listener.
 pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Case {
     let kinds = [
@@ -87,6 +89,7 @@ pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Case {
         of_partitions,
         of_groups,
         of_offsets,
+        share_groups::case,
         of_transactions,
         of_share_state,
         of_share_partitions,

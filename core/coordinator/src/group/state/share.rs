@@ -17,6 +17,13 @@ pub struct ShareGroup {
     pub subscribers: MemberIndex<Arc<str>>,
 }
 
+impl ShareGroup {
+    /// The topics to which members subscribe, sorted by name.
+    pub fn topics(&self) -> impl Iterator<Item = &str> {
+        self.subscribers.iter().map(|(topic, _)| &**topic)
+    }
+}
+
 impl ModernGroup for ShareGroup {
     type Protocol = Share;
 
