@@ -169,21 +169,13 @@ impl Consumer {
     /// Checks that a poll was empty for `waited` only because there are no records. Fails with a
     /// timeout if the consumer is not ready, or cannot reach a broker that it needs.
     pub fn check_idle(&self, waited: Duration) -> Result<(), Error> {
-        let cause =
-            |state: &mut State| Ok(state.client.why_stalled().filter(|_| !state.is_stopping));
-        self.0.with(cause)?.map_or(Ok(()), |cause| {
-            let what = format!("cannot read records within {} ms", waited.as_millis());
-            Err(Error::timed_out(&what, Some(&cause)))
-        })
+        self.0.check_idle(waited)
     }
 
     /// Makes the current and all later polls return `None`. The application can then finish its
     /// records and close the consumer, which is how to shut down without duplicates.
     pub fn stop(&self) -> Result<(), Error> {
-        self.0.broadcast(|state| {
-            state.is_stopping = true;
-            Ok(())
-        })
+        self.0.stop_polls()
     }
 
     /// Whether [`Consumer::stop`] has been called.
@@ -195,6 +187,12 @@ impl Consumer {
     pub fn subscribe<'a>(&self, topics: impl IntoIterator<Item = &'a str>) -> Result<(), Error> {
         let topics: Vec<_> = topics.into_iter().collect();
         self.with(|it| it.subscribe(topics))
+    }
+
+    /// Like `subscribe`, for all topics whose whole name matches a regular expression in RE2
+    /// syntax. The coordinator evaluates it, which needs the consumer protocol (KIP-848).
+    pub fn subscribe_pattern(&self, pattern: &str) -> Result<(), Error> {
+        self.with(|it| it.subscribe_pattern(pattern))
     }
 
     /// Reads exactly these partitions, without joining a group.

@@ -1,4 +1,5 @@
-//! A Kafka client for Kafka 3.0 and later: a [`Producer`], a [`Consumer`] and an [`Admin`] client.
+//! A Kafka client for Kafka 3.0 and later: a [`Producer`], a [`Consumer`], a [`ShareConsumer`] and
+//! an [`Admin`] client.
 //!
 //! Every method that can wait returns a future that runs on any executor. Blocking code calls
 //! [`Blocking::wait`] on it. `docs/client/rust.md` is the guide.
@@ -20,6 +21,7 @@ mod producer;
 mod queued_send;
 mod runtime;
 mod security;
+mod share_consumer;
 mod state;
 mod token_requests;
 mod transaction;
@@ -31,13 +33,14 @@ pub use consumer::Consumer;
 pub use delivery::{Delivery, Position};
 pub use message::Message;
 pub use ottla_client_core::{
-    Batch, Chunk, ConsumerRecord, Entry, Error, ErrorCode, ErrorKind, Iter, Offset, Outcome,
-    Outgoing, PartitionStatus, Partitioner, Polled, Rebalance, RecordHeader, Recovery, SETTINGS,
-    Setting, Slice, Span, Start, Status, Token, TopicPartition,
+    Acknowledgement, Batch, Chunk, CommitFailures, ConsumerRecord, Entry, Error, ErrorCode,
+    ErrorKind, Iter, Offset, Outcome, Outgoing, PartitionStatus, Partitioner, Polled, Rebalance,
+    RecordHeader, Recovery, SETTINGS, Setting, Slice, Span, Start, Status, Token, TopicPartition,
 };
 pub use ottla_machine::Level;
 pub use producer::Producer;
 pub use queued_send::QueuedSend;
 pub use runtime::Runtime;
+pub use share_consumer::ShareConsumer;
 pub use token_requests::TokenRequests;
 pub use transaction::{Ended, Transaction};

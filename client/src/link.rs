@@ -163,6 +163,24 @@ impl Link {
         self.with(|state| Ok(state.client.status()))
     }
 
+    /// Fails if a consumer's poll was empty for `waited` because the consumer is stalled.
+    pub(crate) fn check_idle(&self, waited: Duration) -> Result<(), Error> {
+        let cause =
+            |state: &mut State| Ok(state.client.why_stalled().filter(|_| !state.is_stopping));
+        self.with(cause)?.map_or(Ok(()), |cause| {
+            let what = format!("cannot read records within {} ms", waited.as_millis());
+            Err(Error::timed_out(&what, Some(&cause)))
+        })
+    }
+
+    /// Ends a consumer's current and later polls.
+    pub(crate) fn stop_polls(&self) -> Result<(), Error> {
+        self.broadcast(|state| {
+            state.is_stopping = true;
+            Ok(())
+        })
+    }
+
     /// `default.api.timeout.ms`.
     pub(crate) fn api_timeout(&self) -> Duration {
         Duration::from_millis(self.config.api_timeout_ms as u64)

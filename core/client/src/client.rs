@@ -9,7 +9,7 @@ use ottla_protocol::ApiKey;
 use crate::admin::{Admin, Operation};
 use crate::cluster::{Cluster, Key, Lane, Response};
 use crate::config::Config;
-use crate::consumer::{Consumer, Decode, Decoded};
+use crate::consumer::{Consumer, Decode, Decoded, ShareConsumer, ShareDecode, ShareDecoded};
 use crate::context::{Context, Outputs};
 use crate::error::Error;
 use crate::producer::{Compress, Compressed, Producer};
@@ -24,22 +24,25 @@ pub enum Role {
     Producer,
     /// It consumes records.
     Consumer,
+    /// It consumes records as a member of a share group.
+    ShareConsumer,
     /// It only makes admin calls.
     Admin,
 }
 
 /// CPU-bound work that runs outside the client's turns.
 #[derive(Debug)]
-pub struct Work(Task<Compress, Decode>);
+pub struct Work(Task<Compress, Decode, ShareDecode>);
 
 /// The result of [`Work`].
 #[derive(Debug)]
-pub struct Product(Task<Compressed, Decoded>);
+pub struct Product(Task<Compressed, Decoded, ShareDecoded>);
 
 #[derive(Debug)]
-enum Task<P, C> {
+enum Task<P, C, S> {
     Producer(P),
     Consumer(C),
+    Share(S),
 }
 
 impl Job for Work {
@@ -49,6 +52,7 @@ impl Job for Work {
         Product(match self.0 {
             Task::Producer(job) => Task::Producer(job.run()),
             Task::Consumer(job) => Task::Consumer(job.run()),
+            Task::Share(job) => Task::Share(job.run()),
         })
     }
 }
@@ -70,6 +74,7 @@ pub struct Client {
 struct Parts {
     producer: Option<Producer>,
     consumer: Option<Consumer>,
+    share: Option<ShareConsumer>,
     admin: Admin,
     /// Only for OAUTHBEARER.
     tokens: Option<Tokens>,
@@ -87,7 +92,9 @@ impl Client {
             cluster,
             parts: Parts {
                 producer: (role == Role::Producer).then(|| Producer::new(&config, rng.child(1))),
-                consumer: (role == Role::Consumer).then(|| Consumer::new(&config)),
+                consumer: (role == Role::Consumer).then(|| Consumer::new(&config, rng.child(3))),
+                share: (role == Role::ShareConsumer)
+                    .then(|| ShareConsumer::new(&config, rng.child(3))),
                 admin: Admin::default(),
                 tokens: config.security.uses_tokens().then(Tokens::default),
             },
@@ -120,6 +127,13 @@ impl Client {
             .expect("the client is a consumer")
     }
 
+    /// The share consumer. Panics if the client has another role.
+    #[inline]
+    pub fn share_consumer(&mut self) -> &mut ShareConsumer {
+        let share = self.parts.share.as_mut();
+        share.expect("the client is a share consumer")
+    }
+
     /// Starts an admin call. Its reply holds an `O::Output`.
     pub fn run<O: Operation>(&mut self, operation: O) -> Result<Ticket, Error> {
         self.stopped.clone().map_or(Ok(()), Err)?;
@@ -132,11 +146,13 @@ impl Client {
         let Parts {
             producer,
             consumer,
+            share,
             admin,
             ..
         } = &self.parts;
         producer.as_ref().is_some_and(|it| it.wants_turn)
             || consumer.as_ref().is_some_and(|it| it.wants_turn)
+            || share.as_ref().is_some_and(|it| it.wants_turn)
             || admin.wants_turn
     }
 
@@ -160,7 +176,8 @@ impl Client {
         let mut status = match (&self.parts.producer, &self.parts.consumer) {
             (Some(producer), _) => producer.status(&self.cluster),
             (_, Some(consumer)) => consumer.status(&self.cluster),
-            _ => Status::default(),
+            _ => (self.parts.share.as_ref())
+                .map_or_else(Status::default, |it| it.status(&self.cluster)),
         };
         if status.state.is_empty() {
             status.state = "running".into();
@@ -175,17 +192,26 @@ impl Client {
     /// The reason a consumer may be missing records: it is not ready, or cannot reach a broker.
     pub fn why_stalled(&self) -> Option<String> {
         let consumer = || self.parts.consumer.as_ref()?.why_stalled(&self.cluster);
-        self.cluster.why_unreachable().or_else(consumer)
+        let share = || self.parts.share.as_ref()?.why_stalled(&self.cluster);
+        self.cluster
+            .why_unreachable()
+            .or_else(consumer)
+            .or_else(share)
     }
 
     /// Starts an orderly shutdown. A producer sends its records and aborts an open transaction. A
-    /// consumer commits its finished records and leaves its group.
+    /// consumer commits its finished records and leaves its group. A share consumer sends its
+    /// acknowledgements, releases its other records and leaves its group.
     pub fn close(&mut self) {
         let Parts {
-            producer, consumer, ..
+            producer,
+            consumer,
+            share,
+            ..
         } = &mut self.parts;
         producer.iter_mut().for_each(Producer::close);
         consumer.iter_mut().for_each(Consumer::close);
+        share.iter_mut().for_each(ShareConsumer::close);
     }
 
     /// The result of [`Client::close`], once it has finished.
@@ -194,7 +220,7 @@ impl Client {
             _ if self.stopped.is_some() => Some(Ok(())),
             (Some(producer), _) => producer.is_closed().then_some(Ok(())),
             (_, Some(consumer)) => consumer.closed(),
-            _ => Some(Ok(())),
+            _ => (self.parts.share.as_ref()).map_or(Some(Ok(())), ShareConsumer::closed),
         }
     }
 
@@ -206,6 +232,7 @@ impl Client {
             let Parts {
                 producer,
                 consumer,
+                share,
                 admin,
                 ..
             } = &mut self.parts;
@@ -213,6 +240,9 @@ impl Client {
                 .iter_mut()
                 .for_each(|it| it.stop(error, &mut self.out));
             consumer
+                .iter_mut()
+                .for_each(|it| it.stop(error, &mut self.out));
+            share
                 .iter_mut()
                 .for_each(|it| it.stop(error, &mut self.out));
             admin.stop(error, &mut self.out);
@@ -253,6 +283,9 @@ impl Client {
         if let Some(consumer) = &mut parts.consumer {
             jobs.extend(consumer.poll(&mut cx).into_iter().map(Task::Consumer));
         }
+        if let Some(share) = &mut parts.share {
+            jobs.extend(share.poll(&mut cx).into_iter().map(Task::Share));
+        }
         parts.admin.poll(&mut cx);
         for job in jobs {
             self.last_job += 1;
@@ -273,6 +306,7 @@ impl Client {
         let Parts {
             producer,
             consumer,
+            share,
             admin,
             ..
         } = &mut self.parts;
@@ -283,6 +317,7 @@ impl Client {
         self.cluster.retain_topics(|topic| {
             producer.as_mut().is_some_and(|it| it.retains(topic))
                 || consumer.as_ref().is_some_and(|it| it.uses(topic))
+                || share.as_ref().is_some_and(|it| it.uses(topic))
         });
         let config = &self.config;
         self.cluster.retain_coordinators(|key| match key {
@@ -299,13 +334,18 @@ impl Parts {
         }
         match (response.key, &mut self.producer, &mut self.consumer) {
             _ if response.lane == Lane::Admin => self.admin.on_response(cx, response),
-            (ApiKey::Metadata, ..) => cx.cluster.on_metadata(cx.now, cx.config, response, cx.fx),
+            (ApiKey::Metadata, ..) if response.lane == Lane::Lookup => {
+                cx.cluster.on_metadata(cx.now, cx.config, response, cx.fx)
+            }
             (ApiKey::FindCoordinator, ..) => {
                 cx.cluster.on_find_coordinator(cx.now, cx.config, response)
             }
             (_, Some(producer), _) => producer.on_response(cx, response),
             (_, _, Some(consumer)) => consumer.on_response(cx, response),
-            (key, ..) => unreachable!("no component sends {key} requests"),
+            (key, ..) => match &mut self.share {
+                Some(share) => share.on_response(cx, response),
+                None => unreachable!("no component sends {key} requests"),
+            },
         }
     }
 }
@@ -323,9 +363,15 @@ impl Machine for Client {
             Event::Closed(conn, why) => network.on_closed(now, conn, why),
             Event::Done(_, Ok(Output::Product(Product(product)))) if self.stopped.is_none() => {
                 let (parts, mut cx) = self.split(now, fx);
-                match (product, &mut parts.producer, &mut parts.consumer) {
-                    (Task::Producer(done), Some(producer), _) => producer.on_compressed(done),
-                    (Task::Consumer(done), _, Some(consumer)) => consumer.on_decoded(&mut cx, done),
+                match (
+                    product,
+                    &mut parts.producer,
+                    &mut parts.consumer,
+                    &mut parts.share,
+                ) {
+                    (Task::Producer(done), Some(it), _, _) => it.on_compressed(done),
+                    (Task::Consumer(done), _, Some(it), _) => it.on_decoded(&mut cx, done),
+                    (Task::Share(done), _, _, Some(it)) => it.on_decoded(&mut cx, done),
                     _ => unreachable!("a job belongs to the component that started it"),
                 }
             }

@@ -44,6 +44,15 @@ impl Strategy {
     }
 }
 
+/// The values of `group.protocol`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    /// The consumer protocol if the coordinator accepts it, and otherwise the classic one.
+    Auto,
+    Consumer,
+    Classic,
+}
+
 /// The values of `auto.offset.reset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reset {
@@ -99,6 +108,8 @@ pub(crate) struct ProducerConfig {
 pub(crate) struct ConsumerConfig {
     pub(crate) group: Option<Arc<str>>,
     pub(crate) instance_id: Option<String>,
+    pub(crate) protocol: Protocol,
+    pub(crate) remote_assignor: Option<String>,
     pub(crate) strategies: Vec<Strategy>,
     pub(crate) session_timeout_ms: i64,
     pub(crate) heartbeat_interval_ms: i64,
@@ -113,6 +124,8 @@ pub(crate) struct ConsumerConfig {
     pub(crate) partition_max_bytes: i32,
     pub(crate) check_crcs: bool,
     pub(crate) rack: Option<String>,
+    pub(crate) acknowledges_explicitly: bool,
+    pub(crate) acquire_mode: i8,
 }
 
 impl Config {
@@ -211,7 +224,6 @@ impl Values<'_> {
     }
 
     fn consumer(&self) -> Result<ConsumerConfig, Error> {
-        self.choice("group.protocol", &[("classic", ())])?;
         let session_timeout_ms = self.ms("session.timeout.ms", 2)?;
         let heartbeat_interval_ms = self.ms("heartbeat.interval.ms", 1)?;
         if heartbeat_interval_ms >= session_timeout_ms {
@@ -224,9 +236,13 @@ impl Values<'_> {
             ("error", Reset::None),
         ];
         let levels = [("read_committed", true), ("read_uncommitted", false)];
+        let acknowledgement_modes = [("implicit", false), ("explicit", true)];
+        let acquire_modes = [("record_limit", 1), ("batch_optimized", 0)];
         Ok(ConsumerConfig {
             group: self.name("group.id")?.map(Arc::from),
             instance_id: self.name("group.instance.id")?.map(String::from),
+            protocol: self.protocol()?,
+            remote_assignor: self.name("group.remote.assignor")?.map(String::from),
             strategies: self.strategies()?,
             session_timeout_ms,
             heartbeat_interval_ms,
@@ -244,7 +260,39 @@ impl Values<'_> {
             partition_max_bytes: self.bytes("max.partition.fetch.bytes", 1)? as i32,
             check_crcs: self.flag("check.crcs")?,
             rack: self.name("client.rack")?.map(String::from),
+            acknowledges_explicitly: self
+                .choice("share.acknowledgement.mode", &acknowledgement_modes)?,
+            acquire_mode: self.choice("share.acquire.mode", &acquire_modes)?,
         })
+    }
+
+    /// With `auto`, a setting that only one protocol honors selects that protocol.
+    fn protocol(&self) -> Result<Protocol, Error> {
+        const STRATEGY: &str = "partition.assignment.strategy";
+        let protocols = [
+            ("auto", Protocol::Auto),
+            ("consumer", Protocol::Consumer),
+            ("classic", Protocol::Classic),
+        ];
+        let mut classic = [STRATEGY, "session.timeout.ms", "heartbeat.interval.ms"].into_iter();
+        let classic = classic.find(|it| self.0.contains_key(it));
+        let has_assignor = !self.text("group.remote.assignor").is_empty();
+        let conflict = match (self.choice("group.protocol", &protocols)?, classic) {
+            (Protocol::Consumer, Some(STRATEGY)) => {
+                format!("group.protocol=consumer ignores {STRATEGY}: set group.remote.assignor")
+            }
+            (Protocol::Classic, _) if has_assignor => {
+                format!("group.protocol=classic ignores group.remote.assignor: set {STRATEGY}")
+            }
+            (Protocol::Auto, Some(name)) if has_assignor => format!(
+                "{name} selects the classic protocol, which ignores group.remote.assignor: remove \
+                 one of them"
+            ),
+            (Protocol::Auto, Some(_)) => return Ok(Protocol::Classic),
+            (Protocol::Auto, None) if has_assignor => return Ok(Protocol::Consumer),
+            (protocol, _) => return Ok(protocol),
+        };
+        Err(Error::invalid(conflict))
     }
 
     fn strategies(&self) -> Result<Vec<Strategy>, Error> {

@@ -218,6 +218,8 @@ impl Error {
             ErrorCode::IllegalGeneration,
             ErrorCode::UnknownMemberId,
             ErrorCode::RebalanceInProgress,
+            ErrorCode::StaleMemberEpoch,
+            ErrorCode::FencedMemberEpoch,
         ])
     }
 

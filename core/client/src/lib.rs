@@ -1,5 +1,5 @@
-//! A Kafka client as a pure state machine: a producer, a consumer and admin calls. It works with
-//! Kafka 3.0 and later.
+//! A Kafka client as a pure state machine: a producer, a consumer, a share consumer and admin
+//! calls. It works with Kafka 3.0 and later.
 //!
 //! The application calls the methods of [`Producer`] and [`Consumer`] directly, between the turns of
 //! the [`Client`]. Those methods never wait and need no clock. They only change state, which the
@@ -13,6 +13,7 @@
 //! - Stored once: an acknowledged record of an idempotent producer is stored once, in order.
 //! - No gaps: a consumer returns every committed record after its position, in order.
 //! - Finished records: an automatic commit never passes a record that the application still holds.
+//! - Seen records: a share consumer accepts or rejects only records that it has returned.
 //! - Bounded memory: unacknowledged and prefetched records each have a budget in bytes.
 #![forbid(unsafe_code)]
 
@@ -34,7 +35,8 @@ mod tokens;
 pub use client::{Client, Product, Role, Work};
 pub use config::{Config, SETTINGS, Security, Setting};
 pub use consumer::{
-    Batch, Chunk, Consumer, ConsumerRecord, Entry, Iter, Polled, Rebalance, Slice, Span,
+    Acknowledgement, Batch, Chunk, CommitFailures, Consumer, ConsumerRecord, Entry, Iter, Polled,
+    Rebalance, ShareConsumer, Slice, Span,
 };
 pub use error::{Error, ErrorKind, Outcome, Recovery};
 pub use offsets::{GroupOffsets, Offset, Start, TopicPartition};

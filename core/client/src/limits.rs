@@ -29,6 +29,23 @@ pub const STICKY_BYTES: usize = 16 << 10;
 /// The heartbeat interval while another member is about to start a follow-up rebalance.
 pub const FOLLOW_UP_HEARTBEAT_MS: i64 = 200;
 
+/// The heartbeat interval right after a change in a consumer group or share group.
+pub const MIN_HEARTBEAT_MS: i64 = 10;
+
+/// How long a consumer without partitions waits for the coordinator to resolve its pattern before
+/// it counts as ready.
+pub const PATTERN_RESOLUTION_MS: i64 = 3_000;
+
+/// How long acknowledgements wait for a fetch to carry them, unless a commit waits for them.
+pub const ACKNOWLEDGE_LINGER_MS: i64 = 50;
+
+/// A share consumer that returns single records acquires as many as the application processes in
+/// this time. Their locks run while they wait, and other members cannot have them.
+pub const SHARE_PREFETCH_MS: u64 = 200;
+
+/// The most records that the application may hold without acknowledging them.
+pub const MAX_UNACKNOWLEDGED: usize = 100_000;
+
 /// How long the consumer waits before it fetches a partition again after reporting an error.
 pub const ERROR_BACKOFF_MS: i64 = 1_000;
 

@@ -10,7 +10,7 @@ use crate::offsets::TopicPartition;
 /// Identifies a commit or an admin call until its reply arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ticket {
-    /// A consumer's offset commit.
+    /// A consumer's offset commit, or a share consumer's commit.
     Commit(u64),
     /// An admin call.
     Admin(u64),
@@ -21,7 +21,8 @@ pub enum Ticket {
 pub enum Reply {
     /// Records were acknowledged or have failed.
     Delivered(Delivered),
-    /// A commit or an admin call has ended. The value is `()` or the operation's output.
+    /// A commit or an admin call has ended. The value is `()`, a share consumer's
+    /// [`crate::CommitFailures`], or the operation's output.
     Done(Ticket, Result<Arc<dyn Any + Send + Sync>, Error>),
     /// A method that could not proceed earlier may be able to now. This is the last reply of a turn
     /// in which anything has changed for the application.

@@ -1,11 +1,11 @@
-//! Runs a producer, a consumer or an admin client against a scripted broker. The broker starts from
-//! valid responses, so that the client gets far, and the input corrupts some of them.
+//! Runs a producer, a consumer, a share consumer or an admin client against a scripted broker. The
+//! broker starts from valid responses, so that the client gets far, and the input corrupts some.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ottla_client_core::admin::{DescribeGroup, ListOffsets, ListTopics};
-use ottla_client_core::{Client, Config, Outgoing, Polled, Role, Start};
+use ottla_client_core::{Acknowledgement, Client, Config, Outgoing, Polled, Role, Start};
 use ottla_machine::{Effect, Effects, Event, Job, Machine, Now, Output, Peer, Rng};
 use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, EncodeError, Reader, Records, Uuid, Writer};
@@ -18,6 +18,16 @@ pub const MEMORY: u64 = 1 << 30;
 
 const TURNS: usize = 60;
 
+/// The role, the transactional id and the group protocol of each mode.
+const MODES: [(Role, &str, &str); 6] = [
+    (Role::Consumer, "", "classic"),
+    (Role::Producer, "", "auto"),
+    (Role::Producer, "x", "auto"),
+    (Role::Admin, "", "auto"),
+    (Role::Consumer, "", "consumer"),
+    (Role::ShareConsumer, "", "auto"),
+];
+
 /// Version 0 of the consumer protocol: a subscription to `t`, and an assignment of `t-0`.
 const SUBSCRIPTION: &[u8] = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
 const ASSIGNMENT: &[u8] = b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\xff\xff\xff\xff";
@@ -29,12 +39,11 @@ pub fn client(bytes: &[u8]) {
 /// Returns how many records or results the application got.
 fn progress(bytes: &[u8]) -> usize {
     let mut chooser = Chooser(bytes);
-    let mode = chooser.byte() % 4;
-    let role = [Role::Consumer, Role::Producer, Role::Producer, Role::Admin][usize::from(mode)];
-    let transactional_id = if mode == 2 { "x" } else { "" };
+    let (role, transactional_id, protocol) = MODES[usize::from(chooser.byte()) % MODES.len()];
     let settings = [
         ("bootstrap.servers", "host:1"),
         ("group.id", "g"),
+        ("group.protocol", protocol),
         ("check.crcs", "false"),
         ("auto.commit.interval.ms", "100"),
         ("heartbeat.interval.ms", "100"),
@@ -96,6 +105,17 @@ fn application(client: &mut Client, role: Role) -> usize {
                     );
                 }
                 return batch.len();
+            }
+        }
+        Role::ShareConsumer => {
+            let queue = client.share_consumer();
+            let _ = queue.subscribe(["t"]);
+            if let Ok(Some(record)) = queue.poll_record() {
+                let _ = (record.key(), record.value(), record.headers().count());
+                let kind = [Acknowledgement::Renew, Acknowledgement::Release];
+                let kind = kind[record.offset() as usize % 2];
+                let _ = queue.acknowledge(record.topic_partition(), record.offset(), kind);
+                return 1;
             }
         }
         Role::Producer => {
@@ -265,6 +285,51 @@ fn group_body(key: ApiKey, w: &mut Writer, version: i16) -> Result<(), EncodeErr
         }
         ApiKey::OffsetCommit => OffsetCommitResponse::default().encode(w, version),
         ApiKey::Heartbeat => HeartbeatResponse::default().encode(w, version),
+        _ => modern_group_body(key, w, version),
+    }
+}
+
+fn modern_group_body(key: ApiKey, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+    match key {
+        // The two responses have the same fields.
+        ApiKey::ConsumerGroupHeartbeat | ApiKey::ShareGroupHeartbeat => {
+            let topic_partitions = vec![consumer_group_heartbeat_response::TopicPartitions {
+                topic_id: Uuid::ONE,
+                partitions: vec![0],
+            }];
+            ConsumerGroupHeartbeatResponse {
+                member_epoch: 1,
+                heartbeat_interval_ms: 100,
+                assignment: Some(consumer_group_heartbeat_response::Assignment {
+                    topic_partitions,
+                }),
+                ..Default::default()
+            }
+            .encode(w, version)
+        }
+        ApiKey::ShareFetch => {
+            let records = batches();
+            let acquired = |(first_offset, last_offset)| share_fetch_response::AcquiredRecords {
+                first_offset,
+                last_offset,
+                delivery_count: 1,
+            };
+            let partitions = vec![share_fetch_response::PartitionData {
+                records: Some(Records::Bytes(&records)),
+                acquired_records: [(0, 1), (3, 5)].map(acquired).into(),
+                ..Default::default()
+            }];
+            ShareFetchResponse {
+                acquisition_lock_timeout_ms: 1_000,
+                responses: vec![share_fetch_response::ShareFetchableTopicResponse {
+                    topic_id: Uuid::ONE,
+                    partitions,
+                }],
+                ..Default::default()
+            }
+            .encode(w, version)
+        }
+        ApiKey::ShareAcknowledge => ShareAcknowledgeResponse::default().encode(w, version),
         _ => Ok(()),
     }
 }
@@ -345,7 +410,7 @@ mod tests {
 
     #[test]
     fn every_role_makes_progress_with_valid_responses() {
-        assert!((0..4).all(|mode| 4 <= progress(&[mode])));
+        assert!((0..MODES.len() as u8).all(|mode| 4 <= progress(&[mode])));
     }
 
     #[test]

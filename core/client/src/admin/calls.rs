@@ -6,47 +6,24 @@
 //! | routing | all destinations are known, and the backoff has elapsed | waiting |
 //! | waiting | all responses succeed | done, or routing to confirm the new state of a topic |
 //! | waiting | a retriable error | routing |
+//! | waiting | a result after which the operation continues with another | routing |
 //! | any | another error, or the timeout | done |
 
-use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_machine::Time;
 use ottla_protocol::ErrorCode;
 
-use super::operation::{Expected, Operation, Route};
+use super::operation::{Erased, Expected, Operation, Output, Route, Step};
 use super::topics::Confirm;
 use crate::backoff::Backoff;
-use crate::cluster::{Body, Call, FIRST_BOOTSTRAP, Key, Lane, Request, Response};
+use crate::cluster::{Call, FIRST_BOOTSTRAP, Key, Lane, Response};
 use crate::context::{Context, Outputs};
 use crate::error::{Error, ErrorKind, Outcome, Recovery};
 use crate::limits::MAX_ADMIN_CALLS;
 use crate::offsets::{TopicPartition, check_topic};
 use crate::reply::{Reply, Ticket};
-
-type Output = Arc<dyn Any + Send + Sync>;
-
-/// An operation with its output so far, without their types.
-trait Erased: Send {
-    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request>;
-    fn read(&mut self, body: &Body) -> Result<(), Error>;
-    fn take(&mut self) -> Output;
-}
-
-impl<O: Operation> Erased for (O, O::Output) {
-    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
-        self.0.request(partitions, timeout_ms)
-    }
-
-    fn read(&mut self, body: &Body) -> Result<(), Error> {
-        self.0.read(body, &mut self.1)
-    }
-
-    fn take(&mut self) -> Output {
-        Arc::new(std::mem::take(&mut self.1))
-    }
-}
 
 struct Pending {
     operation: Box<dyn Erased>,
@@ -295,11 +272,10 @@ impl Pending {
             .and_then(|body| self.operation.read(&body));
         let Err(error) = result else {
             self.may_be_written = true;
-            return Ok(self
-                .in_flight
-                .is_empty()
-                .then(|| self.succeed(cx))
-                .flatten());
+            return match self.in_flight.is_empty() {
+                true => self.conclude(cx, Ok(())),
+                false => Ok(None),
+            };
         };
         // A controller rejects an unknown topic with certainty. A leader may just be behind.
         let is_by_leader = matches!(self.route, Route::Leaders(_) | Route::Topic(_));
@@ -313,7 +289,7 @@ impl Pending {
             return Err(error.with_recovery(Recovery::Fatal));
         }
         if !error.is_retriable() || self.attempts_once {
-            return Err(error);
+            return self.conclude(cx, Err(error));
         }
         match self.key() {
             Some(key) => cx.cluster.on_coordinator_error(&key, response.node, &error),
@@ -333,11 +309,23 @@ impl Pending {
         Ok(None)
     }
 
-    /// Returns the output, unless the call has to be confirmed first.
-    fn succeed(&mut self, cx: &mut Context<'_>) -> Option<Output> {
-        let output = self.operation.take();
+    /// Returns the output, unless the call continues or has to be confirmed first.
+    fn conclude(
+        &mut self,
+        cx: &mut Context<'_>,
+        result: Result<(), Error>,
+    ) -> Result<Option<Output>, Error> {
+        let output = match self.operation.next(result) {
+            Step::Done(result) => result?,
+            Step::Run(operation, route) => {
+                (self.operation, self.route) = (operation, route);
+                self.in_flight.clear();
+                self.backoff.reset();
+                return Ok(None);
+            }
+        };
         let Some(expected) = self.expected.take() else {
-            return Some(output);
+            return Ok(Some(output));
         };
         (self.operation, self.route) = (Box::new((Confirm(expected), ())), Route::All);
         (self.output, self.deadline) = (
@@ -345,6 +333,6 @@ impl Pending {
             Some(cx.now.after_ms(cx.config.propagation_ms)),
         );
         self.backoff.reset();
-        None
+        Ok(None)
     }
 }

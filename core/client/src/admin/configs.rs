@@ -1,4 +1,4 @@
-//! Admin calls for the configs of topics and brokers.
+//! Admin calls for the configs of topics, brokers and groups.
 
 use std::collections::BTreeMap;
 
@@ -28,20 +28,22 @@ pub enum Resource {
     Broker(i32),
     /// The dynamic defaults of all brokers.
     Cluster,
+    /// A consumer, share or streams group. It need not exist yet.
+    Group(String),
 }
 
 impl Resource {
     fn kind(&self) -> i8 {
-        if matches!(self, Resource::Topic(_)) {
-            2
-        } else {
-            4
+        match self {
+            Resource::Topic(_) => 2,
+            Resource::Broker(_) | Resource::Cluster => 4,
+            Resource::Group(_) => 32,
         }
     }
 
     fn name(&self) -> String {
         match self {
-            Resource::Topic(name) => name.clone(),
+            Resource::Topic(name) | Resource::Group(name) => name.clone(),
             Resource::Broker(node) => node.to_string(),
             Resource::Cluster => String::new(),
         }
@@ -52,6 +54,7 @@ impl Resource {
             Resource::Topic(name) => format!("topic {}", quoted(name)),
             Resource::Broker(node) => format!("broker {node}"),
             Resource::Cluster => "the cluster".into(),
+            Resource::Group(name) => format!("group {}", quoted(name)),
         }
     }
 
@@ -70,7 +73,7 @@ pub struct ConfigEntry {
     pub name: String,
     /// The value, unless it is not set or is sensitive.
     pub value: Option<String>,
-    /// `topic`, `broker`, `cluster`, `file`, `default` or `unknown`.
+    /// `topic`, `group`, `broker`, `cluster`, `file`, `default` or `unknown`.
     pub source: String,
     /// Whether it cannot be changed at run time.
     pub read_only: bool,
@@ -110,7 +113,10 @@ impl Operation for DescribeConfigs {
     }
 
     fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
-        const SOURCES: [&str; 6] = ["unknown", "topic", "broker", "cluster", "file", "default"];
+        const SOURCES: [&str; 9] = [
+            "unknown", "topic", "broker", "cluster", "file", "default", "unknown", "unknown",
+            "group",
+        ];
         let response = body.decode(DescribeConfigsResponse::decode)?;
         let result = only(body, &response.results)?;
         check(result.error_code, result.error_message.as_deref())?;

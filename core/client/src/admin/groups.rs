@@ -1,4 +1,4 @@
-//! Admin calls for consumer groups and their offsets.
+//! Admin calls for groups and their committed offsets.
 
 use ottla_machine::quoted;
 use ottla_protocol::ErrorCode;
@@ -12,10 +12,10 @@ use ottla_protocol::messages::offset_delete_request::{
 use ottla_protocol::messages::*;
 use serde::{Deserialize, Serialize};
 
-use super::operation::{Operation, Route, check, check_partition, only};
-use super::topics::PartitionOffset;
+use super::operation::{Next, Operation, Route, check, check_partition, is_absent, only};
+use super::share_offsets::ListShareOffsets;
+use super::topics::{PartitionOffset, check_offsets};
 use crate::cluster::{Body, Request, owned};
-use crate::consumer::decode_share;
 use crate::error::Error;
 use crate::offsets::{TopicPartition, by_topic};
 
@@ -28,6 +28,8 @@ pub struct GroupListing {
     pub state: String,
     /// `consumer` for consumer groups, or empty if it only has offsets.
     pub protocol_type: String,
+    /// `classic`, `consumer`, `share` or `streams`.
+    pub group_type: String,
 }
 
 /// Lists all groups, sorted by id.
@@ -57,109 +59,14 @@ impl Operation for ListGroups {
             group: it.group_id.to_string(),
             state: it.group_state.to_string(),
             protocol_type: it.protocol_type.to_string(),
+            group_type: match &*it.group_type {
+                "" => "classic".into(),
+                name => name.to_ascii_lowercase(),
+            },
         }));
         output.sort();
         // Two brokers can list a group while its coordinator moves.
         output.dedup_by(|a, b| a.group == b.group);
-        Ok(())
-    }
-}
-
-/// A classic group and its members.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct GroupDescription {
-    /// The group id.
-    pub group: String,
-    /// Kafka's name for its state, such as `Stable` or `Empty`.
-    pub state: String,
-    /// `consumer` for consumer groups.
-    pub protocol_type: String,
-    /// The assignor in use.
-    pub protocol: String,
-    /// The coordinator's node id.
-    pub coordinator: i32,
-    /// The members, sorted by id.
-    pub members: Vec<MemberDescription>,
-}
-
-/// A member of a group.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct MemberDescription {
-    /// The member id.
-    pub member_id: String,
-    /// The `group.instance.id` of a static member.
-    pub instance_id: Option<String>,
-    /// Its `client.id`.
-    pub client_id: String,
-    /// Its address.
-    pub host: String,
-    /// Its partitions, if it is a consumer.
-    pub partitions: Vec<TopicPartition>,
-}
-
-/// Describes a classic group.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct DescribeGroup {
-    /// The group id.
-    pub group: String,
-}
-
-impl Operation for DescribeGroup {
-    type Output = GroupDescription;
-
-    fn describe(&self) -> String {
-        format!("describe group {}", quoted(&self.group))
-    }
-
-    fn route(&self) -> Route {
-        Route::Group(self.group.clone())
-    }
-
-    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
-        Box::new(DescribeGroupsRequest {
-            groups: vec![owned(&self.group)],
-            include_authorized_operations: false,
-        })
-    }
-
-    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
-        let response = body.decode(DescribeGroupsResponse::decode)?;
-        let group = only(body, &response.groups)?;
-        check(group.error_code, None)?;
-        if group.group_state == "Dead" {
-            return check(
-                ErrorCode::GroupIdNotFound.code(),
-                Some("there is no classic group with this id"),
-            );
-        }
-        let mut members = Vec::new();
-        for it in &group.members {
-            let assignment = if group.protocol_type == "consumer" {
-                &*it.member_assignment
-            } else {
-                &[]
-            };
-            let mut share =
-                decode_share(assignment).map_err(|why| body.malformed(&why.to_string()))?;
-            share.partitions.sort();
-            members.push(MemberDescription {
-                member_id: it.member_id.to_string(),
-                instance_id: it.group_instance_id.as_deref().map(String::from),
-                client_id: it.client_id.to_string(),
-                host: it.client_host.to_string(),
-                partitions: share.partitions,
-            });
-        }
-        members.sort();
-        *output = GroupDescription {
-            group: self.group.clone(),
-            state: group.group_state.to_string(),
-            protocol_type: group.protocol_type.to_string(),
-            protocol: group.protocol_data.to_string(),
-            coordinator: body.node,
-            members,
-        };
         Ok(())
     }
 }
@@ -243,7 +150,8 @@ impl Operation for RemoveMember {
     }
 }
 
-/// Lists the committed offsets of a group, sorted by partition.
+/// Lists the committed offsets of a group, or the start offsets of a share group, sorted
+/// by partition.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ListGroupOffsets {
@@ -292,6 +200,16 @@ impl Operation for ListGroupOffsets {
         output.sort();
         Ok(())
     }
+
+    fn next(&self, result: Result<Self::Output, Error>) -> Next<Self::Output> {
+        match result.as_ref().map_or_else(is_absent, Vec::is_empty) {
+            true => Next::run(ListShareOffsets {
+                group: self.group.clone(),
+                convert: |it| PartitionOffset::new(&it.topic, it.partition, it.offset),
+            }),
+            false => Next::done(result),
+        }
+    }
 }
 
 /// Sets offsets of a group without members.
@@ -313,10 +231,7 @@ impl Operation for AlterGroupOffsets {
     }
 
     fn validate(&self) -> Result<(), Error> {
-        match self.offsets.iter().find(|it| it.offset < 0) {
-            Some(it) => Err(Error::invalid(format!("offset {} is negative", it.offset))),
-            None => Ok(()),
-        }
+        check_offsets(&self.offsets)
     }
 
     fn route(&self) -> Route {

@@ -8,8 +8,11 @@ mod acls;
 mod calls;
 mod cluster;
 mod configs;
+mod group_descriptions;
 mod groups;
+mod lag;
 mod operation;
+mod share_offsets;
 mod topics;
 mod transactions;
 
@@ -17,8 +20,11 @@ pub use acls::*;
 pub(crate) use calls::Admin;
 pub use cluster::*;
 pub use configs::*;
+pub use group_descriptions::*;
 pub use groups::*;
-pub use operation::{Expected, Operation, Raw, Route};
+pub use lag::*;
+pub use operation::{Expected, Next, Operation, Raw, Route};
+pub use share_offsets::*;
 pub use topics::*;
 pub use transactions::*;
 

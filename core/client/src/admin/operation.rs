@@ -1,9 +1,11 @@
 //! The interface of an admin call, and a call with a caller-encoded request.
 
+use std::any::Any;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_protocol::{ApiKey, EncodeError, Writer};
+use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Writer};
 
 use crate::cluster::{Body, Request};
 use crate::error::Error;
@@ -74,6 +76,74 @@ pub trait Operation: Send + 'static {
     fn expected(&self) -> Option<Expected> {
         None
     }
+
+    /// What follows the last response, or an error that a retry will not fix.
+    fn next(&self, result: Result<Self::Output, Error>) -> Next<Self::Output> {
+        Next::done(result)
+    }
+}
+
+/// The end of a call with the output `T`, or the operation with which it continues.
+pub struct Next<T>(Step<T>);
+
+pub(super) enum Step<T> {
+    Done(Result<T, Error>),
+    Run(Box<dyn Erased>, Route),
+}
+
+impl<T> Next<T> {
+    /// Ends the call.
+    pub fn done(result: Result<T, Error>) -> Next<T> {
+        Next(Step::Done(result))
+    }
+
+    /// Continues with another operation, within the same timeout.
+    pub fn run<O: Operation<Output = T>>(operation: O) -> Next<T>
+    where
+        T: Default + Send + 'static,
+    {
+        let route = operation.route();
+        Next(Step::Run(
+            Box::new((operation, O::Output::default())),
+            route,
+        ))
+    }
+}
+
+pub(super) type Output = Arc<dyn Any + Send + Sync>;
+
+/// An operation with its output so far, without their types.
+pub(super) trait Erased: Send {
+    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request>;
+    fn read(&mut self, body: &Body) -> Result<(), Error>;
+    fn take(&mut self) -> Output;
+    fn next(&mut self, result: Result<(), Error>) -> Step<Output>;
+}
+
+impl<O: Operation> Erased for (O, O::Output) {
+    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
+        self.0.request(partitions, timeout_ms)
+    }
+
+    fn read(&mut self, body: &Body) -> Result<(), Error> {
+        self.0.read(body, &mut self.1)
+    }
+
+    fn take(&mut self) -> Output {
+        Arc::new(std::mem::take(&mut self.1))
+    }
+
+    fn next(&mut self, result: Result<(), Error>) -> Step<Output> {
+        match self.0.next(result.map(|()| std::mem::take(&mut self.1))).0 {
+            Step::Done(result) => Step::Done(result.map(|it| Arc::new(it) as Output)),
+            Step::Run(operation, route) => Step::Run(operation, route),
+        }
+    }
+}
+
+/// Whether an error means that the broker has no group of the API's type with the id.
+pub(super) fn is_absent(error: &Error) -> bool {
+    error.is_any(&[ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion])
 }
 
 /// Checks an error code. The runner adds the description of the call.

@@ -48,6 +48,14 @@ impl PartitionOffset {
     }
 }
 
+/// Rejects negative offsets.
+pub(super) fn check_offsets(offsets: &[PartitionOffset]) -> Result<(), Error> {
+    match offsets.iter().find(|it| it.offset < 0) {
+        Some(it) => Err(Error::invalid(format!("offset {} is negative", it.offset))),
+        None => Ok(()),
+    }
+}
+
 /// A topic and its partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TopicDescription {

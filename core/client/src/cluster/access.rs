@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use ottla_channel::{Channel, Failure};
 use ottla_machine::{Time, Transport};
-use ottla_protocol::ErrorCode;
+use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_sasl::Credentials;
 
 use super::call::Call;
@@ -180,9 +180,11 @@ fn unsupported(call: &Call, peer: &str, offered: Option<(i16, i16)>) -> Error {
         let why = "a string is longer than 32767 bytes, or the request is too large";
         return Error::invalid(format!("cannot encode the {key} request: {why}"));
     }
+    // The APIs of Kafka 4 have the keys from ConsumerGroupHeartbeat on.
+    let is_recent = ApiKey::ConsumerGroupHeartbeat.code() <= key.code();
     Error::kafka(
         &format!("{peer} does not serve {key} in versions {first} to {last}"),
         ErrorCode::UnsupportedVersion.code(),
-        Some("the client needs a broker of Kafka 3.0 or later"),
+        (!is_recent).then_some("the client needs a broker of Kafka 3.0 or later"),
     )
 }

@@ -28,7 +28,8 @@ pub(crate) enum Lane {
 pub trait Request: Send + 'static {
     /// The API key.
     fn key(&self) -> ApiKey;
-    /// The versions that the client uses. Each range includes a version of Kafka 3.0.
+    /// The versions that the client uses. Each range includes a version of Kafka 3.0, if that
+    /// has the API.
     fn versions(&self) -> RangeInclusive<i16>;
     /// Encodes the body.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
@@ -68,17 +69,22 @@ requests! {
     AddOffsetsToTxnRequest<'static>: 2..=4,
     AddPartitionsToTxnRequest<'static>: 2..=3,
     AlterPartitionReassignmentsRequest<'static>: 0..=0,
+    AlterShareGroupOffsetsRequest<'static>: 0..=0,
+    ConsumerGroupDescribeRequest<'static>: 0..=1,
+    ConsumerGroupHeartbeatRequest<'static>: 1..=1,
     CreateAclsRequest<'static>: 1..=3,
     CreatePartitionsRequest<'static>: 2..=3,
     CreateTopicsRequest<'static>: 5..=7,
     DeleteAclsRequest<'static>: 1..=3,
     DeleteGroupsRequest<'static>: 1..=2,
     DeleteRecordsRequest<'static>: 1..=2,
+    DeleteShareGroupOffsetsRequest<'static>: 0..=0,
     DeleteTopicsRequest<'static>: 4..=5,
     DescribeAclsRequest<'static>: 1..=3,
     DescribeConfigsRequest<'static>: 2..=4,
     DescribeGroupsRequest<'static>: 4..=5,
     DescribeProducersRequest<'static>: 0..=0,
+    DescribeShareGroupOffsetsRequest<'static>: 0..=1,
     DescribeTransactionsRequest<'static>: 0..=0,
     ElectLeadersRequest<'static>: 1..=2,
     EndTxnRequest<'static>: 2..=5,
@@ -98,6 +104,11 @@ requests! {
     OffsetDeleteRequest<'static>: 0..=0,
     OffsetFetchRequest<'static>: 7..=7,
     ProduceRequest<'static>: 8..=12,
+    ShareAcknowledgeRequest<'static>: 1..=2,
+    ShareFetchRequest<'static>: 1..=2,
+    ShareGroupDescribeRequest<'static>: 1..=1,
+    ShareGroupHeartbeatRequest<'static>: 1..=1,
+    StreamsGroupDescribeRequest<'static>: 0..=0,
     SyncGroupRequest<'static>: 3..=5,
     TxnOffsetCommitRequest<'static>: 3..=5,
     WriteTxnMarkersRequest<'static>: 1..=1,

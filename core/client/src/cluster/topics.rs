@@ -112,6 +112,12 @@ impl Topics {
         self.0.get(name)
     }
 
+    /// The ids and names of the topics whose ids are known.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = (Uuid, &Arc<str>)> {
+        let all = self.0.iter().map(|(name, topic)| (topic.id, name));
+        all.filter(|(id, _)| !id.is_zero())
+    }
+
     /// The partition count, or 0 if the topic is unknown or missing.
     pub(crate) fn count(&self, name: &str) -> usize {
         let topic = self.get(name).filter(|topic| !topic.is_missing);

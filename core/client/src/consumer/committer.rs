@@ -1,6 +1,6 @@
 //! Commits offsets, one request at a time so that a retry never overwrites a later commit.
 //!
-//! A commit that fails because of a rebalance is retried in the next generation, for the
+//! A commit that fails because of a rebalance is retried in the next generation or epoch, for the
 //! partitions that the consumer still owns. It never makes the consumer give up partitions: only a
 //! heartbeat does.
 
@@ -163,9 +163,11 @@ impl Committer {
             ..OffsetCommitRequest::default()
         };
         let timeout_ms = cx.config.request_timeout_ms.min(cx.config.api_timeout_ms);
-        cx.cluster
-            .network
-            .call(node, Lane::Coordinator, Call::new(request, timeout_ms));
+        let mut call = Call::new(request, timeout_ms);
+        if group.has_member_epoch() {
+            call = call.versions(9..=9);
+        }
+        cx.cluster.network.call(node, Lane::Coordinator, call);
         self.is_in_flight = true;
     }
 
@@ -192,7 +194,9 @@ impl Committer {
         };
         cx.cluster
             .on_coordinator_error(&group.key, response.node, &error);
-        if error.is_rebalance() && group.is_subscribed() {
+        // The group is deleted if it has lost all members, including this one.
+        let is_outdated = error.is_rebalance() || error.is(ErrorCode::GroupIdNotFound);
+        if is_outdated && group.is_subscribed() {
             group.check_membership();
             cx.back_off(&mut self.backoff, error);
         } else if error.is_retriable() && !error.is(ErrorCode::UnknownTopicOrPartition) {

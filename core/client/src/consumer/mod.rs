@@ -2,28 +2,37 @@
 //!
 //! The `group` or the application decides the `assignment`. `positions` finds where each partition
 //! starts, the `fetcher` reads ahead, and the `committer` stores how far the application has got.
+//! `share` has the consumer of share groups, which uses the same heartbeats and records.
 
 mod assignment;
 mod assignor;
+mod classic;
+mod classic_protocol;
+mod classic_requests;
 mod committer;
 mod decode;
 mod fetcher;
 mod group;
-mod group_protocol;
-mod group_requests;
+mod heartbeats;
+mod indexer;
+mod membership;
+mod modern;
 mod positions;
 mod records;
+mod share;
+mod topic_errors;
 mod turn;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 
-use ottla_machine::{Time, plant};
+use ottla_machine::{Rng, Time, plant};
 
 pub use assignment::Rebalance;
+pub(crate) use classic_protocol::decode_share;
 pub(crate) use decode::{Decode, Decoded};
-pub(crate) use group_protocol::decode_share;
 pub use records::{Batch, Chunk, ConsumerRecord, Entry, Iter, Slice, Span};
+pub use share::{Acknowledgement, CommitFailures, ShareConsumer};
+pub(crate) use share::{ShareDecode, ShareDecoded};
 
 use crate::config::Config;
 use crate::error::{Error, ErrorKind, Outcome, Recovery};
@@ -34,7 +43,9 @@ use assignment::{Assignment, Partition};
 use committer::{Commit, Committer, lost_partition};
 use fetcher::Fetcher;
 use group::Group;
+use membership::Subscription;
 use positions::Positions;
+use topic_errors::TopicErrors;
 
 /// What a poll returns.
 #[derive(Clone, Debug)]
@@ -65,11 +76,7 @@ pub struct Consumer {
     holds_event: bool,
     /// Whether a turn is waiting for the application's next poll.
     awaits_poll: bool,
-    /// The metadata that was last checked for unusable topics, and those topics.
-    metadata_version: u64,
-    missing_topics: BTreeSet<Arc<str>>,
-    /// The number of the cluster's denials that have been reported.
-    denials: u64,
+    topic_errors: TopicErrors,
     /// Fetching resumes when the buffer is below this size.
     resume_bytes: usize,
     /// The error of every call, once the consumer is closing or has been fenced.
@@ -80,14 +87,14 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    pub(crate) fn new(config: &Config) -> Consumer {
+    pub(crate) fn new(config: &Config, rng: Rng) -> Consumer {
         let consumer = &config.consumer;
         Consumer {
             assignment: Assignment::default(),
             positions: Positions::default(),
             fetcher: Fetcher::default(),
             committer: Committer::default(),
-            group: consumer.group.clone().map(Group::new),
+            group: (consumer.group.clone()).map(|name| Group::new(name, consumer.protocol, rng)),
             instance_id: consumer.instance_id.clone(),
             auto_commit: consumer.auto_commit && consumer.group.is_some(),
             commit_at: None,
@@ -96,9 +103,7 @@ impl Consumer {
             waiting_since: None,
             holds_event: false,
             awaits_poll: false,
-            metadata_version: 0,
-            missing_topics: BTreeSet::new(),
-            denials: 0,
+            topic_errors: TopicErrors::default(),
             resume_bytes: config.buffer_memory / 2,
             closed: None,
             closes_after: None,
@@ -116,9 +121,18 @@ impl Consumer {
         &mut self,
         topics: impl IntoIterator<Item = &'a str>,
     ) -> Result<(), Error> {
+        self.set_subscription(Subscription::of_topics(topics))
+    }
+
+    /// Like `subscribe`, for all topics whose whole name matches a regular expression in RE2
+    /// syntax. The coordinator evaluates it, which needs the consumer protocol.
+    pub fn subscribe_pattern(&mut self, pattern: &str) -> Result<(), Error> {
+        self.set_subscription(Subscription::of_pattern(pattern))
+    }
+
+    fn set_subscription(&mut self, subscription: Result<Subscription, Error>) -> Result<(), Error> {
         self.begin_change()?;
-        let topic = |name| check_topic(name).map(|()| Arc::from(name));
-        let topics: BTreeSet<Arc<str>> = topics.into_iter().map(topic).collect::<Result<_, _>>()?;
+        let subscription = subscription?;
         let group = self
             .group
             .as_mut()
@@ -129,8 +143,7 @@ impl Consumer {
                 "a consumer with assigned partitions cannot subscribe to topics",
             ));
         }
-        group.subscribe(topics, &mut self.assignment);
-        Ok(())
+        group.subscribe(subscription, &mut self.assignment)
     }
 
     /// Reads exactly these partitions, without joining a group. A partition that was assigned
@@ -180,10 +193,7 @@ impl Consumer {
     pub fn is_ready(&mut self) -> Result<bool, Error> {
         self.check_open()?;
         self.assignment.error.take().map_or(Ok(()), Err)?;
-        let is_stable = self
-            .group
-            .as_ref()
-            .is_none_or(|it| !it.is_subscribed() || it.is_stable());
+        let is_stable = (self.group.as_mut()).is_none_or(|it| it.is_ready(&mut self.wants_turn));
         Ok(is_stable
             && self
                 .assignment
@@ -449,7 +459,7 @@ impl Consumer {
     }
 
     fn is_subscribed(&self) -> bool {
-        self.group.as_ref().is_some_and(Group::is_subscribed)
+        self.group.as_ref().is_some_and(|it| it.is_subscribed())
     }
 
     fn owned(&self, id: &TopicPartition) -> Result<&Partition, Error> {

@@ -33,6 +33,8 @@ pub struct Entry {
     pub header_count: u32,
     /// The epoch of the leader that stored the record.
     pub leader_epoch: i32,
+    /// How often a share group has delivered the record, including this time. Otherwise 0.
+    pub delivery_count: i16,
     /// The position of the encoded record, from which its headers are parsed on demand.
     pub(super) start: u32,
 }
@@ -49,7 +51,7 @@ pub struct Chunk {
 }
 
 /// Versions of a partition's state. A chunk is stale if they have changed since it was fetched.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Stamps {
     /// Changes when the partition is assigned or its position is moved.
     pub(super) seek: u64,
@@ -189,6 +191,13 @@ impl ConsumerRecord {
         self.chunk.headers(self.entry())
     }
 
+    /// How often a share group has delivered the record, including this time. It is 0 for a record
+    /// from any other consumer.
+    #[inline]
+    pub fn delivery_count(&self) -> i16 {
+        self.entry().delivery_count
+    }
+
     /// The offset to commit once this record has been processed.
     pub fn next_offset(&self) -> Offset {
         self.chunk.position_at(self.index + 1)
@@ -253,6 +262,15 @@ impl Batch {
     /// The records as runs of one partition each, for converting them in bulk.
     pub fn slices(&self) -> &[Slice] {
         &self.slices
+    }
+}
+
+impl From<ConsumerRecord> for Batch {
+    fn from(ConsumerRecord { chunk, index }: ConsumerRecord) -> Batch {
+        let range = index..index + 1;
+        Batch {
+            slices: vec![Slice { chunk, range }],
+        }
     }
 }
 

@@ -1,8 +1,5 @@
 //! What the consumer does in a turn of the client, and how it reports its state.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use ottla_machine::plant;
 use ottla_protocol::ApiKey;
 
@@ -62,40 +59,13 @@ impl Consumer {
         if self.closed.is_some() {
             return Vec::new();
         }
-        if std::mem::replace(&mut self.denials, cx.cluster.denials) < cx.cluster.denials
-            && let Some(error) = cx.cluster.denial()
-        {
+        let assigned = self.assignment.slots.keys().map(|id| &id.topic);
+        let subscribed = self.group.iter().flat_map(|group| group.topics());
+        if let Some(error) = self.topic_errors.poll(cx, assigned.chain(subscribed)) {
             self.assignment.error = Some(error);
-            cx.notify();
         }
-        self.report_topics(cx);
         self.positions.poll(cx, &mut self.assignment);
         self.fetcher.poll(cx, &mut self.assignment)
-    }
-
-    /// Warns once about a topic that does not exist, and keeps reporting one that cannot be used.
-    fn report_topics(&mut self, cx: &mut Context<'_>) {
-        if std::mem::replace(&mut self.metadata_version, cx.cluster.version) == cx.cluster.version {
-            return;
-        }
-        let assigned = self.assignment.slots.keys().map(|id| &id.topic);
-        let subscribed = self.group.iter().flat_map(|group| group.subscription());
-        let failure = |name: &Arc<str>| {
-            Some((
-                name.clone(),
-                cx.cluster.topics.get(name)?.failure()?.clone(),
-            ))
-        };
-        let failures: BTreeMap<_, _> = assigned.chain(subscribed).filter_map(failure).collect();
-        for (name, error) in &failures {
-            if !error.is_retriable() {
-                self.assignment.error = Some(error.clone());
-                cx.notify();
-            } else if !self.missing_topics.contains(name) {
-                cx.warn(format!("waiting for a topic: {error}"));
-            }
-        }
-        self.missing_topics = failures.into_keys().collect();
     }
 
     /// Whether the application has just exceeded `max.poll.interval.ms`.
@@ -128,7 +98,7 @@ impl Consumer {
             return;
         }
         // Committing before a rebalance limits the duplicates if the partitions are then lost.
-        let rejoins = self.group.as_ref().is_some_and(|it| it.needs_join);
+        let rejoins = self.group.as_ref().is_some_and(|it| it.rejoins());
         self.awaits_poll |= rejoins;
         let next = cx.now.after_ms(cx.config.consumer.auto_commit_interval_ms);
         let is_due = cx.is_due(*self.commit_at.get_or_insert(next));
@@ -193,7 +163,7 @@ impl Consumer {
                 .any(|(_, it)| is_released(it))
         {
             self.assignment.remove(is_released);
-            group.needs_join = true;
+            group.on_released();
         }
     }
 
@@ -209,10 +179,7 @@ impl Consumer {
 
     /// The result of the last commit, once the consumer has left its group.
     pub(crate) fn closed(&self) -> Option<Result<(), Error>> {
-        let has_left = self
-            .group
-            .as_ref()
-            .is_none_or(|it| (it.is_suspended || !it.is_subscribed()) && !it.is_leaving);
+        let has_left = self.group.as_ref().is_none_or(|it| it.has_left());
         let is_closed = has_left && self.committer.has_ended(self.closes_after?);
         is_closed.then(|| self.committer.last_failure.clone().map_or(Ok(()), Err))
     }
@@ -225,8 +192,7 @@ impl Consumer {
 
     pub(crate) fn uses(&self, topic: &str) -> bool {
         let mut assigned = self.assignment.slots.keys().map(|id| &id.topic);
-        let mut subscribed = self.group.iter().flat_map(|group| group.topics());
-        assigned.any(|it| &**it == topic) || subscribed.any(|it| &**it == topic)
+        assigned.any(|it| &**it == topic) || self.group.as_ref().is_some_and(|it| it.uses(topic))
     }
 
     pub(crate) fn status(&self, cluster: &Cluster) -> Status {

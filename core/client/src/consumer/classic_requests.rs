@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::assignor::{Member, assign};
-use super::group_protocol::{
+use super::classic_protocol::{
     Basis, Share, decode_subscription, encode_share, encode_subscription, hash,
 };
 use crate::cluster::{Call, Cluster, owned};

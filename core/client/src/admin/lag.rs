@@ -1,0 +1,124 @@
+//! The lag of a group: its offsets, followed by the ends of their partitions.
+
+use std::collections::BTreeMap;
+
+use ottla_machine::quoted;
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use serde::Deserialize;
+
+use super::groups::ListGroupOffsets;
+use super::operation::{Next, Operation, Route, check_partition, is_absent};
+use super::share_offsets::{ListShareOffsets, PartitionLag};
+use crate::cluster::{Body, Request};
+use crate::error::Error;
+use crate::offsets::{TopicPartition, by_topic};
+
+/// Lists the offsets and the lag of a group of any type, sorted by partition.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListGroupLag {
+    /// The group id.
+    pub group: String,
+}
+
+impl ListGroupLag {
+    fn offsets(&self) -> ListGroupOffsets {
+        ListGroupOffsets {
+            group: self.group.clone(),
+            require_stable: false,
+        }
+    }
+}
+
+impl Operation for ListGroupLag {
+    type Output = Vec<PartitionLag>;
+
+    fn describe(&self) -> String {
+        format!("list the lag of group {}", quoted(&self.group))
+    }
+
+    fn route(&self) -> Route {
+        Route::Group(self.group.clone())
+    }
+
+    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
+        self.offsets().request(partitions, timeout_ms)
+    }
+
+    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
+        let mut offsets = Vec::new();
+        self.offsets().read(body, &mut offsets)?;
+        output.extend(offsets.into_iter().map(|it| PartitionLag {
+            topic: it.topic,
+            partition: it.partition,
+            offset: it.offset,
+            lag: None,
+        }));
+        Ok(())
+    }
+
+    fn next(&self, result: Result<Self::Output, Error>) -> Next<Self::Output> {
+        match result {
+            Ok(offsets) if !offsets.is_empty() => {
+                let entry =
+                    |it: PartitionLag| (TopicPartition::new(it.topic, it.partition), it.offset);
+                Next::run(MeasureLag(offsets.into_iter().map(entry).collect()))
+            }
+            Err(error) if !is_absent(&error) => Next::done(Err(error)),
+            _ => Next::run(ListShareOffsets {
+                group: self.group.clone(),
+                convert: |it| it,
+            }),
+        }
+    }
+}
+
+/// Compares committed offsets with the high watermarks.
+struct MeasureLag(BTreeMap<TopicPartition, i64>);
+
+impl Operation for MeasureLag {
+    type Output = Vec<PartitionLag>;
+
+    fn describe(&self) -> String {
+        "list the end offsets".into()
+    }
+
+    fn route(&self) -> Route {
+        Route::Leaders(self.0.keys().cloned().collect())
+    }
+
+    fn request(&self, partitions: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        let entry = |id: &TopicPartition| ListOffsetsPartition {
+            partition_index: id.partition,
+            current_leader_epoch: -1,
+            timestamp: -1,
+        };
+        let entries = partitions.iter().map(|id| (id, entry(id)));
+        Box::new(ListOffsetsRequest {
+            replica_id: -1,
+            topics: by_topic(entries, |name, partitions| ListOffsetsTopic {
+                name: name.into(),
+                partitions,
+            }),
+            ..ListOffsetsRequest::default()
+        })
+    }
+
+    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
+        for topic in &body.decode(ListOffsetsResponse::decode)?.topics {
+            for it in &topic.partitions {
+                check_partition(&topic.name, it.partition_index, it.error_code, None)?;
+                let id = TopicPartition::new(&*topic.name, it.partition_index);
+                output.extend(self.0.get(&id).map(|&offset| PartitionLag {
+                    topic: topic.name.to_string(),
+                    partition: id.partition,
+                    offset,
+                    lag: (0 <= it.offset).then(|| (it.offset - offset).max(0)),
+                }));
+            }
+        }
+        output.sort();
+        Ok(())
+    }
+}

@@ -1,0 +1,165 @@
+//! The part of a group membership that is the same in every protocol: the subscription, the
+//! coordinator, and the errors that the member reports.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_machine::quoted;
+
+use super::assignment::Assignment;
+use crate::backoff::Backoff;
+use crate::cluster::{Cluster, Key};
+use crate::context::Context;
+use crate::error::Error;
+use crate::limits::ERROR_BACKOFF_MS;
+use crate::offsets::check_topic;
+
+/// The topics that a member wants to read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Subscription {
+    pub(super) topics: BTreeSet<Arc<str>>,
+    /// A regular expression that the coordinator matches against topic names.
+    pub(super) pattern: Option<String>,
+}
+
+impl Subscription {
+    pub(super) fn of_topics<'a>(
+        topics: impl IntoIterator<Item = &'a str>,
+    ) -> Result<Subscription, Error> {
+        let topic = |name| check_topic(name).map(|()| Arc::from(name));
+        Ok(Subscription {
+            topics: topics.into_iter().map(topic).collect::<Result<_, _>>()?,
+            pattern: None,
+        })
+    }
+
+    pub(super) fn of_pattern(pattern: &str) -> Result<Subscription, Error> {
+        if !(1..=i16::MAX as usize).contains(&pattern.len()) {
+            return Err(Error::invalid("a pattern must have 1 to 32767 bytes"));
+        }
+        Ok(Subscription {
+            topics: BTreeSet::new(),
+            pattern: Some(pattern.into()),
+        })
+    }
+
+    /// Only the coordinator knows which topics match a pattern.
+    pub(super) fn may_include(&self, topic: &str) -> bool {
+        self.pattern.is_some() || self.topics.contains(topic)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Membership {
+    pub(super) key: Key,
+    pub(super) name: Arc<str>,
+    /// `None` until the application subscribes.
+    pub(super) subscription: Option<Subscription>,
+    /// Whether the member stays out of the group, because the application has stalled or closed it.
+    pub(super) is_suspended: bool,
+    /// Whether the request to leave is in flight.
+    pub(super) is_leaving: bool,
+    pub(super) fatal: Option<Error>,
+    pub(super) backoff: Backoff,
+}
+
+impl Membership {
+    pub(super) fn new(name: Arc<str>) -> Membership {
+        Membership {
+            key: Key::Group(name.clone()),
+            name,
+            subscription: None,
+            is_suspended: false,
+            is_leaving: false,
+            fatal: None,
+            backoff: Backoff::default(),
+        }
+    }
+
+    pub(super) fn is_subscribed(&self) -> bool {
+        self.subscription.is_some()
+    }
+
+    /// Whether the member tries to be in the group.
+    pub(super) fn is_active(&self) -> bool {
+        self.is_subscribed() && !self.is_suspended && self.fatal.is_none()
+    }
+
+    pub(super) fn has_left(&self) -> bool {
+        (self.is_suspended || !self.is_subscribed()) && !self.is_leaving
+    }
+
+    /// The topics that the subscription names.
+    pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.subscription.iter().flat_map(|it| &it.topics)
+    }
+
+    pub(super) fn pattern(&self) -> Option<&str> {
+        self.subscription.as_ref()?.pattern.as_deref()
+    }
+
+    /// Keeps the metadata of the subscribed topics current, and looks for the missing ones.
+    pub(super) fn watch_topics(&self, cluster: &mut Cluster) {
+        self.topics().for_each(|topic| cluster.watch(topic));
+        if self.topics().any(|it| cluster.topics.count(it) == 0) {
+            cluster.keep_refreshing();
+        }
+    }
+
+    /// The state for [`crate::Status`].
+    pub(super) fn state(&self, has_joined: bool, is_stable: bool) -> &'static str {
+        match (has_joined, is_stable) {
+            _ if self.is_suspended => "outside the group",
+            (_, true) => "stable",
+            (false, _) => "joining",
+            (true, _) => "rebalancing",
+        }
+    }
+
+    /// The reason the member is waiting, if it is.
+    pub(super) fn waiting(&self, cluster: &Cluster, is_stable: bool) -> Option<String> {
+        let missing = || self.topics().find(|it| cluster.topics.count(it) == 0);
+        (cluster.why_no_coordinator(&self.key))
+            .or_else(|| self.backoff.reason())
+            .or_else(|| missing().map(|topic| cluster.why_no_leader(topic, None)))
+            .or_else(|| (!is_stable).then(|| "waiting for the group to rebalance".into()))
+    }
+
+    /// Gives up all partitions without a commit. A `reason` is logged.
+    pub(super) fn lose_partitions(
+        &self,
+        cx: &mut Context<'_>,
+        assignment: &mut Assignment,
+        reason: Option<&str>,
+    ) {
+        let count = assignment.lose_all();
+        if let Some(reason) = reason.filter(|_| 0 < count) {
+            let group = quoted(&self.name);
+            cx.warn(format!(
+                "lost {count} partitions in group {group}, so uncommitted records will be read \
+                 again: {reason}"
+            ));
+        }
+        cx.notify();
+    }
+
+    /// Delays the next request after one to `node` has failed.
+    pub(super) fn back_off(&mut self, cx: &mut Context<'_>, node: i32, error: &Error) {
+        cx.cluster.on_coordinator_error(&self.key, node, error);
+        cx.back_off(&mut self.backoff, error.clone());
+        cx.request_turn();
+    }
+
+    /// Passes an error that a retry will not fix to the application's next poll.
+    pub(super) fn report(&mut self, cx: &mut Context<'_>, to: &mut Option<Error>, error: Error) {
+        self.backoff.until = cx.now.after_ms(ERROR_BACKOFF_MS);
+        *to = Some(error);
+        cx.notify();
+    }
+
+    /// Ends the membership of a static member for good.
+    pub(super) fn on_replaced(&mut self, error: Error) {
+        let what = "another consumer with the same group.instance.id has replaced this one";
+        self.fatal = Some(error.within(what));
+    }
+}
