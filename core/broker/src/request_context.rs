@@ -263,17 +263,6 @@ impl RequestContext {
         format!("client {id} at {}", peer.unwrap_or("an unknown address"))
     }
 
-    /// Reports an attempt to join a group with the unsupported consumer protocol.
-    pub fn no_consumer_protocol(&mut self, now: Now, call: &ApiCall, group: &str) {
-        let text = format!(
-            "{} tried to join group {} with group.protocol=consumer, which is not supported yet; \
-             set group.protocol=classic",
-            self.client(call),
-            quoted(group)
-        );
-        self.warn_throttled(now, "group.protocol", text);
-    }
-
     /// Warns, unless that was done lately for the same kind of cause.
     pub fn warn_throttled(&mut self, now: Now, kind: &'static str, text: String) {
         if let Some(text) = self.repeated.line(now.mono, kind, text) {

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -195,6 +196,13 @@ impl Image {
     /// The topics, by name.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.names.values().filter_map(|id| self.topics.get(id))
+    }
+
+    /// The topics whose names sort after `name`, by name.
+    pub fn topics_after<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Topic>> {
+        let names = (Bound::Excluded(name), Bound::Unbounded);
+        let ids = self.names.range::<str, _>(names);
+        ids.filter_map(|(_, id)| self.topics.get(id))
     }
 
     /// The number of topics.

@@ -1,14 +1,15 @@
 //! ConsumerGroupDescribe: key 69, versions 0 and 1.
 //!
-//! Sends one coordinator query per group. KIP-848 consumer groups cannot be joined here, but those
-//! in a directory written by Kafka are described from their records. A classic group is reported as
-//! not found, and the client falls back to DescribeGroups.
+//! Sends one coordinator query per group. A classic group is reported as not found, and the client
+//! falls back to DescribeGroups.
 //!
 //! Needs Describe on each group and on the topics that are assigned to its members.
 //!
 //! Version notes: 1: each member's protocol.
 
-use ottla_coordinator::{ConsumerGroupDescription, ConsumerGroupMember, Request, Response};
+use ottla_coordinator::{
+    ConsumerGroupDescription, ConsumerGroupMember, GroupType, Request, Response,
+};
 use ottla_machine::Now;
 use ottla_metadata::Image;
 use ottla_protocol::messages::ConsumerGroupDescribeRequest;
@@ -19,7 +20,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
 use super::describe_groups::why_not;
 use super::group_requests::{code, coordinator_response, submit};
-use super::{Access, Api, ApiOutcome, when_complete};
+use super::{Access, Api, ApiOutcome, access, group_features, when_complete};
 use crate::auth::{NOT_REQUESTED, Operation, Resource};
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
@@ -43,6 +44,9 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let body = call.body.clone();
     let request =
         ConsumerGroupDescribeRequest::decode(&mut Reader::of_request(&body), call.version)?;
+    if group_features::require(context, now, &call, GroupType::Consumer).is_err() {
+        return access::reject(context, &call, ErrorCode::UnsupportedVersion).map(ApiOutcome::Now);
+    }
     let guard = context.guard(&call);
     let pending = context.pending.open(call, None);
     for group in &request.group_ids {
@@ -123,19 +127,12 @@ fn build_response<'a>(
     context: &RequestContext,
     group: ConsumerGroupDescription,
 ) -> DescribedGroup<'a> {
-    let assignors = context.config.statics.list("group.consumer.assignors");
     let members = group.members.into_iter();
     DescribedGroup {
         group_state: group.state.name().into(),
         group_epoch: group.epoch,
         assignment_epoch: group.assignment_epoch,
-        assignor_name: match group.assignor {
-            Some(wanted) => wanted.to_string().into(),
-            None => assignors
-                .first()
-                .map_or_else(String::new, |it| (*it).to_owned())
-                .into(),
-        },
+        assignor_name: group.assignor.into(),
         members: members.map(|it| member(&context.image, it)).collect(),
         ..DescribedGroup::default()
     }
@@ -151,7 +148,7 @@ fn member<'a>(image: &Image, member: ConsumerGroupMember) -> Member<'a> {
         client_id: member.client_id.to_string().into(),
         client_host: member.client_host.to_string().into(),
         subscribed_topic_names: topics.map(|it| it.to_string().into()).collect(),
-        subscribed_topic_regex: member.pattern.map(|it| it.to_string().into()),
+        subscribed_topic_regex: Some(member.pattern.unwrap_or_default().to_string().into()),
         assignment: assignment(image, member.assigned),
         target_assignment: assignment(image, member.target),
         member_type: match member.is_classic {

@@ -6,7 +6,8 @@
 //! Needs Describe on each group and topic. A request for all topics omits the others.
 //!
 //! Version notes: 2: null means all topics; a group-level error. 5: leader epochs. 7: the client
-//! can require stable offsets. 8: multiple groups. 10: topics by id.
+//! can require stable offsets. 8: multiple groups. 9: a consumer group checks the member epoch.
+//! 10: topics by id.
 
 use std::sync::Arc;
 
@@ -43,6 +44,8 @@ const FIRST_WITH_GROUPS: i16 = 8;
 /// The request for one group, independent of the version.
 struct GroupRequest {
     group: Arc<str>,
+    /// The member id and epoch, if the request has either.
+    member: Option<(Arc<str>, i32)>,
     /// The requested topics, or `None` for all.
     topics: Option<Vec<TopicRequest>>,
 }
@@ -62,7 +65,12 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let pending = context.pending.open(call, Some(until));
     let image = Arc::clone(&context.image);
     let require_stable = request.require_stable;
-    for GroupRequest { group, topics } in requested(request, version) {
+    for GroupRequest {
+        group,
+        member,
+        topics,
+    } in requested(request, version)
+    {
         let permit = guard.group(&mut context.audit, Operation::Describe, &group);
         let topics = topics.filter(|_| permit.is_ok()).map(|topics| {
             let known = topics.into_iter();
@@ -78,6 +86,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         });
         let fetch = Request::FetchOffsets {
             group: Arc::clone(&group),
+            member,
             topics,
             require_stable,
         };
@@ -100,10 +109,18 @@ fn requested(request: OffsetFetchRequest<'_>, version: i16) -> Vec<GroupRequest>
             topics.collect()
         });
         let group = (*request.group_id).into();
-        return vec![GroupRequest { group, topics }];
+        return vec![GroupRequest {
+            group,
+            member: None,
+            topics,
+        }];
     }
     let groups = request.groups.into_iter().map(|group| GroupRequest {
         group: (*group.group_id).into(),
+        member: match (group.member_id, group.member_epoch) {
+            (None, ..0) => None,
+            (id, epoch) => Some((id.as_deref().unwrap_or_default().into(), epoch)),
+        },
         topics: group.topics.map(|topics| {
             let topics = topics.into_iter();
             let topics = topics.map(|it| topic(&it.name, it.topic_id, it.partition_indexes));

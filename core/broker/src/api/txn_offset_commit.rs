@@ -6,7 +6,7 @@
 //! Needs Write on the transactional id, and Read on the group and on each topic.
 //!
 //! Version notes: 3: member identity (KIP-447). 5: the group's partition joins the transaction
-//! implicitly (KIP-890). 6: topics by id.
+//! implicitly (KIP-890). 6: topics by id; GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319).
 
 use ottla_coordinator::{CommitOffsets, Response, Transactional};
 use ottla_machine::{Now, ProducerId, plant};
@@ -42,6 +42,7 @@ pub(super) const API: Api = Api {
 const FIRST_WITH_LOAD_IN_PROGRESS: i16 = 2;
 const FIRST_WITH_ABORTABLE: i16 = 4;
 const FIRST_THAT_JOINS: i16 = 5;
+const FIRST_WITH_MEMBER_EPOCHS: i16 = 6;
 const FIRST_WITH_TOPIC_IDS: i16 = 6;
 
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
@@ -70,7 +71,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
             &request.member_id,
             request.group_instance_id.as_ref(),
         ),
-        knows_group_not_found: false,
+        knows_group_not_found: version >= FIRST_WITH_MEMBER_EPOCHS,
         retention_ms: -1,
         commits,
         transaction: Some((transactional, producer)),

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::RestrictedCaller;
 use ottla_machine::Switch;
 use ottla_metadata::acl::{Access, AclDecision, Acls, ResourceType};
 use ottla_metadata::{Image, Topic};
@@ -91,6 +92,15 @@ impl Guard {
     /// Whether anything can be denied.
     pub fn is_restricted(&self) -> bool {
         self.0.is_some()
+    }
+
+    /// The caller, for a coordinator that checks its ACLs later. `None` if nothing can be denied.
+    pub fn restricted_caller(&self) -> Option<RestrictedCaller> {
+        self.0.as_ref().map(|subject| RestrictedCaller {
+            principal: subject.caller.principal.as_str().into(),
+            address: subject.caller.address,
+            allow_everyone: subject.policy.as_ref().is_some_and(|it| it.allow_everyone),
+        })
     }
 
     /// Whether the operation is allowed. A denial is not audited.

@@ -397,30 +397,50 @@ fn producer_id_without_an_epoch_is_rejected() {
 }
 
 #[test]
-fn consumer_protocol_members_are_rejected_immediately() {
+fn invalid_consumer_heartbeats_are_rejected_before_the_coordinator_is_found() {
+    type Change = fn(&mut ConsumerGroupHeartbeatRequest<'static>);
+    let cases: [(Change, i16, &str); 11] = [
+        (|it| it.member_id = "".into(), 42, "MemberId"),
+        (|it| it.group_id = " ".into(), 42, "GroupId"),
+        (|it| it.instance_id = Some("".into()), 42, "InstanceId"),
+        (|it| it.rack_id = Some("".into()), 42, "RackId"),
+        (|it| it.rebalance_timeout_ms = -1, 42, "RebalanceTimeoutMs"),
+        (|it| it.topic_partitions = None, 42, "TopicPartitions"),
+        (|it| it.subscribed_topic_names = None, 42, "SubscribedTopic"),
+        (|it| it.member_epoch = -2, 42, "InstanceId"),
+        (|it| it.member_epoch = -3, 42, "MemberEpoch"),
+        (
+            |it| it.server_assignor = Some("x".into()),
+            112,
+            "uniform, range",
+        ),
+        (|_| {}, 16, ""),
+    ];
     let mut harness = Harness::new();
     let conn = harness.connect();
-    for version in 0..=1 {
-        let asked = ConsumerGroupHeartbeatRequest {
-            group_id: "g\n".into(),
+    for (change, error, text) in cases {
+        let mut asked = ConsumerGroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: "m".into(),
+            rebalance_timeout_ms: 1_000,
+            subscribed_topic_names: Some(Vec::new()),
+            topic_partitions: Some(Vec::new()),
             ..Default::default()
         };
+        change(&mut asked);
         ask!(
             harness,
             conn,
             ConsumerGroupHeartbeat,
-            version,
+            1,
             asked,
             ConsumerGroupHeartbeatResponse,
             |answer| {
-                assert_eq!(answer.error_code, 35);
-                let why = answer.error_message.expect("a sentence");
-                assert!(why.contains("group.protocol=classic"));
+                assert_eq!(answer.error_code, error, "{text}");
+                assert!(answer.error_message.unwrap_or_default().contains(text));
             }
         );
     }
-    assert_eq!(harness.notes.len(), 1);
-    assert!(harness.notes[0].contains(r#"group "g\n""#));
 }
 
 #[test]

@@ -42,6 +42,7 @@ impl Replicated for Groups {
         fx: &mut impl Emit,
     ) -> Decision<Groups> {
         let mut turn = Turn::new(now, view, self, fx);
+        soft.classic.settle_conversion(&mut turn);
         match cause {
             Cause::Request(ticket, request) => on_request(soft, &mut turn, ticket, request),
             Cause::Expired(timer) => on_timer(soft, &mut turn, timer),
@@ -49,7 +50,7 @@ impl Replicated for Groups {
             Cause::ViewChanged => {
                 soft.deletion_cursor = ScanCursor::default();
                 turn.continue_next_turn(Timer::Deletion);
-                consumer::on_topic_deleted(&mut soft.consumer, &mut turn);
+                consumer::on_topic_deleted(&mut soft.consumer);
                 share::on_topic_deleted(&mut soft.share, &mut turn);
                 streams::on_topic_deleted(&mut soft.streams, &mut turn);
             }
@@ -85,20 +86,36 @@ fn on_request<E: Emit>(
     ticket: Ticket,
     request: Request,
 ) {
-    let classic = &mut soft.classic;
+    let (classic, consumers) = (&mut soft.classic, &mut soft.consumer);
     match request {
-        Request::Join(join) => classic::join(classic, turn, ticket, *join),
-        Request::Sync(sync) => classic::sync(classic, turn, ticket, *sync),
-        Request::Heartbeat(identity) => classic::heartbeat(classic, turn, ticket, &identity),
-        Request::Leave { group, members } => {
-            classic::leave(classic, turn, ticket, &group, &members);
+        Request::Join(join) => match consumer::with_members(turn, &join.group) {
+            Some(group) => consumer::classic_join(consumers, classic, turn, ticket, group, &join),
+            None => classic::join(classic, turn, ticket, *join),
+        },
+        Request::Sync(sync) => match consumer::with_members(turn, &sync.identity.group) {
+            Some(group) => consumer::classic_sync(consumers, turn, ticket, group, &sync),
+            None => classic::sync(classic, turn, ticket, *sync),
+        },
+        Request::Heartbeat(identity) => match consumer::with_members(turn, &identity.group) {
+            Some(group) => consumer::classic_heartbeat(consumers, turn, ticket, group, &identity),
+            None => classic::heartbeat(classic, turn, ticket, &identity),
+        },
+        Request::Leave { group: id, members } => match consumer::with_members(turn, &id) {
+            Some(group) => {
+                consumer::classic_leave(consumers, classic, turn, ticket, &id, group, &members);
+            }
+            None => classic::leave(classic, turn, ticket, &id, &members),
+        },
+        Request::ConsumerHeartbeat(request) => {
+            consumer::heartbeat(consumers, classic, turn, ticket, *request);
         }
         Request::Commit(commit) => offsets::commit(classic, turn, ticket, *commit),
         Request::FetchOffsets {
             group,
+            member,
             topics,
             require_stable,
-        } => offsets::fetch(turn, ticket, &group, topics, require_stable),
+        } => offsets::fetch(turn, ticket, &group, member, topics, require_stable),
         Request::DeleteOffsets { group, topics } => {
             offsets::delete(classic, turn, ticket, &group, &topics);
         }
@@ -124,7 +141,8 @@ fn on_timer<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>, timer: T
         Timer::Member(group, member) => classic::member_expired(classic, turn, &group, &member),
         Timer::Join(group) => classic::join_expired(classic, turn, &group),
         Timer::Sync(group) => classic::sync_expired(classic, turn, &group),
-        Timer::Consumer(timer) => consumer::on_timer(&mut soft.consumer, turn, timer),
+        Timer::Consumer(timer) => consumer::on_timer(&mut soft.consumer, classic, turn, timer),
+        Timer::Conversion => {}
         Timer::Share(timer) => share::on_timer(&mut soft.share, turn, timer),
         Timer::Streams(timer) => streams::on_timer(&mut soft.streams, turn, timer),
         Timer::Expiry => offsets::expire(classic, &mut soft.expiry_cursor, turn),

@@ -31,3 +31,34 @@ pub const SHARE_ADMIN_QUEUE: usize = 16;
 /// How far a share group's epoch advances after FENCED_STATE_EPOCH. State that an earlier group of
 /// the same name has left behind can have any epoch.
 pub const SHARE_FENCED_EPOCH_STEP: i32 = 1_000;
+
+/// How long a consumer group does without a new target assignment or a downgrade after the log has
+/// rejected one, in milliseconds. It exceeds [`RETRY_MS`], so a member's removal gets through.
+pub const REWRITE_BACKOFF_MS: i64 = 2 * RETRY_MS;
+
+/// The passes of the uniform assignor over a heterogeneous group, multiplied by the subscribers that
+/// each visits. It bounds one assignment to tens of milliseconds.
+pub const BALANCING_STEPS: usize = 1 << 20;
+
+/// The length of a subscribed regular expression, in bytes. A record key holds twice as much.
+pub const REGEX_BYTES: usize = 16 << 10;
+
+/// The characters, classes and operators of a regular expression, with counted repetitions
+/// expanded. Matching the longest topic name then takes about one slice.
+pub const REGEX_ELEMENTS: usize = 4_096;
+
+/// The nested groups of a regular expression. The parser and the compiler are recursive.
+pub const REGEX_DEPTH: usize = 32;
+
+/// Topics matched against a regular expression per slice.
+pub const REGEX_TOPICS: Limit = Limit::new("topics matched per slice", 1024, 1);
+
+/// The worst-case matching steps per slice: a few milliseconds.
+pub const REGEX_STEPS: usize = 1 << 20;
+
+/// The pause after a search for matching topics, in milliseconds per slice that it took. A small
+/// cluster finds new topics sooner than Kafka, and a large one does not search continuously.
+pub const REGEX_PAUSE_MS: i64 = 1_000;
+
+/// The longest pause between searches, which is Kafka's fixed one.
+pub const MAX_REGEX_PAUSE_MS: i64 = 10_000;

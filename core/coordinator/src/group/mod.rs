@@ -38,6 +38,7 @@ mod streams;
 mod turn;
 mod view;
 
+pub use consumer::{TopicRegex, consumer_assignors};
 pub use groups::Groups;
 pub use messages::*;
 pub use record::*;

@@ -27,7 +27,7 @@ pub(super) fn restore_slice<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<
             soft.classic.get_or_restore(turn, group);
         }
         if let Some(stored) = &stored.consumer {
-            consumer::restore(&mut soft.consumer, turn, group, stored);
+            consumer::restore(turn, group, stored);
         }
         if let Some(stored) = &stored.share {
             share::restore(&mut soft.share, turn, group, stored);

@@ -7,6 +7,7 @@ use ottla_machine::{Decision, Now, Release, Ticket, Time};
 use super::groups::Groups;
 use super::messages::{JoinGroupResult, Response, SyncGroupResult};
 use super::record::{ClassicGroupMetadata, Logged, ModernRecord, Record};
+use super::state::ConsumerGroup;
 use super::stored::StoredGroup;
 use super::view::{GroupView, Timer};
 
@@ -38,6 +39,11 @@ impl<'a, E> Turn<'a, E> {
     /// A group's stored state.
     pub fn stored(&self, group: &str) -> Option<&'a StoredGroup> {
         self.hard.group(group)
+    }
+
+    /// A consumer group's stored state.
+    pub fn consumer_group(&self, group: &str) -> Option<&'a ConsumerGroup> {
+        self.stored(group)?.consumer.as_deref()
     }
 
     /// A classic group's stored metadata.

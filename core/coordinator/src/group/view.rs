@@ -77,6 +77,8 @@ pub enum Timer {
     Join(Arc<str>),
     /// The end of a group's wait for SyncGroup requests.
     Sync(Arc<str>),
+    /// Follows a change of a group's protocol with a decision, which settles its soft state.
+    Conversion,
     /// The next expiration check.
     Expiry,
     /// Continues the scan for offsets of deleted topics.
@@ -95,7 +97,27 @@ pub enum Timer {
 
 /// The deadlines of consumer groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ConsumerTimer {}
+pub enum ConsumerTimer {
+    /// A timeout of a member, by group and member id.
+    Member(Arc<str>, Arc<str>, MemberTimeout),
+    /// The next slice or the refresh of a search, by group and regular expression.
+    Search(Arc<str>, Arc<str>),
+    /// The end of a group's pause after a rejected assignment or downgrade.
+    Backoff(Arc<str>),
+}
+
+/// The timeouts that remove a member from a consumer group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MemberTimeout {
+    /// It sent no heartbeat.
+    Session,
+    /// It did not acknowledge a revocation.
+    Revocation,
+    /// A classic member did not send JoinGroup after it was told to.
+    Join,
+    /// A classic member did not send SyncGroup after it joined.
+    Sync,
+}
 
 /// The deadlines of share groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

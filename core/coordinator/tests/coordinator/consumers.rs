@@ -118,7 +118,7 @@ fn consumer_group_is_described_from_its_records() {
         state: ConsumerGroupState::Assigning,
         epoch: 5,
         assignment_epoch: 4,
-        assignor: Some("range".into()),
+        assignor: "range",
         members: vec![ConsumerGroupMember {
             id: "m".into(),
             epoch: 3,

@@ -37,6 +37,7 @@ fn offset_fetch_waits_until_the_offset_is_durable() {
     let _ = world.commit_offset(identity_of("", ANYBODY), "t", 2);
     let fetch = Request::FetchOffsets {
         group: "g".into(),
+        member: None,
         topics: None,
         require_stable: false,
     };

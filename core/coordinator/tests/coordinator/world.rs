@@ -369,6 +369,7 @@ impl World {
     ) -> Result<FetchedOffset, ErrorCode> {
         let ticket = self.send(Request::FetchOffsets {
             group: "g".into(),
+            member: None,
             topics: Some(vec![(topic.into(), vec![0])]),
             require_stable,
         });

@@ -81,6 +81,7 @@ impl World {
     fn committed(&mut self, group: &str) -> Result<Vec<i64>, ErrorCode> {
         let ticket = self.coordinate(Request::FetchOffsets {
             group: group.into(),
+            member: None,
             topics: Some(vec![("t".into(), vec![0, 1, 2, 3])]),
             require_stable: false,
         });

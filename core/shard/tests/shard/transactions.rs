@@ -215,6 +215,7 @@ impl World {
         let ticket = self.ticket();
         let request = Request::FetchOffsets {
             group: "g".into(),
+            member: None,
             topics: Some(vec![("t".into(), vec![0])]),
             require_stable: false,
         };

@@ -666,13 +666,16 @@ fn of_groups(key: ApiKey, v: i16) -> Option<Case> {
         ApiKey::ListGroups => {
             return Some(case!(v, ListGroupsRequest {}, ListGroupsResponse).listing());
         }
-        // As in Kafka with this protocol disabled, every request is rejected as unsupported.
         ApiKey::ConsumerGroupHeartbeat => {
-            return Some(case!(
+            let case = case!(
                 v,
-                ConsumerGroupHeartbeatRequest {},
+                ConsumerGroupHeartbeatRequest {
+                    group_id: "g".into(),
+                    subscribed_topic_names: Some(vec!["t".into()]),
+                },
                 ConsumerGroupHeartbeatResponse
-            ));
+            );
+            return Some(case.needs(Read, Group).needs(Describe, Topic));
         }
         ApiKey::FindCoordinator => (
             Describe,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_machine::{Emit, Rng, Ticket, plant, sometimes};
+use ottla_protocol::Uuid;
 
 use super::members::ClassicGroup;
 use crate::group::turn::Turn;
@@ -15,7 +16,9 @@ pub(in crate::group) struct ClassicGroups {
     /// The groups that have members, pending members, or a generation that the log lacks.
     pub(in crate::group) by_id: BTreeMap<Arc<str>, ClassicGroup>,
     /// Generates member ids.
-    pub(super) rng: Rng,
+    rng: Rng,
+    /// The group whose protocol the previous decision has tried to change.
+    pub(super) converting: Option<Arc<str>>,
 }
 
 impl ClassicGroups {
@@ -23,7 +26,13 @@ impl ClassicGroups {
         ClassicGroups {
             by_id: BTreeMap::new(),
             rng,
+            converting: None,
         }
+    }
+
+    /// The random part of a member id.
+    pub(in crate::group) fn random_id(&mut self) -> Uuid {
+        Uuid::from_random(self.rng.next_16())
     }
 
     /// The live group, restored from the log if necessary. `None` if the group does not exist or

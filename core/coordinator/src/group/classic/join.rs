@@ -34,6 +34,9 @@ pub(in crate::group) fn join<E: Emit>(
         return turn.joined(ticket, JoinGroupResult::error_result(error, &join.member));
     }
     let group = Arc::clone(&join.group);
+    if stored.is_some_and(|it| it.is_modern()) {
+        classic.expect_conversion(turn, &group);
+    }
     let live = classic
         .by_id
         .entry(Arc::clone(&group))
@@ -52,7 +55,10 @@ pub(in crate::group) fn join<E: Emit>(
     classic.drop_if_idle(turn, &group);
 }
 
-fn validate_join<E>(turn: &Turn<'_, E>, join: &JoinGroup) -> Result<(), ErrorCode> {
+pub(in crate::group) fn validate_join<E>(
+    turn: &Turn<'_, E>,
+    join: &JoinGroup,
+) -> Result<(), ErrorCode> {
     let settings = &turn.view.settings;
     let session = settings.min_session_timeout_ms..=settings.max_session_timeout_ms;
     if join.group.is_empty() {
@@ -70,7 +76,7 @@ fn new_member_id(classic: &mut ClassicGroups, join: &JoinGroup) -> Arc<str> {
         return Arc::clone(&join.member);
     }
     let prefix = join.instance.as_ref().unwrap_or(&join.client_id);
-    let id = Uuid::from_random(classic.rng.next_16());
+    let id = classic.random_id();
     format!("{prefix}-{}", hyphenated(id)).into()
 }
 

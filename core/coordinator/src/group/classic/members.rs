@@ -93,7 +93,7 @@ impl Member {
         }
     }
 
-    fn stored(member: &StoredMember, protocol: Option<&Arc<str>>) -> Member {
+    pub(super) fn stored(member: &StoredMember, protocol: Option<&Arc<str>>) -> Member {
         let protocol = protocol.cloned().unwrap_or_default();
         Member {
             instance: member.instance.clone(),

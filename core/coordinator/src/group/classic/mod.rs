@@ -20,6 +20,7 @@
 //!   immediately.
 //! - Leader is a member: the leader is a member.
 
+mod conversion;
 mod groups;
 mod heartbeat;
 mod join;
@@ -30,9 +31,10 @@ mod subscriptions;
 mod sync;
 mod timeouts;
 
+pub(super) use conversion::MigratingMember;
 pub(super) use groups::ClassicGroups;
 pub(super) use heartbeat::heartbeat;
-pub(super) use join::join;
+pub(super) use join::{join, validate_join};
 pub(super) use leave::leave;
 pub(super) use members::ClassicGroup;
 pub(super) use subscriptions::SubscribedTopics;

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket};
+use ottla_machine::{Emit, Ticket, plant};
 
+use super::draft::Draft;
 use crate::group::messages::{
     ConsumerGroupDescription, ConsumerGroupMember, DescribeError, Response,
 };
-use crate::group::record::ConsumerMember;
+use crate::group::record::{ConsumerMember, Partitions};
 use crate::group::state::ConsumerGroup;
 use crate::group::turn::Turn;
 
@@ -19,32 +20,44 @@ pub(in crate::group) fn describe<E: Emit>(
     let described = match turn.stored(group).map(|it| it.consumer.as_deref()) {
         None => Err(DescribeError::NotFound),
         Some(None) => Err(DescribeError::OtherKind),
-        Some(Some(consumers)) => Ok(Box::new(description(consumers))),
+        Some(Some(consumers)) => Ok(Box::new(description(turn, group, consumers))),
     };
     turn.respond_after_group(group, ticket, Response::ConsumersDescribed(described));
 }
 
-fn description(group: &ConsumerGroup) -> ConsumerGroupDescription {
+fn description<E: Emit>(
+    turn: &Turn<'_, E>,
+    id: &Arc<str>,
+    group: &ConsumerGroup,
+) -> ConsumerGroupDescription {
     let members = group.membership.members.iter();
-    let preferred = group.assignors.iter().max_by_key(|(_, votes)| votes.len());
     ConsumerGroupDescription {
         state: group.state(),
         epoch: group.epoch(),
-        assignment_epoch: group.membership.assignment_epoch(),
-        assignor: preferred.map(|(name, _)| Arc::clone(name)),
-        members: members.map(|(id, it)| member(group, id, it)).collect(),
+        assignment_epoch: group.assignment_epoch(),
+        assignor: Draft::new(id, group).assignor(turn.view),
+        members: members
+            .map(|(id, it)| member(turn, group, id, it))
+            .collect(),
     }
 }
 
-fn member(group: &ConsumerGroup, id: &Arc<str>, member: &ConsumerMember) -> ConsumerGroupMember {
+fn member<E: Emit>(
+    turn: &Turn<'_, E>,
+    group: &ConsumerGroup,
+    id: &Arc<str>,
+    member: &ConsumerMember,
+) -> ConsumerGroupMember {
     let current = group.membership.currents.get(id);
-    let assigned = current.into_iter().flat_map(|it| &it.assigned);
-    let target = group
-        .membership
-        .targets
-        .get(id)
-        .into_iter()
-        .flat_map(|it| it.iter());
+    // The member is responsible for a partition until it has acknowledged the revocation.
+    let held = current.map(|it| it.held());
+    plant!(turn.fx, "describe-omits-revoking-partitions" => let held = current.map(|it| crate::group::record::without_epochs(&it.assigned)));
+    let lists = |partitions: Option<&Partitions>| {
+        let topics = partitions.into_iter().flatten();
+        topics
+            .map(|(id, it)| (*id, it.iter().copied().collect()))
+            .collect()
+    };
     ConsumerGroupMember {
         id: Arc::clone(id),
         instance: member.instance.clone(),
@@ -55,11 +68,7 @@ fn member(group: &ConsumerGroup, id: &Arc<str>, member: &ConsumerMember) -> Cons
         topics: member.topics.iter().cloned().collect(),
         pattern: member.regex.clone(),
         is_classic: member.classic.is_some(),
-        assigned: assigned
-            .map(|(topic, it)| (*topic, it.keys().copied().collect()))
-            .collect(),
-        target: target
-            .map(|(topic, it)| (*topic, it.iter().copied().collect()))
-            .collect(),
+        assigned: lists(held.as_ref()),
+        target: lists(group.membership.targets.get(id).map(|it| &**it)),
     }
 }

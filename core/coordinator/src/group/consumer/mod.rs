@@ -1,37 +1,50 @@
-//! Consumer groups (KIP-848).
+//! Consumer groups (KIP-848). The coordinator computes a target assignment, and each member moves
+//! towards it with its own heartbeats, independently of the others.
+//!
+//! Members, epochs and assignments are hard state. A heartbeat decides these steps, and writes them
+//! as one batch:
+//!
+//! | Step | Module |
+//! |---|---|
+//! | Find the member and check its epoch | `members` |
+//! | Store changed metadata, and raise the group epoch if the assignor's input has changed | `draft` |
+//! | Compute the target assignment of that epoch | `targets`, `assignor` |
+//! | Move the member towards its target | `reconcile` |
+//!
+//! `classic_members` translates the classic protocol into the same steps, and `migration` converts
+//! whole groups.
+//!
+//! - Exclusive ownership: a member gets a partition only after its previous owner has acknowledged
+//!   the revocation, has left, or was fenced.
+//! - Committed epochs: a response waits until the epoch and the assignment in it are committed.
+//! - No member without a timer: see `timeouts`.
 
+mod assignor;
+mod classic_members;
 mod describe;
+mod draft;
+mod embedded;
+mod expiry;
+mod fencing;
+mod heartbeat;
+mod members;
+mod migration;
+mod reconcile;
+mod regex;
+mod removal;
+mod resolver;
+mod settings;
+mod soft;
+mod targets;
+mod timeouts;
 
-use std::sync::Arc;
-
-use ottla_machine::Emit;
-
+pub(super) use self::classic_members::{
+    classic_heartbeat, classic_join, classic_leave, classic_sync, with_members,
+};
 pub(super) use self::describe::describe;
-use super::modern::MetadataHashes;
-use super::state::ConsumerGroup;
-use super::turn::Turn;
-use super::view::ConsumerTimer;
-
-/// The consumer groups' state that is not in the log.
-#[derive(Clone, Debug, Default)]
-pub(super) struct ConsumerGroups {
-    hashes: MetadataHashes,
-}
-
-pub(super) fn on_timer<E: Emit>(_: &mut ConsumerGroups, _: &mut Turn<'_, E>, timer: ConsumerTimer) {
-    match timer {}
-}
-
-/// Handles the deletion of a topic.
-pub(super) fn on_topic_deleted<E: Emit>(soft: &mut ConsumerGroups, _: &mut Turn<'_, E>) {
-    soft.hashes = MetadataHashes::default();
-}
-
-/// Starts the timers of a stored group when a leader term begins.
-pub(super) fn restore<E: Emit>(
-    _: &mut ConsumerGroups,
-    _: &mut Turn<'_, E>,
-    _: &Arc<str>,
-    _: &ConsumerGroup,
-) {
-}
+pub(super) use self::expiry::{on_timer, restore};
+pub(super) use self::fencing::{validate_commit, validate_fetch};
+pub(super) use self::heartbeat::heartbeat;
+pub use self::regex::TopicRegex;
+pub use self::settings::consumer_assignors;
+pub(super) use self::soft::{ConsumerGroups, on_topic_deleted};

@@ -1,8 +1,63 @@
 //! The requests and responses of consumer groups (KIP-848).
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use ottla_protocol::Uuid;
+
+use super::MemberIdentity;
+use crate::group::record::Partitions;
+
+/// ConsumerGroupHeartbeat. `None` means that a field has not changed since the last heartbeat.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConsumerHeartbeat {
+    /// The sender. Its generation is the member epoch: 0 joins, -1 leaves, and -2 leaves but keeps
+    /// a static member's partitions. A joining member without an id is given one.
+    pub identity: MemberIdentity,
+    /// The client id.
+    pub client_id: Arc<str>,
+    /// The client's address.
+    pub client_host: Arc<str>,
+    /// The member's rack.
+    pub rack: Option<Arc<str>>,
+    /// The time that the member may take to revoke partitions, in milliseconds.
+    pub rebalance_timeout_ms: Option<i32>,
+    /// The subscribed topic names.
+    pub topics: Option<BTreeSet<Arc<str>>>,
+    /// The subscribed regular expression; an empty one unsubscribes.
+    pub regex: Option<Arc<str>>,
+    /// The assignor that the member prefers.
+    pub assignor: Option<Arc<str>>,
+    /// The partitions that the member owns.
+    pub owned: Option<Partitions>,
+    /// The caller, if ACLs limit the topics that its regular expression may match.
+    pub caller: Option<RestrictedCaller>,
+}
+
+/// A caller that is subject to ACLs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestrictedCaller {
+    /// The principal, as `TYPE:NAME`.
+    pub principal: Box<str>,
+    /// The caller's address, if it is known.
+    pub address: Option<IpAddr>,
+    /// `allow.everyone.if.no.acl.found`.
+    pub allow_everyone: bool,
+}
+
+/// The ConsumerGroupHeartbeat response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConsumerHeartbeatResult {
+    /// The member id.
+    pub member: Arc<str>,
+    /// The member epoch.
+    pub epoch: i32,
+    /// The time until the next heartbeat, in milliseconds.
+    pub heartbeat_interval_ms: i32,
+    /// The partitions that the member may consume, unless it already knows them.
+    pub assignment: Option<Partitions>,
+}
 
 /// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,8 +93,8 @@ pub struct ConsumerGroupDescription {
     pub epoch: i32,
     /// The group epoch from which the target assignment was computed.
     pub assignment_epoch: i32,
-    /// The assignor that most members prefer, if any has a preference.
-    pub assignor: Option<Arc<str>>,
+    /// The assignor that most members prefer, or the default one.
+    pub assignor: &'static str,
     /// The members.
     pub members: Vec<ConsumerGroupMember>,
 }
@@ -65,7 +120,7 @@ pub struct ConsumerGroupMember {
     pub pattern: Option<Arc<str>>,
     /// Whether the member uses the classic protocol.
     pub is_classic: bool,
-    /// The current assignment, by topic.
+    /// The partitions that it consumes or is revoking, by topic.
     pub assigned: Vec<(Uuid, Vec<i32>)>,
     /// The target assignment, by topic.
     pub target: Vec<(Uuid, Vec<i32>)>,

@@ -51,6 +51,8 @@ pub enum Request {
     FetchOffsets {
         /// The group.
         group: Arc<str>,
+        /// The id and the epoch of the sender, if it claims to be a member (from version 9).
+        member: Option<(Arc<str>, i32)>,
         /// The partitions to fetch; `None` means all.
         topics: Option<Vec<(Arc<str>, Vec<i32>)>>,
         /// Whether a pending transactional commit is an error.
@@ -65,6 +67,8 @@ pub enum Request {
     },
     /// Describes a classic group.
     Describe(Arc<str>),
+    /// Joins, stays in or leaves a consumer group (KIP-848).
+    ConsumerHeartbeat(Box<ConsumerHeartbeat>),
     /// Describes a consumer group (KIP-848).
     DescribeConsumers(Arc<str>),
     /// A request to a share group.
@@ -127,7 +131,8 @@ pub struct SyncGroup {
 pub struct CommitOffsets {
     /// The sender.
     pub identity: MemberIdentity,
-    /// Whether the client supports GROUP_ID_NOT_FOUND (from version 9).
+    /// Whether the client supports GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (from OffsetCommit
+    /// version 9 and TxnOffsetCommit version 6).
     pub knows_group_not_found: bool,
     /// The retention in milliseconds; -1 uses the broker's setting.
     pub retention_ms: i64,
@@ -186,6 +191,8 @@ pub enum Response {
     OffsetsDeleted(Result<Vec<OffsetResult>, ErrorCode>),
     /// The result of `Describe`.
     Described(Result<Box<ClassicGroupDescription>, DescribeError>),
+    /// The result of `ConsumerHeartbeat`. An error comes with its message.
+    ConsumerHeartbeat(Result<ConsumerHeartbeatResult, (ErrorCode, String)>),
     /// The result of `DescribeConsumers`.
     ConsumersDescribed(Result<Box<ConsumerGroupDescription>, DescribeError>),
     /// The result of `List`.

@@ -5,6 +5,7 @@ use ottla_machine::{Emit, Offset, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::group::classic::ClassicGroups;
+use crate::group::consumer;
 use crate::group::messages::{ClassicGroupState, CommitOffsets, OffsetResult, Response};
 use crate::group::record::{CommittedOffset, Record};
 use crate::group::status::state_of;
@@ -78,14 +79,25 @@ fn validate_commit<E: Emit>(
             false => Err(ErrorCode::IllegalGeneration),
         };
     };
+    if turn
+        .stored(&identity.group)
+        .is_some_and(|it| it.share.is_some())
+    {
+        return Err(ErrorCode::GroupIdNotFound);
+    }
     if has_no_generation && state == ClassicGroupState::Empty {
         return Ok(());
     }
     let transactional = commit.transaction.is_some();
     let has_no_member_id = identity.member.is_empty() && identity.instance.is_none();
+    let consumers = turn.consumer_group(&identity.group);
+    plant!(turn.fx, "consumer-group-needs-member-id-in-transactions" => let has_no_member_id = has_no_member_id && consumers.is_none());
     if transactional && has_no_generation && has_no_member_id {
         // Clients before KIP-447 send no member id. Only their producer epoch fences them.
         return Ok(());
+    }
+    if let Some(group) = consumers {
+        return consumer::validate_commit(turn, group, commit);
     }
     if turn
         .stored(&identity.group)

@@ -24,7 +24,10 @@ pub(in crate::group) fn delete<E: Emit>(
     let mut results = Vec::new();
     let subscribed_topics = subscribed_topics(classic.by_id.get(group), turn.stored(group));
     for (topic, partitions) in topics {
-        let is_subscribed = subscribed_topics.contains(topic);
+        let is_subscribed = subscribed_topics.contains(topic)
+            || turn
+                .stored(group)
+                .is_some_and(|it| it.is_modern_subscriber(topic));
         for partition in partitions {
             results.push(OffsetResult {
                 topic: Arc::clone(topic),
@@ -63,6 +66,9 @@ fn validate_group<E>(
     }
     let state = state_of(classic, turn, group).ok_or(ErrorCode::GroupIdNotFound)?;
     let stored = turn.stored(group);
+    if stored.is_some_and(|it| it.share.is_some()) {
+        return Err(ErrorCode::GroupIdNotFound);
+    }
     let consumes = match classic.by_id.get(group) {
         Some(live) => &*live.protocol_type == CONSUMER,
         None => {
@@ -70,7 +76,7 @@ fn validate_group<E>(
             metadata.is_some_and(|it| &*it.protocol_type == CONSUMER)
         }
     };
-    if state != ClassicGroupState::Empty && !consumes {
+    if state != ClassicGroupState::Empty && !consumes && !stored.is_some_and(|it| it.is_modern()) {
         return Err(ErrorCode::NonEmptyGroup);
     }
     Ok(())

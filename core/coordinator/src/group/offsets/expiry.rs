@@ -1,7 +1,8 @@
 //! Offset and group expiration (KIP-211). After `offsets.retention.minutes`, these expire:
 //!
 //! - the offsets of a group that has been empty for that long;
-//! - a stable consumer group's offsets for topics that it does not subscribe to;
+//! - a stable classic consumer group's offsets for topics that it does not subscribe to;
+//! - offsets of that age in a consumer or streams group, unless it subscribes to their topic;
 //! - offsets of that age in a group that does not use membership.
 //!
 //! The group itself is removed last. Offsets of a deleted topic are removed immediately, regardless
@@ -17,13 +18,13 @@ use ottla_machine::{Emit, plant, sometimes};
 
 use super::fetch::is_current;
 use crate::group::classic::{ClassicGroups, SubscribedTopics};
-use crate::group::limits;
 use crate::group::messages::ClassicGroupState;
 use crate::group::record::{CONSUMER, CommittedOffset, Record};
 use crate::group::status::{state, subscribed_topics};
 use crate::group::stored::StoredGroup;
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
+use crate::group::{limits, modern};
 
 /// A position in the scan over all committed offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -152,7 +153,8 @@ impl GroupExpiry<'_> {
         // An offset before the cursor was either retained or committed since.
         let mut has_offsets = after.as_ref().is_some_and(|after| self.has_before(after));
         for (topic, partitions) in self.stored.topics.range::<str, _>((from, Bound::Unbounded)) {
-            let is_subscribed = self.subscribed_topics.contains(topic);
+            let is_subscribed = self.subscribed_topics.contains(topic)
+                || (self.kind == ScanKind::Expired && self.stored.is_modern_subscriber(topic));
             let start = after.as_ref().filter(|(of, _)| of == topic);
             let start = start.map_or(Bound::Unbounded, |(_, partition)| {
                 Bound::Excluded(*partition)
@@ -216,10 +218,14 @@ fn delete_if_unused<E: Emit>(
     let live = classic.by_id.get(group);
     let expects = live.is_some_and(|it| it.expects_members());
     let open = turn.hard.has_open_transaction(group);
-    let is_used = has_offsets || expects || open || stored.is_modern();
+    // A share group has its offsets in the share coordinator, and never expires.
+    let is_used = has_offsets || expects || open || stored.share.is_some();
     // A simple group also needs a tombstone, as in DeleteGroups.
     if state == ClassicGroupState::Empty && !is_used {
         sometimes!(turn.fx, "a group expired");
+        if stored.is_modern() {
+            return modern::write_tombstones(turn, group, stored);
+        }
         classic.by_id.remove(group);
         turn.append(Record::Group {
             group: Arc::clone(group),

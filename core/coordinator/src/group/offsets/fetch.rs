@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_machine::{Emit, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
+use crate::group::consumer;
 use crate::group::messages::{FetchedOffset, FetchedTopic, Response};
 use crate::group::record::CommittedOffset;
 use crate::group::stored::StoredGroup;
@@ -15,10 +16,16 @@ pub(in crate::group) fn fetch<E: Emit>(
     turn: &mut Turn<'_, E>,
     ticket: Ticket,
     group: &Arc<str>,
+    member: Option<(Arc<str>, i32)>,
     topics: Option<Vec<(Arc<str>, Vec<i32>)>>,
     require_stable: bool,
 ) {
     let stored = turn.stored(group);
+    if let (Some(stored), Some((id, epoch))) = (stored, member)
+        && let Err(error) = validate_member(stored, &id, epoch)
+    {
+        return turn.respond_after_group(group, ticket, Response::Refused(error));
+    }
     plant!(turn.fx, "unstable-offset-shown" => let require_stable = false);
     let is_unstable =
         |topic: &str, partition| require_stable && turn.hard.has_pending(group, topic, partition);
@@ -55,6 +62,14 @@ pub(in crate::group) fn fetch<E: Emit>(
     };
     plant!(turn.fx, "uncommitted-offset-shown" => return turn.respond(ticket, Response::Offsets(all)));
     turn.respond_after_group(group, ticket, Response::Offsets(all));
+}
+
+/// Classic groups do not check the member.
+fn validate_member(stored: &StoredGroup, id: &str, epoch: i32) -> Result<(), ErrorCode> {
+    if let Some(group) = &stored.consumer {
+        return consumer::validate_fetch(group, id, epoch);
+    }
+    Ok(())
 }
 
 type OfTopic<'a> = (&'a Arc<str>, Vec<(i32, &'a CommittedOffset)>);

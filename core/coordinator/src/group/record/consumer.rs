@@ -81,6 +81,24 @@ pub struct ConsumerAssignment {
     pub revoking: AssignedPartitions,
 }
 
+impl ConsumerAssignment {
+    /// The partitions that the member may consume or is still revoking.
+    pub fn held(&self) -> Partitions {
+        let mut held = without_epochs(&self.assigned);
+        for (topic, epochs) in &self.revoking {
+            held.entry(*topic).or_default().extend(epochs.keys());
+        }
+        held
+    }
+}
+
+/// Drops the epochs in which partitions were assigned.
+pub(in crate::group) fn without_epochs(assigned: &AssignedPartitions) -> Partitions {
+    let topics = assigned.iter();
+    let topics = topics.map(|(topic, epochs)| (*topic, epochs.keys().copied().collect()));
+    topics.collect()
+}
+
 /// The records that only consumer groups have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConsumerExtra {

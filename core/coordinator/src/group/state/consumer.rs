@@ -34,25 +34,40 @@ pub struct ConsumerGroup {
     pub owners: MemberIndex<(Uuid, i32)>,
 }
 
+/// A new group's epoch and assignment epoch. Kafka writes no record for them.
+const INITIAL_EPOCH: i32 = 1;
+
 impl ConsumerGroup {
-    /// The group epoch, or 0 if it has none.
+    /// The group epoch.
     pub fn epoch(&self) -> i32 {
-        self.membership.group.map_or(0, |it| it.epoch)
+        self.membership.group.map_or(INITIAL_EPOCH, |it| it.epoch)
+    }
+
+    /// The group epoch for which the target assignment was computed.
+    pub fn assignment_epoch(&self) -> i32 {
+        let target = self.membership.target_epoch;
+        target.map_or(INITIAL_EPOCH, |it| it.epoch)
+    }
+
+    /// The id of the member that has a group instance id.
+    pub fn static_member(&self, instance: &str) -> Option<&Arc<str>> {
+        self.instances.members(instance).next()
+    }
+
+    /// Whether a member holds its whole target, and nothing else.
+    pub fn is_reconciled(&self, id: &str) -> bool {
+        let (current, epoch) = (self.membership.currents.get(id), self.assignment_epoch());
+        current.is_some_and(|it| it.state == MemberState::Stable && it.epoch == epoch)
     }
 
     /// The group's progress towards its target assignment.
     pub fn state(&self) -> ConsumerGroupState {
-        let membership = &self.membership;
-        let target = membership.assignment_epoch();
-        let is_reconciled = |id| {
-            let current = membership.currents.get(id);
-            current.is_some_and(|it| it.state == MemberState::Stable && it.epoch == target)
-        };
-        if membership.members.is_empty() {
+        let members = &self.membership.members;
+        if members.is_empty() {
             ConsumerGroupState::Empty
-        } else if target < self.epoch() {
+        } else if self.assignment_epoch() != self.epoch() {
             ConsumerGroupState::Assigning
-        } else if membership.members.keys().all(is_reconciled) {
+        } else if members.keys().all(|id| self.is_reconciled(id)) {
             ConsumerGroupState::Stable
         } else {
             ConsumerGroupState::Reconciling
