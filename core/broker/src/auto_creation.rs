@@ -1,9 +1,9 @@
-//! Topics being auto-created for Metadata requests. Each is requested from the controller once, and
-//! the clients wait for the batch that contains it.
+//! Topics being auto-created. Each is requested from the controller once, and Metadata requests wait
+//! for the batch that contains it. A streams group's topic is not requested again soon after a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::Ticket;
+use ottla_machine::{Ticket, Time};
 
 use crate::limits;
 
@@ -12,6 +12,8 @@ use crate::limits;
 pub(crate) struct AutoCreations {
     batches: BTreeMap<i32, CreationBatch>,
     number: i32,
+    /// The end of the backoff and the reason, for each topic of a streams group that has failed.
+    failures: BTreeMap<String, (Time, String)>,
 }
 
 /// The topics of one controller request.
@@ -22,6 +24,8 @@ pub(crate) struct CreationBatch {
     pub client: String,
     /// The Metadata requests that wait for the result.
     pub waiting: Vec<Ticket>,
+    /// How long a failure is remembered, in milliseconds.
+    backoff_ms: Option<i64>,
 }
 
 impl AutoCreations {
@@ -31,6 +35,7 @@ impl AutoCreations {
         &mut self,
         names: impl Iterator<Item = String>,
         client: String,
+        backoff_ms: Option<i64>,
     ) -> (i32, BTreeSet<String>) {
         let in_flight: usize = self.batches.values().map(|batch| batch.names.len()).sum();
         let room = limits::CREATING_TOPICS.saturating_sub(in_flight);
@@ -42,6 +47,7 @@ impl AutoCreations {
                 names: names.clone(),
                 client,
                 waiting: Vec::new(),
+                backoff_ms,
             };
             self.batches.insert(self.number, batch);
         }
@@ -72,6 +78,30 @@ impl AutoCreations {
             .expect("a batch that was just found")
             .waiting
             .push(ticket);
+    }
+
+    /// Why the topic could not be created, until its backoff ends.
+    pub fn failure(&self, name: &str, now: Time) -> Option<&str> {
+        let (until, why) = self.failures.get(name)?;
+        (now < *until).then_some(why)
+    }
+
+    /// Remembers the failures of a batch that has a backoff. `why` returns a topic's error.
+    pub fn back_off(
+        &mut self,
+        batch: &CreationBatch,
+        now: Time,
+        why: impl Fn(&str) -> Option<String>,
+    ) {
+        let Some(backoff_ms) = batch.backoff_ms else {
+            return;
+        };
+        self.failures.retain(|_, (until, _)| now < *until);
+        let until = now.after_ms(backoff_ms);
+        let room = limits::CREATING_TOPICS.saturating_sub(self.failures.len());
+        let names = batch.names.iter();
+        let failures = names.filter_map(|name| Some((name.clone(), (until, why(name)?))));
+        self.failures.extend(failures.take(room));
     }
 
     /// Removes a batch that has completed or timed out.

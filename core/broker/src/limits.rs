@@ -145,6 +145,9 @@ pub const BRIEF_WAIT_MS: i64 = 25;
 /// Topics being auto-created. Further names are reported as unknown.
 pub const CREATING_TOPICS: usize = 1_000;
 
+/// Characters of the error that is remembered for a topic whose creation has failed.
+pub const CREATION_ERROR_CHARS: usize = 500;
+
 /// InitProducerId requests that wait for a block of ids. Further ones get
 /// COORDINATOR_LOAD_IN_PROGRESS.
 pub const WAITING_PRODUCERS: usize = 1_000;

@@ -1,6 +1,6 @@
-//! Automatic topic creation, triggered by a Metadata request or a coordinator lookup. This is not
-//! an API: the broker itself calls the controller. Metadata requests wait briefly for the result;
-//! other clients retry.
+//! Automatic topic creation, triggered by a Metadata request, a coordinator lookup or a streams
+//! group's heartbeat. This is not an API: the broker itself calls the controller. Metadata requests
+//! wait briefly for the result; other clients retry.
 //!
 //! The callers authorize the client. The node creates internal topics as itself. With an authorizer
 //! it forwards the creation of other topics as the client, so a remote controller checks again.
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_controller::{ApiError, NewTopic, Request, Response};
 use ottla_machine::{Level, Now};
-use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Reader, RequestHeader, data};
 
@@ -35,7 +35,30 @@ pub(crate) fn create(context: &mut RequestContext, now: Now, names: &[String], b
         replication_factor: context.config.default_replication_factor.unwrap_or(-1),
         ..NewTopic::with_defaults(name)
     });
-    let mut topics: Vec<NewTopic> = topics.collect();
+    let topics = topics.collect();
+    create_as_client(context, now, topics, by, None);
+}
+
+/// Creates the changelog and repartition topics of a streams group. A topic that fails is skipped
+/// for `backoff_ms`, and its error stays available meanwhile.
+pub(crate) fn create_for_streams(
+    context: &mut RequestContext,
+    now: Now,
+    mut topics: Vec<NewTopic>,
+    by: &ApiCall,
+    backoff_ms: i64,
+) {
+    topics.retain(|it| context.creating.failure(&it.name, now.mono).is_none());
+    create_as_client(context, now, topics, by, Some(backoff_ms));
+}
+
+fn create_as_client(
+    context: &mut RequestContext,
+    now: Now,
+    mut topics: Vec<NewTopic>,
+    by: &ApiCall,
+    backoff_ms: Option<i64>,
+) {
     let has_quota = context.has_quotas() && context.mutation_account(by).is_some();
     if has_quota && !context.controller_is_elsewhere {
         topics.retain(|topic| context.creating.of(&topic.name).is_none());
@@ -45,7 +68,7 @@ pub(crate) fn create(context: &mut RequestContext, now: Now, names: &[String], b
         true => Arc::clone(&by.caller),
         false => Caller::this_node(),
     };
-    request(context, now, topics, by, caller);
+    request(context, now, topics, by, caller, backoff_ms);
 }
 
 /// Creates an internal topic as this node.
@@ -55,7 +78,7 @@ pub(crate) fn create_internal(
     topic: NewTopic,
     by: &ApiCall,
 ) {
-    request(context, now, vec![topic], by, Caller::this_node());
+    request(context, now, vec![topic], by, Caller::this_node(), None);
 }
 
 /// Requests the topics that are not being created yet.
@@ -65,10 +88,11 @@ fn request(
     mut topics: Vec<NewTopic>,
     by: &ApiCall,
     caller: Arc<Caller>,
+    backoff_ms: Option<i64>,
 ) {
     let names = topics.iter().map(|topic| topic.name.clone());
     let client = context.client(by);
-    let (number, names) = context.creating.begin(names, client);
+    let (number, names) = context.creating.begin(names, client, backoff_ms);
     if names.is_empty() {
         return;
     }
@@ -104,6 +128,7 @@ fn encoded(call: ApiCall, topics: &[NewTopic], by: &ApiCall) -> ApiCall {
         name: topic.name.as_str().into(),
         num_partitions: topic.partitions,
         replication_factor: topic.replication_factor,
+        configs: topic.configs.iter().map(encoded_config).collect(),
         ..CreatableTopic::default()
     });
     let request = CreateTopicsRequest {
@@ -125,8 +150,15 @@ fn encoded(call: ApiCall, topics: &[NewTopic], by: &ApiCall) -> ApiCall {
             .expect("a client id that was decoded fits a header")
             .bytes
             .slice(envelope::LENGTH..),
-        body: data(|w| request.encode(w, VERSION)).expect("valid topic names fit a request"),
+        body: data(|w| request.encode(w, VERSION)).expect("decoded strings fit a request"),
         ..call
+    }
+}
+
+fn encoded_config((name, value): &(String, Option<String>)) -> CreatableTopicConfig<'_> {
+    CreatableTopicConfig {
+        name: name.into(),
+        value: value.as_ref().map(Into::into),
     }
 }
 
@@ -175,6 +207,16 @@ pub(super) fn on_forwarded(
 /// Logs the outcome, and responds to the Metadata requests that wait for it.
 fn complete(context: &mut RequestContext, now: Now, call: &ApiCall, outcome: Outcome) {
     let batch = context.creating.done(call.correlation_id);
+    let why = |name: &str| {
+        let (code, why) = match &outcome {
+            Ok(results) => results.iter().find(|it| it.0 == name)?.1.as_ref().err()?,
+            Err(error) => error,
+        };
+        // The error may repeat a config's value, which can be long.
+        let why: String = why.chars().take(limits::CREATION_ERROR_CHARS).collect();
+        (*code != ErrorCode::TopicAlreadyExists).then(|| format!("{code}: {why}"))
+    };
+    context.creating.back_off(&batch, now.mono, why);
     report(context, now, call, outcome, &batch.client);
     for ticket in batch.waiting {
         let known = PartResult::Known(Arc::clone(&context.image));

@@ -84,6 +84,8 @@ pub(crate) mod share_group_state;
 pub(crate) mod share_progress;
 pub(crate) mod share_requests;
 pub(crate) mod share_state;
+pub(crate) mod streams_group_describe;
+pub(crate) mod streams_group_heartbeat;
 pub(crate) mod sync_group;
 pub(crate) mod token_requests;
 pub(crate) mod transaction_requests;
@@ -154,6 +156,8 @@ static TABLE: &[Api] = &[
     heartbeat::API,
     leave_group::API,
     sync_group::API,
+    streams_group_heartbeat::API,
+    streams_group_describe::API,
     describe_groups::API,
     list_groups::API,
     sasl_handshake::API,

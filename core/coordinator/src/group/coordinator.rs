@@ -124,7 +124,9 @@ fn on_request<E: Emit>(
         Request::Share(request) => {
             share::on_request(&mut soft.share, classic, turn, ticket, request);
         }
-        Request::Streams(request) => streams::on_request(&mut soft.streams, turn, ticket, request),
+        Request::Streams(request) => {
+            streams::on_request(&mut soft.streams, classic, turn, ticket, request)
+        }
         Request::List { states, kinds } => {
             list::list(classic, &mut soft.listings, turn, ticket, states, kinds)
         }

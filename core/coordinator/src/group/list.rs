@@ -34,8 +34,12 @@ pub(super) fn list<E: Emit>(
     states: Vec<String>,
     kinds: Vec<String>,
 ) {
+    // Kafka's filter calls a streams group's NotReady state `not_ready`. Clients send either name.
+    let states = states.into_iter();
     let listing = GroupScan {
-        states,
+        states: states
+            .map(|it| it.replace("not_ready", "notready"))
+            .collect(),
         kinds,
         after: None,
         found: Vec::new(),

@@ -132,4 +132,9 @@ pub enum ShareTimer {
 
 /// The deadlines of streams groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum StreamsTimer {}
+pub enum StreamsTimer {
+    /// The session timeout of a group's member.
+    Session(Arc<str>, Arc<str>),
+    /// The rebalance timeout of a group's member that must revoke tasks.
+    Revocation(Arc<str>, Arc<str>),
+}

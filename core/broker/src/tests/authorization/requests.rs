@@ -88,6 +88,7 @@ pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Case {
         of_topic_admin,
         of_partitions,
         of_groups,
+        of_streams_groups,
         of_offsets,
         share_groups::case,
         of_transactions,
@@ -763,6 +764,42 @@ fn of_groups(key: ApiKey, v: i16) -> Option<Case> {
         _ => return None,
     };
     Some(case.needs(operation, Group))
+}
+
+fn of_streams_groups(key: ApiKey, v: i16) -> Option<Case> {
+    use streams_group_heartbeat_request::{Subtopology, Topology};
+    Some(match key {
+        ApiKey::StreamsGroupHeartbeat => {
+            let subtopology = Subtopology {
+                source_topics: vec!["t".into()],
+                ..Subtopology::default()
+            };
+            let topology = Topology {
+                epoch: 0,
+                subtopologies: vec![subtopology],
+            };
+            let case = case!(
+                v,
+                StreamsGroupHeartbeatRequest {
+                    group_id: "g".into(),
+                    topology: Some(topology)
+                },
+                StreamsGroupHeartbeatResponse
+            );
+            case.needs(Read, Group).needs(Describe, Topic)
+        }
+        ApiKey::StreamsGroupDescribe => {
+            let case = case!(
+                v,
+                StreamsGroupDescribeRequest {
+                    group_ids: vec!["g".into()]
+                },
+                StreamsGroupDescribeResponse
+            );
+            case.needs(Describe, Group)
+        }
+        _ => return None,
+    })
 }
 
 fn of_offsets(key: ApiKey, v: i16) -> Option<Case> {

@@ -5,12 +5,11 @@ use ottla_machine::{Emit, Offset, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::group::classic::ClassicGroups;
-use crate::group::consumer;
 use crate::group::messages::{ClassicGroupState, CommitOffsets, OffsetResult, Response};
 use crate::group::record::{CommittedOffset, Record};
 use crate::group::status::state_of;
-use crate::group::stored::StoredGroup;
 use crate::group::turn::Turn;
+use crate::group::{consumer, streams};
 
 pub(in crate::group) fn commit<E: Emit>(
     classic: &mut ClassicGroups,
@@ -99,11 +98,9 @@ fn validate_commit<E: Emit>(
     if let Some(group) = consumers {
         return consumer::validate_commit(turn, group, commit);
     }
-    if turn
-        .stored(&identity.group)
-        .is_some_and(StoredGroup::is_modern)
-    {
-        return Err(ErrorCode::UnknownMemberId);
+    let stored = turn.stored(&identity.group);
+    if let Some(group) = stored.and_then(|it| it.streams.as_deref()) {
+        return streams::validate_commit(group, commit, turn.view.switch);
     }
     let live = classic
         .get_or_restore(turn, &identity.group)

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use ottla_machine::{Emit, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
-use crate::group::consumer;
 use crate::group::messages::{FetchedOffset, FetchedTopic, Response};
 use crate::group::record::CommittedOffset;
 use crate::group::stored::StoredGroup;
 use crate::group::turn::Turn;
 use crate::group::view::GroupView;
+use crate::group::{consumer, streams};
 
 pub(in crate::group) fn fetch<E: Emit>(
     turn: &mut Turn<'_, E>,
@@ -68,6 +68,9 @@ pub(in crate::group) fn fetch<E: Emit>(
 fn validate_member(stored: &StoredGroup, id: &str, epoch: i32) -> Result<(), ErrorCode> {
     if let Some(group) = &stored.consumer {
         return consumer::validate_fetch(group, id, epoch);
+    }
+    if let Some(group) = &stored.streams {
+        return streams::validate_fetch(group, id, epoch);
     }
     Ok(())
 }

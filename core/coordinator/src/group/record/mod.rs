@@ -5,6 +5,7 @@ mod consumer;
 mod modern;
 mod share;
 mod streams;
+mod tasks;
 
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ pub use self::consumer::*;
 pub use self::modern::{GroupEpoch, MemberState, ModernRecord, Partitions, Protocol, TargetEpoch};
 pub use self::share::*;
 pub use self::streams::*;
+pub use self::tasks::*;
 
 /// The protocol of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,6 +1,6 @@
 //! The records of streams groups (KIP-1071): types 17 and 19 to 23.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_protocol::messages::{
@@ -11,6 +11,7 @@ use ottla_protocol::messages::{
 };
 
 use super::modern::{MemberState, ModernRecord, Protocol, TargetEpoch, borrowed, owned};
+use super::tasks::{AssignedTasks, TaskRoles, Tasks};
 
 /// The streams group protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,23 +28,6 @@ impl Protocol for Streams {
 /// A record of a streams group.
 pub type StreamsRecord = ModernRecord<Streams>;
 
-/// Task partitions by subtopology id. A subtopology without tasks has no entry.
-pub type Tasks = BTreeMap<Arc<str>, BTreeSet<i32>>;
-
-/// The epoch in which each task was assigned, by subtopology id and partition.
-pub type AssignedTasks = BTreeMap<Arc<str>, BTreeMap<i32, i32>>;
-
-/// A member's tasks in each role.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TaskRoles<A> {
-    /// The tasks that it processes.
-    pub active: A,
-    /// The tasks whose state it replicates.
-    pub standby: Tasks,
-    /// The tasks whose state it restores in order to take them over.
-    pub warmup: Tasks,
-}
-
 /// The epoch of a streams group, and what it was derived from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsEpoch {
@@ -59,6 +43,19 @@ pub struct StreamsEpoch {
     pub stored_description_epoch: i32,
     /// The topology epoch whose description Kafka's plugin has rejected, or -1.
     pub failed_description_epoch: i32,
+}
+
+impl Default for StreamsEpoch {
+    fn default() -> StreamsEpoch {
+        StreamsEpoch {
+            epoch: 0,
+            metadata_hash: 0,
+            validated_topology_epoch: -1,
+            assignment_configs: None,
+            stored_description_epoch: -1,
+            failed_description_epoch: -1,
+        }
+    }
 }
 
 /// The metadata of a streams group's member.
@@ -125,6 +122,25 @@ pub struct Subtopology {
     pub repartition_sources: Vec<InternalTopic>,
     /// Sets of its inputs that need equal partition counts.
     pub copartition_groups: Vec<CopartitionGroup>,
+}
+
+impl Subtopology {
+    /// The source and repartition topics that it reads.
+    pub fn inputs(&self) -> impl Iterator<Item = &Arc<str>> {
+        let repartitions = self.repartition_sources.iter().map(|it| &it.name);
+        self.source_topics.iter().chain(repartitions)
+    }
+
+    /// The topics that the coordinator has the broker create for it.
+    pub fn internal_topics(&self) -> impl Iterator<Item = &InternalTopic> {
+        self.repartition_sources.iter().chain(&self.changelogs)
+    }
+
+    /// Every topic that it names.
+    pub fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
+        let names = self.source_topics.iter().chain(&self.repartition_sinks);
+        names.chain(self.internal_topics().map(|it| &it.name))
+    }
 }
 
 /// A changelog or repartition topic.
