@@ -114,7 +114,6 @@ def test_acls_are_switched_off(tools: Tools, at: list[str], what: str) -> None:
 # Not served yet: each tool ends at once and says which request the node does not know.
 UNSERVED = {
     "share groups": ["consumer.group.ShareGroupCommand", "--describe", "--group", "a"],
-    "streams groups": ["streams.StreamsGroupCommand", "--describe", "--group", "a"],
 }
 
 
