@@ -6,6 +6,7 @@ mod controlled_shutdown;
 mod directories;
 mod early_connections;
 mod secured_cluster;
+mod shares;
 mod shutdown;
 mod snapshots;
 mod status_log;

@@ -64,6 +64,7 @@ fn records(world: &mut World) -> Vec<Seen> {
         }
     }
     assert_eq!(next, world.log.written().0, "the end is the end");
+    crate::batch_ranges::check_compacted(world);
     out
 }
 

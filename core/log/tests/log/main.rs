@@ -2,6 +2,7 @@
 
 mod harness;
 
+mod batch_ranges;
 mod compaction;
 mod crash;
 mod cursor;

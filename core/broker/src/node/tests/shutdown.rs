@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_machine::{CloseReason, Effect, Peer, Want};
+use ottla_machine::{CloseReason, Effect, Part, Peer, Want};
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -28,7 +28,7 @@ const PRODUCE: i16 = 9;
 #[derive(Default)]
 pub(super) struct Client {
     want: Option<Want>,
-    got: Vec<u8>,
+    pub(super) got: Vec<u8>,
     queued: u64,
     pub(super) closed: bool,
     /// Whether the client has stopped reading.
@@ -117,10 +117,14 @@ impl World {
                 assert!(!client.closed, "nothing is sent behind the end");
                 client.queued += parts.len() as u64;
                 for part in &parts.0 {
-                    let ottla_machine::Part::Bytes(bytes) = part else {
-                        panic!("nothing that old is read here")
-                    };
-                    client.got.extend_from_slice(bytes);
+                    client.got.extend_from_slice(&match part {
+                        Part::Bytes(bytes) => bytes.to_vec(),
+                        Part::File {
+                            file,
+                            position,
+                            length,
+                        } => self.disk.range(*file, *position, *length as usize).to_vec(),
+                    });
                 }
                 if !client.deaf {
                     self.events.push_back(Event::Sent(conn, client.queued));
