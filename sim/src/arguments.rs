@@ -178,9 +178,9 @@ pub struct CoverageArgs {
     /// The number of sites that may be missed
     #[arg(long, default_value_t = 0)]
     pub most: usize,
-    /// Also run this many seeds of the profile `security`, which alone reaches some sites
-    #[arg(long, value_name = "COUNT", default_value_t = 0)]
-    pub security_seeds: u64,
+    /// Also run this many seeds of another profile, which alone reaches some sites
+    #[arg(long, value_name = "PROFILE=COUNT", value_parser = profile_and_count)]
+    pub also: Vec<(Profile, u64)>,
     #[command(flatten)]
     pub outputs: Outputs,
 }
@@ -211,6 +211,14 @@ pub struct Outputs {
     /// Write the trace hash of each seed to this file, for comparison with another process
     #[arg(long, value_name = "FILE")]
     pub hashes: Option<PathBuf>,
+}
+
+fn profile_and_count(text: &str) -> Result<(Profile, u64), String> {
+    let parsed = text.split_once('=').and_then(|(name, count)| {
+        let (_, profile) = Profile::ALL.into_iter().find(|(known, _)| *known == name)?;
+        Some((profile, count.parse().ok().filter(|count| *count > 0)?))
+    });
+    parsed.ok_or_else(|| "expected a profile and a number of seeds, such as security=80".to_owned())
 }
 
 fn profile() -> impl TypedValueParser<Value = Profile> {

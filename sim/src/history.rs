@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ottla_machine::NodeId;
 
 use crate::groups::{GroupRequest, GroupResponse};
+use crate::modern::{ModernRequest, ModernResponse};
 use crate::net::Rpc;
 use crate::observer::ClusterEvent;
 pub use crate::places::{Named, Partition, Producer, TopicId};
@@ -145,6 +146,8 @@ pub enum Ask {
     Admin(Operation),
     /// A consumer group request.
     Group(GroupRequest),
+    /// A request of the consumer or streams group protocol.
+    Modern(ModernRequest),
     /// A transaction request.
     Transaction(TransactionRequest),
 }
@@ -200,6 +203,8 @@ pub enum Reply {
     },
     /// A consumer group response.
     Group(GroupResponse),
+    /// A response of the consumer or streams group protocol.
+    Modern(Box<ModernResponse>),
     /// A transaction response.
     Transaction(TransactionResponse),
 }

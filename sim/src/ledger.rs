@@ -346,7 +346,9 @@ impl Ledger {
                     }
                 }
             }
-            Ask::Transaction(TransactionRequest::Commit { group, .. }) => {
+            Ask::Transaction(TransactionRequest::Commit { group, .. })
+                if crate::modern::group_number(group).is_none() =>
+            {
                 self.transacted.insert(Arc::clone(group));
             }
             Ask::DeleteRecords { parts } => {

@@ -283,21 +283,22 @@ fn coverage(args: CoverageArgs) -> ExitCode {
         Ok(summary) => summary,
         Err(code) => return code,
     };
-    if let Some(more) = args.security_seeds.checked_sub(1) {
-        let (first, profile) = (*hunt.seeds.start(), Profile::Security);
+    for (profile, count) in args.also {
+        let first = *hunt.seeds.start();
         let hunt = Hunt {
-            seeds: first..=first + more,
+            seeds: first..=first + count - 1,
             profile,
-            ..hunt
+            ..hunt.clone()
         };
-        let secured = hunt::hunt(&hunt, |summary| eprintln!("{}", line(summary)));
-        println!("profile security: {}", line(&secured));
-        show_failures(&hunt, &secured, args.outputs.save.as_deref());
-        for (site, count) in secured.sites {
+        let more = hunt::hunt(&hunt, |summary| eprintln!("{}", line(summary)));
+        println!("profile {profile:?}: {}", line(&more));
+        show_failures(&hunt, &more, args.outputs.save.as_deref());
+        for (site, count) in more.sites {
             *summary.sites.entry(site).or_insert(0) += count;
         }
-        summary.seeds += secured.seeds;
-        summary.failures.extend(secured.failures);
+        summary.seeds += more.seeds;
+        summary.tally.add(&more.tally);
+        summary.failures.extend(more.failures);
     }
     let met = sites::met(&summary.sites);
     let mut rows: Vec<(&String, &u64)> = met.iter().collect();

@@ -90,6 +90,7 @@ fn request(ask: &Ask) -> String {
             let wanted = wanted.collect::<Vec<_>>().join(", ");
             format!("Fetch session {session:?} wait {max_wait_ms} ms: {wanted}")
         }
+        Ask::Modern(request) => format!("{request:x?}"),
         other => format!("{other:?}"),
     }
 }
@@ -119,6 +120,7 @@ fn response(reply: &Reply) -> String {
             let parts = parts.collect::<Vec<_>>().join(", ");
             format!("error {error} session {session}: {parts}")
         }
+        Reply::Modern(response) => format!("{response:x?}"),
         other => format!("{other:?}"),
     }
 }

@@ -53,7 +53,8 @@ pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> Vec<Found> {
         _ if !search.only.is_empty() => search.only.contains(&bug.id),
         Profile::Client => bug.list == "client",
         Profile::Security => bug.list == "security",
-        _ => !["client", "security"].contains(&bug.list),
+        Profile::Groups => bug.list == "groups",
+        _ => !["groups", "client", "security"].contains(&bug.list),
     };
     let bugs = PLANTED.iter().filter(|bug| is_wanted(bug));
     let all: Vec<(&'static str, u64)> = bugs

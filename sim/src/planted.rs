@@ -31,6 +31,7 @@ pub static PLANTED: LazyLock<Vec<Planted>> = LazyLock::new(|| {
         ("coordinator", include_str!("../planted/coordinator.ron")),
         ("broker", include_str!("../planted/broker.ron")),
         ("client", include_str!("../planted/client.ron")),
+        ("groups", include_str!("../planted/groups.ron")),
         ("security", include_str!("../planted/security.ron")),
     ];
     let parse = |(list, text)| {

@@ -91,6 +91,7 @@ fn outcome(reply: &Reply) -> (&'static str, bool) {
             ("DeleteRecords", parts.any(|(_, _, error)| *error == 0))
         }
         Reply::Group(reply) => of_group(reply),
+        Reply::Modern(reply) => (reply.api, reply.error == 0),
         Reply::Transaction(reply) => of_transaction(reply),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::groups::Commit;
+use crate::groups::{Commit, Who};
 use crate::places::Named;
 
 /// The transaction coordinator's internal topic.
@@ -46,6 +46,8 @@ pub enum TransactionRequest {
     Commit {
         of: Of,
         group: Arc<str>,
+        /// The member on whose behalf it commits, if any.
+        who: Option<Who>,
         parts: Vec<(Named, Commit)>,
     },
     End {

@@ -7,13 +7,14 @@ use ottla_protocol::ApiKey;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
+use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::{
-    AlterPartitionReassignmentsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
-    UpdateFeaturesRequest,
+    AlterPartitionReassignmentsRequest, CreatePartitionsRequest, ElectLeadersRequest,
+    IncrementalAlterConfigsRequest, UpdateFeaturesRequest,
 };
 
 use super::encode::Frame;
@@ -38,6 +39,7 @@ impl Client {
     ) -> Sent {
         let (key, is_ready) = match operation {
             Operation::Reassign { .. } => (ApiKey::AlterPartitionReassignments, self.select_any()),
+            Operation::CreatePartitions { .. } => (ApiKey::CreatePartitions, self.select_any()),
             Operation::Upgrade { .. } => (ApiKey::UpdateFeatures, self.select_any()),
             Operation::ElectLeaders => (ApiKey::ElectLeaders, self.select_any()),
             Operation::AlterConfig {
@@ -76,6 +78,20 @@ fn encode_upgrade(frame: Frame, level: i16, timeout_ms: i32) -> Bytes {
     let request = UpdateFeaturesRequest {
         timeout_ms,
         feature_updates: vec![update],
+        validate_only: false,
+    };
+    frame.of(|writer| request.encode(writer, frame.version))
+}
+
+fn encode_growth(frame: Frame, topic: u32, count: i32, timeout_ms: i32) -> Bytes {
+    let topic = CreatePartitionsTopic {
+        name: topic_name(topic),
+        count,
+        assignments: None,
+    };
+    let request = CreatePartitionsRequest {
+        topics: vec![topic],
+        timeout_ms,
         validate_only: false,
     };
     frame.of(|writer| request.encode(writer, frame.version))
@@ -125,6 +141,9 @@ fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
                 validate_only: false,
             };
             frame.of(|writer| request.encode(writer, version))
+        }
+        Operation::CreatePartitions { topic, count } => {
+            encode_growth(frame, *topic, *count, timeout_ms)
         }
         Operation::Upgrade { level } => encode_upgrade(frame, *level, timeout_ms),
         _ => {

@@ -19,10 +19,13 @@ use crate::groups::{
     Assignment, Commit, GroupRequest, GroupResponse, NO_GENERATION, Subscription, Who,
 };
 use crate::history::{Ask, Named};
+use crate::modern;
 use crate::script::{Assignor, MS, Nanos, Operation, Place};
 
 /// The first OffsetFetch version with `require_stable`.
 const STABLE_SINCE: i16 = 7;
+/// The first OffsetCommit and OffsetFetch version with a member epoch.
+const MEMBER_EPOCH_SINCE: i16 = 9;
 const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 
 /// Exceeds the default `offset.metadata.max.bytes`.
@@ -101,6 +104,7 @@ impl Client {
             | Operation::DeleteOffsets { .. }
             | Operation::DescribeGroup { .. }
             | Operation::ListGroups
+            | Operation::DescribeModern { .. }
             | Operation::DeleteGroup { .. } => {
                 let task = self.task(number, until, TaskKind::Group(index));
                 self.enqueue(task);
@@ -119,12 +123,9 @@ impl Client {
 
     /// Builds a commit for the member's assigned partitions.
     fn member_commit(&mut self, ahead: Option<i64>) -> Option<PendingCommit> {
-        let who = self.member.who()?;
-        if self.member.state != State::In || self.member.owned.is_empty() {
-            return None;
-        }
+        let (who, places) = self.committer()?;
         let mut offsets = Vec::new();
-        for place in self.owned() {
+        for place in places {
             let offset = match ahead {
                 Some(ahead) => {
                     let position = self.member.positions.entry(place).or_insert(0);
@@ -311,7 +312,11 @@ impl Client {
         let least = if who.instance.is_some() { 3 } else { 0 };
         let version = self.version(ApiKey::SyncGroup, &mut task.stream, least, i16::MAX);
         let frame = self.frame(ApiKey::SyncGroup, version);
-        let mark = Bytes::from(format!("{}.{}", self.id(), task.order));
+        // A group whose assignments have user data cannot be upgraded.
+        let mark = match modern::group_number(&who.group) {
+            Some(_) => Bytes::new(),
+            None => Bytes::from(format!("{}.{}", self.id(), task.order)),
+        };
         let assignments = self.member.assign(partitions, &mark);
         let protocol = self.member.assignor.map(|assignor| assignor.name());
         let bytes = frame.sync_group(&who, protocol, &assignments);
@@ -358,7 +363,12 @@ impl Client {
         if !self.select_coordinator(&who.group) {
             return Sent::Blocked(task);
         }
-        let least = if who.instance.is_some() { 7 } else { 0 };
+        let least = match modern::group_number(&who.group) {
+            _ if self.is_modern(&who) => MEMBER_EPOCH_SINCE,
+            _ if who.instance.is_some() => 7,
+            // Version 0 names no member.
+            number => i16::from(number.is_some()),
+        };
         let named = |by_id: bool, client: &mut Client| -> Vec<Named> {
             let places = places.iter();
             places
@@ -401,6 +411,7 @@ impl Client {
             | Operation::FetchOffsets { group, .. }
             | Operation::DeleteOffsets { group, .. }
             | Operation::DescribeGroup { group }
+            | Operation::DescribeModern { group, .. }
             | Operation::DeleteGroup { group } => self.select_coordinator(&group_name(*group)),
             _ => self.select_any(),
         };
@@ -425,6 +436,9 @@ impl Client {
                 self.send_member_id_request(task, group_name(*group), *session_ms, assignors, acts);
                 return Sent::Done;
             }
+            &Operation::DescribeModern { group, streams } => {
+                return self.send_modern_describe(task, (group, streams), acts);
+            }
             Operation::FetchOffsets { group, places } => {
                 if let Some(places) = places
                     && let Places::Later = self.resolve(task.raw, places)
@@ -432,7 +446,8 @@ impl Client {
                     return Sent::Blocked(task);
                 }
                 let group = group_name(*group);
-                let who = self.member.who().filter(|who| who.group == group);
+                let who = self.modern.as_ref().map(|it| it.live.who.clone());
+                let who = who.or(self.member.who()).filter(|who| who.group == group);
                 self.send_offset_fetch(task, group, places.as_deref(), who, acts);
                 return Sent::Done;
             }
@@ -506,7 +521,9 @@ impl Client {
             named.collect::<Vec<Named>>()
         });
         let stable = (task.stream.coin() || self.me().committed) && version >= STABLE_SINCE;
-        let bytes = frame.offset_fetch(&group, parts.as_deref(), stable);
+        let is_named = |who: &&Who| version >= MEMBER_EPOCH_SINCE && self.is_modern(who);
+        let member = who.as_ref().filter(is_named);
+        let bytes = frame.offset_fetch(&group, parts.as_deref(), member, stable);
         let ask = Ask::Group(GroupRequest::Fetch {
             group,
             parts,

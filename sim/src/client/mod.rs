@@ -16,6 +16,8 @@ mod encode;
 mod fetch_requests;
 mod group_requests;
 mod member;
+mod modern_member;
+mod modern_requests;
 mod operations;
 mod produce_requests;
 mod producer;
@@ -46,6 +48,7 @@ use crate::security::accounts::APP;
 use crate::security::login::PipelinedLogin;
 use connection::{Connection, InFlight, State};
 use member::Member;
+use modern_member::ModernMember;
 use producer::Producer;
 use reader::Reader;
 use sweep::Sweep;
@@ -112,6 +115,7 @@ pub struct Client {
     producer: Producer,
     reader: Reader,
     member: Member,
+    modern: Option<ModernMember>,
     transactor: Transactor,
     tasks: Vec<Task>,
     sweep: Option<Sweep>,
@@ -151,6 +155,7 @@ impl Client {
             wall: 0,
             reader: Reader::default(),
             member: Member::new(),
+            modern: None,
             transactor: Transactor::default(),
             tasks: Vec::new(),
             sweep: None,
@@ -213,6 +218,10 @@ impl Client {
             also(op.at);
         }
         if let Some(when) = self.member.wake_at().filter(|when| *when > self.now) {
+            also(when);
+        }
+        let modern = self.modern.as_ref().and_then(ModernMember::wake_at);
+        if let Some(when) = modern.filter(|when| *when > self.now) {
             also(when);
         }
         let transactor = self.transactor.wake_at(self.now);
@@ -308,6 +317,7 @@ impl Client {
     pub fn finish(&mut self) {
         self.finished = true;
         self.member.finish(self.now);
+        self.modern.iter_mut().for_each(ModernMember::finish);
         self.transactor.finish();
         if let Some(sweep) = &mut self.sweep {
             sweep.until = sweep.until.max(
@@ -322,18 +332,23 @@ impl Client {
         let entity = u64::from(self.id()) << 32 | u64::from(INTERNAL);
         if self.draw.one_in(Domain::ClientThink, entity, u64::MAX, 2) {
             self.member.leave();
+            self.modern.iter_mut().for_each(ModernMember::leave);
         } else {
             self.member.vanish();
+            self.modern = None;
         }
     }
 
     /// Whether it has no work left, other than the heartbeats of a stable member.
     pub fn is_idle(&self) -> bool {
-        let of_member = |request: &InFlight| matches!(request.task.kind, TaskKind::Member);
+        let of_member = |request: &InFlight| {
+            matches!(request.task.kind, TaskKind::Member | TaskKind::Modern(_))
+        };
         self.tasks.is_empty()
             && self.in_flight().all(of_member)
             && self.sweep.is_none()
             && self.member.is_idle()
+            && !self.modern.as_ref().is_some_and(ModernMember::is_leaving)
             && self.transactor.is_idle()
             && (self.finished || self.next_op >= self.me().ops.len())
     }
@@ -343,6 +358,7 @@ impl Client {
         self.finished
             && self.is_idle()
             && !self.member.is_active()
+            && self.modern.is_none()
             && self.in_flight().next().is_none()
     }
 

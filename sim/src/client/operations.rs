@@ -28,6 +28,7 @@ impl Client {
         let until = self
             .now
             .saturating_add(self.me().patience.saturating_mul(2));
+        self.begin_modern_op(op.number, &op.what);
         match op.what {
             Operation::Reconnect => self.reconnect(op.number, acts),
             Operation::Transact { .. } => self.begin_transaction(op.number, &op.what),
@@ -72,6 +73,7 @@ impl Client {
             Operation::DescribeConfigs { .. } => TaskKind::Configs(index),
             Operation::Reassign { .. }
             | Operation::ElectLeaders
+            | Operation::CreatePartitions { .. }
             | Operation::Upgrade { .. }
             | Operation::AlterConfig { .. } => TaskKind::Admin(index),
             Operation::EpochEnd { .. } => TaskKind::EpochEnd(index),

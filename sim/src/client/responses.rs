@@ -36,6 +36,9 @@ impl Client {
         if let TaskKind::Transact(step) = task.kind {
             return self.on_transacted(step, asked, reply);
         }
+        if let TaskKind::Modern(id) = &task.kind {
+            return self.on_modern(id, Some((&asked.ask, reply)));
+        }
         match reply {
             Reply::ApiVersions { error, ranges } => self.on_versions(*error, ranges, acts),
             Reply::Metadata { topics } => {
@@ -86,7 +89,10 @@ impl Client {
                 self.retry_limited(task)
             }
             Reply::Group(reply) => self.on_group(task, &asked.ask, reply, asked.at),
-            Reply::Admin { .. } | Reply::DescribeConfigs { .. } | Reply::Transaction(_) => {}
+            Reply::Admin { .. }
+            | Reply::DescribeConfigs { .. }
+            | Reply::Transaction(_)
+            | Reply::Modern(_) => {}
         }
     }
 
@@ -187,6 +193,7 @@ impl Client {
                 }
             }
             TaskKind::Member => self.member_failed(),
+            TaskKind::Modern(id) => self.on_modern(id, None),
             TaskKind::Transact(step) => {
                 let again = self.now + self.backoff(self.transactor.failures, task.order);
                 self.transactor.on_lost(*step, again);

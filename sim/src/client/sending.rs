@@ -39,6 +39,7 @@ impl Client {
         self.send_internal(acts)
             || self.send_sweep(acts)
             || self.send_member(acts)
+            || self.send_modern(acts)
             || self.send_transaction(acts)
             || self.send_tasks(acts)
             || self.send_internal(acts)
@@ -142,6 +143,7 @@ impl Client {
             | TaskKind::Refresh { .. }
             | TaskKind::Sweep(_)
             | TaskKind::Member
+            | TaskKind::Modern(_)
             | TaskKind::Transact(_) => {
                 unreachable!("these tasks are never queued")
             }

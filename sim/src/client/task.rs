@@ -59,6 +59,8 @@ pub(crate) enum TaskKind {
     Sweep(Step),
     /// A step of the client's group membership.
     Member,
+    /// A request of the consumer or streams group member with this id.
+    Modern(Arc<str>),
     /// A step of a transaction.
     Transact(transactor::Step),
     Commit(PendingCommit),

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::history::{Named, TopicId, TopicMetadata};
+use crate::modern;
 use crate::net::NodeId;
 use crate::script::{MS, Nanos, Operation, Place, Script};
 
@@ -98,7 +99,7 @@ impl Topics {
             name: format!("t{number}").into(),
             id: NO_ID,
             state: TopicState::Unknown,
-            scripted: false,
+            scripted: modern::TOPICS.contains(&number),
             compacted: false,
         })
     }

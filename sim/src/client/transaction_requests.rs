@@ -23,6 +23,8 @@ use crate::transactions::{Of, TransactionRequest, TransactionResponse};
 const OLDER_PRODUCE: i16 = 11;
 const OLDER_COMMIT: i16 = 4;
 const OLDER_END: i16 = 4;
+/// The first TxnOffsetCommit version that names a member.
+const MEMBER_SINCE: i16 = 3;
 /// Only brokers use later versions.
 const ADD_PARTITIONS: i16 = 3;
 /// The first InitProducerId version with the previous producer id and epoch.
@@ -53,7 +55,13 @@ impl Client {
         else {
             return;
         };
-        let offsets = offsets.as_ref();
+        let (mut offsets, mut member) = (offsets.clone(), None);
+        if let Some((_, places)) = offsets.as_mut().filter(|(_, places)| places.is_empty()) {
+            let Some((who, owned)) = self.committer() else {
+                return;
+            };
+            (member, *places) = (Some(who), owned);
+        }
         self.transactor.push(TxnSpec {
             op: number,
             // An id above 1,000 is padded to that length, for large coordinator records.
@@ -63,7 +71,8 @@ impl Client {
             writes: writes.clone(),
             records: *records,
             bytes: *bytes,
-            offsets: offsets.map(|(group, places)| (group_name(*group), places.clone())),
+            offsets: offsets.map(|(group, places)| (group_name(group), places)),
+            member,
             pause: *pause,
             linger: *linger,
             end: *end,
@@ -317,6 +326,7 @@ impl Client {
     ) {
         let lacks_id = |place: &Place| self.topics.id(place.topic) == NO_ID;
         let (least, most) = match spec.older {
+            true if spec.member.is_some() => (MEMBER_SINCE, OLDER_COMMIT),
             true => (0, OLDER_COMMIT),
             false if places.iter().any(lacks_id) => (OLDER_COMMIT + 1, OLDER_COMMIT + 1),
             false => (OLDER_COMMIT + 1, i16::MAX),
@@ -337,8 +347,14 @@ impl Client {
             )
         });
         let parts: Vec<(Named, Commit)> = parts.collect();
-        let bytes = frame.txn_offset_commit(&of, &group, &parts);
-        let ask = TransactionRequest::Commit { of, group, parts };
+        let who = spec.member.clone();
+        let bytes = frame.txn_offset_commit(&of, &group, who.as_ref(), &parts);
+        let ask = TransactionRequest::Commit {
+            of,
+            group,
+            who,
+            parts,
+        };
         self.send_request(task, frame, Ask::Transaction(ask), bytes, 0, acts);
     }
 

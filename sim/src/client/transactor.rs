@@ -19,6 +19,7 @@ use ottla_record::sequence_after;
 
 use super::is_retriable;
 use super::producer::EncodedBatch;
+use crate::groups::Who;
 use crate::net::NodeId;
 use crate::script::{Nanos, Place};
 use crate::transactions::{Epoch, Of};
@@ -56,6 +57,8 @@ pub(crate) struct TxnSpec {
     pub bytes: u32,
     pub offsets: Option<(Arc<str>, Vec<Place>)>,
     /// The delay before the last write or before EndTxn; see `ends_late`.
+    /// The member on whose behalf it commits those offsets.
+    pub member: Option<Who>,
     pub pause: Nanos,
     /// The minimum time from a write to the next write or offset commit.
     pub linger: Nanos,
@@ -144,7 +147,7 @@ impl Transaction {
         // Pause after the offsets are sent, so that a stable OffsetFetch has to wait.
         let ends_late = last == 0 || self.spec.offsets.is_some();
         if !self.must_abort {
-            if self.spec.older && !self.added {
+            if self.spec.older && !self.added && !self.writes.is_empty() {
                 return Next::Send(Step::AddPartitions);
             }
             match self.writes.iter().position(is(State::Waiting)) {

@@ -27,6 +27,19 @@ impl StoredBatch {
         bytes.expect("the batch was found on this disk")
     }
 
+    /// The keys and values of its records.
+    pub fn records(&self, media: &Media) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+        let bytes = self.bytes(media);
+        let batch = Batch::parse(&bytes).expect("a committed batch is valid");
+        let records = batch.records(on_disk::DECOMPRESSED_LIMIT);
+        let records = records.expect("a committed batch is valid");
+        let owned = records.iter().flatten().map(|it| {
+            let key = it.key.unwrap_or_default().to_vec();
+            (key, it.value.map(<[u8]>::to_vec))
+        });
+        owned.collect()
+    }
+
     /// Whether this marker commits its transaction.
     pub fn commits(&self, media: &Media) -> bool {
         let bytes = self.bytes(media);

@@ -214,6 +214,12 @@ pub(super) fn longest(scene: &Scene<'_>, wanted: &str) -> (Nanos, Nanos) {
             rebalance_ms,
             ..
         } if *wanted == format!("g{group}") => Some((*session_ms, *rebalance_ms)),
+        // The rebalance timeout of these members is at least their session timeout.
+        Operation::JoinModern {
+            group,
+            rebalance_ms,
+            ..
+        } if *wanted == format!("g{group}") => Some((*rebalance_ms, *rebalance_ms)),
         _ => None,
     });
     let nanos = |ms: i32| u64::from(ms.unsigned_abs()) * MS;

@@ -13,6 +13,7 @@ use super::{Oracle, Scene, Verdict, fired};
 use crate::atlas::Entry;
 use crate::groups::{GroupRequest, GroupResponse};
 use crate::history::{Ask, Named, Reply, Seen, SentRequest};
+use crate::modern;
 use crate::script::{Nanos, SECOND};
 use crate::transactions::{TransactionRequest, TransactionResponse};
 
@@ -58,6 +59,15 @@ const FETCH: &[ErrorCode] = &[
     ErrorCode::UnknownTopicOrPartition,
     ErrorCode::UnknownTopicId,
     ErrorCode::UnstableOffsetCommit,
+];
+
+/// The codes with which a transactional commit may be rejected if it names a member.
+const FENCED_MEMBER: &[ErrorCode] = &[
+    ErrorCode::IllegalGeneration,
+    ErrorCode::UnknownMemberId,
+    ErrorCode::FencedInstanceId,
+    ErrorCode::StaleMemberEpoch,
+    ErrorCode::GroupIdNotFound,
 ];
 
 impl Oracle for KnownErrors {
@@ -121,7 +131,7 @@ fn errors(reply: &Reply) -> Vec<(Option<&Named>, i16)> {
         | Reply::DeleteTopic { error }
         | Reply::Admin { error }
         | Reply::DescribeConfigs { error, .. } => vec![(None, *error)],
-        Reply::ApiVersions { .. } | Reply::Group(_) => Vec::new(),
+        Reply::ApiVersions { .. } | Reply::Group(_) | Reply::Modern(_) => Vec::new(),
     }
 }
 
@@ -134,8 +144,11 @@ fn is_handled(scene: &Scene<'_>, asked: &SentRequest, error: ErrorCode) -> bool 
     );
     let is_missing = matches!(error, E::UnknownTopicOrPartition | E::UnknownTopicId);
     let deserved: &[E] = match &asked.ask {
-        Ask::Transaction(TransactionRequest::Commit { .. }) => {
+        Ask::Transaction(TransactionRequest::Commit { who, .. }) => {
             let is_retried = error == E::ConcurrentTransactions && asked.version >= 5;
+            if who.is_some() && FENCED_MEMBER.contains(&error) {
+                return true;
+            }
             return is_coordinators || is_missing || is_retried || error == E::RequestTimedOut;
         }
         Ask::Transaction(_) | Ask::InitProducerId => {
@@ -176,6 +189,7 @@ fn is_handled(scene: &Scene<'_>, asked: &SentRequest, error: ErrorCode) -> bool 
             E::NoReassignmentInProgress,
             E::InvalidReplicaAssignment,
             E::InvalidConfig,
+            E::InvalidPartitions,
             E::InvalidUpdateVersion,
             E::InvalidRequest,
         ],
@@ -193,7 +207,16 @@ fn is_handled(scene: &Scene<'_>, asked: &SentRequest, error: ErrorCode) -> bool 
 }
 
 fn check_group(ask: &GroupRequest, reply: &GroupResponse) -> Verdict {
+    // Only members of modern groups handle STALE_MEMBER_EPOCH.
+    let is_stale = |error: i16| {
+        let is_modern = ask
+            .group()
+            .and_then(|it| modern::group_number(it))
+            .is_some();
+        is_modern && error == ErrorCode::StaleMemberEpoch.code()
+    };
     match (ask, reply) {
+        (_, GroupResponse::Fetch { error, .. }) if is_stale(*error) => Ok(()),
         (GroupRequest::Join { .. }, GroupResponse::Join { error, .. }) => {
             check_code("JoinGroup", JOIN, *error)
         }
@@ -205,6 +228,7 @@ fn check_group(ask: &GroupRequest, reply: &GroupResponse) -> Verdict {
         }
         (GroupRequest::Commit { .. }, GroupResponse::Commit { parts }) => parts
             .iter()
+            .filter(|(_, error)| !is_stale(*error))
             .try_for_each(|(_, error)| check_code("OffsetCommit", COMMIT, *error)),
         (GroupRequest::Fetch { .. }, GroupResponse::Fetch { error, parts }) => {
             check_code("OffsetFetch", FETCH, *error)?;
@@ -292,7 +316,12 @@ mod tests {
         let commit = |version, error: ErrorCode| {
             let (id, producer, name) = ("x".into(), (7, 0), (1, 1));
             let (of, group, parts) = (Of { id, producer, name }, "g1".into(), Vec::new());
-            let ask = Ask::Transaction(TransactionRequest::Commit { of, group, parts });
+            let ask = Ask::Transaction(TransactionRequest::Commit {
+                of,
+                group,
+                who: None,
+                parts,
+            });
             let parts = vec![(groups::part(), error.code())];
             let mut rig = Rig::<KnownErrors>::new();
             rig.version = version;

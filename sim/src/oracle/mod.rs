@@ -30,6 +30,7 @@ mod log_truth;
 mod markers;
 mod membership;
 mod metadata_replay;
+mod modern;
 mod monitoring;
 mod offsets;
 mod ownership;
@@ -68,6 +69,7 @@ use crate::group_log;
 use crate::groups::GroupRequest;
 use crate::history::{Ask, Fetched, FetchedBatch, Named, Partition, Seen, SentRequest, TopicId};
 use crate::ledger::{Ledger, same};
+use crate::modern::LiveMember;
 use crate::observer::{ClusterEvent, Guarantee, NodeView, Observer, ReplicaState};
 use crate::on_disk::{self, LogOnDisk};
 use crate::script::{Nanos, Script};
@@ -327,6 +329,10 @@ pub struct Oracles {
     of_nodes: Vec<Box<dyn Oracle>>,
     /// Rules about what clients see. Those of a single node also excuse the data that it loses.
     of_clients: Vec<Box<dyn Oracle>>,
+    /// Rules about what the members of classic groups see. They skip the groups that may migrate.
+    of_classic_groups: Vec<Box<dyn Oracle>>,
+    /// Rules about consumer and streams groups. They hold while `of_nodes` do.
+    modern: modern::ModernGroups,
     known_errors: known_errors::KnownErrors,
     cursors: cursors::Cursors,
     groups_replay: groups_replay::GroupsReplay,
@@ -379,12 +385,15 @@ impl Oracles {
                 Box::<periodic_work::PeriodicWork>::default(),
                 Box::<polls::Polls>::default(),
                 Box::<receipts::Receipts>::default(),
+            ],
+            of_classic_groups: vec![
                 Box::<ownership::Ownership>::default(),
                 Box::<generations::Generations>::default(),
                 Box::<membership::Membership>::default(),
                 Box::<commits::Commits>::default(),
                 Box::<rebalances::Rebalances>::default(),
             ],
+            modern: modern::ModernGroups::default(),
             known_errors: known_errors::KnownErrors::default(),
             cursors: cursors::Cursors::default(),
             groups_replay: groups_replay::GroupsReplay::default(),
@@ -400,6 +409,9 @@ impl Oracles {
             .iter_mut()
             .chain(self.of_nodes.iter_mut().filter(|_| of_nodes));
         oracles.try_for_each(|oracle| oracle.see(&scene, seen))?;
+        if of_nodes {
+            self.modern.see(&scene, seen)?;
+        }
         let is_internal = matches!(
             seen,
             Seen::Rpc(_) | Seen::User(..) | Seen::Tick | Seen::Cluster(ClusterEvent::Committed(..))
@@ -412,8 +424,10 @@ impl Oracles {
             Seen::Answered(asked, _) if scene.is_stale(asked) => &Seen::Lost(asked),
             seen => seen,
         };
+        let is_classic = modern::group_of(seen).is_none();
         self.of_clients
             .iter_mut()
+            .chain(self.of_classic_groups.iter_mut().filter(|_| is_classic))
             .try_for_each(|oracle| oracle.see(&scene, seen))?;
         self.ledger.take(stage.at, seen, stage.atlas, stage.media);
         Ok(())
@@ -443,6 +457,12 @@ impl Oracles {
         })
     }
 
+    /// Why a consumer or streams group has not reached its final assignment, if one has not.
+    pub fn unsettled_group(&self, stage: &Stage<'_>, live: &[LiveMember]) -> Option<String> {
+        let (scene, (of_nodes, _)) = (stage.with(&self.ledger), rules_in_force(stage));
+        of_nodes.then(|| self.modern.unsettled(&scene, live))?
+    }
+
     fn each(
         &mut self,
         stage: &Stage<'_>,
@@ -455,11 +475,15 @@ impl Oracles {
             (&mut self.unconditional, true),
             (&mut self.of_nodes, of_nodes),
             (&mut self.of_clients, of_clients && all),
+            (&mut self.of_classic_groups, of_clients && all),
         ];
         for (oracles, _) in groups.into_iter().filter(|(_, in_force)| *in_force) {
             oracles
                 .iter_mut()
                 .try_for_each(|oracle| check(&mut **oracle, &scene))?;
+        }
+        if of_nodes {
+            check(&mut self.modern, &scene)?;
         }
         if of_clients {
             check(&mut self.cursors, &scene)?;

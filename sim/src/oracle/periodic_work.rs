@@ -219,12 +219,15 @@ fn groups(scene: &Scene<'_>, broker: &Broker, statics: &StaticConfig, rest: Rest
         for (name, stored) in groups.groups() {
             let metadata = stored.metadata.as_deref();
             let (session, rebalance) = excuses::longest(scene, name);
-            let members = metadata.map_or(0, |it| it.members.len());
+            let members = metadata.map_or(0, |it| it.members.len()) + stored.modern_members();
             if members > 0 && rest.covers(((session + rebalance) / MS) as i64) {
                 let what =
                     format!("{dir}: all clients have left {name}, but it has {members} members");
                 return fired(NAME, what);
             }
+            // A modern group has no record of when it became empty.
+            let is_modern = stored.modern_state().is_some();
+            let checked = checked && (!is_modern || rest.covers((session / MS) as i64));
             let since = metadata.map_or(0, |it| it.since);
             let commits = stored.topics.values().flat_map(BTreeMap::values);
             let old = |at: i64| rest.half() - at.max(since) > kept_ms;

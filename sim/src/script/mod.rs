@@ -21,7 +21,7 @@ pub use faults::{
     TimedFault, Trigger,
 };
 pub use operations::{
-    Assignor, ClientScript, ConfigResource, NEVER, Operation, Place, TimedOp, Versions,
+    Assignor, ClientScript, ConfigResource, NEVER, Operation, Place, Subscribed, TimedOp, Versions,
 };
 
 /// Everything that is decided before a run.

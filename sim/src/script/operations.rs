@@ -79,6 +79,33 @@ pub enum Assignor {
     Cooperative,
 }
 
+/// What a member of a consumer or streams group consumes. Topics are given by their numbers.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub enum Subscribed {
+    /// The subscription of a consumer group's member.
+    Topics {
+        /// The topics that it names.
+        topics: Vec<u32>,
+        /// The topics that its regular expression matches, if it has one.
+        matched: Vec<u32>,
+        /// The server assignor that it prefers.
+        assignor: Option<String>,
+    },
+    /// The topology of a streams group's member: one subtopology, and one more after a repartition.
+    Topology {
+        /// The topics that the first subtopology reads.
+        sources: Vec<u32>,
+        /// Whether they need equal partition counts.
+        copartitioned: bool,
+        /// The partition count of the repartition topic, if any. The coordinator derives it for 0.
+        repartition: Option<i32>,
+        /// Whether the first subtopology has a changelog. The second always has one.
+        stateful: bool,
+        /// The number of the process that the member is a thread of.
+        process: u32,
+    },
+}
+
 /// The owner of a dynamic config.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigResource {
@@ -109,6 +136,11 @@ pub enum Operation {
     Reassign {
         place: Place,
         replicas: Vec<i32>,
+    },
+    /// Raises a topic's partition count.
+    CreatePartitions {
+        topic: u32,
+        count: i32,
     },
     /// Elects the preferred leader of every partition.
     ElectLeaders,
@@ -209,6 +241,26 @@ pub enum Operation {
         #[serde(with = "crate::nanos")]
         dawdle: Nanos,
     },
+    /// Makes the client a member of a consumer or streams group, with a new member id. The
+    /// operations that commit, freeze, leave and vanish apply to it too.
+    JoinModern {
+        group: u32,
+        instance: Option<u32>,
+        subscribed: Subscribed,
+        rebalance_ms: i32,
+        /// How long it takes to give up partitions or tasks.
+        #[serde(with = "crate::nanos")]
+        revocation: Nanos,
+    },
+    /// Changes the subscription of a consumer group's member.
+    SubscribeModern(Subscribed),
+    /// Makes a streams group's member ask the whole application to shut down.
+    RequestShutdown,
+    /// Sends ConsumerGroupDescribe or StreamsGroupDescribe.
+    DescribeModern {
+        group: u32,
+        streams: bool,
+    },
     /// Obtains a member id with JoinGroup and never uses it.
     KnockAtGroup {
         group: u32,
@@ -272,7 +324,8 @@ pub enum Operation {
         writes: Vec<Vec<Place>>,
         records: u32,
         bytes: u32,
-        /// The group and the partitions whose offsets it commits.
+        /// The group and the partitions whose offsets it commits. Without partitions, it commits
+        /// those of the client's membership, and names that member.
         offsets: Option<(u32, Vec<Place>)>,
         /// Delays the last write from the start of the transaction. With offsets or a single write,
         /// it delays EndTxn instead.

@@ -58,6 +58,8 @@ pub(super) enum Focus {
     Transactions,
     /// Transactions and groups, whose coordinators move and load slowly.
     Coordinators,
+    /// Consumer and streams groups, whose coordinators move.
+    Groups,
     /// Config changes only.
     Metadata,
 }
@@ -244,10 +246,10 @@ fn add_chores(
             ("metadata.max.retention.bytes", bytes),
         ]);
     }
-    if focus == Focus::Coordinators && stream.coin() {
+    if matches!(focus, Focus::Coordinators | Focus::Groups) && stream.coin() {
         settings.push(("log.roll.ms", stream.size(500, 4_000)));
     }
-    if focus == Focus::Replication {
+    if matches!(focus, Focus::Replication | Focus::Groups) {
         settings.push(("log.cleaner.backoff.ms", stream.size(100, 1_000)));
     }
 }
@@ -266,7 +268,10 @@ pub(super) fn add_idle_topic(script: &mut Script) {
 /// Gives some topics their own replication settings.
 fn vary_topics(stream: &mut Stream, focus: Focus, script: &mut Script, usual: u64) {
     let compacts = focus == Focus::Replication && stream.coin();
-    let most_partitions = if focus == Focus::Everything { 12 } else { 3 };
+    let most_partitions = match focus {
+        Focus::Everything | Focus::Groups => 12,
+        _ => 3,
+    };
     let (varies, allows_unclean) = (stream.one_in(3), stream.one_in(10));
     for op in script.clients.iter_mut().flat_map(|client| &mut client.ops) {
         let Operation::CreateTopic {

@@ -369,7 +369,7 @@ impl Generator<'_> {
             _ if self.stream.one_in(5) => any,
             Focus::Everything => any,
             Focus::Metadata => &OF_QUORUM,
-            Focus::Replication => &OF_REPLICATION,
+            Focus::Replication | Focus::Groups => &OF_REPLICATION,
             Focus::Transactions | Focus::Coordinators => &OF_TRANSACTIONS,
         };
         Trigger::Request(self.stream.pick(requests).code())
@@ -415,6 +415,7 @@ impl Generator<'_> {
             0..=2 => Aim::Node(self.stream.within(1, self.nodes) as i32),
             3 => Aim::Controller,
             4 => Aim::Standby(nth),
+            5 | 6 if self.focus == Focus::Groups => Aim::Coordinator(nth),
             5 | 6 => Aim::Leader(nth),
             7 => Aim::Follower(nth),
             8 => Aim::Coordinator(nth),

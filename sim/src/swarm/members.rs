@@ -145,16 +145,25 @@ fn settings(stream: &mut Stream, script: &mut Script) {
     }
 }
 
-/// Generates a group. Its session timeout exceeds several fault-free heartbeats plus a log roll, so
-/// that live members eventually form a stable group.
-fn group(stream: &mut Stream, features: &Features, script: &Script, number: u32) -> Group {
+/// The time that a record of a group may take to commit, in milliseconds. It may follow a log roll.
+fn commit_ms(script: &Script) -> u64 {
+    16 * (usual(script.weather.sync) + usual(script.weather.disk)) / MS
+}
+
+fn usual(span: Span) -> Nanos {
+    span.least + span.spread
+}
+
+/// Several fault-free heartbeats plus a commit, so that live members eventually form a stable group.
+pub(super) fn shortest_session_ms(script: &Script) -> u64 {
     let weather = &script.weather;
-    let usual = |span: Span| span.least + span.spread;
     let window = weather.segment.min(weather.socket).max(1);
     let trip = 2 * usual(weather.latency) * (HEARTBEAT / window + 2) + 64 * usual(weather.wake);
-    // SyncGroup may have to wait for a log roll.
-    let commit = 16 * (usual(weather.sync) + usual(weather.disk)) / MS;
-    let least = 100 + 8 * trip / MS + commit;
+    100 + 8 * trip / MS + commit_ms(script)
+}
+
+fn group(stream: &mut Stream, features: &Features, script: &Script, number: u32) -> Group {
+    let (least, commit) = (shortest_session_ms(script), commit_ms(script));
     let session_ms = stream.size(least, (8 * least).max(4_000));
     let assignors: &[&[Assignor]] = match features.cooperative {
         false => &[&[Assignor::Range]],

@@ -7,6 +7,7 @@ mod cluster;
 mod cluster_faults;
 mod faults;
 mod members;
+mod modern;
 mod operations;
 mod operator;
 mod scenarios;
@@ -43,11 +44,14 @@ pub enum Profile {
     Client,
     /// Short runs with logins, and with ACLs and quotas that change. `Mixed` does not include it.
     Security,
+    /// Consumer groups (KIP-848) and streams groups, mostly on clusters. A few seeds of `Mixed`,
+    /// `Single` and `Cluster` have a smaller workload of this kind.
+    Groups,
 }
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Profile); 10] = [
+    pub const ALL: [(&'static str, Profile); 11] = [
         ("mixed", Profile::Mixed),
         ("calm", Profile::Calm),
         ("crashes", Profile::Crashes),
@@ -58,6 +62,7 @@ impl Profile {
         ("quorum", Profile::Quorum),
         ("client", Profile::Client),
         ("security", Profile::Security),
+        ("groups", Profile::Groups),
     ];
 }
 
@@ -68,7 +73,7 @@ pub fn script(seed: u64, profile: Profile) -> Script {
     }
     let draw = Draw::new(seed);
     let stream = |of: u64| draw.stream(Domain::Script, of);
-    let is_secured = profile == Profile::Security;
+    let (is_secured, is_groups) = (profile == Profile::Security, profile == Profile::Groups);
     let (size, profile, seconds) = shape(draw, profile);
     let mut script = Script {
         seed,
@@ -91,16 +96,24 @@ pub fn script(seed: u64, profile: Profile) -> Script {
         clients: Vec::new(),
     };
     let is_large = stream(16).one_in(3) && !is_secured;
-    if script.is_cluster() || is_large || is_secured {
+    if script.is_cluster() || is_large || is_secured || is_groups {
         cluster::speed_up(&mut script.weather);
     }
-    let focus = Focus::draw(&mut stream(22), size);
+    let focus = match is_groups {
+        true => Focus::Groups,
+        false => Focus::draw(&mut stream(22), size),
+    };
     if focus == Focus::Coordinators {
         // With the production limits, one read from memory loads all of a small log.
         script.limits = Some(seed);
     }
     script.aged |= focus == Focus::Transactions && stream(23).one_in(4);
     add_clients(draw, focus, &mut script);
+    let may_have_groups = matches!(focus, Focus::Everything | Focus::Coordinators) && !is_secured;
+    let has_groups = is_groups || may_have_groups && stream(30).one_in(6);
+    if has_groups {
+        modern::add(&mut stream(31), &mut script, is_groups);
+    }
     add_faults(draw, profile, &mut script);
     if script.is_cluster() {
         cluster::configure(&mut stream(17), focus, &mut script);
@@ -109,6 +122,9 @@ pub fn script(seed: u64, profile: Profile) -> Script {
     operator::add(&mut stream(19), focus, &mut script);
     if is_large {
         sizes::enlarge(&mut stream(20), &mut script);
+    }
+    if has_groups {
+        modern::finish(&mut stream(32), profile != Profile::Calm, &mut script);
     }
     if script.aged && size != Profile::Quorum && stream(21).coin() {
         age_offsets(&mut script);
@@ -126,20 +142,22 @@ fn shape(draw: Draw, profile: Profile) -> (Profile, Profile, u64) {
     let size = match (profile, stream(13).below(8)) {
         (Profile::Single | Profile::Cluster | Profile::Quorum, _) => profile,
         (Profile::Mixed, 0) => Profile::Quorum,
+        (Profile::Groups, 0..=5) => Profile::Cluster,
         (_, 0..=4) => Profile::Cluster,
         _ => Profile::Single,
     };
-    let is_secured = profile == Profile::Security;
+    let (is_secured, is_groups) = (profile == Profile::Security, profile == Profile::Groups);
     let profile = match (profile, size, stream(0).below(8)) {
         (Profile::Calm | Profile::Crashes | Profile::Network | Profile::Idle, ..) => profile,
         (_, Profile::Single, 0) => Profile::Calm,
         (_, Profile::Single, 1..=4) | (.., 1) => Profile::Crashes,
         (.., 5) => Profile::Network,
-        (_, Profile::Single, 6) => Profile::Idle,
+        (_, Profile::Single, 6) if !is_groups => Profile::Idle,
         _ => Profile::Mixed,
     };
     let seconds = match (profile, size) {
         _ if is_secured => stream(1).within(4, 8),
+        _ if is_groups => stream(1).within(6, 16),
         (Profile::Idle, Profile::Single) => stream(1).within(60, 900),
         (Profile::Idle, _) => stream(1).within(60, 120),
         (_, Profile::Single) => stream(1).within(2, 20),
@@ -152,7 +170,7 @@ fn shape(draw: Draw, profile: Profile) -> (Profile, Profile, u64) {
 fn add_clients(draw: Draw, focus: Focus, script: &mut Script) {
     let stream = |of: u64| draw.stream(Domain::Script, of);
     let (topics, share) = match focus {
-        Focus::Metadata => return cluster::add_idle_topic(script),
+        Focus::Metadata | Focus::Groups => return cluster::add_idle_topic(script),
         Focus::Everything => (4, 1),
         Focus::Replication => (2, 2),
         Focus::Transactions | Focus::Coordinators => (1, 6),

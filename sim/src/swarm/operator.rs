@@ -56,6 +56,11 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
             reassign(stream, script, &hot, fixed)
         });
     }
+    if focus == Focus::Groups && script.is_cluster() && stream.coin() {
+        let (topic, count) = (Place::OFFSETS, stream.size(2, 16));
+        let hot = [0, 1].map(|partition| Place { topic, partition });
+        repeat(stream, count, &|stream| reassign(stream, script, &hot, 0));
+    }
     if script.is_cluster() && matches!(focus, Focus::Everything | Focus::Replication) {
         let load = steady_load(stream, script.horizon, &places);
         add_client(script, stream.coin(), load);

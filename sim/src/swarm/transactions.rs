@@ -146,7 +146,7 @@ pub(super) fn faults(stream: &mut Stream, profile: Profile, script: &mut Script)
     }
 }
 
-fn settings(stream: &mut Stream, script: &mut Script) {
+pub(super) fn settings(stream: &mut Stream, script: &mut Script) {
     script.settings.remove("max.connections");
     let mut set = |name: &str, value: String| {
         script.settings.insert(name.to_owned(), value);

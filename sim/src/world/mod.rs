@@ -279,7 +279,8 @@ impl World {
         };
         self.now = self.now.max(at);
         if self.now > self.patience && !self.abandon_corrupt() {
-            return self.fail(liveness::late(self.phase, &self.pending()));
+            let pending = self.pending();
+            return self.fail(liveness::late(self.phase, &pending));
         }
         // The end of a cluster's phase is expensive to detect.
         let checks_phase = matches!(what, ScheduledEvent::Tick) || !self.script.is_cluster();

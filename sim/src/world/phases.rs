@@ -74,7 +74,11 @@ impl World {
             Phase::Faulty | Phase::Over => {}
             _ if self.applications.is_some() => self.await_applications(),
             _ if self.script.is_cluster() && !self.is_tolerated() => self.end_if_overdue(),
-            Phase::Healing if is_idle() && self.is_whole() => self.start_checking(),
+            Phase::Healing if is_idle() && self.is_whole() => {
+                if self.unsettled_group().is_none() {
+                    self.start_checking();
+                }
+            }
             Phase::Checking if is_idle() => self.start_resting(),
             Phase::Resting
                 if self.now >= self.rest.1 && self.has_opened_all() && self.is_whole() =>
@@ -83,6 +87,21 @@ impl World {
             }
             _ => {}
         }
+    }
+
+    /// Why a consumer or streams group has not reached its final assignment, if one has not.
+    fn unsettled_group(&mut self) -> Option<String> {
+        let live: Vec<_> = self
+            .clients
+            .iter()
+            .filter_map(Client::live_member)
+            .collect();
+        let mut why = None;
+        self.judge(NODE, |oracles, stage| {
+            why = oracles.unsettled_group(stage, &live);
+            Ok(())
+        });
+        why
     }
 
     fn start_checking(&mut self) {
@@ -196,7 +215,8 @@ impl World {
     }
 
     /// A description of what the current phase waits for.
-    pub(super) fn pending(&self) -> String {
+    pub(super) fn pending(&mut self) -> String {
+        let group = self.unsettled_group();
         let nodes = self.nodes.iter().filter(|node| !node.ready);
         let nodes = nodes.map(|node| {
             format!(
@@ -236,6 +256,7 @@ impl World {
             .chain(partitions)
             .chain(clients)
             .chain([voters])
+            .chain(group)
             .collect::<Vec<_>>()
             .join("; ")
     }

@@ -4,14 +4,16 @@
 //! It lists each requested partition exactly once; only an incremental fetch may omit partitions.
 
 mod groups;
+mod modern;
 mod transactions;
 
 use bytes::Bytes;
 use ottla_protocol::messages::{
-    AlterPartitionReassignmentsResponse, ApiVersionsResponse, CreateTopicsResponse,
-    DeleteRecordsResponse, DeleteTopicsResponse, DescribeConfigsResponse, ElectLeadersResponse,
-    FetchResponse, IncrementalAlterConfigsResponse, InitProducerIdResponse, ListOffsetsResponse,
-    MetadataResponse, OffsetForLeaderEpochResponse, ProduceResponse, UpdateFeaturesResponse,
+    AlterPartitionReassignmentsResponse, ApiVersionsResponse, CreatePartitionsResponse,
+    CreateTopicsResponse, DeleteRecordsResponse, DeleteTopicsResponse, DescribeConfigsResponse,
+    ElectLeadersResponse, FetchResponse, IncrementalAlterConfigsResponse, InitProducerIdResponse,
+    ListOffsetsResponse, MetadataResponse, OffsetForLeaderEpochResponse, ProduceResponse,
+    UpdateFeaturesResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader};
 
@@ -72,6 +74,9 @@ pub(crate) fn response(
         Ask::Admin(operation) => admin(reader, version, operation),
         Ask::DescribeConfigs { name } => describe_configs(reader, version, name),
         Ask::Group(ask) => groups::response(reader, version, ask).map(Reply::Group),
+        Ask::Modern(ask) => {
+            modern::response(reader, version, ask).map(|it| Reply::Modern(it.into()))
+        }
         Ask::Transaction(ask) => {
             transactions::response(reader, version, ask).map(Reply::Transaction)
         }
@@ -432,6 +437,10 @@ fn admin(reader: &mut Reader<'_>, version: i16, operation: &Operation) -> Result
         Operation::AlterConfig { .. } => {
             let response = IncrementalAlterConfigsResponse::decode(reader, version)?;
             response.responses.iter().map(|it| it.error_code).collect()
+        }
+        Operation::CreatePartitions { .. } => {
+            let response = CreatePartitionsResponse::decode(reader, version)?;
+            response.results.iter().map(|it| it.error_code).collect()
         }
         Operation::Upgrade { .. } => {
             vec![UpdateFeaturesResponse::decode(reader, version)?.error_code]

@@ -150,7 +150,13 @@ impl Frame {
         self.of(|w| request.encode(w, self.version))
     }
 
-    pub fn offset_fetch(self, group: &str, parts: Option<&[Named]>, stable: bool) -> Bytes {
+    pub fn offset_fetch(
+        self,
+        group: &str,
+        parts: Option<&[Named]>,
+        member: Option<&Who>,
+        stable: bool,
+    ) -> Bytes {
         let topics = parts.map(grouped);
         let one_group = self.version < 8;
         let request = OffsetFetchRequest {
@@ -182,7 +188,8 @@ impl Frame {
                 vec![OffsetFetchRequestGroup {
                     group_id: Cow::Borrowed(group),
                     topics,
-                    ..OffsetFetchRequestGroup::default()
+                    member_id: member.map(|it| Cow::Borrowed(&*it.member)),
+                    member_epoch: member.map_or(-1, |it| it.generation),
                 }]
             },
             require_stable: stable && self.version >= 7,

@@ -1,6 +1,7 @@
 //! Encodes client requests, in any version.
 
 mod groups;
+mod modern;
 mod transactions;
 
 use std::borrow::Cow;

@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
 
 use super::Frame;
 use super::groups::grouped;
-use crate::groups::{Commit, NO_GENERATION};
+use crate::groups::{Commit, NO_GENERATION, Who};
 use crate::history::Named;
 use crate::transactions::{Epoch, Of};
 
@@ -58,7 +58,13 @@ impl Frame {
         self.of(|w| request.encode(w, self.version))
     }
 
-    pub fn txn_offset_commit(self, of: &Of, group: &str, parts: &[(Named, Commit)]) -> Bytes {
+    pub fn txn_offset_commit(
+        self,
+        of: &Of,
+        group: &str,
+        who: Option<&Who>,
+        parts: &[(Named, Commit)],
+    ) -> Bytes {
         let mut topics: Vec<TxnOffsetCommitRequestTopic<'_>> = Vec::new();
         for (named, commit) in parts {
             let partition = TxnOffsetCommitRequestPartition {
@@ -81,9 +87,10 @@ impl Frame {
             group_id: Cow::Borrowed(group),
             producer_id: of.producer.0,
             producer_epoch: of.producer.1,
-            generation_id_or_member_epoch: NO_GENERATION,
+            generation_id_or_member_epoch: who.map_or(NO_GENERATION, |it| it.generation),
+            member_id: Cow::Borrowed(who.map_or("", |it| &it.member)),
+            group_instance_id: who.and_then(|it| it.instance.as_deref()).map(Cow::Borrowed),
             topics,
-            ..TxnOffsetCommitRequest::default()
         };
         self.of(|w| request.encode(w, self.version))
     }

@@ -118,7 +118,9 @@ impl Decided {
                     made.commits.insert(asked.number);
                 }
             }
-            Ask::Transaction(TransactionRequest::Commit { of, group, parts }) => {
+            Ask::Transaction(TransactionRequest::Commit {
+                of, group, parts, ..
+            }) => {
                 let made = self.made.entry(of.name).or_default();
                 if made.offsets.is_empty() {
                     made.asked = asked.at;

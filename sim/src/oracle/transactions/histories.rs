@@ -103,6 +103,7 @@ impl History {
         };
         let parts = vec![(self.to.clone(), commit.clone())];
         let ask = TransactionRequest::Commit {
+            who: None,
             of: History::of(),
             group: Arc::clone(&group),
             parts,

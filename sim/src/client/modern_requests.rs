@@ -1,0 +1,186 @@
+//! Runs the script's operations on consumer and streams groups, and sends their requests.
+//!
+//! A client is one process: joining with either protocol ends its previous membership silently.
+
+use std::sync::Arc;
+
+use ottla_protocol::ApiKey;
+
+use super::group_requests::group_name;
+use super::member::State;
+use super::modern_member::ModernMember;
+use super::task::{INTERNAL, Task, TaskKind};
+use super::{Act, Client, Sent, topics};
+use crate::groups::{GroupResponse, Who};
+use crate::history::{Ask, Reply};
+use crate::modern::{self, Held, LiveMember, ModernRequest, Protocol};
+use crate::script::{Nanos, Operation, Place, Subscribed};
+
+impl Client {
+    /// Applies an operation to the modern member. Some operations also concern the classic one.
+    pub(super) fn begin_modern_op(&mut self, number: u32, operation: &Operation) {
+        match (operation, &mut self.modern) {
+            (
+                Operation::JoinModern {
+                    group,
+                    instance,
+                    subscribed,
+                    rebalance_ms,
+                    revocation,
+                },
+                _,
+            ) => {
+                self.member.vanish();
+                let who = Who {
+                    group: group_name(*group),
+                    generation: 0,
+                    member: format!("m{}.{number}", self.id()).into(),
+                    instance: instance.map(|number| format!("i{number}").into()),
+                };
+                let leave_epoch = match instance.is_none() || self.stream(number).one_in(4) {
+                    true => modern::LEAVE,
+                    false => modern::LEAVE_STATIC,
+                };
+                let times = (*rebalance_ms, *revocation);
+                let member = ModernMember::new(who, subscribed.clone(), times, leave_epoch);
+                self.modern = Some(member);
+            }
+            (Operation::SubscribeModern(subscribed), Some(member)) => {
+                member.live.subscribed = subscribed.clone();
+            }
+            (Operation::RequestShutdown, Some(member)) => member.shutdown = true,
+            (Operation::LeaveGroup, Some(member)) => member.leave(),
+            (Operation::Vanish { .. } | Operation::JoinGroup { .. }, _) => self.modern = None,
+            _ => {}
+        }
+    }
+
+    /// Its membership in one of [`modern::GROUPS`], under any protocol.
+    pub fn live_member(&self) -> Option<LiveMember> {
+        if let Some(member) = &self.modern {
+            return Some(member.live.clone());
+        }
+        let (who, config) = (self.member.who()?, self.member.config.as_ref()?);
+        let topics = config.topics.iter().filter_map(|it| topics::number(it));
+        modern::group_number(&who.group).map(|_| LiveMember {
+            who,
+            subscribed: Subscribed::Topics {
+                topics: topics.collect(),
+                matched: Vec::new(),
+                assignor: None,
+            },
+            held: Held::default(),
+            classic: Some(self.member.owned.clone()),
+            statuses: Vec::new(),
+        })
+    }
+
+    /// The identity with which it commits now, and the partitions that it consumes.
+    pub(super) fn committer(&mut self) -> Option<(Who, Vec<Place>)> {
+        let Some(member) = &self.modern else {
+            let who = self.member.who().filter(|_| self.member.state == State::In);
+            return Some((who?, self.owned())).filter(|(_, places)| !places.is_empty());
+        };
+        let (live, mut places) = (&member.live, Vec::new());
+        for (key, partition) in live.held.active.iter().copied() {
+            let topics = match &live.subscribed {
+                Subscribed::Topology { sources, .. } if key == 0 => sources.clone(),
+                Subscribed::Topology { .. } => vec![modern::internal_topics(&live.who.group)[0]],
+                Subscribed::Topics {
+                    topics, matched, ..
+                } => {
+                    let candidates = || topics.iter().chain(matched).copied();
+                    let found = candidates().find(|it| self.topics.id(*it) == key.to_be_bytes());
+                    if found.is_none() {
+                        candidates().for_each(|it| self.topics.refresh(it));
+                    }
+                    found.into_iter().collect()
+                }
+            };
+            places.extend(topics.into_iter().map(|topic| Place { topic, partition }));
+        }
+        places.sort_unstable();
+        (!places.is_empty()).then(|| (live.who.clone(), places))
+    }
+
+    /// Whether this identity is one that only a modern member can have.
+    pub(super) fn is_modern(&self, who: &Who) -> bool {
+        who.member.starts_with(&format!("m{}.", self.id()))
+    }
+
+    /// Sends the modern member's next request if it is due. Returns whether it did.
+    pub(super) fn send_modern(&mut self, acts: &mut Vec<Act>) -> bool {
+        let is_due = |it: &&ModernMember| it.wake_at().is_some_and(|at| at <= self.now);
+        let Some(member) = self.modern.as_ref().filter(is_due) else {
+            return false;
+        };
+        let (who, is_found) = (member.live.who.clone(), member.found);
+        let is_found = is_found && self.coordinators.contains_key(&who.group);
+        let is_ready = match is_found {
+            true => self.select_coordinator(&who.group),
+            false => self.select_any(),
+        };
+        let Some(member) = self.modern.as_mut().filter(|_| is_ready) else {
+            return false;
+        };
+        member.busy = true;
+        let heartbeat = is_found.then(|| member.heartbeat(self.now));
+        let mut task = self.task(INTERNAL, Nanos::MAX, TaskKind::Modern(who.member));
+        let Some(heartbeat) = heartbeat else {
+            self.send_find(task, who.group, false, acts);
+            return true;
+        };
+        // Version 0 of ConsumerGroupHeartbeat cannot remove a regular expression.
+        let (key, least) = match heartbeat.protocol {
+            Protocol::Consumer => (ApiKey::ConsumerGroupHeartbeat, 1),
+            Protocol::Streams => (ApiKey::StreamsGroupHeartbeat, 0),
+        };
+        let version = self.version(key, &mut task.stream, least, i16::MAX);
+        let frame = self.frame(key, version);
+        let bytes = frame.modern_heartbeat(&heartbeat);
+        let ask = Ask::Modern(ModernRequest::Heartbeat(Box::new(heartbeat)));
+        self.send_request(task, frame, ask, bytes, 0, acts);
+        true
+    }
+
+    /// Handles the response to a request of the member `id`, or with `None`, its loss.
+    pub(super) fn on_modern(&mut self, id: &Arc<str>, exchange: Option<(&Ask, &Reply)>) {
+        let Some(mut member) = self.modern.take_if(|it| it.live.who.member == *id) else {
+            return;
+        };
+        member.busy = false;
+        let retry_at = self.now + self.backoff(member.failures, self.orders);
+        let continues = match exchange {
+            Some((Ask::Modern(ModernRequest::Heartbeat(sent)), Reply::Modern(response))) => {
+                member.on_response((self.now, retry_at), sent.who.generation, response)
+            }
+            Some((_, Reply::Group(GroupResponse::FindCoordinator { error: 0, .. }))) => {
+                member.found = true;
+                true
+            }
+            _ => member.on_failure(retry_at),
+        };
+        self.modern = continues.then_some(member);
+    }
+
+    pub(super) fn send_modern_describe(
+        &mut self,
+        mut task: Task,
+        (group, streams): (u32, bool),
+        acts: &mut Vec<Act>,
+    ) -> Sent {
+        let (key, protocol) = match streams {
+            true => (ApiKey::StreamsGroupDescribe, Protocol::Streams),
+            false => (ApiKey::ConsumerGroupDescribe, Protocol::Consumer),
+        };
+        let (group, version) = (
+            group_name(group),
+            self.version(key, &mut task.stream, 0, i16::MAX),
+        );
+        let frame = self.frame(key, version);
+        let bytes = frame.modern_describe(&group);
+        let ask = Ask::Modern(ModernRequest::Describe(protocol, group));
+        self.send_request(task, frame, ask, bytes, 0, acts);
+        Sent::Done
+    }
+}

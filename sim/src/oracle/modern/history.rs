@@ -1,0 +1,122 @@
+//! The committed state of one group, and the facts about its past that several oracles need.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_coordinator::{Groups, partition_of};
+
+use crate::group_log;
+use crate::history::{Partition, SentRequest};
+use crate::modern::log::{Change, Group, Id};
+use crate::modern::{Held, Protocol};
+use crate::oracle::Scene;
+use crate::script::{Nanos, Operation};
+
+/// A member id and its group instance id.
+pub type Identity = (Id, Option<Arc<str>>);
+
+/// See the module documentation.
+#[derive(Default)]
+pub struct History {
+    pub name: Arc<str>,
+    pub group: Group,
+    /// Every assignment that each member has had in each epoch.
+    pub assignments: BTreeMap<(Id, i32), Vec<Held>>,
+    /// The highest group epoch.
+    pub highest_epoch: i32,
+    /// When each member was last removed.
+    pub removed_at: BTreeMap<Id, Nanos>,
+    /// When the group last became empty.
+    pub emptied_at: Nanos,
+    /// The last classic generation since then. It has fenced all earlier epochs.
+    pub generation: i32,
+    changed_at: Nanos,
+    /// The members after the last batch.
+    members: Vec<Identity>,
+}
+
+impl History {
+    pub fn new(name: Arc<str>) -> History {
+        History {
+            name,
+            ..History::default()
+        }
+    }
+
+    pub fn apply(
+        &mut self,
+        now: Nanos,
+        protocol: Option<Protocol>,
+        change: Change,
+    ) -> Result<(), String> {
+        self.changed_at = now;
+        match &change {
+            Change::Current(id, Some(current)) => {
+                let known = self.assignments.entry((id.clone(), current.epoch));
+                known.or_default().push(current.assigned.clone());
+            }
+            Change::Epoch(Some(epoch)) => self.highest_epoch = self.highest_epoch.max(*epoch),
+            Change::Classic(Some(classic)) => self.generation = classic.generation,
+            _ => {}
+        }
+        self.group.apply(protocol, change)
+    }
+
+    /// Returns the members that the batch has removed. A migration removes none.
+    pub fn end_batch(&mut self, now: Nanos) -> Vec<Identity> {
+        let members = self.group.members();
+        let members = members.map(|(id, instance)| (id.clone(), instance.clone()));
+        let mut removed = std::mem::replace(&mut self.members, members.collect());
+        removed.retain(|(id, _)| self.members.iter().all(|(other, _)| other != id));
+        let ids = removed.iter().map(|(id, _)| (id.clone(), now));
+        self.removed_at.extend(ids);
+        if self.members.is_empty() {
+            (self.emptied_at, self.generation) = (now, 0);
+        }
+        removed
+    }
+
+    /// The group's partition of `__consumer_offsets`.
+    pub fn partition(&self, scene: &Scene<'_>) -> Option<Partition> {
+        let topic = scene.observer.image().topic_named(group_log::TOPIC)?;
+        Some(Partition {
+            topic: topic.id.0,
+            index: partition_of(&self.name, topic.partitions.len() as i32),
+        })
+    }
+
+    /// The node's groups, if it has been the coordinator since then and has committed all its log.
+    pub fn coordinator<'a>(&self, scene: &Scene<'a>, since: Nanos) -> Option<&'a Groups> {
+        let partition = self.partition(scene)?;
+        let committed = scene.observer.partitions.get(&partition)?.log.end();
+        let mut loaded = scene.broker?.groups();
+        let (_, groups, end) = loaded.find(|(id, ..)| id.index == partition.index)?;
+        let has_led = scene.observer.has_led_since(scene.node, partition, since);
+        (has_led && end.0 == committed).then_some(groups)
+    }
+
+    /// Whether the coordinator has certainly based this response on the current committed state.
+    pub fn is_basis_of(&self, scene: &Scene<'_>, asked: &SentRequest) -> bool {
+        self.changed_at < asked.at && self.coordinator(scene, asked.at).is_some()
+    }
+}
+
+/// Whether the script ever deletes a topic, so that its name may stand for several ids.
+pub fn is_ever_deleted(scene: &Scene<'_>, name: &str) -> bool {
+    let number = name.strip_prefix('t').and_then(|it| it.parse().ok());
+    let mut operations = scene.script.operations();
+    operations
+        .any(|it| matches!(it, Operation::DeleteTopic { topic, .. } if Some(*topic) == number))
+}
+
+/// Whether `group.consumer.migration.policy` allows this direction: "upgrade" or "downgrade".
+pub fn may_migrate(scene: &Scene<'_>, direction: &str) -> bool {
+    let policy = scene.script.settings.get("group.consumer.migration.policy");
+    policy.is_none_or(|it| it == "bidirectional" || it == direction)
+}
+
+/// The value of the setting `group.consumer.<name>` or `group.streams.<name>`.
+pub fn setting(scene: &Scene<'_>, protocol: Protocol, name: &str) -> Option<u64> {
+    let protocol = format!("{protocol:?}").to_lowercase();
+    scene.script.setting(&format!("group.{protocol}.{name}"))
+}
