@@ -1,6 +1,7 @@
 //! The requests that this node makes for its partitions ([`ottla_shard::PartitionCall`]), until
 //! they have a response. `api/partition_calls` creates them and handles the responses.
 
+pub(crate) mod dead_letters;
 pub(crate) mod markers;
 pub(crate) mod share_state;
 
@@ -9,10 +10,11 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use ottla_coordinator::share;
 use ottla_coordinator::transaction::Markers;
-use ottla_machine::{Conn, NodeId, Ticket, Time};
+use ottla_machine::{Conn, NodeId, Offset, Ticket, Time};
 use ottla_protocol::{ApiKey, data};
 use ottla_shard::CallId;
 
+use self::dead_letters::{DeadLetterQueue, Source};
 use self::markers::{Decision, MarkerQueue, decision};
 use self::share_state::{OperationId, StateQueue};
 use crate::connection::Reply;
@@ -28,6 +30,8 @@ pub(crate) enum CallPurpose {
     Markers(NodeId, Vec<Decision>),
     /// A request of this API to this broker's share coordinators, with these operations.
     ShareState(NodeId, ApiKey, Vec<OperationId>),
+    /// Produce, with the dead letters of this source below this offset.
+    DeadLetters(Source, Offset),
 }
 
 impl CallPurpose {
@@ -42,6 +46,7 @@ impl CallPurpose {
             CallPurpose::Verification(_) => ApiKey::AddPartitionsToTxn,
             CallPurpose::Markers(..) => ApiKey::WriteTxnMarkers,
             CallPurpose::ShareState(_, key, _) => *key,
+            CallPurpose::DeadLetters(..) => ApiKey::Produce,
         }
     }
 }
@@ -64,6 +69,8 @@ pub(crate) struct PartitionCalls {
     pub share_results: VecDeque<(u64, share::Response)>,
     /// The results of those that pending requests have submitted.
     pub request_results: VecDeque<(Ticket, share::Response)>,
+    /// The dead letters that remain to be produced.
+    pub dead_letters: DeadLetterQueue,
     /// The requests that have no response yet.
     pub in_flight: BTreeMap<RequestId, CallPurpose>,
     /// Requests to this node, to be served in this step.
@@ -105,7 +112,11 @@ impl PartitionCalls {
         if !self.own.is_empty() || !self.local_responses.is_empty() {
             return Some(Time::ZERO);
         }
-        let deadlines = [self.markers.deadline(), self.share_state.deadline()];
+        let deadlines = [
+            self.markers.deadline(),
+            self.share_state.deadline(),
+            self.dead_letters.deadline(),
+        ];
         deadlines.into_iter().flatten().min()
     }
 }

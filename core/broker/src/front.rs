@@ -64,6 +64,7 @@ struct WorkBudget {
     shares: usize,
     commands: usize,
     batches: usize,
+    dead_letter_round: bool,
 }
 
 impl Front {
@@ -81,6 +82,7 @@ impl Front {
             shares: limits::SHARE_VISITS.of(switch),
             commands: limits::COMMANDS_AT_ONCE.of(switch),
             batches: limits::BATCHES_AT_ONCE.of(switch),
+            dead_letter_round: true,
         };
         let authenticator = Authenticator::new(rng.child(1));
         let mut context = RequestContext::new(config, cluster_id, image, rng, switch);
@@ -233,6 +235,9 @@ impl Front {
                 Waiter::Share(index) => self.context.shares.on_ready(index, key),
                 _ => self.context.sessions.on_ready(key),
             },
+            ShardReply::Extracted(number, result) => {
+                api::dead_letters::on_extracted(&mut self.context, now, number, result);
+            }
             ShardReply::Elected => self.context.sessions.on_elected(now.mono),
             ShardReply::Call(id, call) => {
                 api::partition_calls::on_call(&mut self.context, now, id, call);
@@ -466,6 +471,9 @@ impl Front {
     /// Serves this node's requests to itself, and delivers their responses.
     fn serve_own(&mut self, now: Now) {
         api::share_state::send(&mut self.context, now);
+        if std::mem::take(&mut self.left.dead_letter_round) {
+            self.left.dead_letter_round = !api::dead_letters::send(&mut self.context, now);
+        }
         while let Some(call) = self.context.calls.own.pop_front() {
             let reply_to = call.reply_to;
             match api::start(&mut self.context, now, call) {

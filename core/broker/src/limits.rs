@@ -258,8 +258,8 @@ pub const SHARE_STATE_TIMEOUT_MS: i64 = 10_000;
 /// a share consumer's request (`request.timeout.ms`) still gets the error in time.
 pub const SHARE_STATE_RETRY_MS: i64 = 15_000;
 
-/// The first and the longest backoff of a share state operation or a dead letter.
-pub const SHARE_BACKOFF_MS: (i64, i64) = (10, 250);
+/// The first and the longest backoff of a share state operation.
+pub const SHARE_STATE_BACKOFF_MS: (i64, i64) = (10, 250);
 
 /// Share state requests in flight to another broker. Kafka serves them one at a time, so later
 /// operations wait here and form larger requests.
@@ -270,6 +270,32 @@ pub const LOCAL_SHARE_STATE_REQUESTS: usize = 1_024;
 
 /// Share partitions in one share state request.
 pub const SHARE_STATE_PARTITIONS: Limit = Limit::new("share partitions in a state request", 256, 1);
+
+/// Batches of dead letters that are being read or produced. Each holds at most the
+/// `max.message.bytes` of its topic.
+pub const DEAD_LETTER_ROUNDS: usize = 16;
+
+/// Dead letters in one batch, which is built and validated in one step.
+pub const DEAD_LETTERS: Limit = Limit::new("dead letters in a batch", 256, 1);
+
+/// The size at which a batch of dead letters ends. A single record may be larger.
+pub const DEAD_LETTER_BYTES: usize = 128 << 10;
+
+/// How long the leader of a dead-letter topic waits for its followers. Its sender waits longer.
+pub const DEAD_LETTER_REPLICATION_TIMEOUT_MS: i32 = 10_000;
+
+/// How long a request to produce dead letters to another broker may take.
+pub const DEAD_LETTER_TIMEOUT_MS: i64 = 15_000;
+
+/// The first and the longest backoff of dead letters.
+pub const DEAD_LETTER_BACKOFF_MS: (i64, i64) = (10, 1_000);
+
+/// How long dead letters are retried without progress, like a producer's `delivery.timeout.ms`.
+/// Their records hold back the share partition's start offset meanwhile.
+pub const DEAD_LETTER_RETRY_MS: i64 = 120_000;
+
+/// How long a failing read of the source records is retried, before only headers are produced.
+pub const DEAD_LETTER_READ_RETRY_MS: i64 = 60_000;
 
 /// Markers in one WriteTxnMarkers request to another broker, which appends them in few steps.
 pub const MARKERS_PER_REQUEST: usize = 1_000;

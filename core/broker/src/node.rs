@@ -234,6 +234,7 @@ impl Broker {
             }
             Some(
                 ShardReply::Answer(..)
+                | ShardReply::Extracted(..)
                 | ShardReply::Ready(_)
                 | ShardReply::Elected
                 | ShardReply::Call(..),

@@ -166,6 +166,7 @@ impl PeerCall {
             PeerCall::Forwarded(_) | PeerCall::AuthorizerCheck(_) => limits::FORWARDED_TIMEOUT_MS,
             PeerCall::Called(_, PartitionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
             PeerCall::Called(_, PartitionRequest::ShareState(_)) => limits::SHARE_STATE_TIMEOUT_MS,
+            PeerCall::Called(_, PartitionRequest::Produce(..)) => limits::DEAD_LETTER_TIMEOUT_MS,
             PeerCall::Called(..) | PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => {
                 limits::CONTROLLER_TIMEOUT_MS
             }

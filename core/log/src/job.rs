@@ -1,5 +1,5 @@
 //! A log's CPU-bound work that would take too long inside a step: validating records, reading the
-//! timestamps of compressed records, and processing chunks for compaction.
+//! timestamps of compressed records, extracting records, and processing chunks for compaction.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use ottla_machine::{Job, WallMs};
 use ottla_record::{Batch, Compression, Header, Malformed};
 
 use crate::compaction::filter::{Filtered, Filtering, Mapped, Mapping};
+use crate::read::extract::{Extracted, Selection, extract};
 use crate::read::time_lookup::times;
 use crate::{AppendRejection, LogConfig, Origin, Ready};
 
@@ -33,6 +34,8 @@ pub enum LogJob {
     /// Extracts the record timestamps from the compressed batch at the start of these bytes.
     /// Produces [`LogProduct::Times`].
     Times(Bytes),
+    /// Copies the selected records out of these batches. Produces [`LogProduct::Extracted`].
+    Extract(Bytes, Selection),
     /// Collects the keys of a chunk for compaction. Produces [`LogProduct::Mapped`].
     Map(Box<Mapping>),
     /// Removes from a chunk the records that compaction discards. Produces
@@ -47,6 +50,8 @@ pub enum LogProduct {
     Validated(Result<Ready, AppendRejection>),
     /// The result of `Times`. Store it in [`crate::Blocks`].
     Times(Result<Bytes, Malformed>),
+    /// The result of `Extract`.
+    Extracted(Extracted),
     /// The result of `Map`. Pass it to [`crate::Log::on_product`].
     Mapped(Result<Mapped, String>),
     /// The result of `Filter`. Pass it to [`crate::Log::on_product`].
@@ -77,6 +82,9 @@ impl Job for LogJob {
             } => LogProduct::Validated(crate::append::validation::validate(
                 &config, now, records, pins, origin,
             )),
+            LogJob::Extract(batches, selection) => {
+                LogProduct::Extracted(extract(&batches, &selection))
+            }
             LogJob::Times(batch) => LogProduct::Times(Batch::parse(&batch).and_then(times)),
             LogJob::Map(mapping) => LogProduct::Mapped(mapping.run()),
             LogJob::Filter(filtering) => LogProduct::Filtered(filtering.run()),

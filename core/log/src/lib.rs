@@ -69,5 +69,6 @@ pub use open::repair::repair_header;
 pub use producer_state::ProducerEntry;
 pub use read::batch_range::{BatchRange, RangeRead};
 pub use read::blocks::{Absent, BlockKey, Blocks};
+pub use read::extract::{Extracted, ExtractedRecord, Selection};
 pub use segments::scan::{Scan, Scanned};
 pub use transactions::{BeginTransaction, EndTransaction};

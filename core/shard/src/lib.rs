@@ -44,6 +44,7 @@ mod coordinator;
 mod coordinators;
 mod directory_assignments;
 mod disk_space;
+mod extractions;
 mod fetchers;
 mod files_to_close;
 mod isr;
@@ -83,6 +84,7 @@ use coordinator::CoordinatorRequest;
 use coordinators::Coordinators;
 use directory_assignments::DirectoryAssignments;
 use disk_space::DiskSpace;
+use extractions::Extractions;
 use fetchers::Fetchers;
 pub use fetchers::is_out_of_range;
 use files_to_close::FilesToClose;
@@ -146,6 +148,7 @@ pub struct Shard {
     cleaner: CleanerState,
     coordinators: Coordinators,
     disk_space: DiskSpace,
+    extractions: Extractions,
     fetchers: Fetchers,
     files_to_close: FilesToClose,
     isr: IsrTracker,
@@ -178,6 +181,7 @@ impl Default for Shard {
             cleaner: CleanerState::default(),
             coordinators: Coordinators::default(),
             disk_space: DiskSpace::default(),
+            extractions: Extractions::default(),
             fetchers: Fetchers::default(),
             files_to_close: FilesToClose::default(),
             isr: IsrTracker::default(),
@@ -236,6 +240,9 @@ impl Shard {
                 if let Some(slot) = self.route_write(now, ticket, id, fx) {
                     self.on_end_transaction(now, slot, ticket, end, fx);
                 }
+            }
+            ShardCommand::Extract(number, id, selection) => {
+                self.on_extract(now, (number, id), selection, fx);
             }
             ShardCommand::Called(call, result) => self.on_called(now, call, result, fx),
             ShardCommand::DiskSpace(ticket, dir) => {
@@ -347,6 +354,11 @@ impl Shard {
                     self.take_offline(dir, "cannot read a segment".to_owned(), fx);
                 }
             }
+            OpKind::Extraction => {
+                if let Err(dir) = self.extractions.on_file_read(op.seq, result, fx) {
+                    self.take_offline(dir, "cannot read a segment".to_owned(), fx);
+                }
+            }
             // Nothing waits for these.
             OpKind::Close | OpKind::SetAside => {}
             OpKind::Relocation => {
@@ -364,6 +376,7 @@ impl Shard {
             LogProduct::Validated(validated) => {
                 self.appender().on_validated(now, op.seq, validated, fx);
             }
+            LogProduct::Extracted(records) => fx.reply(ShardReply::Extracted(op.seq, Ok(records))),
             LogProduct::Times(times) => {
                 let times = times.map_err(|why| why.to_string());
                 let step = self.block_reads.on_times(op.seq, times);

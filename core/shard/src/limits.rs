@@ -75,8 +75,8 @@ pub const DISK_FULL_BACKOFF_MS: i64 = 1000;
 /// The time without a rejected append after which a full disk is checked for space.
 pub const DISK_SPACE_CHECK_MS: i64 = 2000;
 
-/// The bytes per read of a coordinator's loader. One step may replay them all, if they hold few
-/// records.
+/// The bytes per read of a coordinator's loader or an extraction. One step may replay them all, if
+/// they hold few records.
 pub const LOAD_BYTES: Limit = Limit::new("bytes of a log being loaded", STEP_BYTES / 2, 1);
 
 /// The records that a loader replays per settle. A batch is never split.

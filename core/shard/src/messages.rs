@@ -14,7 +14,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_coordinator as group;
 use ottla_coordinator::{share, transaction};
-pub use ottla_log::{BatchRange, EndTransaction, ProducerEntry, RangeRead};
+pub use ottla_log::{
+    BatchRange, EndTransaction, Extracted, ExtractedRecord, ProducerEntry, RangeRead, Selection,
+};
 use ottla_machine::{Dir, LeaderEpoch, NodeId, Offset, Parts, ProducerId, Rng, Ticket, Time};
 use ottla_metadata::Image;
 use ottla_protocol::{ErrorCode, Uuid};
@@ -42,6 +44,9 @@ pub enum ShardCommand {
     Read(Ticket, Read),
     /// A query about a partition.
     Query(Ticket, PartitionId, Query),
+    /// Reads the keys and values of the first selected records that the leader has committed. The
+    /// number must be unique, and comes back in [`ShardReply::Extracted`].
+    Extract(u64, PartitionId, Selection),
     /// Queries the disk space of a log directory.
     DiskSpace(Ticket, Dir),
     /// A request about groups, to the partition of `__consumer_offsets` that has them.
@@ -358,6 +363,8 @@ pub enum Query {
 pub enum ShardReply {
     /// The result for a ticket.
     Answer(Ticket, Answer),
+    /// The result of [`ShardCommand::Extract`].
+    Extracted(u64, Result<Extracted, ErrorCode>),
     /// A watch has fired.
     Ready(WatchKey),
     /// Requests a fetch from the leader of partitions that this node follows.

@@ -38,6 +38,8 @@ pub(crate) enum OpKind {
     SetAside,
     /// An operation of a log directory's journal.
     Journal(usize),
+    /// Reading or decoding records for dead letters.
+    Extraction,
 }
 
 impl OpKind {
@@ -57,6 +59,7 @@ impl OpKind {
             OpKind::Relocation => (10, 0),
             OpKind::SetAside => (11, 0),
             OpKind::Journal(dir) => (12, dir),
+            OpKind::Extraction => (13, 0),
         };
         Owner {
             part: OWN,
@@ -82,6 +85,7 @@ impl OpKind {
             10 => OpKind::Relocation,
             11 => OpKind::SetAside,
             12 => OpKind::Journal(dir),
+            13 => OpKind::Extraction,
             other => panic!("no operation of the shard has the owner {other}"),
         }
     }
@@ -188,6 +192,7 @@ mod tests {
             OpKind::Relocation,
             OpKind::SetAside,
             OpKind::Journal(1),
+            OpKind::Extraction,
         ] {
             assert_eq!(OpKind::of(kind.owner()), kind);
         }

@@ -16,6 +16,8 @@ pub(crate) enum Requester {
     Parked(Claim),
     /// A coordinator that is loading its log: its slot and the number of the read.
     Loader(u32, u64),
+    /// The extraction with this number.
+    Extraction(u64),
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,7 @@ use ottla_protocol::messages::{AddPartitionsToTxnResponse, ResponseHeader};
 use ottla_protocol::{ErrorCode, Reader};
 use ottla_shard::{AddPartition, CallId, PartitionCall, ShardCommand};
 
-use super::{share_state, transaction_requests};
+use super::{dead_letters, share_state, transaction_requests};
 use crate::calls::{CallPurpose, local_version};
 use crate::connection::Reply;
 use crate::peers::partition_requests::PartitionRequest;
@@ -80,6 +80,9 @@ pub(crate) fn on_response(
         }
         CallPurpose::ShareState(node, key, operations) => {
             share_state::on_response(context, now, (node, key), &operations, response);
+        }
+        CallPurpose::DeadLetters(source, next) => {
+            dead_letters::on_response(context, now, (source, next), response);
         }
         CallPurpose::Verification(call) => {
             let error = verification_error(response);

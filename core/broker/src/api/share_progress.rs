@@ -14,6 +14,9 @@ pub(crate) fn work(context: &mut RequestContext, now: Now, budget: &mut usize) -
     while let Some((id, response)) = context.calls.share_results.pop_front() {
         (context.shares).on_state(now.mono, Handle::from_id(id), response);
     }
+    while let Some((id, offsets)) = context.calls.dead_letters.ended.pop_front() {
+        (context.shares).on_dead_lettered(Handle::from_id(id), offsets);
+    }
     context.shares.work(now.mono, &context.image, budget);
     let outbox = &mut context.shares.outbox;
     let has_calls = !outbox.state_calls.is_empty() || !outbox.dead_letters.is_empty();
@@ -21,8 +24,8 @@ pub(crate) fn work(context: &mut RequestContext, now: Now, budget: &mut usize) -
     while let Some((handle, request)) = context.shares.outbox.state_calls.pop_front() {
         share_state::submit(context, now, Origin::SharePartition(handle.id()), request);
     }
-    while let Some((handle, _, _, letter)) = context.shares.outbox.dead_letters.pop_front() {
-        context.shares.on_dead_lettered(handle, letter.offsets);
+    while let Some((handle, group, id, letter)) = context.shares.outbox.dead_letters.pop_front() {
+        (context.calls.dead_letters).add(now.mono, handle.id(), (group, id), letter);
     }
     while let Some(text) = context.shares.outbox.warnings.pop() {
         context.warn_throttled(now, "share partition state", text);

@@ -87,7 +87,7 @@ impl StateQueue {
             request,
             origin,
             until: now.after_ms(limits::SHARE_STATE_RETRY_MS),
-            backoff_ms: limits::SHARE_BACKOFF_MS.0,
+            backoff_ms: limits::SHARE_STATE_BACKOFF_MS.0,
         };
         self.operations.insert(self.last_id, operation);
     }
@@ -187,7 +187,7 @@ impl StateQueue {
         let operation = self.operations.get_mut(&id);
         let operation = operation.expect("an operation is retried before its result");
         let at = now.after_ms(operation.backoff_ms);
-        operation.backoff_ms = (2 * operation.backoff_ms).min(limits::SHARE_BACKOFF_MS.1);
+        operation.backoff_ms = (2 * operation.backoff_ms).min(limits::SHARE_STATE_BACKOFF_MS.1);
         let is_in_time = at < operation.until;
         if is_in_time {
             self.retries.set(id, Some(at));

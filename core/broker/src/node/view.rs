@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_coordinator::Groups;
+use ottla_coordinator::share::ShareStates;
 use ottla_coordinator::transaction::Transactions;
 use ottla_machine::Offset;
 use ottla_metadata::Image;
@@ -47,6 +48,12 @@ impl Broker {
     /// replay.
     pub fn transactions(&self) -> impl Iterator<Item = (PartitionId, &Transactions, Offset)> {
         self.shard.transactions()
+    }
+
+    /// The share partitions of each loaded partition of `__share_group_state` that this node
+    /// leads, with the end offset of the replay.
+    pub fn share_states(&self) -> impl Iterator<Item = (PartitionId, &ShareStates, Offset)> {
+        self.shard.share_states()
     }
 
     /// The listener and the client id of every open connection.

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use ottla_machine::{Emit, Endpoint, Level};
 use ottla_protocol::messages::{
-    CreateTopicsResponse, DescribeConfigsResponse, ListOffsetsResponse, WriteTxnMarkersResponse,
+    CreateTopicsResponse, DescribeConfigsResponse, ListOffsetsResponse, ProduceResponse,
+    WriteTxnMarkersResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
@@ -70,6 +71,11 @@ fn first_error(key: ApiKey, version: i16, r: &mut Reader<'_>) -> Result<i16, Dec
             let markers = WriteTxnMarkersResponse::decode(r, version)?.markers;
             let topics = markers.iter().flat_map(|it| &it.topics);
             let mut partitions = topics.flat_map(|it| &it.partitions);
+            partitions.next().map(|it| it.error_code)
+        }
+        ApiKey::Produce => {
+            let topics = ProduceResponse::decode(r, version)?.responses;
+            let mut partitions = topics.iter().flat_map(|it| &it.partition_responses);
             partitions.next().map(|it| it.error_code)
         }
         _ if share_state_codec::is_api(key) => {

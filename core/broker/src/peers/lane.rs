@@ -36,6 +36,8 @@ pub(super) enum Lane {
     Verifications,
     /// Requests to share coordinators, which wait for the followers of their logs.
     ShareState,
+    /// Produce requests with dead letters, which wait for the followers of their topic.
+    DeadLetters,
     /// Checks whether a broker is listening.
     Probes,
     /// The same on the inter-broker listener, if that is secured.
@@ -71,6 +73,7 @@ impl Lane {
             PeerCall::Called(_, PartitionRequest::WriteMarkers(_)) => Lane::Markers,
             PeerCall::Called(_, PartitionRequest::AddPartition(_)) => Lane::Verifications,
             PeerCall::Called(_, PartitionRequest::ShareState(_)) => Lane::ShareState,
+            PeerCall::Called(_, PartitionRequest::Produce(..)) => Lane::DeadLetters,
             PeerCall::Probe(probe) if probe.is_secured => Lane::SecuredProbes,
             PeerCall::Probe(_) => Lane::Probes,
             PeerCall::EndOffsets(_) => Lane::Metrics,
@@ -91,6 +94,7 @@ impl Lane {
             | Lane::Markers
             | Lane::Verifications
             | Lane::ShareState
+            | Lane::DeadLetters
             | Lane::SecuredProbes
             | Lane::Metrics => Some(Destination::Broker),
             Lane::Probes => None,

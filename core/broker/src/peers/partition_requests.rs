@@ -1,20 +1,25 @@
 //! The requests that brokers send each other for their partitions and coordinators:
-//! WriteTxnMarkers, AddPartitionsToTxn and the share state RPCs.
+//! WriteTxnMarkers, AddPartitionsToTxn, the share state RPCs, and Produce for dead letters.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_coordinator::share;
 use ottla_coordinator::transaction::Markers;
 use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
+use ottla_protocol::messages::produce_request::{
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
 use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
-use ottla_protocol::{ApiKey, EncodeError, Writer};
-use ottla_shard::AddPartition;
+use ottla_protocol::{ApiKey, EncodeError, Records, Uuid, Writer};
+use ottla_shard::{AddPartition, PartitionId};
 
-use crate::share_state_codec;
+use crate::{limits, share_state_codec};
 
 /// A request that is encoded once the receiver's version is known.
 #[derive(Clone, Debug)]
@@ -25,6 +30,8 @@ pub(crate) enum PartitionRequest {
     AddPartition(AddPartition),
     /// One or more requests to share coordinators, with the same group and kind of operation.
     ShareState(Vec<share::Request>),
+    /// A record batch for a partition of the topic with this name.
+    Produce(Arc<str>, PartitionId, Bytes),
 }
 
 impl PartitionRequest {
@@ -33,6 +40,7 @@ impl PartitionRequest {
             PartitionRequest::WriteMarkers(_) => ApiKey::WriteTxnMarkers,
             PartitionRequest::AddPartition(_) => ApiKey::AddPartitionsToTxn,
             PartitionRequest::ShareState(all) => share_state_codec::api_key(&all[0].operation),
+            PartitionRequest::Produce(..) => ApiKey::Produce,
         }
     }
 
@@ -43,7 +51,9 @@ impl PartitionRequest {
             PartitionRequest::WriteMarkers(_) => 1..=2,
             // Versions below 4 are for clients.
             PartitionRequest::AddPartition(_) => 4..=5,
-            PartitionRequest::ShareState(_) => ottla_protocol::versions(self.key()),
+            PartitionRequest::ShareState(_) | PartitionRequest::Produce(..) => {
+                ottla_protocol::versions(self.key())
+            }
         }
     }
 
@@ -55,6 +65,9 @@ impl PartitionRequest {
             }
             PartitionRequest::AddPartition(add) => add_partition(add).encode(w, version),
             PartitionRequest::ShareState(all) => share_state_codec::encode_request(all, w, version),
+            PartitionRequest::Produce(topic, partition, batch) => {
+                produce(topic, *partition, batch, version).encode(w, version)
+            }
         }
     }
 }
@@ -73,6 +86,33 @@ fn marker(markers: &Markers) -> WritableTxnMarker<'_> {
         topics: topics.collect(),
         coordinator_epoch: markers.coordinator_epoch,
         transaction_version: i8::try_from(markers.version).unwrap_or_default(),
+    }
+}
+
+fn produce<'a>(
+    topic: &'a str,
+    id: PartitionId,
+    batch: &'a [u8],
+    version: i16,
+) -> ProduceRequest<'a> {
+    const FIRST_WITH_TOPIC_IDS: i16 = 13;
+    let (name, topic_id) = match version {
+        FIRST_WITH_TOPIC_IDS.. => ("", id.topic_id),
+        _ => (topic, Uuid::ZERO),
+    };
+    ProduceRequest {
+        transactional_id: None,
+        acks: -1,
+        timeout_ms: limits::DEAD_LETTER_REPLICATION_TIMEOUT_MS,
+        topic_data: vec![TopicProduceData {
+            name: name.into(),
+            topic_id,
+            partition_data: vec![PartitionProduceData {
+                index: id.index,
+                records: Some(Records::Bytes(batch)),
+            }]
+            .into(),
+        }],
     }
 }
 

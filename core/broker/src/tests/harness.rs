@@ -518,6 +518,12 @@ impl Harness {
                 let refused = ottla_coordinator::transaction::Response::Refused(error);
                 vec![ShardReply::Answer(ticket, Answer::Transaction(refused))]
             }
+            ShardCommand::Extract(number, ..) => {
+                vec![ShardReply::Extracted(
+                    number,
+                    Err(ErrorCode::KafkaStorageError),
+                )]
+            }
             ShardCommand::ShareState(ticket, ..) => {
                 let refused =
                     ottla_coordinator::share::Response::Refused(ErrorCode::NotCoordinator, None);

@@ -4,6 +4,7 @@ mod consumers;
 mod list_groups;
 mod members;
 mod offsets;
+mod share_state;
 mod static_members;
 mod transactions;
 mod world;

@@ -25,7 +25,7 @@ impl Compaction {
             LogProduct::Mapped(Err(why)) | LogProduct::Filtered(Err(why)) => {
                 self.abort_on_corruption(log, &why, fx);
             }
-            LogProduct::Validated(_) | LogProduct::Times(_) => {}
+            LogProduct::Validated(_) | LogProduct::Times(_) | LogProduct::Extracted(_) => {}
         }
     }
 

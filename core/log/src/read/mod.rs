@@ -14,6 +14,7 @@
 
 pub(crate) mod batch_range;
 pub(crate) mod blocks;
+pub(crate) mod extract;
 pub(crate) mod tail_cache;
 pub(crate) mod time_lookup;
 

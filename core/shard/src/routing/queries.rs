@@ -13,7 +13,9 @@ use crate::operations::OpKind;
 use crate::partition::Wait;
 use crate::partition::read::QueryEvaluator;
 use crate::query::{PendingQuery, QueryBlocker, QueryKind, Requester};
-use crate::{Answer, Isolation, Query, Shard, ShardEffects, ShardReply, limits};
+use crate::{
+    Answer, Isolation, PartitionId, Query, Selection, Shard, ShardEffects, ShardReply, limits,
+};
 
 impl Shard {
     pub(crate) fn on_query(
@@ -28,6 +30,22 @@ impl Shard {
             PendingQuery::new(Requester::Immediate(ticket), kind),
             fx,
         );
+    }
+
+    pub(crate) fn on_extract(
+        &mut self,
+        now: Now,
+        (number, id): (u64, PartitionId),
+        selection: Selection,
+        fx: &mut ShardEffects,
+    ) {
+        let partition = match self.find(now, id, fx) {
+            Ok(slot) => &self.partitions[slot],
+            Err(error) => return fx.reply(ShardReply::Extracted(number, Err(error))),
+        };
+        if let Some(read) = self.extractions.start(number, partition, selection, fx) {
+            self.execute(now, read, fx);
+        }
     }
 
     /// Responds to a query, or makes it wait.
@@ -238,6 +256,9 @@ impl Shard {
         let ticket = match requester {
             Requester::Immediate(ticket) => Some(ticket),
             Requester::Parked(claim) => self.tickets.take_claimed(claim),
+            Requester::Extraction(number) => {
+                return self.extractions.on_log_read(number, answer, fx);
+            }
             Requester::Loader(slot, number) => {
                 return self
                     .coordinator_host()

@@ -99,6 +99,7 @@ pub struct World {
     pub answers: BTreeMap<Ticket, Answer>,
     pub sent: BTreeMap<Ticket, Sent>,
     pub ready: Vec<WatchKey>,
+    pub extracted: Vec<Result<ottla_shard::Extracted, ErrorCode>>,
     pub calls: Vec<(CallId, PartitionCall)>,
     pub wishes: Vec<ottla_shard::IsrProposal>,
     pub rounds: Vec<ottla_shard::FetchRound>,
@@ -140,6 +141,7 @@ impl World {
             sent: BTreeMap::new(),
             ready: Vec::new(),
             calls: Vec::new(),
+            extracted: Vec::new(),
             wishes: Vec::new(),
             rounds: Vec::new(),
             notes: Vec::new(),
@@ -274,6 +276,7 @@ impl World {
             ShardReply::Call(id, call) => self.calls.push((id, call)),
             ShardReply::Alter(wish) => self.wishes.push(wish),
             ShardReply::Fetch(round) => self.rounds.push(round),
+            ShardReply::Extracted(_, result) => self.extracted.push(result),
             ShardReply::Elected => {}
             ShardReply::Started => self.started = true,
             ShardReply::Placed(placed) => self.moved.extend(placed.into_iter().map(|it| it.0)),

@@ -1,0 +1,92 @@
+//! Copies the keys and values of selected records out of their batches. It runs as a job, because
+//! the batches may be compressed.
+
+use std::ops::{ControlFlow, Range};
+
+use bytes::Bytes;
+use ottla_machine::Offset;
+use ottla_record::{Batch, Batches};
+
+use crate::limits::decompression_limit;
+
+/// The records to extract.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Selection {
+    /// Sorted and disjoint ranges of offsets.
+    pub offsets: Vec<Range<Offset>>,
+    /// The limit on the total size of the keys and values. A larger record is left out.
+    pub max_bytes: usize,
+}
+
+/// The key and value of a record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExtractedRecord {
+    /// Its offset.
+    pub offset: Offset,
+    /// Its key.
+    pub key: Option<Bytes>,
+    /// Its value.
+    pub value: Option<Bytes>,
+}
+
+/// The selected records of some batches.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Extracted {
+    /// The records, in offset order.
+    pub records: Vec<ExtractedRecord>,
+    /// The offset from which to continue. A selected record below it that is not in `records` was
+    /// deleted, or is too large or corrupt.
+    pub next: Offset,
+}
+
+impl Selection {
+    fn contains(&self, offset: Offset) -> bool {
+        let at = self.offsets.partition_point(|it| it.end <= offset);
+        self.offsets.get(at).is_some_and(|it| it.start <= offset)
+    }
+
+    fn overlaps(&self, batch: &Batch<'_>) -> bool {
+        let header = batch.header();
+        let at = (self.offsets).partition_point(|it| it.end.0 <= header.base_offset);
+        let range = self.offsets.get(at);
+        range.is_some_and(|it| it.start.0 < header.next_offset())
+    }
+}
+
+/// Extracts the selected records from the complete batches at the start of `batches`.
+pub(crate) fn extract(batches: &[u8], selection: &Selection) -> Extracted {
+    let mut extracted = Extracted::default();
+    let mut left = selection.max_bytes;
+    for batch in Batches::new(batches).map_while(Result::ok) {
+        let header = *batch.header();
+        extracted.next = Offset(header.next_offset());
+        if header.is_control() || !selection.overlaps(&batch) || !batch.crc_is_right() {
+            continue;
+        }
+        let stream = batch.stream(decompression_limit(header.size()));
+        let stopped = stream.and_then(|records| {
+            records.each(|record| {
+                let offset = Offset(header.offset_of(record));
+                let size = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
+                if !selection.contains(offset) || size > selection.max_bytes {
+                    return ControlFlow::Continue(());
+                }
+                if size > left {
+                    return ControlFlow::Break(offset);
+                }
+                left -= size;
+                extracted.records.push(ExtractedRecord {
+                    offset,
+                    key: record.key.map(Bytes::copy_from_slice),
+                    value: record.value.map(Bytes::copy_from_slice),
+                });
+                ControlFlow::Continue(())
+            })
+        });
+        if let Ok(Some(offset)) = stopped {
+            extracted.next = offset;
+            break;
+        }
+    }
+    extracted
+}
