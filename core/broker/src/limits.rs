@@ -117,6 +117,14 @@ pub const SHARE_PARTITIONS: usize = 1 << 17;
 /// it again takes one call to the share coordinator.
 pub const SHARE_IDLE_MS: i64 = 60_000;
 
+/// A share partition that is fetched compares its state with the share coordinator's at least this
+/// often. A write counts as a comparison, so only partitions without traffic pay for it.
+pub const SHARE_REVALIDATION_MS: i64 = 10_000;
+
+/// Runs of offsets with one acknowledge type in one request, which take 6 MiB. That allows a
+/// different type for every other record of a very large batch.
+pub const ACKNOWLEDGED_RANGES: usize = 1 << 18;
+
 /// The backoff after a share partition has failed to load.
 pub const SHARE_LOAD_BACKOFF_MS: i64 = 250;
 

@@ -14,6 +14,7 @@ use ottla_share::{AcknowledgeType, Acknowledgement};
 use super::group_features;
 use crate::auth::{Guard, Operation, Resource};
 use crate::cluster::{self, BrokerAddress};
+use crate::limits;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 use crate::share::{FINAL_EPOCH, Failure, Member, ShareRequest};
@@ -104,9 +105,12 @@ pub(super) fn submit(
     epoch: i32,
     access: &mut PartitionAccess,
 ) {
-    let mut valid = Vec::new();
+    let (mut valid, mut capacity) = (Vec::new(), limits::ACKNOWLEDGED_RANGES);
     for (id, batches) in batches {
-        let result = match (access.check(context, id), parse(&batches, may_renew)) {
+        let result = match (
+            access.check(context, id),
+            parse(&batches, may_renew, &mut capacity),
+        ) {
             (Err(code @ ErrorCode::UnknownTopicId), _) => Err(code.into()),
             (_, Err(message)) => Err(Failure::new(ErrorCode::InvalidRequest, message)),
             (Err(code), _) => Err(code.into()),
@@ -124,8 +128,12 @@ pub(super) fn submit(
     }
 }
 
-/// Converts one partition's batches into ranges with one type each.
-fn parse(batches: &[WireBatch<'_>], may_renew: bool) -> Result<Vec<Acknowledgement>, &'static str> {
+/// Converts one partition's batches into ranges with one type each, within `capacity`.
+fn parse(
+    batches: &[WireBatch<'_>],
+    may_renew: bool,
+    capacity: &mut usize,
+) -> Result<Vec<Acknowledgement>, &'static str> {
     let mut acknowledgements = Vec::new();
     let mut previous = -1;
     for &(first, last, types) in batches {
@@ -141,6 +149,9 @@ fn parse(batches: &[WireBatch<'_>], may_renew: bool) -> Result<Vec<Acknowledgeme
             if kind == AcknowledgeType::Renew && !may_renew {
                 return Err("Renewing a lock requires version 2 and IsRenewAck.");
             }
+            let left = capacity.checked_sub(1);
+            *capacity =
+                left.ok_or("The request has too many acknowledgements. Send fewer at once.")?;
             let end = match types.len() {
                 1 => Offset(last + 1),
                 _ => start.plus(run.len() as i64),

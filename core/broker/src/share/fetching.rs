@@ -83,10 +83,7 @@ impl Shares {
         });
         match found {
             Ok(index) => {
-                let hosted = self.table.get_mut(index);
-                hosted.fetches.insert(number);
-                hosted.last_fetch = now;
-                if hosted.is_unloaded() {
+                if self.table.get_mut(index).add_fetch(now, number) {
                     self.table.touch(index);
                 }
                 fetch.registered.push(index);

@@ -7,7 +7,10 @@
 //! | Loading | it has none | Resetting |
 //! | Resetting | the shard has found the offset | Active; it serves once that has committed |
 //! | Active | revalidation finds other state | Unloaded |
-//! | any | a call fails, or the leader epoch ends | Unloaded |
+//! | any | a load or a write fails, or the leader epoch ends | Unloaded |
+//!
+//! Nothing notifies the leader when an administrator alters or deletes offsets. It therefore
+//! revalidates its state before it serves a new member, and when it has not written for a while.
 //!
 //! Unloading drops all locks, and fails the acknowledgements that have not committed. At most one
 //! call to the share coordinator and one shard query are in flight.
@@ -47,7 +50,11 @@ enum Stage {
 struct Active {
     partition: SharePartition,
     state_epoch: i32,
-    /// Whether the share coordinator has a start offset.
+    /// The start offset that the share coordinator has, or will have after the write in flight.
+    stored_start: Offset,
+    /// The delivery complete count of the last write, or -1.
+    stored_count: i32,
+    /// Whether a start offset has committed.
     is_initialized: bool,
     call: Option<Call>,
 }
@@ -92,7 +99,9 @@ pub(super) struct Hosted {
     uncommitted: VecDeque<(WriteNumber, u64)>,
     stage: Stage,
     needs_revalidation: bool,
-    /// The end of the backoff after a failed read of the state.
+    /// When the share coordinator last responded.
+    validated_at: Time,
+    /// The end of the backoff after a failed load or revalidation.
     retry_at: Option<Time>,
     switch: Switch,
 }
@@ -121,6 +130,7 @@ impl Hosted {
             uncommitted: VecDeque::new(),
             stage: Stage::Unloaded,
             needs_revalidation: false,
+            validated_at: Time::ZERO,
             retry_at: None,
             switch,
         }
@@ -133,7 +143,7 @@ impl Hosted {
         }
     }
 
-    pub fn is_unloaded(&self) -> bool {
+    fn is_unloaded(&self) -> bool {
         matches!(self.stage, Stage::Unloaded)
     }
 
@@ -180,6 +190,18 @@ impl Hosted {
         if let Some(partition) = self.partition_mut() {
             partition.on_dead_lettered(offsets);
         }
+    }
+
+    /// Registers a fetch. Returns whether that requires a call to the share coordinator.
+    pub fn add_fetch(&mut self, now: Time, request: u64) -> bool {
+        self.fetches.insert(request);
+        self.last_fetch = now;
+        // A member can rejoin its group after a reset without changing its session.
+        let is_due = self.validated_at.after_ms(limits::SHARE_REVALIDATION_MS) <= now;
+        if is_due && matches!(&self.stage, Stage::Active(it) if it.call.is_none()) {
+            self.revalidate();
+        }
+        self.needs_revalidation || self.is_unloaded()
     }
 
     pub fn revalidate(&mut self) {
@@ -240,10 +262,12 @@ impl Hosted {
                     return;
                 } else if let Some(write) = active.partition.take_write() {
                     active.call = Some(Call::Write);
+                    active.stored_start = write.start_offset;
+                    active.stored_count = write.delivery_complete_count;
                     stored::write(write, active.state_epoch, leader_epoch)
                 } else if self.needs_revalidation && self.retry_at.is_none() {
                     (active.call, self.needs_revalidation) = (Some(Call::Revalidation), false);
-                    Operation::Read { leader_epoch }
+                    Operation::Summarize
                 } else {
                     return;
                 }
@@ -264,20 +288,20 @@ impl Hosted {
             Stage::Active(active) => active.call.take(),
             _ => None,
         };
-        if call == Some(Call::Write) {
-            return self.on_written(response, outbox);
+        self.validated_at = now;
+        match call {
+            Some(Call::Write) => self.on_written(response, outbox),
+            Some(Call::Revalidation) => self.on_summary(now, response, outbox),
+            None => self.on_loaded(now, response, outbox),
         }
-        let state = stored::read(response, &self.settings.partition, self.switch);
-        match (&self.stage, state) {
-            (_, Err(failure)) => self.on_read_failed(now, failure, outbox),
-            (Stage::Active(active), Ok((state_epoch, loaded))) => {
-                let is_same = loaded.is_some_and(|it| active.partition.matches_stored(&it));
-                if state_epoch != active.state_epoch || !is_same {
-                    self.unload(None, outbox);
-                }
+    }
+
+    fn on_loaded(&mut self, now: Time, response: Response, outbox: &mut Outbox) {
+        match stored::read(response, &self.settings.partition, self.switch) {
+            Ok((state_epoch, Some((start, partition)))) => {
+                self.activate(partition, state_epoch, start)
             }
-            (_, Ok((state_epoch, Some(partition)))) => self.activate(partition, state_epoch, true),
-            (_, Ok((state_epoch, None))) => {
+            Ok((state_epoch, None)) => {
                 let latest = None;
                 self.stage = Stage::Resetting {
                     state_epoch,
@@ -286,6 +310,36 @@ impl Hosted {
                 let is_earliest = self.settings.reset == OffsetReset::Earliest;
                 self.list_offset(if is_earliest { EARLIEST } else { LATEST }, outbox);
             }
+            Err(failure) => {
+                self.warn("load", &failure, outbox);
+                self.retry_at = Some(now.after_ms(limits::SHARE_LOAD_BACKOFF_MS));
+                // Java's share consumer throws this error to the application, so fetches wait.
+                self.failure =
+                    Some(failure).filter(|it| it.code != ErrorCode::CoordinatorNotAvailable);
+                self.unload(None, outbox);
+            }
+        }
+    }
+
+    fn on_summary(&mut self, now: Time, response: Response, outbox: &mut Outbox) {
+        let Response::Summary {
+            state_epoch,
+            start_offset,
+            delivery_complete_count,
+            ..
+        } = response
+        else {
+            // The locks remain valid, and deliveries resume when the coordinator responds.
+            self.retry_at = Some(now.after_ms(limits::SHARE_LOAD_BACKOFF_MS));
+            self.needs_revalidation = true;
+            return;
+        };
+        // The state epoch is not enough: a group that is deleted and created again can repeat it.
+        let is_unchanged = matches!(&self.stage, Stage::Active(it)
+            if (it.state_epoch, it.stored_start) == (state_epoch, start_offset)
+                && it.stored_count <= delivery_complete_count);
+        if !is_unchanged {
+            self.unload(None, outbox);
         }
     }
 
@@ -305,19 +359,6 @@ impl Hosted {
         while let Some((_, request)) = self.uncommitted.pop_front_if(|it| it.0 <= committed) {
             self.finished.push((request, Ok(())));
         }
-    }
-
-    fn on_read_failed(&mut self, now: Time, failure: Failure, outbox: &mut Outbox) {
-        self.warn("load", &failure, outbox);
-        self.retry_at = Some(now.after_ms(limits::SHARE_LOAD_BACKOFF_MS));
-        // Java's share consumer treats this error in a fetch as fatal, so fetches keep waiting.
-        if failure.code != ErrorCode::CoordinatorNotAvailable {
-            self.failure = Some(failure.clone());
-        } else if matches!(self.stage, Stage::Active(_)) {
-            self.needs_revalidation = true;
-            return;
-        }
-        self.unload(Some(failure), outbox);
     }
 
     fn warn(&self, action: &str, failure: &Failure, outbox: &mut Outbox) {
@@ -370,15 +411,17 @@ impl Hosted {
         self.activate(
             SharePartition::starting_at(start, self.switch),
             state_epoch,
-            false,
+            Offset(-1),
         );
     }
 
-    fn activate(&mut self, partition: SharePartition, state_epoch: i32, is_initialized: bool) {
+    fn activate(&mut self, partition: SharePartition, state_epoch: i32, stored_start: Offset) {
         self.stage = Stage::Active(Box::new(Active {
             partition,
             state_epoch,
-            is_initialized,
+            stored_start,
+            stored_count: -1,
+            is_initialized: Offset(0) <= stored_start,
             call: None,
         }));
     }

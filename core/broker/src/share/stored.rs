@@ -25,12 +25,13 @@ pub(super) fn write(write: StateWrite, state_epoch: i32, leader_epoch: LeaderEpo
     })
 }
 
-/// The state epoch in the response to a read, and the share partition if it has a start offset.
+/// The state epoch in the response to a read. If the state has a start offset, also that offset
+/// and the share partition.
 pub(super) fn read(
     response: Response,
     settings: &Settings,
     switch: Switch,
-) -> Result<(i32, Option<SharePartition>), Failure> {
+) -> Result<(i32, Option<(Offset, SharePartition)>), Failure> {
     let invalid = || {
         let message = "The stored state is invalid. Reset the group's offsets for this partition.";
         Failure::new(ErrorCode::UnknownServerError, message)
@@ -55,7 +56,10 @@ pub(super) fn read(
     });
     let ranges: Option<Vec<StateRange>> = ranges.collect();
     let loaded = ranges.and_then(|it| SharePartition::load(start_offset, &it, settings, switch));
-    Ok((state_epoch, Some(loaded.ok_or_else(invalid)?)))
+    Ok((
+        state_epoch,
+        Some((start_offset, loaded.ok_or_else(invalid)?)),
+    ))
 }
 
 /// The error that clients get for a failed call, as in Kafka.

@@ -53,6 +53,7 @@ mod random_walks;
 mod reassignments;
 mod recorded;
 mod security_apis;
+mod share_fetches;
 mod share_state;
 mod topics;
 mod transactions;

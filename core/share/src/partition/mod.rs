@@ -22,8 +22,6 @@ pub struct SharePartition {
     /// The last write that was issued, and the last that has committed.
     issued: WriteNumber,
     committed: WriteNumber,
-    /// The start offset and delivery complete count of the last write, or of the loaded state.
-    stored: (Offset, i32),
     dead_letters_in_flight: usize,
     switch: Switch,
 }

@@ -54,7 +54,6 @@ impl SharePartition {
             (partition.ranges).update(offsets, |it| *it = delivery.clone());
         }
         partition.ranges.advance_start(Delivery::is_complete);
-        partition.stored = partition.summary();
         Some(partition)
     }
 
@@ -66,20 +65,9 @@ impl SharePartition {
             needs_write: false,
             issued: WriteNumber(0),
             committed: WriteNumber(0),
-            stored: (start_offset, 0),
             dead_letters_in_flight: 0,
             switch,
         }
-    }
-
-    fn summary(&self) -> (Offset, i32) {
-        (self.start_offset(), self.delivery_complete_count())
-    }
-
-    /// Whether `loaded`, which was read while no write was in flight, shows the progress that this
-    /// share partition has written. If not, an administrator has changed the state.
-    pub fn matches_stored(&self, loaded: &SharePartition) -> bool {
-        self.stored == loaded.stored
     }
 
     /// The last write that has committed.
@@ -121,10 +109,9 @@ impl SharePartition {
         self.advance_persistence(Persistence::Unwritten, Persistence::Writing);
         self.issued = self.last_change();
         (self.has_unwritten, self.needs_write) = (false, false);
-        self.stored = self.summary();
         Some(StateWrite {
-            start_offset: self.stored.0,
-            delivery_complete_count: self.stored.1,
+            start_offset: self.start_offset(),
+            delivery_complete_count: self.delivery_complete_count(),
             ranges,
         })
     }

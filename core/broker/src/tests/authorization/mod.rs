@@ -15,6 +15,7 @@ mod clients;
 mod forwarding;
 mod matrix;
 pub(super) mod requests;
+mod share_sessions;
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_metadata::ImageBuilder;

@@ -601,7 +601,7 @@ fn of_share_partitions(key: ApiKey, v: i16) -> Option<Case> {
         .needs(Read, Group)
         .needs(Read, Topic)
         .by_id(true),
-        // Topics are checked only within a session; see `tests/shares`.
+        // Topics are checked only within a session; `share_sessions` covers them.
         ApiKey::ShareAcknowledge => case!(
             v,
             ShareAcknowledgeRequest {

@@ -211,6 +211,18 @@ fn new_member_sees_reset_offsets_and_stale_acknowledgements_are_fenced() {
 }
 
 #[test]
+fn existing_session_sees_a_reset_that_repeats_the_state_epoch() {
+    let mut queue = Queue::new(1, &[]);
+    let mut a = queue.join("a");
+    queue.produce(0, 4);
+    queue.fetch(&mut a, &[]);
+    queue.acknowledge(&mut a, &[(0, 0, 3, &[ACCEPT])]);
+    queue.initialize(1, 2);
+    queue.pass_ms(crate::limits::SHARE_REVALIDATION_MS);
+    assert_eq!(queue.fetch(&mut a, &[]), [(0, 2, 3, 1)]);
+}
+
+#[test]
 fn idle_share_partition_is_evicted_and_loaded_again() {
     let mut queue = Queue::new(1, &[]);
     let mut a = queue.join("a");
