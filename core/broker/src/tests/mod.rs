@@ -55,5 +55,6 @@ mod recorded;
 mod security_apis;
 mod share_fetches;
 mod share_state;
+mod share_groups;
 mod topics;
 mod transactions;

@@ -5,6 +5,7 @@ mod list_groups;
 mod members;
 mod offsets;
 mod share_state;
+mod share_groups;
 mod static_members;
 mod transactions;
 mod world;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_coordinator::share::StateCall;
 use ottla_coordinator::{
     ClassicGroupState, CommitOffsets, FetchedOffset, GroupCoordinatorConfig, GroupView, Groups,
     JoinGroup, JoinGroupResult, MemberIdentity, NewCommit, Record, Request, Response, SyncGroup,
@@ -52,6 +53,8 @@ pub struct World {
     pub log: Log,
     pub view: GroupView,
     pub now: Now,
+    /// The calls to the share coordinators that commits have released.
+    pub calls: Vec<StateCall>,
     tickets: u32,
     responses: BTreeMap<u32, Response>,
 }
@@ -134,6 +137,7 @@ impl World {
                 mono: Time::ZERO.after_ms(1_000),
                 wall: WallMs(1_700_000_000_000),
             },
+            calls: Vec::new(),
             tickets: 0,
             responses: BTreeMap::new(),
         };
@@ -224,9 +228,20 @@ impl World {
     /// Commits the whole log.
     pub fn commit(&mut self) {
         let end = Offset(self.log.records.len() as i64);
-        for (ticket, response) in self.runtime.on_high_watermark(end).replies {
+        let outcome = self.runtime.on_high_watermark(end);
+        self.calls.extend(outcome.calls);
+        for (ticket, response) in outcome.replies {
             self.respond(ticket, response);
         }
+    }
+
+    /// Completes a call to the share coordinators.
+    pub fn returned(&mut self, call: StateCall) {
+        let cause = Cause::Returned(call);
+        let outcome = self
+            .runtime
+            .step(self.now, &self.view, cause, &mut self.log, &mut NullEmit);
+        self.take(outcome);
     }
 
     /// Advances the clock, and fires each timer at its deadline.
