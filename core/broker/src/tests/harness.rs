@@ -182,6 +182,14 @@ impl Harness {
         }));
     }
 
+    /// Sets the level of a feature, such as `share.version`.
+    pub fn feature(&mut self, name: &str, feature_level: i16) {
+        self.apply(MetadataRecord::FeatureLevel(FeatureLevelRecord {
+            name: name.into(),
+            feature_level,
+        }));
+    }
+
     pub fn apply(&mut self, record: MetadataRecord<'_>) {
         let value = record
             .encode(record.write_version())

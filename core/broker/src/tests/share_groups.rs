@@ -13,6 +13,12 @@ use ottla_shard::{Answer, PartitionId, ShardReply};
 
 use super::harness::{Harness, opened, request};
 
+fn enabled() -> Harness {
+    let mut harness = Harness::new();
+    harness.feature("share.version", 1);
+    harness
+}
+
 /// Replaces the shard's held results, and delivers them. Later results are held again.
 fn respond(harness: &mut Harness, mut answer: impl FnMut() -> Answer) {
     let mut held = harness.held.replace(VecDeque::new()).unwrap_or_default();
@@ -27,7 +33,7 @@ fn respond(harness: &mut Harness, mut answer: impl FnMut() -> Answer) {
 
 #[test]
 fn invalid_heartbeats_do_not_reach_the_coordinator() {
-    let mut harness = Harness::new();
+    let mut harness = enabled();
     harness.topic("__consumer_offsets", 1);
     let conn = harness.connect();
     let valid = ShareGroupHeartbeatRequest {
@@ -62,16 +68,13 @@ fn invalid_heartbeats_do_not_reach_the_coordinator() {
     for change in invalid {
         assert_eq!(error(&mut harness, change), ErrorCode::InvalidRequest);
     }
-    harness.apply(MetadataRecord::FeatureLevel(FeatureLevelRecord {
-        name: "share.version".into(),
-        feature_level: 0,
-    }));
+    harness.feature("share.version", 0);
     assert_eq!(error(&mut harness, |_| ()), ErrorCode::UnsupportedVersion);
 }
 
 #[test]
 fn altering_offsets_reports_each_partition() {
-    let mut harness = Harness::new();
+    let mut harness = enabled();
     harness.topic("__consumer_offsets", 1);
     let id = harness.topic("t", 3);
     let partitions =
@@ -115,7 +118,7 @@ fn altering_offsets_reports_each_partition() {
 
 #[test]
 fn lag_combines_the_share_state_with_local_and_remote_end_offsets() {
-    let mut harness = Harness::new();
+    let mut harness = enabled();
     harness.topic("__consumer_offsets", 1);
     harness.topic("__share_group_state", 1);
     let (local, remote) = (harness.topic("a", 1), harness.topic_on(&[2], "b", 2));
@@ -177,7 +180,7 @@ fn lag_combines_the_share_state_with_local_and_remote_end_offsets() {
 
 #[test]
 fn describing_offsets_is_limited_per_request() {
-    let mut harness = Harness::new();
+    let mut harness = enabled();
     let group = |count| DescribeShareGroupOffsetsRequestGroup {
         group_id: "g".into(),
         topics: Some(vec![DescribeShareGroupOffsetsRequestTopic {

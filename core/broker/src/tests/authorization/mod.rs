@@ -39,7 +39,11 @@ const TRANSACTION_DENIED: i16 = 53;
 /// A broker with an authorizer and without ACLs.
 fn secured(settings: &[(&str, &str)]) -> Harness {
     let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    Harness::with(&[&[("authorizer.class.name", class)], settings].concat())
+    let mut harness = Harness::with(&[&[("authorizer.class.name", class)], settings].concat());
+    for feature in ["group.version", "share.version", "streams.version"] {
+        harness.feature(feature, 1);
+    }
+    harness
 }
 
 /// An ACL that allows the client an operation. Each resource type has one name in these tests.
