@@ -111,29 +111,10 @@ def test_acls_are_switched_off(tools: Tools, at: list[str], what: str) -> None:
     assert "SecurityDisabledException: No Authorizer is configured" in said["out"] + said["err"]
 
 
-# Not served yet: each tool ends at once and says which request the node does not know.
-UNSERVED = {
-    "share groups": ["consumer.group.ShareGroupCommand", "--describe", "--group", "a"],
-}
-
-
-@pytest.mark.ottla_only
-@pytest.mark.parametrize("what", UNSERVED)
-def test_what_is_not_served(tools: Tools, at: list[str], what: str) -> None:
-    main, *arguments = UNSERVED[what]
-    said = tools(main, *at, *arguments, ok=False, seconds=30)
-    text = said["out"] + said["err"]
-    # Of share groups, this tool exits with 0 whatever happens.
-    assert (said["exit"] != 0) == (what != "share groups") and "UnsupportedVersionException" in text, text
-    assert "uthoriz" not in text, text
-
-
 # What Kafka's own consumers say of groups that are not served.
 CONSUMERS: dict[str, tuple[list[str], str]] = {
     "consumer": (["ConsoleConsumer", "--command-property", "group.protocol=consumer"],
                  "does not support the new CONSUMER group protocol. Set group.protocol=classic"),
-    # It says so at once, and ends when it has waited for records.
-    "share": (["ConsoleShareConsumer", "--timeout-ms", "3000"], "does not support the share group protocol"),
 }
 
 

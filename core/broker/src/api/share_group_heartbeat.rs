@@ -16,6 +16,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use super::group_requests::write_deadline;
 use super::join_group::host;
 use super::share_group_requests::{authorize, fields, response, submit};
+use super::share_requests::MEMBER_ID_CHARS;
 use super::{Access, Api, ApiOutcome, when_complete};
 use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
@@ -31,9 +32,6 @@ pub(super) const API: Api = Api {
     start,
     finish,
 };
-
-/// The length of a UUID with hyphens.
-const MAX_MEMBER_ID_CHARS: usize = 36;
 
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let (body, head) = (call.body.clone(), call.head.clone());
@@ -67,7 +65,7 @@ fn validate(
     request: &ShareGroupHeartbeatRequest<'_>,
 ) -> Result<(), ShareGroupError> {
     let invalid = |why: &str| Err((ErrorCode::InvalidRequest, Some(why.to_owned())));
-    if !(1..=MAX_MEMBER_ID_CHARS).contains(&request.member_id.encode_utf16().count()) {
+    if !(1..=MEMBER_ID_CHARS).contains(&request.member_id.chars().count()) {
         return invalid("MemberId must have 1 to 36 characters.");
     }
     let guard = context.guard(call);

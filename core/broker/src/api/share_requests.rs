@@ -20,7 +20,7 @@ use crate::request_context::RequestContext;
 use crate::share::{FINAL_EPOCH, Failure, Member, ShareRequest};
 
 /// The maximum length of a member id, which is a UUID in Kafka's clients.
-const MEMBER_ID_CHARS: usize = 36;
+pub(super) const MEMBER_ID_CHARS: usize = 36;
 
 /// An acknowledgement batch: its first offset, its last offset and its types.
 pub(super) type WireBatch<'a> = (i64, i64, &'a [i8]);

@@ -54,7 +54,7 @@ mod reassignments;
 mod recorded;
 mod security_apis;
 mod share_fetches;
-mod share_state;
 mod share_groups;
+mod share_state;
 mod topics;
 mod transactions;

@@ -114,7 +114,33 @@ fn decode(key: ApiKey, version: i16, r: &mut Reader<'_>) -> Result<(), DecodeErr
         ApiKey::ConsumerGroupDescribe => {
             ConsumerGroupDescribeResponse::decode(r, version).map(drop)
         }
-        other => decode_security(other, version, r),
+        other => decode_share_or_streams(other, version, r),
+    }
+}
+
+fn decode_share_or_streams(key: ApiKey, v: i16, r: &mut Reader<'_>) -> Result<(), DecodeError> {
+    match key {
+        ApiKey::ShareGroupHeartbeat => ShareGroupHeartbeatResponse::decode(r, v).map(drop),
+        ApiKey::ShareGroupDescribe => ShareGroupDescribeResponse::decode(r, v).map(drop),
+        ApiKey::ShareFetch => ShareFetchResponse::decode(r, v).map(drop),
+        ApiKey::ShareAcknowledge => ShareAcknowledgeResponse::decode(r, v).map(drop),
+        ApiKey::InitializeShareGroupState => {
+            InitializeShareGroupStateResponse::decode(r, v).map(drop)
+        }
+        ApiKey::ReadShareGroupState => ReadShareGroupStateResponse::decode(r, v).map(drop),
+        ApiKey::WriteShareGroupState => WriteShareGroupStateResponse::decode(r, v).map(drop),
+        ApiKey::DeleteShareGroupState => DeleteShareGroupStateResponse::decode(r, v).map(drop),
+        ApiKey::ReadShareGroupStateSummary => {
+            ReadShareGroupStateSummaryResponse::decode(r, v).map(drop)
+        }
+        ApiKey::StreamsGroupHeartbeat => StreamsGroupHeartbeatResponse::decode(r, v).map(drop),
+        ApiKey::StreamsGroupDescribe => StreamsGroupDescribeResponse::decode(r, v).map(drop),
+        ApiKey::DescribeShareGroupOffsets => {
+            DescribeShareGroupOffsetsResponse::decode(r, v).map(drop)
+        }
+        ApiKey::AlterShareGroupOffsets => AlterShareGroupOffsetsResponse::decode(r, v).map(drop),
+        ApiKey::DeleteShareGroupOffsets => DeleteShareGroupOffsetsResponse::decode(r, v).map(drop),
+        other => decode_security(other, v, r),
     }
 }
 
