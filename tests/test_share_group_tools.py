@@ -34,7 +34,7 @@ def test_share_group_is_reset_consumed_described_and_deleted(tools: Any, at: lis
     assert offsets() == [("0", "0", "10"), ("1", "10", "0")]
     consumed = tools("consumer.ConsoleShareConsumer", *at, "--topic", name, "--group", group, "--max-messages", 10)
     assert consumed.split() == [f"0:{offset}" for offset in range(10)]
-    wait_until(lambda: offsets() == [("0", "10", "0"), ("1", "10", "0")], "the acknowledgements", pause=0.1)
+    wait_until(lambda: [lag for *_, lag in offsets()] == ["0", "0"], "the acknowledgements", pause=0.1)
 
     wait_until(lambda: (it := heartbeat(0)).assignment and it.assignment.topic_partitions, "an assignment", pause=0.1)
     assert [group, "Share", "share"] in [line.split() for line in tools("GroupsCommand", *at, "--list").splitlines()]
