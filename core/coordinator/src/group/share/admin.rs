@@ -191,6 +191,8 @@ pub(super) fn remove_group<E>(
     ticket: Ticket,
     group: &Arc<str>,
 ) {
+    // The tombstones must not look like the rejection of an earlier record.
+    calls.work(group).written = None;
     if let Some(stored) = turn.stored(group) {
         modern::write_tombstones(turn, group, stored);
     }

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use ottla_machine::{Offset, Ticket, Time};
+use ottla_machine::{Emit, Level, Offset, Ticket, Time, quoted};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::group::groups::Groups;
@@ -69,7 +69,7 @@ pub(super) struct Work {
     /// The failures since the last success.
     pub failures: u32,
     /// The last record that was written for the group, until it is known to be in the log.
-    written: Option<Arc<StatePartitions>>,
+    pub written: Option<Arc<StatePartitions>>,
 }
 
 impl Work {
@@ -141,7 +141,7 @@ impl StateCalls {
     }
 
     /// Abandons the group's staged call if the log has rejected its intent.
-    pub fn confirm_write<E>(&mut self, turn: &mut Turn<'_, E>, group: &Arc<str>) {
+    pub fn confirm_write<E: Emit>(&mut self, turn: &mut Turn<'_, E>, group: &Arc<str>) {
         let work = self.work(group);
         let is_written = work.is_written(turn.hard, group);
         work.written = None;
@@ -149,6 +149,12 @@ impl StateCalls {
             return;
         }
         work.back_off(turn);
+        let text = format!(
+            "share group {}: cannot record its partitions: __consumer_offsets has too few in-sync \
+             replicas, or the record exceeds its max.message.bytes",
+            quoted(group)
+        );
+        turn.fx.note(Level::Warn, text);
         if let Some(ticket) = work.call.take().and_then(|it| it.ticket()) {
             let error = ErrorCode::CoordinatorNotAvailable;
             turn.respond(ticket, Response::Refused(error));
