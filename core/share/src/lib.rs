@@ -35,9 +35,11 @@ pub mod limits;
 mod messages;
 mod partition;
 mod ranges;
+mod wire;
 
 pub use messages::{
     AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireMode, Acquired, Cause, DeadLetter,
     Demand, RecordState, Settings, StateRange, StateWrite, WriteNumber,
 };
 pub use partition::SharePartition;
+pub use wire::{WireBatch, parse_batches};

@@ -66,7 +66,7 @@ pub enum AcknowledgeType {
 
 impl AcknowledgeType {
     /// The type with this id in Kafka's protocol.
-    pub fn from_id(id: i8) -> Option<AcknowledgeType> {
+    pub(crate) fn from_id(id: i8) -> Option<AcknowledgeType> {
         use AcknowledgeType::{Accept, Gap, Reject, Release, Renew};
         let all = [Gap, Accept, Release, Reject, Renew];
         all.get(usize::try_from(id).ok()?).copied()

@@ -20,6 +20,7 @@ mod recode;
 mod requests;
 mod sasl;
 mod session;
+mod share;
 
 use std::path::PathBuf;
 use std::sync::Once;
@@ -113,6 +114,11 @@ pub const TARGETS: &[Target] = &[
         name: "session",
         run: session::session,
         memory: |_| 32 << 20,
+    },
+    Target {
+        name: "share",
+        run: share::share,
+        memory: |len| 65_536 + 512 * len as u64,
     },
     Target {
         name: "client",

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_coordinator::GroupType;
-use ottla_machine::{Now, Offset};
+use ottla_machine::Now;
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_shard::PartitionId;
-use ottla_share::{AcknowledgeType, Acknowledgement};
+use ottla_share::{WireBatch, parse_batches};
 
 use super::group_features;
 use crate::auth::{Guard, Operation, Resource};
@@ -21,9 +21,6 @@ use crate::share::{FINAL_EPOCH, Failure, Member, ShareRequest};
 
 /// The maximum length of a member id, which is a UUID in Kafka's clients.
 pub(super) const MEMBER_ID_CHARS: usize = 36;
-
-/// An acknowledgement batch: its first offset, its last offset and its types.
-pub(super) type WireBatch<'a> = (i64, i64, &'a [i8]);
 
 /// The acknowledgement batches of a request, by partition.
 pub(super) type WireAcknowledgements<'a> = BTreeMap<PartitionId, Vec<WireBatch<'a>>>;
@@ -109,7 +106,7 @@ pub(super) fn submit(
     for (id, batches) in batches {
         let result = match (
             access.check(context, id),
-            parse(&batches, may_renew, &mut capacity),
+            parse_batches(&batches, may_renew, &mut capacity),
         ) {
             (Err(code @ ErrorCode::UnknownTopicId), _) => Err(code.into()),
             (_, Err(message)) => Err(Failure::new(ErrorCode::InvalidRequest, message)),
@@ -126,42 +123,6 @@ pub(super) fn submit(
     if let Some(member) = leaving {
         context.shares.close_session(&member);
     }
-}
-
-/// Converts one partition's batches into ranges with one type each, within `capacity`.
-fn parse(
-    batches: &[WireBatch<'_>],
-    may_renew: bool,
-    capacity: &mut usize,
-) -> Result<Vec<Acknowledgement>, &'static str> {
-    let mut acknowledgements = Vec::new();
-    let mut previous = -1;
-    for &(first, last, types) in batches {
-        if last < first || first < previous || last == i64::MAX {
-            return Err("Acknowledgement batches must have valid offsets in ascending order.");
-        }
-        if types.len() != 1 && Some(last.abs_diff(first)) != (types.len() as u64).checked_sub(1) {
-            return Err("An acknowledgement batch must have one type, or one for each offset.");
-        }
-        let mut start = Offset(first);
-        for run in types.chunk_by(|a, b| a == b) {
-            let kind = AcknowledgeType::from_id(run[0]).ok_or("Unknown acknowledge type.")?;
-            if kind == AcknowledgeType::Renew && !may_renew {
-                return Err("Renewing a lock requires version 2 and IsRenewAck.");
-            }
-            let left = capacity.checked_sub(1);
-            *capacity =
-                left.ok_or("The request has too many acknowledgements. Send fewer at once.")?;
-            let end = match types.len() {
-                1 => Offset(last + 1),
-                _ => start.plus(run.len() as i64),
-            };
-            let offsets = std::mem::replace(&mut start, end)..end;
-            acknowledgements.push(Acknowledgement { offsets, kind });
-        }
-        previous = last;
-    }
-    Ok(acknowledgements)
 }
 
 /// Collects the errors of a response, and the addresses of the leaders that it names.

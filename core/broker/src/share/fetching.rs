@@ -11,8 +11,9 @@ use ottla_protocol::ErrorCode;
 use ottla_shard::{Answer, BatchRange, PartitionId, Query, RangeRead, ShardCommand};
 use ottla_share::{AcquireMode, Demand};
 
-use super::hosted::{Hosted, Reading, shard_failure};
-use super::outbox::{Failure, Outbox};
+use super::failure::{Failure, shard_failure};
+use super::hosted::{Hosted, Reading};
+use super::outbox::Outbox;
 use super::request::{Delivery, Fetch, ShareRequest, ShortRead};
 use super::settings::GroupSettings;
 use super::{Shares, leader_epoch};

@@ -23,9 +23,10 @@ use ottla_coordinator::share::{Operation, Request, Response, SharePartitionKey};
 use ottla_machine::{LeaderEpoch, Now, Offset, Switch, Time, plant, quoted};
 use ottla_protocol::ErrorCode;
 use ottla_shard::{Answer, Isolation, PartitionId, Query, ShardCommand, Source};
-use ottla_share::{AcknowledgeError, Acknowledgement, SharePartition, WriteNumber};
+use ottla_share::{Acknowledgement, SharePartition, WriteNumber};
 
-use super::outbox::{Failure, Handle, Outbox};
+use super::failure::{Failure, not_acquired, rejection, shard_failure};
+use super::outbox::{Handle, Outbox};
 use super::settings::{GroupSettings, OffsetReset};
 use super::stored;
 use crate::limits;
@@ -449,43 +450,4 @@ impl Hosted {
             active.partition.check();
         }
     }
-}
-
-/// The error in a shard's answer to a query.
-pub(super) fn shard_failure(answer: Answer) -> Failure {
-    match answer {
-        Answer::Refused(refused) => Failure {
-            code: refused.error,
-            message: refused.message,
-        },
-        _ => unreachable!("the shard responds to a query with its result or an error"),
-    }
-}
-
-/// The error for acknowledgements in a share partition that is not loaded, and so has no locks.
-pub(super) fn not_acquired() -> Failure {
-    let message = "The records are not acquired: their locks have expired, or the leader has \
-                   changed. They will be delivered again.";
-    Failure::new(ErrorCode::InvalidRecordState, message)
-}
-
-fn rejection(error: AcknowledgeError) -> Failure {
-    let message = match error {
-        AcknowledgeError::NotAcquired(offset) => format!(
-            "Offset {offset} is not acquired. Its lock may have expired \
-             (share.record.lock.duration.ms)."
-        ),
-        AcknowledgeError::OtherOwner(offset) => format!(
-            "Another member has acquired offset {offset}. This member's lock may have expired \
-             (share.record.lock.duration.ms)."
-        ),
-        AcknowledgeError::RenewalDisabled => {
-            "The group does not allow renewing locks (share.renew.acknowledge.enable).".to_owned()
-        }
-        AcknowledgeError::NeverDelivered(offset) => {
-            let message = format!("Offset {offset} is beyond the records in flight.");
-            return Failure::new(ErrorCode::InvalidRequest, message);
-        }
-    };
-    Failure::new(ErrorCode::InvalidRecordState, message)
 }

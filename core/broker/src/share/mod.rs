@@ -22,6 +22,7 @@
 //! - Fairness: the fetch that has waited longest gets a partition's next records, and a session's
 //!   next fetch starts after the partition that last had records.
 
+mod failure;
 mod fetching;
 mod hosted;
 mod outbox;
@@ -43,7 +44,8 @@ use ottla_protocol::ErrorCode;
 use ottla_shard::{Answer, PartitionId, WatchKey};
 use ottla_share::Acknowledgement;
 
-pub(crate) use self::outbox::{Failure, Handle, Outbox};
+pub(crate) use self::failure::Failure;
+pub(crate) use self::outbox::{Handle, Outbox};
 pub(crate) use self::request::{Delivery, Fetch, FetchLimits, ShareRequest};
 use self::sessions::ShareSessions;
 pub(crate) use self::sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member, SessionId};
@@ -112,7 +114,7 @@ impl Shares {
             let member = &request.member;
             let result = leader_epoch(image, self.node, id).and_then(|_| {
                 let index = self.table.find(&member.group, id);
-                let hosted = self.table.touch(index.ok_or_else(hosted::not_acquired)?);
+                let hosted = self.table.touch(index.ok_or_else(failure::not_acquired)?);
                 hosted.acknowledge(now, number, &member.id, &acknowledgements)
             });
             request.uncommitted += usize::from(result == Ok(true));

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use ottla_coordinator::share::Request;
 use ottla_machine::Ticket;
-use ottla_protocol::ErrorCode;
 use ottla_shard::{PartitionId, ShardCommand, WatchKey};
 use ottla_share::DeadLetter;
 
@@ -46,28 +45,6 @@ impl Handle {
             generation: self.generation,
             slot: 0,
         }
-    }
-}
-
-/// An error with an optional message for the client.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    pub code: ErrorCode,
-    pub message: Option<String>,
-}
-
-impl Failure {
-    /// An error with a message.
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Failure {
-        let message = Some(message.into());
-        Failure { code, message }
-    }
-}
-
-impl From<ErrorCode> for Failure {
-    fn from(code: ErrorCode) -> Failure {
-        let message = None;
-        Failure { code, message }
     }
 }
 

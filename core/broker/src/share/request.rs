@@ -6,7 +6,7 @@ use ottla_machine::{Offset, Parts, Time};
 use ottla_shard::PartitionId;
 use ottla_share::{AcquireMode, Acquired};
 
-use super::outbox::Failure;
+use super::failure::Failure;
 use super::sessions::{Member, SessionId};
 use crate::pending_request::ApiCall;
 

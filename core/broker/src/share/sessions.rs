@@ -18,7 +18,7 @@ use ottla_machine::Conn;
 use ottla_protocol::ErrorCode;
 use ottla_shard::PartitionId;
 
-use super::outbox::Failure;
+use super::failure::Failure;
 use crate::limits;
 
 /// The epoch that opens a session.

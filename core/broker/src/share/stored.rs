@@ -6,7 +6,7 @@ use ottla_machine::{LeaderEpoch, Offset, Switch};
 use ottla_protocol::ErrorCode;
 use ottla_share::{RecordState, Settings, SharePartition, StateRange, StateWrite};
 
-use super::outbox::Failure;
+use super::failure::Failure;
 
 /// The operation that stores a write.
 pub(super) fn write(write: StateWrite, state_epoch: i32, leader_epoch: LeaderEpoch) -> Operation {

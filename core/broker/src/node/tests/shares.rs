@@ -69,15 +69,7 @@ impl Queue {
     fn uninitialized(partitions: i32, settings: &[(&str, &str)]) -> Queue {
         let mut world = Queue::start(empty(), settings, 1);
         world.create_topic(partitions);
-        let image = &world
-            .broker
-            .front
-            .as_ref()
-            .expect("it serves")
-            .context
-            .image;
-        let topic_id = image.topic_named("t").expect("it was created").id;
-        let admin = world.connect();
+        let (topic_id, admin) = (topic_id(&world, "t"), world.connect());
         Queue {
             world,
             admin,
@@ -404,6 +396,11 @@ impl Queue {
         self.start_acknowledge(consumer, batches);
         self.finish_acknowledge(consumer)
     }
+}
+
+fn topic_id(world: &World, name: &str) -> Uuid {
+    let front = world.broker.front.as_ref().expect("it serves");
+    front.context.image.topic_named(name).expect("a topic").id
 }
 
 fn version(key: ApiKey) -> i16 {

@@ -223,6 +223,44 @@ fn existing_session_sees_a_reset_that_repeats_the_state_epoch() {
 }
 
 #[test]
+fn rejected_and_exhausted_records_are_archived_after_their_dead_letters() {
+    use create_topics_request::{CreatableTopic, CreatableTopicConfig};
+    let mut queue = Queue::new(1, &[]);
+    let upgrade = UpdateFeaturesRequest {
+        feature_updates: vec![update_features_request::FeatureUpdateKey {
+            feature: "share.version".into(),
+            max_version_level: 2,
+            ..Default::default()
+        }],
+        ..UpdateFeaturesRequest::default()
+    };
+    queue.call(ApiKey::UpdateFeatures, |w, v| upgrade.encode(w, v));
+    let (name, value) = (
+        "errors.deadletterqueue.group.enable".into(),
+        Some("true".into()),
+    );
+    queue.world.create(CreatableTopic {
+        name: "dlq.t".into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        configs: vec![CreatableTopicConfig { name, value }],
+        ..CreatableTopic::default()
+    });
+    queue.configure("errors.deadletterqueue.topic.name", "dlq.t");
+    queue.configure("share.delivery.count.limit", "2");
+    let mut a = queue.join("a");
+    queue.produce(0, 3);
+    queue.fetch(&mut a, &[]);
+    queue.fetch(&mut a, &[(0, 0, 2, &[REJECT, RELEASE, ACCEPT])]);
+    assert_eq!(queue.fetch(&mut a, &[(0, 1, 1, &[RELEASE])]), []);
+    assert_eq!(queue.stored(), (3, 0));
+    queue.topic_id = topic_id(&queue.world, "dlq.t");
+    queue.initialize(1, 0);
+    let mut b = queue.join("b");
+    assert_eq!(queue.fetch(&mut b, &[]), [(0, 0, 1, 1)]);
+}
+
+#[test]
 fn idle_share_partition_is_evicted_and_loaded_again() {
     let mut queue = Queue::new(1, &[]);
     let mut a = queue.join("a");
