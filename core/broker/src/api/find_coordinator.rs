@@ -144,7 +144,7 @@ fn find<'a>(
         )),
         (Some(_), None) => Err((
             ErrorCode::InvalidRequest,
-            "A share coordinator key must have the form groupId:topicId:partition.",
+            "Expected group:topicId:partition.",
         )),
         (None, _) => Err((
             ErrorCode::InvalidRequest,

@@ -1,0 +1,71 @@
+"""The share coordinator's log and dead letters (KIP-1191) on a cluster, with librdkafka's share consumer."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from brokers import wait_until
+from confluent_kafka import AcknowledgeType
+from queues import GROUP, PARTITIONS, SECONDS, SETTINGS, STATE, TOPIC, Cluster, Place
+from wire import Connection
+
+pytestmark = pytest.mark.ottla_only
+
+DEAD_LETTERS = "dlq.jobs"
+UPGRADE = 1
+REASONS = {AcknowledgeType.REJECT: (b"1", b"Offset rejected by client."),
+           AcknowledgeType.RELEASE: (b"2", b"Offset delivery count exceeded the threshold.")}
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    nodes = Cluster.static(tmp_path, settings={**SETTINGS, "errors.deadletterqueue.auto.create.topics.enable": "true"})
+    try:
+        nodes.start()
+        nodes.create_topic(TOPIC, PARTITIONS, 3)
+        yield nodes
+        nodes.stop()
+    finally:
+        nodes.kill()
+
+
+def test_state_survives_pruning_and_the_loss_of_each_node(cluster: Cluster) -> None:
+    cluster.configure_group({})
+    cluster.drain(cluster.write(10))
+    cluster.await_pruning()
+    wait_until(cluster.fully_replicated, "all replicas to be in sync", SECONDS, pause=0.05)
+    assert cluster.partitions(STATE)[0][1] == {1, 2, 3}
+    cluster.leader(STATE).kill().start()
+    # The partitions' leaders have to read the state from the new coordinator.
+    for node in cluster.nodes.values():
+        assert node.stop() == node.CLEAN_EXIT
+        node.start()
+        wait_until(cluster.fully_replicated, "all replicas to be in sync", SECONDS, pause=0.05)
+    cluster.drain(cluster.write(10))
+
+
+def test_rejected_and_exhausted_records_become_dead_letters(cluster: Cluster) -> None:
+    with Connection(cluster.nodes[1].address) as raw:
+        update = {"feature": "share.version", "max_version_level": 2, "upgrade_type": UPGRADE}
+        assert raw.ask("UpdateFeatures", 2, timeout_ms=30_000, feature_updates=[update], validate_only=False).error_code == 0
+    cluster.configure_group({"errors.deadletterqueue.topic.name": DEAD_LETTERS, "errors.deadletterqueue.copy.record.enable": "true",
+                             "share.delivery.count.limit": "2"})
+
+    def verdict(offset: int) -> AcknowledgeType:
+        return (AcknowledgeType.ACCEPT, AcknowledgeType.REJECT, AcknowledgeType.RELEASE)[offset % 3]
+
+    places = cluster.write(60)
+    cluster.consume(verdict, lambda it: len(it) >= len(places) * 4 // 3)
+    missing: set[Place] = {place for place in places if verdict(place[1]) in REASONS}
+    expected = len(missing)
+    with Connection(cluster.leader(DEAD_LETTERS).address) as raw:
+        wait_until(lambda: raw.list_offset(DEAD_LETTERS, -1).offset >= expected, "the dead letters", SECONDS, pause=0.05)
+        letters = raw.records(DEAD_LETTERS)
+    for letter in letters:
+        headers = {name.removeprefix("__dlq.errors."): value for name, value in letter.headers}
+        index, offset = int(headers.pop("partition")), int(headers.pop("offset"))
+        count, message = REASONS[verdict(offset)]
+        assert headers == {"topic": TOPIC.encode(), "group": GROUP.encode(), "delivery.count": count, "message": message}
+        assert (letter.key, letter.value) == (str(offset).encode(), f"{index}:{offset}".encode() * 20)
+        missing.remove((index, offset))
+    cluster.drain(cluster.write(3))
