@@ -174,6 +174,7 @@ pub(crate) fn decode_request(
 }
 
 /// Encodes the response to a request of this API.
+#[allow(clippy::needless_update)] // only some results have more fields
 pub(crate) fn encode_response(
     key: ApiKey,
     responses: &[PartitionResponse],

@@ -21,6 +21,7 @@ mod requests;
 mod sasl;
 mod session;
 mod share;
+mod share_state;
 
 use std::path::PathBuf;
 use std::sync::Once;
@@ -53,6 +54,11 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "metadata",
         run: messages::metadata,
+        memory: |len| 65_536 + 1_024 * len as u64,
+    },
+    Target {
+        name: "share-state",
+        run: share_state::log,
         memory: |len| 65_536 + 1_024 * len as u64,
     },
     Target {
