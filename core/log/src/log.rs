@@ -32,6 +32,8 @@ pub struct Log {
     pub(crate) phase: LogPhase,
     /// Whether the owner has received [`LogEvent::Opened`].
     pub(crate) announced: bool,
+    /// Whether [`Log::remove`] has been called.
+    pub(crate) deleted: bool,
     pub(crate) ops: Ops,
     pub(crate) names: Names,
     pub(crate) switch: Switch,
@@ -86,6 +88,7 @@ impl Log {
             config,
             phase: LogPhase::Opening,
             announced: false,
+            deleted: false,
             ops: Ops::new(place.owner),
             names,
             switch: fx.switch(),

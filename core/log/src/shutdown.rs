@@ -70,9 +70,15 @@ impl Log {
         sometimes!(fx, "a shutdown did not wait for a segment's removal", if in_flight);
     }
 
-    /// Deletes the log: renames its directory, removes it, and then emits [`LogEvent::Closed`].
+    /// Whether the log is being deleted or has been deleted, as opposed to stopped.
+    pub fn is_deleted(&self) -> bool {
+        self.deleted
+    }
+
+    /// Deletes the log: renames its directory, removes it, and then emits [`LogEvent::Closed`]. It
+    /// may have been stopped before.
     pub fn remove(&mut self, fx: &mut impl Emit) {
-        if matches!(self.phase, LogPhase::Closed) {
+        if self.phase == LogPhase::Closed && self.deleted {
             return;
         }
         let absent = self.directory.state == DirectoryState::Absent && self.opening.is_none();
@@ -82,6 +88,7 @@ impl Log {
             *self = log;
             open.extend(file);
         }
+        self.deleted = true;
         self.ops.abandon();
         for warming in self.sealed.loading.drain(..) {
             open.extend(warming.abandon(&mut self.ops, fx));

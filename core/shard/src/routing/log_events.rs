@@ -244,6 +244,15 @@ impl Shard {
             return;
         };
         if partition.leaving {
+            // The log was already closing for another reason, so it still has its directory. A new
+            // topic with this name must not find it.
+            if let Some(replica) = partition.replica_mut()
+                && running
+                && !replica.log().is_deleted()
+            {
+                replica.log_mut().remove(fx);
+                return self.partitions.mark_dirty(slot);
+            }
             self.shutdown.on_log_closed(slot);
             self.free(slot);
         } else if running && partition.truncation.is_some() {

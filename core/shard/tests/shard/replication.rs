@@ -444,6 +444,28 @@ fn shutdown_during_truncation_is_clean_and_keeps_the_replica() {
     );
 }
 
+#[test]
+fn topic_deleted_during_truncation_leaves_no_directory() {
+    for turns in 0..60 {
+        let mut world = following_in_small_segments(20 + turns);
+        for from in 0..5 {
+            give(&mut world, from, |it| it.records = led(from, 1, &["old"]));
+        }
+        answer(&mut world, 5, |it| {
+            it.diverging = Some((LeaderEpoch(1), Offset(2)))
+        });
+        for _ in 0..turns {
+            world.turn();
+        }
+        world.cluster.remove(1);
+        world.follow();
+        world.run();
+        let left = world.disk.names("");
+        let is_left = left.iter().any(|name| name.starts_with("t-"));
+        assert!(!is_left, "{turns} turns: {left:?}");
+    }
+}
+
 /// A multi-partition fetch holds data from when this node led, while it waits for its other
 /// partitions.
 #[test]
