@@ -7,5 +7,6 @@ mod offsets;
 mod share_groups;
 mod share_state;
 mod static_members;
+mod streams;
 mod transactions;
 mod world;

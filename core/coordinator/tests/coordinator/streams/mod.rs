@@ -1,0 +1,7 @@
+//! Streams groups (KIP-1071).
+
+mod harness;
+mod membership;
+mod offsets;
+mod rebalancing;
+mod topics;
