@@ -105,6 +105,12 @@ class Fixtures:
         yield "DescribeGroups", "", {"groups": GROUPS, "include_authorized_operations": True}
         yield "ListGroups", "", {"states_filter": [], "types_filter": []}
         yield "ConsumerGroupDescribe", "", {"group_ids": GROUPS, "include_authorized_operations": True}
+        yield "StreamsGroupDescribe", "", {"group_ids": GROUPS, "include_authorized_operations": True}
+        for group, topic in zip(GROUPS + GROUPS[:1], TOPICS + TOPICS[2:3]):
+            # Only a joining member may send a topology, which is checked after authorization.
+            subtopology = {"subtopology_id": "0", "source_topics": [topic]}
+            yield "StreamsGroupHeartbeat", f"{group} {topic}", {"group_id": group, "member_id": "stranger", "member_epoch": 1,
+                                                                "topology": {"epoch": 0, "subtopologies": [subtopology]}}
         offsets = self.topics("name", True, partitions=[{"partition_index": 0, "committed_offset": 0}])
         for group in GROUPS:
             member = {"group_id": group, "member_id": "stranger"}

@@ -3,13 +3,16 @@
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import confluent_kafka
 import jvm
 import launcher
 import pytest
 from brokers import wait_until
+from certificates import Authority
 from clients import Tools
+from secured import PREFIXED, TOPIC_AUTHORIZATION_FAILED, Acl, Operation, Resource, grant, sasl_login, secure
 
 APPLICATION = "words"
 PARTITIONS = 2
@@ -130,3 +133,44 @@ def test_words_are_counted_once_through_rebalances_and_a_coordinator_failover(
     wait_until(lambda: "Empty" in groups("--list", "--state"), "an empty group", seconds=60)
     assert "successful" in groups("--delete", "--group", APPLICATION, "--delete-all-internal-topics")
     assert APPLICATION not in groups("--list")
+
+
+def test_internal_topics_are_created_as_the_client(authority: Authority, tmp_path: Path, request: pytest.FixtureRequest) -> None:
+    """The controller is another node, so the broker forwards the creation."""
+    cluster = launcher.Cluster(tmp_path)
+    request.addfinalizer(cluster.stop)
+    controller = cluster.add(1, "controller")
+    broker = cluster.add(2, "broker")
+    cluster.configure({**SETTINGS, "default.replication.factor": "1", "controller.quorum.voters": cluster.static_voters})
+    for node in cluster.nodes.values():
+        secure(node, authority)
+    controller.settings["listeners"] = f"CONTROLLER://{cluster.controllers[1]}"
+    controller.settings.pop("advertised.listeners", None)
+    cluster.start()
+    with broker.connect() as admin, sasl_login(authority, "alice").connect(broker.address) as alice:
+        def allow(operation: Operation, resource: Resource) -> None:
+            grant(admin, [Acl("User:alice", operation, resource, "app", PREFIXED)])
+
+        def join(group: str, policy: str = "compact") -> Any:
+            changelog = {"name": f"{group}-log", "topic_configs": [{"key": "cleanup.policy", "value": policy}]}
+            subtopology = {"subtopology_id": "0", "source_topics": ["app-in"], "state_changelog_topics": [changelog]}
+            return alice.ask("StreamsGroupHeartbeat", 0, group_id=group, member_id="m", member_epoch=0, rebalance_timeout_ms=1000, process_id="p",
+                             active_tasks=[], standby_tasks=[], warmup_tasks=[], topology={"epoch": 0, "subtopologies": [subtopology]})
+
+        def has_status(response: Any, text: str) -> bool:
+            return any(text in status.status_detail for status in response.status)
+
+        admin.create("app-in", 3)
+        wait_until(lambda: admin.ask("FindCoordinator", 3, key="app", key_type=0).error_code == 0, "a coordinator")
+        allow(Operation.READ, Resource.GROUP)
+        assert join("app").error_code == TOPIC_AUTHORIZATION_FAILED
+        allow(Operation.DESCRIBE, Resource.TOPIC)
+        wait_until(lambda: has_status(join("app"), "may not create app-log"), "the denial")
+        assert admin.topic("app-log").error_code != 0
+
+        allow(Operation.CREATE, Resource.TOPIC)
+        assert wait_until(lambda: join("app").active_tasks, "tasks")[0].partitions == [0, 1, 2]
+        [described] = admin.ask("DescribeConfigs", 4, resources=[
+            {"resource_type": Resource.TOPIC, "resource_name": "app-log", "configuration_keys": ["cleanup.policy"]}]).results
+        assert described.configs[0].value == "compact"
+        wait_until(lambda: has_status(join("app-2", "nonsense"), "cannot create app-2-log (INVALID_CONFIG"), "the failure")

@@ -4,4 +4,5 @@ mod harness;
 mod membership;
 mod offsets;
 mod rebalancing;
+mod records;
 mod topics;
