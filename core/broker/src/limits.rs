@@ -153,6 +153,10 @@ pub const BRIEF_WAIT_MS: i64 = 25;
 /// Topics being auto-created. Further names are reported as unknown.
 pub const CREATING_TOPICS: usize = 1_000;
 
+/// Tasks and task offsets in a StreamsGroupHeartbeat. It is enough for a member that runs the largest
+/// topology alone.
+pub const REPORTED_TASKS: usize = 200_000;
+
 /// Characters of the error that is remembered for a topic whose creation has failed.
 pub const CREATION_ERROR_CHARS: usize = 500;
 

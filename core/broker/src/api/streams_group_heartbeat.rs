@@ -16,7 +16,7 @@ use ottla_controller::NewTopic;
 use ottla_coordinator::{
     CopartitionGroup, EndpointPartitions, GroupType, InternalTopic, Request, Response,
     StreamsError, StreamsHeartbeat, StreamsHeartbeatResult, StreamsRequest, StreamsResponse,
-    StreamsStatus, Subtopology, Tasks, Topology, task_set,
+    StreamsStatus, Subtopology, Tasks, Topology,
 };
 use ottla_machine::{Now, quoted};
 use ottla_protocol::messages::streams_group_heartbeat_request::{
@@ -31,10 +31,10 @@ use super::group_requests::{authorize, code, coordinator_response, submit, write
 use super::join_group::host;
 use super::{Access, Api, ApiOutcome, auto_create, group_features, when_complete};
 use crate::auth::{Operation, Resource};
-use crate::cluster;
 use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
+use crate::{cluster, limits};
 
 pub(super) const API: Api = Api {
     key: ApiKey::StreamsGroupHeartbeat,
@@ -67,6 +67,13 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         Ok(permit) => permit,
         Err(error) => return reject(context, error, None),
     };
+    if limits::REPORTED_TASKS < reported_tasks(&request) {
+        let why = format!(
+            "A heartbeat may report at most {} tasks and task offsets.",
+            limits::REPORTED_TASKS
+        );
+        return reject(context, ErrorCode::InvalidRequest, Some(why));
+    }
     let heartbeat = StreamsHeartbeat {
         client_id: header.client_id.as_deref().unwrap_or_default().into(),
         client_host: host(context, &call).into(),
@@ -83,6 +90,18 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let request = Request::Streams(StreamsRequest::Heartbeat(Box::new(heartbeat)));
     submit(context, pending, Ok(permit), request);
     Ok(when_complete(context, now, pending))
+}
+
+fn reported_tasks(request: &StreamsGroupHeartbeatRequest<'_>) -> usize {
+    let lists = [
+        &request.active_tasks,
+        &request.standby_tasks,
+        &request.warmup_tasks,
+    ];
+    let tasks = lists.into_iter().flatten().flatten();
+    let offsets = request.task_offsets.iter().chain(&request.task_end_offsets);
+    let counts = tasks.map(|it| it.partitions.len());
+    counts.chain(offsets.map(Vec::len)).sum()
 }
 
 fn check_topics(
@@ -116,11 +135,12 @@ fn shared(text: Cow<'_, str>) -> Arc<str> {
 
 fn heartbeat(request: StreamsGroupHeartbeatRequest<'_>) -> StreamsHeartbeat {
     let tasks = |lists: Vec<request::TaskIds<'_>>| {
-        task_set(lists.into_iter().flat_map(|list| {
-            let id = shared(list.subtopology_id);
-            let partitions = list.partitions.into_iter();
-            partitions.map(move |it| (Arc::clone(&id), it))
-        }))
+        let mut tasks = Tasks::new();
+        for list in lists.into_iter().filter(|it| !it.partitions.is_empty()) {
+            let partitions = tasks.entry(shared(list.subtopology_id)).or_default();
+            partitions.extend(list.partitions);
+        }
+        tasks
     };
     let offsets = |offsets: Vec<request::TaskOffset<'_>>| {
         let offsets = offsets.into_iter();

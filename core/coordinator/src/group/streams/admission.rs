@@ -7,7 +7,7 @@ use ottla_machine::quoted;
 use ottla_protocol::ErrorCode;
 
 use super::layout::Layout;
-use super::topology;
+use super::{limits, topology};
 use crate::group::messages::{StreamsError, StreamsHeartbeat};
 use crate::group::record::{MemberState, StreamsAssignment, TaskRoles, Tasks, Topology};
 use crate::group::state::StreamsGroup;
@@ -60,6 +60,10 @@ pub(super) fn validate(request: &StreamsHeartbeat) -> Result<(), StreamsError> {
         return invalid("Only a joining member may send a topology.");
     }
     for offsets in request.task_offsets.iter().chain(&request.task_end_offsets) {
+        let limit = limits::SUBTOPOLOGY_ID_BYTES;
+        if offsets.iter().any(|((id, _), _)| limit < id.len()) {
+            return invalid(format!("A subtopology id has more than {limit} bytes."));
+        }
         let mut seen = BTreeSet::new();
         if let Some(((id, partition), _)) = offsets.iter().find(|(task, _)| !seen.insert(task)) {
             let id = quoted(id);

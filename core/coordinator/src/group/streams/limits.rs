@@ -22,6 +22,6 @@ pub const STANDBYS: usize = 16;
 /// Task offsets retained for a group. They only guide the assignor, so further ones are dropped.
 pub const TASK_OFFSETS: usize = 200_000;
 
-/// Partitions of the internal topics that one heartbeat has created, which is the controller's
+/// Partitions of the internal topics whose creation one heartbeat starts, which is the controller's
 /// limit per request. Later heartbeats continue with the rest.
 pub const CREATED_PARTITIONS: usize = 10_000;

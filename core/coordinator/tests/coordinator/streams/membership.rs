@@ -25,7 +25,7 @@ fn static_thread(id: &str) -> Thread {
 #[test]
 fn malformed_heartbeats_are_rejected_without_a_record() {
     let mut world = world(&IMMEDIATE);
-    let changes: [fn(&mut StreamsHeartbeat); 10] = [
+    let changes: [fn(&mut StreamsHeartbeat); 11] = [
         |it| it.member = " ".into(),
         |it| it.group = "".into(),
         |it| it.instance = Some("".into()),
@@ -33,6 +33,7 @@ fn malformed_heartbeats_are_rejected_without_a_record() {
         |it| it.topology = None,
         |it| it.active = Some(task_set([("0".into(), 0)])),
         |it| it.epoch = 1,
+        |it| it.task_offsets = Some(vec![(("0".repeat(256).into(), 0), 1)]),
         |it| (it.epoch, it.topology) = (-2, None),
         |it| (it.epoch, it.topology, it.standby) = (1, None, None),
         |it| it.task_offsets = Some(vec![(("0".into(), 0), 1); 2]),
