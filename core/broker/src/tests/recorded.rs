@@ -246,6 +246,8 @@ fn advertised_versions_match_kafkas() {
             let newer = [
                 ApiKey::ApiVersions,
                 ApiKey::DeleteGroups,
+                ApiKey::StreamsGroupDescribe,
+                ApiKey::StreamsGroupHeartbeat,
                 ApiKey::TxnOffsetCommit,
             ]
             .map(ApiKey::code);

@@ -487,7 +487,7 @@ fn encode_passive_tasks(tasks: &Tasks) -> Vec<current::TaskIds<'_>> {
     let ids = tasks.iter().map(|(id, partitions)| current::TaskIds {
         subtopology_id: borrowed(id),
         partitions: partitions.iter().copied().collect(),
-        assignment_epochs: None,
+        assignment_epochs: Some(Vec::new()),
     });
     ids.collect()
 }
