@@ -17,6 +17,7 @@ mod node;
 mod pki;
 #[path = "../../../core/protocol/tests/protocol/recode.rs"]
 mod recode;
+mod regexes;
 mod requests;
 mod sasl;
 mod session;
@@ -95,6 +96,11 @@ pub const TARGETS: &[Target] = &[
         name: "mapping",
         run: pki::mapping,
         memory: |len| (16 << 20) + 65_536 * len as u64,
+    },
+    Target {
+        name: "regex",
+        run: regexes::topic_regex,
+        memory: |len| (4 << 20) + 2_048 * len as u64,
     },
     Target {
         name: "files",

@@ -417,6 +417,7 @@ fn invalid_consumer_heartbeats_are_rejected_before_the_coordinator_is_found() {
         (|_| {}, 16, ""),
     ];
     let mut harness = Harness::new();
+    harness.feature("group.version", 1);
     let conn = harness.connect();
     for (change, error, text) in cases {
         let mut asked = ConsumerGroupHeartbeatRequest {

@@ -7,7 +7,7 @@ use ottla_machine::{Entry, Offset, ProducerId};
 use ottla_protocol::ErrorCode;
 use ottla_replicated::Runtime;
 
-use crate::world::{Log, World, consumer, errors, identity_of, pending, subscription};
+use crate::world::{World, consumer, errors, identity_of, pending, subscription};
 
 const ANYBODY: i32 = -1;
 const HOUR_MS: i64 = 60 * 60 * 1000;
@@ -474,39 +474,4 @@ fn group_deletion_removes_pending_transactional_offsets() {
     world.commit();
     assert_eq!(world.response(ticket), Response::Deleted(Ok(())));
     assert!(!world.runtime.state().has_pending("g", "t", 0));
-}
-
-#[test]
-fn modern_groups_are_listed_and_retained_but_cannot_be_joined() {
-    let key = |record_type: i16, parts: &[&str]| {
-        let mut bytes = record_type.to_be_bytes().to_vec();
-        for part in parts {
-            bytes.extend_from_slice(&(part.len() as i16).to_be_bytes());
-            bytes.extend_from_slice(part.as_bytes());
-        }
-        bytes::Bytes::from(bytes)
-    };
-    let mut log = Log::default();
-    let value = Some(bytes::Bytes::from_static(&[0, 0, 0, 0, 0, 7]));
-    log.records.push((key(3, &["g"]), value.clone()));
-    log.records.push((key(5, &["g", "m"]), value.clone()));
-    log.records.push((key(11, &["s"]), value));
-    let mut world = World::over(log, &[]);
-    let ticket = world.send(Request::List {
-        states: Vec::new(),
-        kinds: Vec::new(),
-    });
-    let Response::Listed(listed) = world.response(ticket) else {
-        panic!("a list")
-    };
-    let listed: Vec<_> = listed
-        .iter()
-        .map(|it| (&*it.group, it.kind.name(), it.state))
-        .collect();
-    let all = [("g", "consumer", "Stable"), ("s", "share", "Empty")];
-    assert_eq!(listed, all);
-    let ticket = world.join(consumer(""));
-    let error = world.joined(ticket).error;
-    assert_eq!(error, Some(ErrorCode::InconsistentGroupProtocol));
-    assert_eq!(world.state(), None, "the group is not classic");
 }

@@ -28,6 +28,8 @@ pub struct Log {
     pub records: Vec<Pair>,
     pub appends: usize,
     pub refuse: Option<AppendRejection>,
+    /// The batch limit, as a number of records.
+    pub max_records: Option<usize>,
 }
 
 impl Tail<Record> for Log {
@@ -39,6 +41,9 @@ impl Tail<Record> for Log {
     ) -> Result<Offset, AppendRejection> {
         if let Some(refused) = self.refuse {
             return Err(refused);
+        }
+        if self.max_records.is_some_and(|max| max < records.len()) {
+            return Err(AppendRejection::TooLarge);
         }
         let base = Offset(self.records.len() as i64);
         let encoded = records.iter().map(|it| it.encode().expect("it fits"));
@@ -55,6 +60,8 @@ pub struct World {
     pub now: Now,
     /// The calls to the share coordinators that commits have released.
     pub calls: Vec<StateCall>,
+    /// Whether each step is compared with a replay of the log, which takes quadratic time.
+    pub checks_replay: bool,
     tickets: u32,
     responses: BTreeMap<u32, Response>,
 }
@@ -120,6 +127,10 @@ impl World {
 
     /// Starts a leader term on a loaded log.
     pub fn over(log: Log, settings: &[(&str, &str)]) -> World {
+        World::with_rng(log, settings, Rng::new([3; 32]))
+    }
+
+    fn with_rng(log: Log, settings: &[(&str, &str)], rng: Rng) -> World {
         let mut statics = StaticConfig::new();
         for (name, value) in settings {
             statics.set(name, value).unwrap();
@@ -130,7 +141,7 @@ impl World {
             view: GroupView {
                 image: Arc::default(),
                 settings: Arc::new(GroupCoordinatorConfig::new(&statics)),
-                rng: Rng::new([3; 32]),
+                rng,
                 switch: Switch::default(),
             },
             now: Now {
@@ -138,6 +149,7 @@ impl World {
                 wall: WallMs(1_700_000_000_000),
             },
             calls: Vec::new(),
+            checks_replay: true,
             tickets: 0,
             responses: BTreeMap::new(),
         };
@@ -154,13 +166,18 @@ impl World {
 
     /// Restarts from the committed records, or from the whole log.
     pub fn crash(&self, settings: &[(&str, &str)]) -> World {
-        World::over(self.log.clone(), settings)
+        World::with_rng(self.log.clone(), settings, self.view.rng.child(1))
     }
 
     /// Sets the topics and their partition counts.
     pub fn topics(&mut self, topics: &[(&str, i32)]) {
+        self.metadata(topics, Vec::new());
+    }
+
+    /// Sets the topics, and applies other metadata records such as configs or ACLs.
+    pub fn metadata(&mut self, topics: &[(&str, i32)], others: Vec<MetadataRecord<'_>>) {
         let mut fold = ImageBuilder::new();
-        let mut offset = 0;
+        let mut offset = self.view.image.offset.0 + 1;
         let mut apply = |record: MetadataRecord<'_>| {
             let bytes = record.encode(record.write_version()).unwrap();
             fold.apply(Offset(offset), LeaderEpoch(0), &bytes).unwrap();
@@ -183,6 +200,7 @@ impl World {
                 }));
             }
         }
+        others.into_iter().for_each(apply);
         self.view.image = Arc::new(fold.image().clone());
     }
 
@@ -222,7 +240,9 @@ impl World {
     /// Checks that hard state equals the replay of the log.
     pub fn check(&self) {
         self.runtime.check();
-        assert_eq!(self.runtime.state(), loaded(&self.log).state());
+        if self.checks_replay {
+            assert_eq!(self.runtime.state(), loaded(&self.log).state());
+        }
     }
 
     /// Commits the whole log.
@@ -330,7 +350,12 @@ impl World {
     }
 
     pub fn heartbeat(&mut self, member: &str, generation: i32) -> Result<(), ErrorCode> {
+        let written = self.log.records.len();
         let ticket = self.send(Request::Heartbeat(identity_of(member, generation)));
+        // In a consumer group, the heartbeat may compute the next target assignment.
+        if written < self.log.records.len() {
+            self.commit();
+        }
         match self.response(ticket) {
             Response::Heartbeat(result) => result,
             other => panic!("{other:?}"),

@@ -1,7 +1,7 @@
 //! The requests and responses of consumer groups (KIP-848).
 
+use core::net::IpAddr;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use ottla_protocol::Uuid;

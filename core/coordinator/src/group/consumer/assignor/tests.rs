@@ -150,7 +150,7 @@ fn thousand_members_share_ten_thousand_partitions() {
                 .filter(|_| subscriptions == 1 || below(rng, 4) == 0)
                 .collect()
         };
-        let member = |index| InputMember {
+        let member = |index: usize| InputMember {
             subscription: index % subscriptions,
             previous: Vec::new(),
         };

@@ -1,4 +1,4 @@
-//! Consumer groups (KIP-848), described from the records that Kafka wrote.
+//! Consumer groups that are loaded from the records that Kafka wrote.
 
 use ottla_coordinator::{
     ClassicGroupState, ConsumerGroupDescription, ConsumerGroupMember, ConsumerGroupState,
@@ -45,6 +45,7 @@ fn member(id: &'static str, epoch: i32, state: i8) -> Vec<GroupRecord<'static>> 
         client_host: "/127.0.0.1".into(),
         subscribed_topic_names: vec!["t".into()],
         server_assignor: Some("range".into()),
+        rebalance_timeout_ms: 60_000,
         instance_id: None,
         rack_id: None,
         subscribed_topic_regex: None,
@@ -151,11 +152,14 @@ fn consumer_group_state_follows_its_members() {
 }
 
 #[test]
-fn classic_members_and_newer_record_versions_are_described() {
+fn classic_members_are_described_and_newer_record_versions_skipped() {
     let classic = ConsumerGroupMemberMetadataValue {
         instance_id: Some("one".into()),
         subscribed_topic_regex: Some("t.*".into()),
-        classic_member_metadata: Some(ClassicMemberMetadata::default()),
+        classic_member_metadata: Some(ClassicMemberMetadata {
+            session_timeout_ms: 10_000,
+            ..Default::default()
+        }),
         ..Default::default()
     };
     let mut log = Log::default();
@@ -165,12 +169,11 @@ fn classic_members_and_newer_record_versions_are_described() {
     let (key, _) = later.encode(0).unwrap();
     log.records.push((key, Some(vec![0, 99].into())));
     let response = described(&mut World::over(log, &[]), "g").unwrap();
-    let [m, n] = &response.members[..] else {
+    let [m] = &response.members[..] else {
         panic!("{response:?}")
     };
     assert!(m.is_classic && m.instance.as_deref() == Some("one"));
     assert_eq!(m.pattern.as_deref(), Some("t.*"));
-    assert!(!n.is_classic && &*n.id == "n" && n.topics.is_empty());
 }
 
 #[test]
@@ -223,9 +226,6 @@ fn inherited_members_expire_and_a_classic_member_takes_over() {
     records.extend(member("m", 5, 0));
     let mut world = over(records);
     world.pass(44_000);
-    let ticket = world.join(consumer(""));
-    let error = world.joined(ticket).error;
-    assert_eq!(error, Some(ErrorCode::InconsistentGroupProtocol));
     let before = world.log.records.len();
     world.pass(1_000);
     world.commit();
@@ -236,7 +236,10 @@ fn inherited_members_expire_and_a_classic_member_takes_over() {
             .map(|(key, value)| (key[1], value.is_none()))
             .collect()
     };
-    assert_eq!(kinds(before), vec![(8, true), (7, true), (5, true)]);
+    assert_eq!(
+        kinds(before),
+        [(8, true), (7, true), (5, true), (3, false), (6, false)]
+    );
     let before = world.log.records.len();
     let ticket = world.join(consumer(""));
     world.commit();
@@ -246,5 +249,5 @@ fn inherited_members_expire_and_a_classic_member_takes_over() {
     let kinds: Vec<(u8, bool)> = records
         .map(|(key, value)| (key[1], value.is_none()))
         .collect();
-    assert_eq!(kinds, vec![(6, true), (3, true), (2, false)]);
+    assert_eq!(kinds, [(6, true), (4, true), (3, true), (2, false)]);
 }

@@ -1,0 +1,10 @@
+//! Consumer groups (KIP-848).
+
+mod driver;
+mod heartbeats;
+mod kafka_replay;
+mod migration;
+mod offsets;
+mod random;
+mod records;
+mod regexes;
