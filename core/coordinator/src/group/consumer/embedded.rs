@@ -9,7 +9,7 @@ use ottla_protocol::Reader;
 use ottla_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use ottla_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 
-use crate::group::record::{ClassicMember, Partitions};
+use crate::group::record::{ClassicMember, Partitions, StoredMember};
 
 /// A classic consumer's subscription.
 pub(super) struct Subscription {
@@ -36,11 +36,21 @@ fn by_id<'a>(image: &Image, topics: impl Iterator<Item = (&'a str, &'a Vec<i32>)
     all
 }
 
-/// Returns `None` if the subscription is malformed.
-pub(super) fn decode_subscription(image: &Image, bytes: &[u8]) -> Option<Subscription> {
+fn subscription(bytes: &[u8]) -> Option<ConsumerProtocolSubscription<'_>> {
     let mut reader = Reader::of_request(bytes);
     let version = version(&mut reader)?;
-    let it = ConsumerProtocolSubscription::decode(&mut reader, version).ok()?;
+    ConsumerProtocolSubscription::decode(&mut reader, version).ok()
+}
+
+fn assignment(bytes: &[u8]) -> Option<ConsumerProtocolAssignment<'_>> {
+    let mut reader = Reader::of_request(bytes);
+    let version = version(&mut reader)?;
+    ConsumerProtocolAssignment::decode(&mut reader, version).ok()
+}
+
+/// Returns `None` if the subscription is malformed.
+pub(super) fn decode_subscription(image: &Image, bytes: &[u8]) -> Option<Subscription> {
+    let it = subscription(bytes)?;
     let owned = it.owned_partitions.iter();
     Some(Subscription {
         topics: it.topics.iter().map(|it| (**it).into()).collect(),
@@ -53,18 +63,22 @@ pub(super) fn decode_subscription(image: &Image, bytes: &[u8]) -> Option<Subscri
     })
 }
 
-/// Returns the partitions and whether there is user data, or `None` if the assignment is malformed.
-/// A member that has never been assigned has no bytes.
-pub(super) fn decode_assignment(image: &Image, bytes: &[u8]) -> Option<(Partitions, bool)> {
+/// Returns `None` if the assignment is malformed. A member that was never assigned has no bytes.
+pub(super) fn decode_assignment(image: &Image, bytes: &[u8]) -> Option<Partitions> {
     if bytes.is_empty() {
-        return Some((Partitions::new(), false));
+        return Some(Partitions::new());
     }
-    let mut reader = Reader::of_request(bytes);
-    let version = version(&mut reader)?;
-    let it = ConsumerProtocolAssignment::decode(&mut reader, version).ok()?;
+    let it = assignment(bytes)?;
     let topics = it.assigned_partitions.iter();
-    let partitions = by_id(image, topics.map(|it| (&*it.topic, &it.partitions)));
-    Some((partitions, it.user_data.is_some_and(|it| !it.is_empty())))
+    Some(by_id(image, topics.map(|it| (&*it.topic, &it.partitions))))
+}
+
+/// Whether the assignor has sent the member data that a consumer group cannot carry. librdkafka
+/// only echoes the member's own user data, so nothing is lost; Kafka rejects that too.
+pub(super) fn has_assignor_data(member: &StoredMember) -> bool {
+    let sent = assignment(&member.assignment).and_then(|it| it.user_data);
+    let own = subscription(&member.subscription).and_then(|it| it.user_data);
+    sent.is_some_and(|sent| !sent.is_empty() && Some(sent) != own)
 }
 
 /// Encodes an assignment in the version of the member's subscription. Deleted topics are omitted.

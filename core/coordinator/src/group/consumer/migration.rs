@@ -40,12 +40,15 @@ pub(super) fn upgrade<E: Emit>(
         classic.hand_over(turn, id);
         return Ok(group);
     };
+    let mut stored = turn.metadata(id).into_iter().flat_map(|it| &it.members);
     let records = if !settings::allows_migration(turn.view, "upgrade") {
         Err("group.consumer.migration.policy does not allow it")
     } else if *live.protocol_type != *CONSUMER {
         Err("its members are not consumers")
     } else if settings::max_size(turn.view) < live.members.len() {
         Err("it has more members than group.consumer.max.size allows")
+    } else if stored.any(embedded::has_assignor_data) {
+        Err("its assignor stores user data; switch to a built-in assignor first")
     } else {
         upgraded(
             &turn.view.image,
@@ -86,11 +89,7 @@ fn upgraded(
     for MigratingMember { stored, protocols } in members {
         let subscription = embedded::decode_subscription(image, &stored.subscription);
         let subscription = subscription.ok_or(MALFORMED)?;
-        let assignment = embedded::decode_assignment(image, &stored.assignment);
-        let (assigned, has_user_data) = assignment.ok_or(MALFORMED)?;
-        if has_user_data {
-            return Err("its assignor stores user data; switch to a built-in assignor first");
-        }
+        let assigned = embedded::decode_assignment(image, &stored.assignment).ok_or(MALFORMED)?;
         let member = ConsumerMember {
             instance: stored.instance,
             rack: subscription.rack,

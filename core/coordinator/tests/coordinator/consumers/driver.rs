@@ -67,6 +67,7 @@ pub fn with_instance(instance: &str, mut request: ConsumerHeartbeat) -> Consumer
 pub fn classic(member: &str, owned: &[i32]) -> JoinGroup {
     let subscription = ConsumerProtocolSubscription {
         topics: vec!["t".into()],
+        user_data: Some(b"own"[..].into()),
         owned_partitions: vec![consumer_protocol_subscription::TopicPartition {
             topic: "t".into(),
             partitions: owned.to_vec(),

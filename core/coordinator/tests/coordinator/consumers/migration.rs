@@ -145,6 +145,12 @@ fn group_before_its_first_generation_is_upgraded() {
 }
 
 #[test]
+fn user_data_that_librdkafka_echoes_does_not_prevent_an_upgrade() {
+    let (mut world, _) = classic_group(&[], classic("", &[]), b"own");
+    world.expect(joining("a"), 2, Some(&[]));
+}
+
+#[test]
 fn upgrade_is_refused_without_changing_the_group() {
     let connect = JoinGroup {
         protocol_type: "connect".into(),
