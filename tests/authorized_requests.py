@@ -118,6 +118,8 @@ class Fixtures:
                                        "protocols": [{"name": "range", "metadata": b""}]}
             yield "SyncGroup", group, {**member, "generation_id": 1, "assignments": [], "protocol_type": "consumer", "protocol_name": "range"}
             yield "Heartbeat", group, {**member, "generation_id": 1}
+            for topic in TOPICS:
+                yield "ConsumerGroupHeartbeat", f"{group} {topic}", {**member, "member_epoch": 1, "subscribed_topic_names": [topic]}
             yield "LeaveGroup", group, {**member, "members": [{"member_id": "stranger"}]}
             # Without a generation, a commit would create the group.
             generation = 1 if "-no-" in group else -1

@@ -2,12 +2,10 @@
 
 import json
 import re
-import subprocess
 
 import pytest
 
 import brokers
-import jvm
 from clients import Tools
 from wire import Connection
 
@@ -109,20 +107,3 @@ ACLS = {
 def test_acls_are_switched_off(tools: Tools, at: list[str], what: str) -> None:
     said = tools("AclCommand", *at, *ACLS[what], ok=False, seconds=30)
     assert "SecurityDisabledException: No Authorizer is configured" in said["out"] + said["err"]
-
-
-# What Kafka's own consumers say of groups that are not served.
-CONSUMERS: dict[str, tuple[list[str], str]] = {
-    "consumer": (["ConsoleConsumer", "--command-property", "group.protocol=consumer"],
-                 "does not support the new CONSUMER group protocol. Set group.protocol=classic"),
-}
-
-
-@pytest.mark.ottla_only
-@pytest.mark.parametrize("protocol", CONSUMERS)
-def test_consumers_of_newer_groups(at: list[str], topic: str, protocol: str) -> None:
-    (main, *arguments), sentence = CONSUMERS[protocol]
-    ended = subprocess.run(jvm.java(f"org.apache.kafka.tools.consumer.{main}", *at, "--topic", topic, *arguments),
-                           capture_output=True, text=True, timeout=60, check=False)
-    text = ended.stdout + ended.stderr
-    assert sentence in text and "uthoriz" not in text, text

@@ -23,7 +23,6 @@ from confluent_kafka import admin as confluent_admin
 
 from abilities import (CODECS, FEATURES, PARTITIONS, Table, check_read, check_read_partitions, check_write,
                        check_write_partitions, keyed, large, records_of, sample, stored)
-from brokers import wait_until
 from clients import CONFLUENT, KAFKA_PYTHON, KAFKAJS, KCAT, kafkajs, kcat, kcat_records
 from wire import Record, batch
 
@@ -237,23 +236,6 @@ def test_kafkajs_admin(broker, raw, name):
     assert sorted((o["partition"], o["high"], o["low"]) for o in got["offsets"]) == \
         [(i, "0", "0") for i in range(PARTITIONS)]
     assert raw.topic(name).error_code == 3
-
-
-@pytest.mark.ottla_only
-def test_confluent_hears_at_once_that_the_consumer_protocol_is_not_served(broker, topic):
-    errors = []
-    consumer = confluent_kafka.Consumer({"bootstrap.servers": broker.address, "group.id": "newer", "group.protocol": "consumer",
-                                         "error_cb": errors.append})
-    consumer.subscribe([topic])
-
-    def polled():
-        # librdkafka tells it to whichever comes first: the callback, or who polls.
-        message = consumer.poll(0.1)
-        errors.extend([message.error()] if message else [])
-        return errors
-    wait_until(polled, "an error")
-    assert errors[0].code() == confluent_kafka.KafkaError._FATAL and "version not supported" in errors[0].str()
-    consumer.close()
 
 
 # ---- One writes, all read

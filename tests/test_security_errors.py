@@ -151,8 +151,8 @@ def compare(sides: list[Side], steps: Sequence[Sequence[Acl]], pick: Callable[[l
 def test_every_api_is_compared(sides: list[Side]) -> None:
     ottla = sides[1]
     compared = {api_key(api) for api, _, _ in ottla.fixtures.requests(0)}
-    # Ottla rejects every ConsumerGroupHeartbeat, and the others need no ACL.
-    assert ottla.versions.keys() - compared == set(map(api_key, ("ConsumerGroupHeartbeat", "ApiVersions", "SaslHandshake", "SaslAuthenticate")))
+    # These need no ACL.
+    assert ottla.versions.keys() - compared == set(map(api_key, ("ApiVersions", "SaslHandshake", "SaslAuthenticate")))
 
 
 def test_every_version_without_acls_and_with_all(sides: list[Side]) -> None:
