@@ -50,7 +50,6 @@ fn member(id: &'static str, epoch: i32, state: i8) -> Vec<GroupRecord<'static>> 
         rack_id: None,
         subscribed_topic_regex: None,
         classic_member_metadata: None,
-        ..Default::default()
     };
     let current = ConsumerGroupCurrentMemberAssignmentValue {
         member_epoch: epoch,
