@@ -26,9 +26,9 @@ impl Tally {
             Body::Action(Action::Produce(_, _, Some(_))) => "a user's transactional write",
             Body::Action(Action::Produce(..)) => "a user's write",
             Body::Action(Action::Fetch(..)) => "a user's fetch",
-            Body::Action(Action::OffsetCommit(..) | Action::JoinGroup(_)) => {
-                "a user's group request"
-            }
+            Body::Action(
+                Action::OffsetCommit(..) | Action::JoinGroup(_) | Action::Subscribe(_),
+            ) => "a user's group request",
             Body::Action(Action::CreateAcls(_) | Action::DeleteAcls(..)) => "a user's ACL change",
             Body::Action(_) => "another request of a user",
         };

@@ -18,7 +18,7 @@ use ottla_machine::{
 use ottla_protocol::ApiKey;
 
 use super::oracle::Oracles;
-use super::socket::{Socket, commits_as_outsider};
+use super::socket::{Notable, Socket, notable};
 use crate::draw::{Domain, Draw, Stream};
 use crate::net::{ClientSocketEvent, LISTENERS, Link, LinkSelector, Net, NetContext};
 use crate::script::applications::Application;
@@ -272,9 +272,13 @@ impl Hosted {
         };
         let frame = parts.leading_bytes();
         let (key, node, link) = (socket.on_request(&frame), socket.node, socket.link);
-        if commits_as_outsider(&frame).expect("the client sends well-formed requests") {
-            let what = "a member has committed offsets after it lost its generation";
-            oracles.fire("client-commits", what.into());
+        match notable(&frame).expect("the client sends well-formed requests") {
+            Some(Notable::CommitAsOutsider) => {
+                let what = "a member has committed offsets after it lost its generation";
+                oracles.fire("client-commits", what.into());
+            }
+            Some(Notable::Join(id)) => oracles.consumers.on_joining(oracles.now, self.key, id),
+            None => {}
         }
         let delay = delays.remove(&key.code());
         oracles.trace(self.script.id, || {

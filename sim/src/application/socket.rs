@@ -5,7 +5,9 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use ottla_machine::{NodeId, Want};
-use ottla_protocol::messages::{ApiVersionsResponse, JoinGroupResponse, OffsetCommitRequest};
+use ottla_protocol::messages::{
+    ApiVersionsResponse, ConsumerGroupHeartbeatRequest, JoinGroupResponse, OffsetCommitRequest,
+};
 use ottla_protocol::{ApiKey, DecodeError, Reader, RequestHeader, ResponseHeader};
 
 use super::oracle::consumers::Joined;
@@ -27,19 +29,31 @@ const OLDER: [(ApiKey, i16, i16); 11] = [
     (ApiKey::ApiVersions, 3, 4),
 ];
 
-/// Whether a request commits offsets without a generation. The coordinator cannot fence that.
-pub fn commits_as_outsider(frame: &[u8]) -> Result<bool, DecodeError> {
+/// A request that matters to the oracles.
+pub enum Notable {
+    /// An offset commit without a generation. The coordinator cannot fence that.
+    CommitAsOutsider,
+    /// The heartbeat with which this member joins a consumer group (KIP-848).
+    Join(String),
+}
+
+/// Parses a request, if it matters to the oracles.
+pub fn notable(frame: &[u8]) -> Result<Option<Notable>, DecodeError> {
     let mut body = Reader::new(&frame[4..]);
     let mut start = body.clone();
     let (key, version) = (start.i16()?, start.i16()?);
-    if key != ApiKey::OffsetCommit.code() {
-        return Ok(false);
+    let Some(key @ (ApiKey::OffsetCommit | ApiKey::ConsumerGroupHeartbeat)) = ApiKey::from_i16(key)
+    else {
+        return Ok(None);
+    };
+    RequestHeader::decode(&mut body, key.request_header_version(version))?;
+    if key == ApiKey::OffsetCommit {
+        let generation =
+            OffsetCommitRequest::decode(&mut body, version)?.generation_id_or_member_epoch;
+        return Ok((generation < 0).then_some(Notable::CommitAsOutsider));
     }
-    RequestHeader::decode(
-        &mut body,
-        ApiKey::OffsetCommit.request_header_version(version),
-    )?;
-    Ok(OffsetCommitRequest::decode(&mut body, version)?.generation_id_or_member_epoch < 0)
+    let heartbeat = ConsumerGroupHeartbeatRequest::decode(&mut body, version)?;
+    Ok((heartbeat.member_epoch == 0).then(|| Notable::Join(heartbeat.member_id.into())))
 }
 
 pub struct Socket {
@@ -140,6 +154,8 @@ impl Socket {
             }));
         } else if key == ApiKey::ApiVersions && offered != Offered::Newest {
             let mut response = ApiVersionsResponse::decode(&mut body, version)?;
+            let heartbeat = ApiKey::ConsumerGroupHeartbeat.code();
+            response.api_keys.retain(|api| api.api_key != heartbeat);
             for api in &mut response.api_keys {
                 if let Some((_, v3_0, v3_9)) = OLDER.iter().find(|it| it.0.code() == api.api_key) {
                     let newest = if offered == Offered::Kafka30 {

@@ -6,12 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_protocol::messages::group_metadata_value::MemberMetadata;
 use ottla_protocol::messages::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue, GroupRecord,
     StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue,
 };
 
 use super::{Held, Protocol, Unit, partitions, tasks, units};
+use crate::groups::Subscription;
 
 /// A member id.
 pub type Id = Arc<str>;
@@ -60,8 +62,7 @@ pub struct Records {
 pub struct Classic {
     pub generation: i32,
     pub has_protocol_type: bool,
-    /// The member ids, with their group instance ids.
-    pub members: BTreeMap<Id, Option<Arc<str>>>,
+    pub members: BTreeMap<Id, Member>,
 }
 
 /// One record. `None` is a tombstone.
@@ -92,10 +93,9 @@ pub struct Group {
 }
 
 impl Group {
-    /// The member ids under either protocol, with their group instance ids.
-    pub fn members(&self) -> impl Iterator<Item = (&Id, &Option<Arc<str>>)> {
+    /// The members under either protocol.
+    pub fn members(&self) -> impl Iterator<Item = (&Id, &Member)> {
         let modern = self.records.members.iter();
-        let modern = modern.map(|(id, it)| (id, &it.instance));
         modern.chain(self.classic.iter().flat_map(|it| &it.members))
     }
 
@@ -159,9 +159,7 @@ pub fn decode(record: GroupRecord<'_>) -> Option<(Arc<str>, Option<Protocol>, Ch
             let classic = value.map(|it| Classic {
                 generation: it.generation,
                 has_protocol_type: !it.protocol_type.is_empty(),
-                members: (it.members.into_iter())
-                    .map(|it| (it.member_id.into(), it.group_instance_id.map(Arc::from)))
-                    .collect(),
+                members: (it.members.into_iter()).map(classic_member).collect(),
             });
             return Some((key.group.into(), None, Change::Classic(classic)));
         }
@@ -219,6 +217,17 @@ fn decode_streams(record: GroupRecord<'_>) -> Option<(Arc<str>, Option<Protocol>
         _ => return None,
     };
     Some((group.into(), Some(Protocol::Streams), change))
+}
+
+fn classic_member(value: MemberMetadata<'_>) -> (Id, Member) {
+    let subscription = Subscription::read(&value.subscription).unwrap_or_default();
+    let member = Member {
+        instance: value.group_instance_id.map(Arc::from),
+        topics: subscription.topics.into_iter().collect(),
+        is_classic: true,
+        ..Member::default()
+    };
+    (value.member_id.into(), member)
 }
 
 fn consumer_member(value: ConsumerGroupMemberMetadataValue<'_>) -> Member {

@@ -219,6 +219,11 @@ fn groups(scene: &Scene<'_>, broker: &Broker, statics: &StaticConfig, rest: Rest
         for (name, stored) in groups.groups() {
             let metadata = stored.metadata.as_deref();
             let (session, rebalance) = excuses::longest(scene, name);
+            let is_modern = stored.modern_state().is_some();
+            if is_modern && session == 0 {
+                // Its members have the default session timeout, which outlasts most runs.
+                continue;
+            }
             let members = metadata.map_or(0, |it| it.members.len()) + stored.modern_members();
             if members > 0 && rest.covers(((session + rebalance) / MS) as i64) {
                 let what =
@@ -226,7 +231,6 @@ fn groups(scene: &Scene<'_>, broker: &Broker, statics: &StaticConfig, rest: Rest
                 return fired(NAME, what);
             }
             // A modern group has no record of when it became empty.
-            let is_modern = stored.modern_state().is_some();
             let checked = checked && (!is_modern || rest.covers((session / MS) as i64));
             let since = metadata.map_or(0, |it| it.since);
             let commits = stored.topics.values().flat_map(BTreeMap::values);

@@ -9,6 +9,7 @@
 //! - Authorization: A request that its whole window denies is rejected and has no effect. One
 //!   that its whole window allows is not denied. A denied request returns no records and has no
 //!   effect, except that a broker may forward a request again after it was executed.
+//!   A regular expression resolves only to topics that its subscriber may describe.
 //! - Changes: An acknowledged change is committed. ACLs, passwords, quotas and the
 //!   users' topics change only as requested, so acknowledged changes survive.
 //! - Quotas: While a quota does not change, a connection transfers in any period at most the
@@ -24,11 +25,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::GroupRecord;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::group_log;
 use crate::history::Seen;
 use crate::net::Link;
-use crate::observer::{ClusterEvent, NodeView};
+use crate::observer::{ClusterEvent, NodeView, StoredBatch};
 use crate::script::security::{Action, FetchKind};
 use crate::script::{MS, Nanos, SECOND};
 use crate::security::accounts::{self, QUOTA_WINDOW_SECONDS};
@@ -105,6 +108,12 @@ impl Oracle for Security {
                 self.on_facts(scene, commit.after.offset.0, model::facts(&commit.after))
             }
             Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
+                let truth = scene.observer.partitions.get(partition);
+                if truth.is_some_and(|it| &*it.topic == group_log::TOPIC) {
+                    batches
+                        .iter()
+                        .try_for_each(|it| self.check_regexes(scene, it))?;
+                }
                 let mut ids = batches.iter().flat_map(|it| tags(&it.bytes(scene.media)));
                 ids.try_for_each(|id| {
                     let log = scene
@@ -131,7 +140,15 @@ impl Security {
 
     /// Whether some state of the request's window allows it, and whether all do.
     fn permission(&self, scene: &Scene<'_>, sent: &Sent) -> (bool, bool) {
-        let (Some(user), Body::Action(action)) = (&sent.user, &sent.request.body) else {
+        match &sent.request.body {
+            Body::Action(action) => self.permits(scene, sent, action),
+            Body::Login(..) => (false, false),
+        }
+    }
+
+    /// As [`Security::permission`], for any action of the request's sender.
+    fn permits(&self, scene: &Scene<'_>, sent: &Sent, action: &Action) -> (bool, bool) {
+        let Some(user) = &sent.user else {
             return (false, false);
         };
         let host = &accounts::address(sent.request.client);
@@ -146,6 +163,26 @@ impl Security {
             subject.may(action)
         });
         (decisions.clone().any(|it| it), decisions.all(|it| it))
+    }
+
+    fn check_regexes(&self, scene: &Scene<'_>, batch: &StoredBatch) -> Verdict {
+        for (key, value) in batch.records(scene.media) {
+            let record = GroupRecord::decode(&key, value.as_deref());
+            let Ok(GroupRecord::ConsumerGroupRegularExpression(_, Some(resolved))) = record else {
+                continue;
+            };
+            for (id, topic) in tags(&key)
+                .iter()
+                .flat_map(|id| resolved.topics.iter().map(move |it| (id, it)))
+            {
+                let describe = Action::Metadata(topic.to_string(), false);
+                if !self.permits(scene, &self.requests[id], &describe).0 {
+                    let what = format!("{:?} has matched {topic}", self.requests[id]);
+                    return fired(NAME, format!("{what}, but may not describe it"));
+                }
+            }
+        }
+        Ok(())
     }
 
     fn on_sent(&mut self, scene: &Scene<'_>, request: &Arc<UserRequest>) {

@@ -88,6 +88,8 @@ pub enum Action {
     /// Commits an offset for a group and a topic.
     OffsetCommit(String, String),
     JoinGroup(String),
+    /// Joins a consumer group (KIP-848) with a regular expression that matches most topics.
+    Subscribe(String),
     InitProducerId(String),
     CreateTopic(String),
     /// Deletes a topic, optionally by its id.

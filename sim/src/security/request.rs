@@ -91,6 +91,7 @@ pub fn tags(bytes: &[u8]) -> Vec<u32> {
 pub fn tagged(mut action: Action, id: u32) -> Action {
     if let Action::Metadata(name, _)
     | Action::JoinGroup(name)
+    | Action::Subscribe(name)
     | Action::InitProducerId(name)
     | Action::CreateTopic(name) = &mut action
     {

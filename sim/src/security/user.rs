@@ -326,7 +326,9 @@ fn leader(action: &Action, image: &Image) -> Option<NodeId> {
         Action::Produce(topic, ..) | Action::Fetch(topic, _) | Action::ListOffsets(topic) => {
             (&**topic, None)
         }
-        Action::OffsetCommit(id, _) | Action::JoinGroup(id) => (group_log::TOPIC, Some(id)),
+        Action::OffsetCommit(id, _) | Action::JoinGroup(id) | Action::Subscribe(id) => {
+            (group_log::TOPIC, Some(id))
+        }
         Action::InitProducerId(id) => (transactions::TOPIC, Some(id)),
         _ => return None,
     };

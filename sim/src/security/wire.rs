@@ -71,6 +71,20 @@ pub(super) fn take_frame(input: &mut BytesMut) -> Option<Bytes> {
     Some(frame.freeze())
 }
 
+fn subscribe(group: &str) -> Bytes {
+    frame!(
+        ConsumerGroupHeartbeat,
+        1,
+        ConsumerGroupHeartbeatRequest {
+            group_id: group.into(),
+            member_id: "member".into(),
+            rebalance_timeout_ms: TIMEOUT_MS,
+            subscribed_topic_regex: Some("[a-z0-9]+".into()),
+            topic_partitions: Some(Vec::new())
+        }
+    )
+}
+
 pub(super) fn handshake(mechanism: &str) -> Bytes {
     frame!(
         SaslHandshake,
@@ -163,6 +177,7 @@ pub(super) fn encode(action: &Action, context: &Context<'_>, memory: &mut Memory
                 transaction_timeout_ms: TIMEOUT_MS
             }
         ),
+        Action::Subscribe(group) => subscribe(group),
         _ => encode_change(action, context),
     }
 }
@@ -441,6 +456,7 @@ pub(super) fn decode(
             OffsetCommitResponse::decode(r, v)?.topics[0].partitions[0].error_code
         }
         ApiKey::JoinGroup => JoinGroupResponse::decode(r, v)?.error_code,
+        ApiKey::ConsumerGroupHeartbeat => ConsumerGroupHeartbeatResponse::decode(r, v)?.error_code,
         ApiKey::CreateTopics => CreateTopicsResponse::decode(r, v)?.topics[0].error_code,
         ApiKey::DeleteTopics => DeleteTopicsResponse::decode(r, v)?.responses[0].error_code,
         ApiKey::IncrementalAlterConfigs => {

@@ -62,7 +62,7 @@ const STRATEGIES: [&str; 5] = [
 ];
 
 /// The client requests that trigger faults of their broker.
-const TRIGGERS: [ApiKey; 7] = [
+const TRIGGERS: [ApiKey; 8] = [
     ApiKey::Produce,
     ApiKey::Produce,
     ApiKey::EndTxn,
@@ -70,6 +70,7 @@ const TRIGGERS: [ApiKey; 7] = [
     ApiKey::OffsetCommit,
     ApiKey::JoinGroup,
     ApiKey::SyncGroup,
+    ApiKey::ConsumerGroupHeartbeat,
 ];
 
 type Settings = BTreeMap<String, String>;
@@ -94,6 +95,10 @@ pub(super) fn script(seed: u64, base: impl FnOnce(Profile) -> Script) -> Script 
     let topics = topics(stream);
     add_applications(stream, &mut script, &topics);
     adapt_faults(stream, &mut script);
+    let stream = &mut Draw::new(seed).stream(Domain::Script, 102);
+    if !stream.one_in(4) {
+        use_consumer_protocol(stream, &mut script);
+    }
     script
 }
 
@@ -252,6 +257,44 @@ fn join(stream: &mut Stream, settings: &mut Settings, group: &str, number: u64) 
     set(settings, "partition.assignment.strategy", strategy);
     if stream.one_in(4) {
         set(settings, "group.instance.id", format!("{group}-{number}"));
+    }
+}
+
+/// Makes all or some group members use KIP-848. With older brokers, they must fall back.
+fn use_consumer_protocol(stream: &mut Stream, script: &mut Script) {
+    let (session, is_mixed) = (stream.size(1_500, 6_000), stream.one_in(4));
+    for (name, value) in [
+        ("min.session.timeout.ms", 10),
+        ("session.timeout.ms", session),
+        ("min.heartbeat.interval.ms", 10),
+        ("heartbeat.interval.ms", stream.size(100, 500)),
+        ("assignment.interval.ms", *stream.pick(&[0, 200, 1_000])),
+    ] {
+        set(
+            &mut script.settings,
+            &format!("group.consumer.{name}"),
+            value,
+        );
+    }
+    for application in &mut script.applications {
+        let settings = &mut application.settings;
+        let is_offered = application.offered == Offered::Newest;
+        if !settings.contains_key("group.id") || (is_mixed || !is_offered) && stream.coin() {
+            continue;
+        }
+        settings.remove("partition.assignment.strategy");
+        // Only the default protocol falls back if the group has classic members.
+        if is_offered && !is_mixed && !stream.one_in(4) {
+            set(settings, "group.protocol", "consumer");
+            set(settings, "session.timeout.ms", session);
+        } else {
+            // These settings would select the classic protocol.
+            settings.remove("session.timeout.ms");
+            settings.remove("heartbeat.interval.ms");
+        }
+        if is_offered && !is_mixed && stream.one_in(3) {
+            set(settings, "group.remote.assignor", "range");
+        }
     }
 }
 

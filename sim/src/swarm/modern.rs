@@ -180,7 +180,7 @@ fn group(stream: &mut Stream, number: u32, session_ms: u64) -> Group {
         subscribed,
         session_ms,
         classic: (!is_streams && stream.coin()).then_some(classic),
-        statics: stream.coin(),
+        statics: stream.coin() || stream.one_in(3),
         varies: !is_streams && stream.coin(),
         regexes,
         slow: stream.coin(),

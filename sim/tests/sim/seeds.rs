@@ -51,7 +51,7 @@ fn most_requests_succeed_without_faults() {
     }
     assert!(answered * 10 > sent * 8, "{answered} of {sent} responses");
     // Some requests name a topic that does not exist, or find nothing to read.
-    assert_eq!(tally.0.len(), 27, "{tally:?}");
+    assert_eq!(tally.0.len(), 31, "{tally:?}");
     for (kind, (answered, succeeded)) in &tally.0 {
         assert!(
             *succeeded >= 5 && succeeded * 4 >= *answered,

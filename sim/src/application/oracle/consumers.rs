@@ -5,8 +5,9 @@
 //! - `client-positions`: a partition starts at the group's offset, or where `auto.offset.reset`
 //!   says. `latest` skips nothing in a partition that is newer than the consumer.
 //! - `client-commits`: a commit passes only records that a member has finished or skipped.
-//! - `client-ownership`: members of the same generation share no partition. A member that gives up
-//!   a partition whose records the application holds logs a warning, and commits none of them.
+//! - `client-ownership`: members of the same generation share no partition, nor do members of a
+//!   consumer group (KIP-848) that it has not removed. A member that gives up a partition whose
+//!   records the application holds logs a warning, and commits none of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,6 +81,8 @@ struct Consumer {
     positions: BTreeMap<TopicPartition, Position>,
     in_hand: Vec<Held>,
     joined: Option<Joined>,
+    /// Its member id in a consumer group, and when it last asked to join.
+    member: Option<(String, Nanos)>,
     /// Since when it has had the metadata of each topic.
     knows_since: BTreeMap<String, Nanos>,
 }
@@ -132,6 +135,13 @@ impl Consumer {
             false => fired(POSITIONS, what).map(|()| false),
         }
     }
+}
+
+/// A partition that two of these members own.
+fn shared<'a>(members: impl Iterator<Item = &'a Consumer>) -> Option<&'a TopicPartition> {
+    let mut owned = BTreeSet::new();
+    let mut partitions = members.flat_map(|it| it.positions.keys());
+    partitions.find(|id| !owned.insert(*id))
 }
 
 #[derive(Debug, Default)]
@@ -203,7 +213,13 @@ impl Consumers {
             if !joined.members.is_empty() {
                 group.generation = Some(joined.clone());
             }
-            consumer.joined = Some(joined);
+            (consumer.joined, consumer.member) = (Some(joined), None);
+        }
+    }
+
+    pub fn on_joining(&mut self, now: Nanos, client: u64, member_id: String) {
+        if let Some(consumer) = self.consumers.get_mut(&client) {
+            (consumer.joined, consumer.member) = (None, Some((member_id, now)));
         }
     }
 
@@ -245,7 +261,22 @@ impl Consumers {
             }
             consumer.move_to(&id, None);
         }
-        self.check_ownership(client)
+        self.check_ownership(client)?;
+        self.check_unfenced(logs, client)
+    }
+
+    fn check_unfenced(&self, logs: &Logs, client: u64) -> Verdict {
+        let name = &self.consumers[&client].group;
+        let is_unfenced =
+            |(id, since): &(String, Nanos)| logs.removed.get(id).is_none_or(|at| at < since);
+        let members = self.consumers.values().filter(|it| it.group == *name);
+        let members = members.filter(|it| it.member.as_ref().is_some_and(is_unfenced));
+        shared(members).map_or(Ok(()), |id| {
+            fired(
+                OWNERSHIP,
+                format!("two unfenced members of {name} own {id}"),
+            )
+        })
     }
 
     fn check_ownership(&self, client: u64) -> Verdict {
@@ -258,15 +289,11 @@ impl Consumers {
         };
         let members = self.consumers.values().filter(|it| it.group == *name);
         let members = members.filter(|it| it.joined.as_ref().is_some_and(is_current));
-        let mut owned = BTreeSet::new();
-        let mut partitions = members.flat_map(|it| it.positions.keys());
-        partitions
-            .find(|id| !owned.insert(*id))
-            .map_or(Ok(()), |id| {
-                let generation = current.generation.0;
-                let what = format!("two members of generation {generation} of {name} own {id}");
-                fired(OWNERSHIP, what)
-            })
+        shared(members).map_or(Ok(()), |id| {
+            let generation = current.generation.0;
+            let what = format!("two members of generation {generation} of {name} own {id}");
+            fired(OWNERSHIP, what)
+        })
     }
 
     /// A poll has returned these records.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use ottla_client_core::TopicPartition;
+use ottla_protocol::messages::GroupRecord;
 use ottla_protocol::{DecodeError, Reader};
 use ottla_record::{Batch, COMMIT, control_kind};
 
@@ -99,6 +100,8 @@ pub struct Logs {
     pub partitions: BTreeMap<TopicPartition, Log>,
     /// The most memory that the records of one batch can take in a consumer.
     pub largest_batch: usize,
+    /// When each member of a consumer group (KIP-848) was last removed.
+    pub removed: BTreeMap<String, Nanos>,
     commits: BTreeMap<GroupPartition, Vec<(Nanos, i64)>>,
     /// The offsets of open transactions, by partition of `__consumer_offsets` and producer id.
     pending: BTreeMap<(i32, i64), Vec<(GroupPartition, i64)>>,
@@ -146,6 +149,14 @@ impl Logs {
         let marker = records.first().filter(|_| header.is_control());
         let commits = marker.map(|it| control_kind(it.key) == Ok(COMMIT));
         if *id.topic == *group_log::TOPIC {
+            let tombstones = records.iter().filter(|it| it.value.is_none());
+            let removed = tombstones.filter_map(|it| match GroupRecord::decode(it.key?, None) {
+                Ok(GroupRecord::ConsumerGroupMemberMetadata(key, _)) => {
+                    Some((key.member_id.into(), now))
+                }
+                _ => None,
+            });
+            self.removed.extend(removed);
             let transaction = (id.partition, header.producer_id);
             let offsets = records.iter().filter(|_| commits.is_none());
             let offsets = offsets.filter_map(|it| offset_commit(it.key?, it.value?).expect(VALID));

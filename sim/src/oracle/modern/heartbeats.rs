@@ -5,6 +5,7 @@
 //! - A description equals the committed state, including the partitions being revoked.
 //! - A member is removed only if it leaves, is replaced, or misses its session or rebalance timeout.
 //!   It is removed if it misses its rebalance timeout.
+//! - A downgrade that changes a subscription starts a rebalance.
 //! - After a shutdown request, and only then, the members of a streams group are told to shut down.
 //!
 //! A response is compared with the committed state only if that has not changed since the request.
@@ -13,8 +14,8 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::ErrorCode;
 
-use super::history::{History, Identity, may_migrate, setting};
-use crate::groups::GroupResponse;
+use super::history::{History, may_migrate, setting};
+use crate::groups::{GroupRequest, GroupResponse};
 use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::modern::log::{Change, Current, Id, Member};
 use crate::modern::{
@@ -45,6 +46,9 @@ struct Timers {
 #[derive(Default)]
 pub struct Heartbeats {
     timers: BTreeMap<Id, Timers>,
+    /// A classic member whose join has downgraded the group, and changed its subscription. The
+    /// assignment of this generation does not reflect that.
+    outdated: Option<(Id, i32)>,
     is_shutdown_requested: bool,
     /// When an accepted shutdown request was sent, and when its response arrived.
     shutdown: Option<(Nanos, Nanos)>,
@@ -74,6 +78,17 @@ impl Heartbeats {
                 }
                 _ => return Ok(()),
             },
+            Seen::Answered(asked, Reply::Group(GroupResponse::Sync { error: 0, .. })) => {
+                let is_outdated = matches!(&asked.ask, Ask::Group(GroupRequest::Sync { who, .. })
+                    if self.outdated == Some((who.member.clone(), who.generation)));
+                if !is_outdated || history.group.protocol.is_some() {
+                    return Ok(());
+                }
+                (
+                    asked,
+                    Err("the downgrade has ignored a new subscription".to_owned()),
+                )
+            }
             Seen::Answered(asked, Reply::Group(response)) => {
                 (asked, check_classic_join(scene, history, response))
             }
@@ -163,14 +178,21 @@ impl Heartbeats {
 
     /// Checks the members that a batch has removed.
     pub fn on_removed(
-        &self,
+        &mut self,
         scene: &Scene<'_>,
         history: &History,
-        removed: &[Identity],
+        removed: &BTreeMap<Id, Member>,
     ) -> Verdict {
-        for (id, instance) in removed {
+        for (id, old) in removed {
             let mut members = history.group.members();
-            let is_replaced = instance.is_some() && members.any(|(_, other)| other == instance);
+            let successor =
+                members.find(|(_, it)| old.instance.is_some() && it.instance == old.instance);
+            if let (Some((id, new)), Some(classic)) = (successor, &history.group.classic)
+                && !old.is_classic
+                && new.topics != old.topics
+            {
+                self.outdated = Some((id.clone(), classic.generation));
+            }
             let may_be_removed = |it: &Timers| {
                 let revoked_by = it.revoking_from.map(|from| from + it.rebalance);
                 let deadline = revoked_by
@@ -178,7 +200,7 @@ impl Heartbeats {
                     .min(it.renewed + it.session);
                 it.has_left || deadline <= scene.at + MS
             };
-            if !is_replaced && !self.timers.get(id).is_none_or(may_be_removed) {
+            if successor.is_none() && !self.timers.get(id).is_none_or(may_be_removed) {
                 let name = &history.name;
                 return fired(NAME, format!("{name}: {id} is removed before its timeout"));
             }

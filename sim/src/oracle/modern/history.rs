@@ -7,20 +7,17 @@ use ottla_coordinator::{Groups, partition_of};
 
 use crate::group_log;
 use crate::history::{Partition, SentRequest};
-use crate::modern::log::{Change, Group, Id};
+use crate::modern::log::{Change, Group, Id, Member};
 use crate::modern::{Held, Protocol};
 use crate::oracle::Scene;
-use crate::script::{Nanos, Operation};
-
-/// A member id and its group instance id.
-pub type Identity = (Id, Option<Arc<str>>);
+use crate::script::{Fault, Nanos, Operation};
 
 /// See the module documentation.
 #[derive(Default)]
 pub struct History {
     pub name: Arc<str>,
     pub group: Group,
-    /// Every assignment that each member has had in each epoch.
+    /// Every assignment that each member has had in each epoch. Classic generations have none.
     pub assignments: BTreeMap<(Id, i32), Vec<Held>>,
     /// The highest group epoch.
     pub highest_epoch: i32,
@@ -32,7 +29,7 @@ pub struct History {
     pub generation: i32,
     changed_at: Nanos,
     /// The members after the last batch.
-    members: Vec<Identity>,
+    members: BTreeMap<Id, Member>,
 }
 
 impl History {
@@ -56,19 +53,25 @@ impl History {
                 known.or_default().push(current.assigned.clone());
             }
             Change::Epoch(Some(epoch)) => self.highest_epoch = self.highest_epoch.max(*epoch),
-            Change::Classic(Some(classic)) => self.generation = classic.generation,
+            Change::Classic(Some(classic)) => {
+                self.generation = classic.generation;
+                for id in classic.members.keys() {
+                    let epoch = (id.clone(), classic.generation);
+                    self.assignments.entry(epoch).or_default();
+                }
+            }
             _ => {}
         }
         self.group.apply(protocol, change)
     }
 
     /// Returns the members that the batch has removed. A migration removes none.
-    pub fn end_batch(&mut self, now: Nanos) -> Vec<Identity> {
+    pub fn end_batch(&mut self, now: Nanos) -> BTreeMap<Id, Member> {
         let members = self.group.members();
-        let members = members.map(|(id, instance)| (id.clone(), instance.clone()));
+        let members = members.map(|(id, it)| (id.clone(), it.clone()));
         let mut removed = std::mem::replace(&mut self.members, members.collect());
-        removed.retain(|(id, _)| self.members.iter().all(|(other, _)| other != id));
-        let ids = removed.iter().map(|(id, _)| (id.clone(), now));
+        removed.retain(|id, _| !self.members.contains_key(id));
+        let ids = removed.keys().map(|id| (id.clone(), now));
         self.removed_at.extend(ids);
         if self.members.is_empty() {
             (self.emptied_at, self.generation) = (now, 0);
@@ -83,6 +86,16 @@ impl History {
             topic: topic.id.0,
             index: partition_of(&self.name, topic.partitions.len() as i32),
         })
+    }
+
+    /// Whether a replica of the group's log may have missed a tombstone that has expired since
+    /// (`docs/cluster.md`, "Limits"). As a coordinator, it would bring deleted records back.
+    pub fn may_be_resurrected(&self, scene: &Scene<'_>) -> bool {
+        let (script, mut faults) = (scene.script, scene.script.faults.iter());
+        self.partition(scene)
+            .is_some_and(|it| scene.may_have_missed(it, 0))
+            && (script.setting("log.cleaner.delete.retention.ms").is_some()
+                || faults.any(|it| matches!(it.what, Fault::WallJump { .. })))
     }
 
     /// The node's groups, if it has been the coordinator since then and has committed all its log.

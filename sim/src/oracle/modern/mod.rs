@@ -9,6 +9,8 @@
 //! | `epoch-commits` | `commits` | which offset commits are accepted |
 //! | `modern-replay` | `replay` | the coordinator's memory |
 //! | `liveness` | `convergence` | the assignment after the faults |
+//!
+//! They stop checking a group once a replica of its log may have missed an expired tombstone.
 
 mod commits;
 mod convergence;
@@ -38,6 +40,8 @@ use history::History;
 pub struct ModernGroups {
     groups: BTreeMap<Arc<str>, Checks>,
     replay: replay::Replay,
+    /// The groups that are no longer checked.
+    excused: BTreeSet<Arc<str>>,
 }
 
 /// The state of each oracle for one group.
@@ -71,7 +75,7 @@ impl Oracle for ModernGroups {
     }
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        if let Some(name) = group_of(seen) {
+        if let Some(name) = group_of(seen).filter(|it| !self.excused.contains(*it)) {
             let it = self.checks(name);
             it.heartbeats.see(scene, &it.history, seen)?;
             it.ownership.see(scene, &it.history, seen)?;
@@ -87,6 +91,10 @@ impl Oracle for ModernGroups {
             }
             Seen::Cluster(ClusterEvent::LeaderEstablished(_)) => {
                 self.replay.on_new_leader();
+                let excused = self
+                    .groups
+                    .extract_if(.., |_, it| it.history.may_be_resurrected(scene));
+                self.excused.extend(excused.map(|(name, _)| name));
                 Ok(())
             }
             _ => Ok(()),

@@ -5,7 +5,8 @@
 //! - No process holds a task twice, in any roles.
 //! - A member's epoch is at most the target's, and the target's is at most the group's.
 //! - A unit's assignment epoch is the member epoch in which the member got it.
-//! - With equal subscriptions, the uniform assignor balances, and keeps a balanced assignment.
+//! - With equal subscriptions, the uniform assignor balances, and keeps a balanced assignment. No
+//!   member both loses a partition to another and gains one.
 //! - The range assignor gives each subscriber a contiguous and fair share of each topic.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,7 +69,8 @@ impl RecordRules {
         // A new group starts in epoch 1, without records for it.
         let [group, target] = [records.epoch, records.target_epoch].map(|it| it.unwrap_or(1));
         let member = records.currents.values().map(|it| it.epoch).max();
-        if group < target || member > Some(target) {
+        let has_wrapped = history.highest_epoch == i32::MAX;
+        if (group < target || member > Some(target)) && !has_wrapped {
             let epochs = format!("group {group}, target {target}, member {member:?}");
             return fired(NAME, format!("{name} has these epochs: {epochs}"));
         }
@@ -93,7 +95,8 @@ fn shared<'a>(records: &Records, all: impl Iterator<Item = (&'a Id, &'a Held)>) 
         let in_process = held.active.iter().chain(&held.standby);
         let in_process = in_process.filter_map(|unit| Some((*unit, Some(process?))));
         for key in held.active.iter().map(|it| (*it, None)).chain(in_process) {
-            if let Some(other) = holders.insert(key, id) {
+            // A member changes the role of a task in place.
+            if let Some(other) = holders.insert(key, id).filter(|other| *other != id) {
                 return Some(format!("{key:x?}, by {other} and {id}"));
             }
         }
@@ -130,6 +133,14 @@ fn check_assignor(records: &Records, replaced: &BTreeMap<Id, Units>) -> Result<(
     }
     if old != new && is_balanced(&old) && sorted(&old) == sorted(&new) {
         return Err("the uniform assignor has changed a balanced assignment");
+    }
+    let assigned = sorted(&new);
+    let swaps = |(old, new): (&&Units, &&Units)| {
+        let mut lost = old.difference(new);
+        !new.is_subset(old) && lost.any(|it| assigned.binary_search(it).is_ok())
+    };
+    if old.iter().zip(&new).any(swaps) {
+        return Err("the uniform assignor has moved more partitions than necessary");
     }
     Ok(())
 }

@@ -1,8 +1,7 @@
 //! A coordinator's modern groups equal the replay of everything that was ever committed. The
 //! coordinator loads a compacted log, so this also shows that compaction changes no state.
 //!
-//! It is checked after each load and at each sweep. The exception is a replica that may have missed
-//! an expired tombstone.
+//! It is checked after each load and at each sweep.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,10 +50,7 @@ pub fn compare(scene: &Scene<'_>, history: &History) -> Result<bool, Violation> 
     let consumer = stored.and_then(|it| it.consumer.as_deref()).map(consumer);
     let streams = stored.and_then(|it| it.streams.as_deref()).map(streams);
     let (loaded, logged) = (consumer.or(streams), &history.group.records);
-    let may_differ = |partition| scene.may_have_missed(partition, 0);
-    if loaded.as_ref().unwrap_or(&Records::default()) == logged
-        || history.partition(scene).is_some_and(may_differ)
-    {
+    if loaded.as_ref().unwrap_or(&Records::default()) == logged {
         return Ok(true);
     }
     let name = &history.name;

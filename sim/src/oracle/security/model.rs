@@ -130,7 +130,7 @@ impl Subject<'_> {
             Action::OffsetCommit(group, topic) => {
                 self.has(Read, Group, group) && self.has(Read, Topic, topic)
             }
-            Action::JoinGroup(group) => self.has(Read, Group, group),
+            Action::JoinGroup(group) | Action::Subscribe(group) => self.has(Read, Group, group),
             Action::InitProducerId(id) => self.has(Write, TransactionalId, id),
             Action::CreateTopic(topic) => on_either(Create, topic),
             Action::DeleteTopic(topic, _) => on_either(Delete, topic),
