@@ -86,6 +86,8 @@ const SHARE_GROUP_STATE: InternalTopic = InternalTopic {
             Value::Setting("share.coordinator.state.topic.segment.bytes"),
         ),
         ("retention.ms", Value::Fixed("-1")),
+        // Unlike in Kafka, `log.retention.bytes` must not delete state that is still needed.
+        ("retention.bytes", Value::Fixed("-1")),
     ],
 };
 
