@@ -13,6 +13,7 @@ use crate::observer::ClusterEvent;
 pub use crate::places::{Named, Partition, Producer, TopicId};
 use crate::script::{Nanos, Operation};
 use crate::security::request::{Outcome, UserRequest};
+use crate::share::{ShareRequest, ShareResponse};
 use crate::transactions::{TransactionRequest, TransactionResponse};
 
 /// Identifies a record within a run. It is encoded in the record's value.
@@ -148,6 +149,8 @@ pub enum Ask {
     Group(GroupRequest),
     /// A request of the consumer or streams group protocol.
     Modern(ModernRequest),
+    /// A request for the share group with this id.
+    Share(Arc<str>, ShareRequest),
     /// A transaction request.
     Transaction(TransactionRequest),
 }
@@ -205,6 +208,8 @@ pub enum Reply {
     Group(GroupResponse),
     /// A response of the consumer or streams group protocol.
     Modern(Box<ModernResponse>),
+    /// A share group response.
+    Share(ShareResponse),
     /// A transaction response.
     Transaction(TransactionResponse),
 }

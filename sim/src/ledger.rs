@@ -19,8 +19,9 @@ use crate::history::{
 };
 use crate::observer::ClusterEvent;
 use crate::on_disk;
-use crate::script::{NEVER, Nanos, Operation, Script};
+use crate::script::{NEVER, Nanos, Operation, Place, Script};
 use crate::security::accounts::NAMESPACE;
+use crate::share_log;
 use crate::transactions::{self, TransactionRequest};
 use crate::visited::Transactions;
 
@@ -258,7 +259,8 @@ impl Ledger {
     pub fn has_internal_writes(&self, topic: &str, index: i32) -> bool {
         let written = &self.written_in_transactions;
         let is_it = |(of, at): &(Arc<str>, i32)| **of == *topic && *at == index;
-        [group_log::TOPIC, transactions::TOPIC].contains(&topic)
+        [group_log::TOPIC, transactions::TOPIC, share_log::TOPIC].contains(&topic)
+            || topic.starts_with(Place::DEAD_LETTER_PREFIX)
             || topic.starts_with(NAMESPACE)
             || written.iter().any(is_it)
     }

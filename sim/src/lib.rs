@@ -36,6 +36,8 @@ pub mod planted;
 mod power_loss;
 pub mod script;
 pub mod security;
+pub mod share;
+pub mod share_log;
 pub mod shrink;
 pub mod sites;
 pub mod swarm;

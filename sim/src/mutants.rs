@@ -54,7 +54,8 @@ pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> Vec<Found> {
         Profile::Client => bug.list == "client",
         Profile::Security => bug.list == "security",
         Profile::Groups => bug.list == "groups",
-        _ => !["groups", "client", "security"].contains(&bug.list),
+        Profile::Share => bug.list == "share",
+        _ => !["groups", "share", "client", "security"].contains(&bug.list),
     };
     let bugs = PLANTED.iter().filter(|bug| is_wanted(bug));
     let all: Vec<(&'static str, u64)> = bugs

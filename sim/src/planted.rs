@@ -32,6 +32,7 @@ pub static PLANTED: LazyLock<Vec<Planted>> = LazyLock::new(|| {
         ("broker", include_str!("../planted/broker.ron")),
         ("client", include_str!("../planted/client.ron")),
         ("groups", include_str!("../planted/groups.ron")),
+        ("share", include_str!("../planted/share.ron")),
         ("security", include_str!("../planted/security.ron")),
     ];
     let parse = |(list, text)| {

@@ -6,6 +6,7 @@ use crate::groups::GroupResponse;
 use crate::history::{Named, Reply};
 use crate::script::security::Action;
 use crate::security::request::{Body, Outcome, UserRequest};
+use crate::share::ShareResponse;
 use crate::transactions::TransactionResponse;
 
 /// The numbers of responses and of successful ones, by API.
@@ -92,7 +93,23 @@ fn outcome(reply: &Reply) -> (&'static str, bool) {
         }
         Reply::Group(reply) => of_group(reply),
         Reply::Modern(reply) => (reply.api, reply.error == 0),
+        Reply::Share(reply) => of_share_group(reply),
         Reply::Transaction(reply) => of_transaction(reply),
+    }
+}
+
+fn of_share_group(reply: &ShareResponse) -> (&'static str, bool) {
+    match reply {
+        ShareResponse::Heartbeat { error, .. } => ("ShareGroupHeartbeat", *error == 0),
+        ShareResponse::Session { parts, .. } => {
+            let delivers = parts.iter().any(|it| !it.acquired.is_empty());
+            ("ShareFetch and ShareAcknowledge", delivers)
+        }
+        ShareResponse::Offsets { parts, .. } => (
+            "DescribeShareGroupOffsets",
+            parts.iter().any(|it| it.lag >= 0),
+        ),
+        ShareResponse::Changed { error } => ("a share group's offset change", *error == 0),
     }
 }
 

@@ -22,11 +22,12 @@ use super::task::Task;
 use super::{Act, Client, Sent};
 use crate::history::Ask;
 use crate::net::NodeId;
+use crate::script::share::share_group_name;
 use crate::script::{ConfigResource, Operation, Place};
-use crate::{group_log, transactions};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const GROUP: i8 = 32;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
@@ -40,7 +41,9 @@ impl Client {
         let (key, is_ready) = match operation {
             Operation::Reassign { .. } => (ApiKey::AlterPartitionReassignments, self.select_any()),
             Operation::CreatePartitions { .. } => (ApiKey::CreatePartitions, self.select_any()),
-            Operation::Upgrade { .. } => (ApiKey::UpdateFeatures, self.select_any()),
+            Operation::Upgrade { .. } | Operation::EnableDeadLetters => {
+                (ApiKey::UpdateFeatures, self.select_any())
+            }
             Operation::ElectLeaders => (ApiKey::ElectLeaders, self.select_any()),
             Operation::AlterConfig {
                 resource: ConfigResource::Broker(id),
@@ -61,17 +64,9 @@ impl Client {
     }
 }
 
-fn topic_name(number: u32) -> Cow<'static, str> {
-    match number {
-        Place::OFFSETS => group_log::TOPIC.into(),
-        Place::TRANSACTIONS => transactions::TOPIC.into(),
-        _ => format!("t{number}").into(),
-    }
-}
-
-fn encode_upgrade(frame: Frame, level: i16, timeout_ms: i32) -> Bytes {
+fn encode_upgrade(frame: Frame, feature: &str, level: i16, timeout_ms: i32) -> Bytes {
     let update = FeatureUpdateKey {
-        feature: "metadata.version".into(),
+        feature: feature.into(),
         max_version_level: level,
         ..Default::default()
     };
@@ -85,7 +80,7 @@ fn encode_upgrade(frame: Frame, level: i16, timeout_ms: i32) -> Bytes {
 
 fn encode_growth(frame: Frame, topic: u32, count: i32, timeout_ms: i32) -> Bytes {
     let topic = CreatePartitionsTopic {
-        name: topic_name(topic),
+        name: Place::topic_name(topic),
         count,
         assignments: None,
     };
@@ -106,7 +101,7 @@ fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
                 replicas: (!replicas.is_empty()).then(|| replicas.clone()),
             };
             let topic = ReassignableTopic {
-                name: topic_name(place.topic),
+                name: Place::topic_name(place.topic),
                 partitions: vec![partition],
             };
             let request = AlterPartitionReassignmentsRequest {
@@ -124,6 +119,9 @@ fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
             let (resource_type, resource_name) = match resource {
                 ConfigResource::Topic(number) => (TOPIC, format!("t{number}")),
                 ConfigResource::Broker(id) => (BROKER, id.to_string()),
+                ConfigResource::ShareGroup(number) => {
+                    (GROUP, share_group_name(*number).to_string())
+                }
                 ConfigResource::Cluster => (BROKER, String::new()),
             };
             let config = AlterableConfig {
@@ -145,7 +143,10 @@ fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
         Operation::CreatePartitions { topic, count } => {
             encode_growth(frame, *topic, *count, timeout_ms)
         }
-        Operation::Upgrade { level } => encode_upgrade(frame, *level, timeout_ms),
+        Operation::Upgrade { level } => {
+            encode_upgrade(frame, "metadata.version", *level, timeout_ms)
+        }
+        Operation::EnableDeadLetters => encode_upgrade(frame, "share.version", 2, timeout_ms),
         _ => {
             let request = ElectLeadersRequest {
                 timeout_ms,

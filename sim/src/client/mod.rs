@@ -25,6 +25,8 @@ mod reader;
 mod responses;
 mod routing;
 mod sending;
+mod share_consumer;
+mod share_requests;
 mod sweep;
 mod sweep_requests;
 mod task;
@@ -41,7 +43,7 @@ use bytes::Bytes;
 use ottla_protocol::{ApiKey, ErrorCode};
 
 use crate::draw::{Domain, Draw, Stream, mix};
-use crate::history::{Reply, SentRequest};
+use crate::history::{Partition, Reply, SentRequest};
 use crate::net::{ClientSocketEvent, Link, NodeId};
 use crate::script::{ClientScript, MS, Nanos, Script, Versions};
 use crate::security::accounts::APP;
@@ -51,6 +53,7 @@ use member::Member;
 use modern_member::ModernMember;
 use producer::Producer;
 use reader::Reader;
+use share_consumer::ShareConsumer;
 use sweep::Sweep;
 pub use sweep_requests::Hurt;
 use task::{INTERNAL, Task, TaskKind};
@@ -117,6 +120,9 @@ pub struct Client {
     member: Member,
     modern: Option<ModernMember>,
     transactor: Transactor,
+    share: Option<ShareConsumer>,
+    /// The end offsets that DescribeShareGroupOffsets has reported.
+    described_ends: BTreeMap<Partition, i64>,
     tasks: Vec<Task>,
     sweep: Option<Sweep>,
     next_op: usize,
@@ -157,6 +163,8 @@ impl Client {
             member: Member::new(),
             modern: None,
             transactor: Transactor::default(),
+            share: None,
+            described_ends: BTreeMap::new(),
             tasks: Vec::new(),
             sweep: None,
             next_op: 0,
@@ -227,6 +235,9 @@ impl Client {
         let transactor = self.transactor.wake_at(self.now);
         if let Some(when) = transactor.filter(|when| *when > self.now) {
             also(when);
+        }
+        if let Some(when) = self.share.as_ref().and_then(|it| it.wake_at(self.now)) {
+            also(when.max(self.member.frozen));
         }
         if self.member.frozen > self.now {
             also(self.member.frozen);
@@ -319,6 +330,7 @@ impl Client {
         self.member.finish(self.now);
         self.modern.iter_mut().for_each(ModernMember::finish);
         self.transactor.finish();
+        self.share.iter_mut().for_each(ShareConsumer::drain);
         if let Some(sweep) = &mut self.sweep {
             sweep.until = sweep.until.max(
                 self.now
@@ -350,6 +362,7 @@ impl Client {
             && self.member.is_idle()
             && !self.modern.as_ref().is_some_and(ModernMember::is_leaving)
             && self.transactor.is_idle()
+            && self.share.as_ref().is_none_or(ShareConsumer::is_idle)
             && (self.finished || self.next_op >= self.me().ops.len())
     }
 
@@ -542,8 +555,8 @@ impl Client {
         self.connections[self.at].failures += 1;
         self.forget_routes();
         for request in self.connections[self.at].down(self.now + backoff) {
-            acts.push(Act::Lost(request.asked));
-            self.on_lost(request.task);
+            acts.push(Act::Lost(Arc::clone(&request.asked)));
+            self.on_lost(request.task, &request.asked);
         }
     }
 

@@ -32,6 +32,7 @@ impl Client {
         match op.what {
             Operation::Reconnect => self.reconnect(op.number, acts),
             Operation::Transact { .. } => self.begin_transaction(op.number, &op.what),
+            Operation::Share(ref it) => self.begin_share_op((op.number, index, until), it, acts),
             Operation::ProduceEverywhere => self.sweep = Some(Sweep::write(op.number, until)),
             Operation::ReadEverything => self.sweep = Some(Sweep::read(op.number, until)),
             _ => match self.task_kind(index, &op.what) {
@@ -75,6 +76,7 @@ impl Client {
             | Operation::ElectLeaders
             | Operation::CreatePartitions { .. }
             | Operation::Upgrade { .. }
+            | Operation::EnableDeadLetters
             | Operation::AlterConfig { .. } => TaskKind::Admin(index),
             Operation::EpochEnd { .. } => TaskKind::EpochEnd(index),
             Operation::DeleteRecords { .. } => TaskKind::DeleteRecords(index),

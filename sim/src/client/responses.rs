@@ -39,6 +39,9 @@ impl Client {
         if let TaskKind::Modern(id) = &task.kind {
             return self.on_modern(id, Some((&asked.ask, reply)));
         }
+        if let TaskKind::Share | TaskKind::ShareAdmin(_) = task.kind {
+            return self.on_share_result(task, asked, Some(reply));
+        }
         match reply {
             Reply::ApiVersions { error, ranges } => self.on_versions(*error, ranges, acts),
             Reply::Metadata { topics } => {
@@ -92,7 +95,8 @@ impl Client {
             Reply::Admin { .. }
             | Reply::DescribeConfigs { .. }
             | Reply::Transaction(_)
-            | Reply::Modern(_) => {}
+            | Reply::Modern(_)
+            | Reply::Share(_) => {}
         }
     }
 
@@ -183,7 +187,7 @@ impl Client {
     }
 
     /// Handles a request that will get no response.
-    pub(super) fn on_lost(&mut self, task: Task) {
+    pub(super) fn on_lost(&mut self, task: Task, asked: &SentRequest) {
         match &task.kind {
             TaskKind::Versions => {}
             TaskKind::Refresh { .. } => self.topics.pending = false,
@@ -192,6 +196,7 @@ impl Client {
                     sweep.failed(self.now);
                 }
             }
+            TaskKind::Share | TaskKind::ShareAdmin(_) => self.on_share_result(task, asked, None),
             TaskKind::Member => self.member_failed(),
             TaskKind::Modern(id) => self.on_modern(id, None),
             TaskKind::Transact(step) => {

@@ -41,6 +41,7 @@ impl Client {
             || self.send_member(acts)
             || self.send_modern(acts)
             || self.send_transaction(acts)
+            || self.send_share(acts)
             || self.send_tasks(acts)
             || self.send_internal(acts)
     }
@@ -135,6 +136,9 @@ impl Client {
             TaskKind::Produce(_) => return self.send_produce(task, acts),
             TaskKind::Commit(_) => return self.send_commit(task, acts),
             &mut TaskKind::Group(index) => return self.send_group(task, operation(index), acts),
+            &mut TaskKind::ShareAdmin(index) => {
+                return self.send_share_admin(task, operation(index), acts);
+            }
             TaskKind::Find(group) => {
                 let group = Arc::clone(group);
                 self.send_find(task, group, false, acts);
@@ -144,6 +148,7 @@ impl Client {
             | TaskKind::Sweep(_)
             | TaskKind::Member
             | TaskKind::Modern(_)
+            | TaskKind::Share
             | TaskKind::Transact(_) => {
                 unreachable!("these tasks are never queued")
             }

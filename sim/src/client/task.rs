@@ -66,6 +66,9 @@ pub(crate) enum TaskKind {
     Commit(PendingCommit),
     /// A group request that needs no membership.
     Group(usize),
+    /// A request of the share consumer.
+    Share,
+    ShareAdmin(usize),
     /// FindCoordinator, after a request reached the wrong broker.
     Find(Arc<str>),
 }

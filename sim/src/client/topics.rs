@@ -96,7 +96,7 @@ impl Topics {
 
     fn topic(&mut self, number: u32) -> &mut Topic {
         self.topics.entry(number).or_insert_with(|| Topic {
-            name: format!("t{number}").into(),
+            name: Place::topic_name(number).into(),
             id: NO_ID,
             state: TopicState::Unknown,
             scripted: modern::TOPICS.contains(&number),

@@ -13,6 +13,7 @@ use crate::groups::GroupResponse;
 use crate::history::{Ask, Death, Reply, Seen};
 use crate::ledger::Sent;
 use crate::observer::ClusterEvent;
+use crate::script::share::{ShareOperation, share_group_name};
 use crate::script::{MS, Nanos, Operation};
 
 /// The default of `offsets.retention.check.interval.ms`.
@@ -220,6 +221,12 @@ pub(super) fn longest(scene: &Scene<'_>, wanted: &str) -> (Nanos, Nanos) {
             rebalance_ms,
             ..
         } if *wanted == format!("g{group}") => Some((*rebalance_ms, *rebalance_ms)),
+        Operation::Share(ShareOperation::Consume(it)) if *wanted == *share_group_name(it.group) => {
+            Some((
+                scene.script.setting("group.share.session.timeout.ms")? as i32,
+                0,
+            ))
+        }
         _ => None,
     });
     let nanos = |ms: i32| u64::from(ms.unsigned_abs()) * MS;

@@ -6,6 +6,7 @@
 //! own codes. Other APIs may return any retriable code.
 
 mod fenced;
+mod share;
 
 use ottla_protocol::ErrorCode;
 
@@ -83,6 +84,17 @@ impl Oracle for KnownErrors {
         if let (Ask::Group(ask), Reply::Group(reply)) = (&asked.ask, reply) {
             return check_group(ask, reply);
         }
+        if let (Ask::Share(_, ask), Reply::Share(reply)) = (&asked.ask, reply)
+            && let Some(code) = share::fatal(scene.script, ask, reply)
+        {
+            return fired(
+                NAME,
+                format!(
+                    "{ask:?} failed with {:?}, which is fatal for clients",
+                    ErrorCode::from_code(code)
+                ),
+            );
+        }
         for (named, code) in errors(reply).into_iter().filter(|(_, code)| *code != 0) {
             let error = ErrorCode::from_code(code);
             if !error.is_some_and(|error| {
@@ -131,7 +143,9 @@ fn errors(reply: &Reply) -> Vec<(Option<&Named>, i16)> {
         | Reply::DeleteTopic { error }
         | Reply::Admin { error }
         | Reply::DescribeConfigs { error, .. } => vec![(None, *error)],
-        Reply::ApiVersions { .. } | Reply::Group(_) | Reply::Modern(_) => Vec::new(),
+        Reply::ApiVersions { .. } | Reply::Group(_) | Reply::Modern(_) | Reply::Share(_) => {
+            Vec::new()
+        }
     }
 }
 

@@ -47,6 +47,7 @@ mod replication;
 mod replies;
 mod retention;
 mod security;
+mod share;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -361,6 +362,7 @@ impl Oracles {
                 Box::<progress::Progress>::default(),
                 Box::<monitoring::Monitoring>::default(),
                 Box::<security::Security>::default(),
+                Box::new(share::ShareGroups::new(script)),
             ],
             of_clients: vec![
                 Box::<log_truth::LogTruth>::default(),

@@ -23,7 +23,7 @@ use crate::node_config;
 use crate::observer::{Assignment, describe_assignment};
 use crate::script::{Chance, Nanos, SECOND};
 use crate::topology::index;
-use crate::{group_log, on_disk, transactions};
+use crate::{group_log, on_disk, share_log, transactions};
 
 const NAME: &str = "progress";
 
@@ -223,6 +223,7 @@ fn find_stalled_replicas(
         .is_some_and(|broker| match &*truth.topic {
             group_log::TOPIC => broker.groups().any(|(id, ..)| id == log.id),
             transactions::TOPIC => broker.transactions().any(|(id, ..)| id == log.id),
+            share_log::TOPIC => broker.share_states().any(|(id, ..)| id == log.id),
             _ => true,
         });
     if !is_loaded {

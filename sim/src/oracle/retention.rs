@@ -7,6 +7,7 @@
 //! - a first segment that a power loss removed before any client saw it;
 //! - records that compaction may have removed, whose timestamps no longer delay retention;
 //! - partitions with a corrupt segment;
+//! - `__share_group_state`, whose pruning `share-replay` checks;
 //! - processes in which a failed sync discarded data;
 //! - topics whose settings are uncertain, because their name may have been reused.
 
@@ -18,6 +19,7 @@ use crate::atlas::Entry;
 use crate::history::{Ask, Death, Partition, Reply, Seen, TopicId};
 use crate::on_disk::{self, LogOnDisk};
 use crate::script::{Chance, Fault, Nanos, Operation, Script};
+use crate::share_log;
 use ottla_machine::NodeId;
 
 #[derive(Clone, Debug, Default)]
@@ -111,6 +113,7 @@ impl Retention {
             if log.first <= began.max(given_up)
                 || *how == Death::PowerCut && !was_durable(scene, partition, began)
                 || hurt
+                || log.dir.starts_with(share_log::TOPIC)
                 || scene.ledger.may_be_deleted(&partition.topic)
             {
                 continue;

@@ -8,6 +8,7 @@ pub mod applications;
 mod faults;
 mod operations;
 pub mod security;
+pub mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -120,6 +121,18 @@ impl Script {
         });
         let first = transactions.next()?;
         Some(first.into_iter().chain(transactions.flatten()).collect())
+    }
+
+    /// Whether the topic with this number may elect a leader that lacks committed records.
+    pub fn allows_unclean_election(&self, number: u32) -> bool {
+        self.operations().any(|op| match op {
+            Operation::CreateTopic {
+                topic, settings, ..
+            } if *topic == number => settings
+                .iter()
+                .any(|it| it.0 == "unclean.leader.election.enable"),
+            _ => false,
+        })
     }
 
     /// Whether a simulated Apache Kafka broker may leave transactions that never end.

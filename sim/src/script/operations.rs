@@ -1,7 +1,10 @@
 //! The clients of a script and their operations, which [`crate::client`] executes.
 
+use std::borrow::Cow;
+
 use serde::{Deserialize, Serialize};
 
+use super::share::ShareOperation;
 use crate::nanos::Nanos;
 
 /// A client's configuration and operations.
@@ -68,6 +71,23 @@ impl Place {
     pub const OFFSETS: u32 = 1_000;
     /// The number of `__transaction_state`, likewise.
     pub const TRANSACTIONS: u32 = 1_001;
+    /// The number of `__share_group_state`, likewise.
+    pub const SHARE_STATE: u32 = 1_002;
+    /// The number of the first dead-letter topic. Only brokers write to those.
+    pub const DEAD_LETTERS: u32 = 1_100;
+    /// The prefix that brokers require of a dead-letter topic's name.
+    pub const DEAD_LETTER_PREFIX: &str = "dlq.";
+
+    /// The name of the topic with this number.
+    pub fn topic_name(number: u32) -> Cow<'static, str> {
+        match number {
+            Place::OFFSETS => "__consumer_offsets".into(),
+            Place::TRANSACTIONS => "__transaction_state".into(),
+            Place::SHARE_STATE => "__share_group_state".into(),
+            Place::DEAD_LETTERS.. => format!("{}{number}", Place::DEAD_LETTER_PREFIX).into(),
+            _ => format!("t{number}").into(),
+        }
+    }
 }
 
 /// The partition assignor that a group's leader runs.
@@ -113,6 +133,8 @@ pub enum ConfigResource {
     Topic(u32),
     /// The broker with this id.
     Broker(i32),
+    /// The share group with this number.
+    ShareGroup(u32),
     /// The default for all brokers.
     Cluster,
 }
@@ -148,6 +170,8 @@ pub enum Operation {
     Upgrade {
         level: i16,
     },
+    /// Raises `share.version` to 2.
+    EnableDeadLetters,
     /// Sets a dynamic config, or deletes it if there is no value.
     AlterConfig {
         resource: ConfigResource,
@@ -337,6 +361,7 @@ pub enum Operation {
         /// Whether to commit or abort. With `None`, the producer abandons the open transaction.
         end: Option<bool>,
     },
+    Share(ShareOperation),
     /// Closes the current connection, so that the next request reconnects.
     Reconnect,
     /// Produces a new batch with acks=all to every partition, until each is acknowledged.

@@ -60,6 +60,8 @@ pub(super) enum Focus {
     Coordinators,
     /// Consumer and streams groups, whose coordinators move.
     Groups,
+    /// Share groups, beside small amounts of other work.
+    Share,
     /// Config changes only.
     Metadata,
 }
@@ -249,7 +251,7 @@ fn add_chores(
     if matches!(focus, Focus::Coordinators | Focus::Groups) && stream.coin() {
         settings.push(("log.roll.ms", stream.size(500, 4_000)));
     }
-    if matches!(focus, Focus::Replication | Focus::Groups) {
+    if matches!(focus, Focus::Replication | Focus::Groups | Focus::Share) {
         settings.push(("log.cleaner.backoff.ms", stream.size(100, 1_000)));
     }
 }

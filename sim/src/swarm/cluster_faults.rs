@@ -81,6 +81,15 @@ const OF_TRANSACTIONS: [ApiKey; 5] = [
     ApiKey::WriteTxnMarkers,
 ];
 
+const OF_SHARE_GROUPS: [ApiKey; 6] = [
+    ApiKey::InitializeShareGroupState,
+    ApiKey::ReadShareGroupState,
+    ApiKey::WriteShareGroupState,
+    ApiKey::WriteShareGroupState,
+    ApiKey::DeleteShareGroupState,
+    ApiKey::Produce,
+];
+
 /// Spreads the script's faults over its nodes, and adds those that only a cluster can have.
 pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &mut Script) {
     spread(stream, script);
@@ -133,7 +142,10 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
     if loses_quorum {
         generator.lose_quorum(script.horizon);
     }
-    if generator.stream.one_in(5) {
+    if generator
+        .stream
+        .one_in(if focus == Focus::Share { 20 } else { 5 })
+    {
         script.horizon = generator.outage(script);
     }
     script.faults.append(&mut generator.faults);
@@ -370,6 +382,7 @@ impl Generator<'_> {
             Focus::Everything => any,
             Focus::Metadata => &OF_QUORUM,
             Focus::Replication | Focus::Groups => &OF_REPLICATION,
+            Focus::Share => &OF_SHARE_GROUPS,
             Focus::Transactions | Focus::Coordinators => &OF_TRANSACTIONS,
         };
         Trigger::Request(self.stream.pick(requests).code())

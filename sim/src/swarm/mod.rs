@@ -13,6 +13,7 @@ mod operator;
 mod scenarios;
 mod security;
 mod settings;
+mod share;
 mod sizes;
 mod transactions;
 
@@ -47,11 +48,13 @@ pub enum Profile {
     /// Consumer groups (KIP-848) and streams groups, mostly on clusters. A few seeds of `Mixed`,
     /// `Single` and `Cluster` have a smaller workload of this kind.
     Groups,
+    /// Share groups, mostly on clusters. One in 16 seeds of `Mixed` and `Cluster` is of this kind.
+    Share,
 }
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Profile); 11] = [
+    pub const ALL: [(&'static str, Profile); 12] = [
         ("mixed", Profile::Mixed),
         ("calm", Profile::Calm),
         ("crashes", Profile::Crashes),
@@ -63,17 +66,27 @@ impl Profile {
         ("client", Profile::Client),
         ("security", Profile::Security),
         ("groups", Profile::Groups),
+        ("share", Profile::Share),
     ];
 }
 
 /// Generates the script for a seed and profile.
 pub fn script(seed: u64, profile: Profile) -> Script {
-    if profile == Profile::Client {
-        return applications::script(seed, |size| script(seed, size));
+    let draw = Draw::new(seed);
+    let is_share = draw.stream(Domain::Script, 40).one_in(16)
+        && shape(draw, Profile::Share).0 == Profile::Cluster;
+    match profile {
+        Profile::Client => applications::script(seed, |size| generate(seed, size)),
+        Profile::Mixed | Profile::Cluster if is_share => generate(seed, Profile::Share),
+        _ => generate(seed, profile),
     }
+}
+
+fn generate(seed: u64, profile: Profile) -> Script {
     let draw = Draw::new(seed);
     let stream = |of: u64| draw.stream(Domain::Script, of);
     let (is_secured, is_groups) = (profile == Profile::Security, profile == Profile::Groups);
+    let is_share = profile == Profile::Share;
     let (size, profile, seconds) = shape(draw, profile);
     let mut script = Script {
         seed,
@@ -96,11 +109,12 @@ pub fn script(seed: u64, profile: Profile) -> Script {
         clients: Vec::new(),
     };
     let is_large = stream(16).one_in(3) && !is_secured;
-    if script.is_cluster() || is_large || is_secured || is_groups {
+    if script.is_cluster() || is_large || is_secured || is_groups || is_share {
         cluster::speed_up(&mut script.weather);
     }
     let focus = match is_groups {
         true => Focus::Groups,
+        false if is_share => Focus::Share,
         false => Focus::draw(&mut stream(22), size),
     };
     if focus == Focus::Coordinators {
@@ -120,6 +134,9 @@ pub fn script(seed: u64, profile: Profile) -> Script {
         cluster_faults::add(&mut stream(18), profile, focus, &mut script);
     }
     operator::add(&mut stream(19), focus, &mut script);
+    if is_share {
+        share::add(&mut stream(41), &mut script);
+    }
     if is_large {
         sizes::enlarge(&mut stream(20), &mut script);
     }
@@ -142,21 +159,23 @@ fn shape(draw: Draw, profile: Profile) -> (Profile, Profile, u64) {
     let size = match (profile, stream(13).below(8)) {
         (Profile::Single | Profile::Cluster | Profile::Quorum, _) => profile,
         (Profile::Mixed, 0) => Profile::Quorum,
-        (Profile::Groups, 0..=5) => Profile::Cluster,
+        (Profile::Groups, 0..=5) | (Profile::Share, 0..=6) => Profile::Cluster,
         (_, 0..=4) => Profile::Cluster,
         _ => Profile::Single,
     };
-    let (is_secured, is_groups) = (profile == Profile::Security, profile == Profile::Groups);
+    let is_secured = profile == Profile::Security;
+    let (is_groups, is_share) = (profile == Profile::Groups, profile == Profile::Share);
     let profile = match (profile, size, stream(0).below(8)) {
         (Profile::Calm | Profile::Crashes | Profile::Network | Profile::Idle, ..) => profile,
         (_, Profile::Single, 0) => Profile::Calm,
         (_, Profile::Single, 1..=4) | (.., 1) => Profile::Crashes,
         (.., 5) => Profile::Network,
-        (_, Profile::Single, 6) if !is_groups => Profile::Idle,
+        (_, Profile::Single, 6) if !is_groups && !is_share => Profile::Idle,
         _ => Profile::Mixed,
     };
     let seconds = match (profile, size) {
         _ if is_secured => stream(1).within(4, 8),
+        _ if is_share => stream(1).within(5, 10),
         _ if is_groups => stream(1).within(6, 16),
         (Profile::Idle, Profile::Single) => stream(1).within(60, 900),
         (Profile::Idle, _) => stream(1).within(60, 120),
@@ -174,6 +193,7 @@ fn add_clients(draw: Draw, focus: Focus, script: &mut Script) {
         Focus::Everything => (4, 1),
         Focus::Replication => (2, 2),
         Focus::Transactions | Focus::Coordinators => (1, 6),
+        Focus::Share => (1, 12),
     };
     script.clients = operations::clients(&mut stream(3), script.horizon, topics, share);
     let odds = if script.is_cluster() { 2 } else { 3 };
@@ -181,6 +201,7 @@ fn add_clients(draw: Draw, focus: Focus, script: &mut Script) {
     let (has_groups, has_transactions) = match focus {
         Focus::Everything => (groups.one_in(odds), transactions.one_in(odds)),
         Focus::Coordinators => (groups.coin(), true),
+        Focus::Share => (false, transactions.one_in(3)),
         _ => (false, focus == Focus::Transactions),
     };
     if has_groups {

@@ -118,7 +118,12 @@ fn alter_config(stream: &mut Stream, script: &Script, places: &[Place]) -> Opera
 }
 
 /// Moves a partition to the first `fixed` brokers and some others, or cancels its move.
-fn reassign(stream: &mut Stream, script: &Script, places: &[Place], fixed: usize) -> Operation {
+pub(super) fn reassign(
+    stream: &mut Stream,
+    script: &Script,
+    places: &[Place],
+    fixed: usize,
+) -> Operation {
     let mut replicas: Vec<i32> = script.topology.brokers().map(|id| id.0).collect();
     for last in (fixed..replicas.len()).rev() {
         replicas.swap(last, stream.within(fixed as u64, last as u64) as usize);

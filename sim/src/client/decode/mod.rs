@@ -5,6 +5,7 @@
 
 mod groups;
 mod modern;
+mod share;
 mod transactions;
 
 use bytes::Bytes;
@@ -77,6 +78,7 @@ pub(crate) fn response(
         Ask::Modern(ask) => {
             modern::response(reader, version, ask).map(|it| Reply::Modern(it.into()))
         }
+        Ask::Share(_, ask) => share::response(reader, version, ask).map(Reply::Share),
         Ask::Transaction(ask) => {
             transactions::response(reader, version, ask).map(Reply::Transaction)
         }
@@ -442,7 +444,7 @@ fn admin(reader: &mut Reader<'_>, version: i16, operation: &Operation) -> Result
             let response = CreatePartitionsResponse::decode(reader, version)?;
             response.results.iter().map(|it| it.error_code).collect()
         }
-        Operation::Upgrade { .. } => {
+        Operation::Upgrade { .. } | Operation::EnableDeadLetters => {
             vec![UpdateFeaturesResponse::decode(reader, version)?.error_code]
         }
         _ => vec![ElectLeadersResponse::decode(reader, version)?.error_code],

@@ -2,6 +2,7 @@
 
 mod groups;
 mod modern;
+mod share;
 mod transactions;
 
 use std::borrow::Cow;

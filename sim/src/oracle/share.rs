@@ -1,0 +1,423 @@
+//! The oracles of share groups (KIP-932). They compare what consumers send and receive with the
+//! committed logs: the consumed topics, `__share_group_state`, `__consumer_offsets` and the
+//! dead-letter topics. Each submodule states its rules.
+//!
+//! They skip the records of a partition after its deletion or an unclean election.
+
+mod dead_letters;
+mod deliveries;
+mod groups;
+mod locks;
+mod partition;
+mod replay;
+mod sources;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_protocol::ErrorCode;
+
+use super::{Oracle, Rest, Scene, Verdict, Violation, fired};
+use crate::group_log;
+use crate::history::{Ask, Partition, Reply, Seen, SentRequest};
+use crate::observer::{ClusterEvent, ReplicaState, StoredBatch};
+use crate::script::share::ShareOperation;
+use crate::script::{MS, Operation, Place, Script};
+use crate::share::{Delivery, SessionRequest, ShareRequest, ShareResponse};
+use crate::share_log::{self, Key};
+use dead_letters::DeadLetters;
+use groups::Groups;
+use locks::Locks;
+use partition::SharePartition;
+use replay::Replay;
+use sources::Source;
+
+const STATE: &str = "share-state";
+const DELIVERIES: &str = "share-deliveries";
+const LOCKS: &str = "share-locks";
+const GROUPS: &str = "share-groups";
+const REPLAY: &str = "share-replay";
+const DEAD_LETTERS: &str = "dead-letters";
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct ShareGroups {
+    /// The topics that the script's share groups use. Without any, nothing is checked.
+    topics: BTreeSet<Arc<str>>,
+    sources: BTreeMap<Partition, Source>,
+    partitions: BTreeMap<Key, SharePartition>,
+    /// The batches of `__share_group_state` that this turn has committed. They are checked after
+    /// the turn, because they may depend on its other batches.
+    unchecked: Vec<(Partition, StoredBatch)>,
+    /// The requests to alter or delete offsets, by number, unless they were rejected.
+    changes: BTreeMap<u64, (Arc<str>, ShareRequest)>,
+    /// The groups that a leader without `share.auto.offset.reset=earliest` may have served.
+    may_start_late: BTreeSet<Arc<str>>,
+    /// The fetches in flight whose broker knew that the group has `read_committed`.
+    reads_committed: BTreeSet<u64>,
+    locks: Locks,
+    groups: Groups,
+    replay: Replay,
+    dead_letters: DeadLetters,
+}
+
+/// Turns the result of a check into a verdict.
+fn judged(
+    oracle: &'static str,
+    about: impl FnOnce() -> String,
+    result: Result<(), String>,
+) -> Verdict {
+    result.or_else(|what| fired(oracle, format!("{}: {what}", about())))
+}
+
+impl Oracle for ShareGroups {
+    fn name(&self) -> &'static str {
+        STATE
+    }
+
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        match seen {
+            _ if self.topics.is_empty() => {}
+            Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
+                return batches
+                    .iter()
+                    .try_for_each(|it| self.on_batch(scene, *partition, it));
+            }
+            Seen::Cluster(ClusterEvent::PartitionChanged {
+                partition,
+                before: None,
+                ..
+            }) => {
+                if let Some(truth) = scene.observer.partitions.get(partition) {
+                    let source = self.source(*partition);
+                    (source.topic, source.created_at) = (Arc::clone(&truth.topic), scene.at);
+                }
+            }
+            Seen::Cluster(ClusterEvent::LeaderEstablished(partition))
+                if *self.source(*partition).topic == *share_log::TOPIC =>
+            {
+                self.replay.loading.retain(|it| it.1 != *partition);
+                self.replay.loading.insert((scene.node, *partition));
+            }
+            Seen::SentRequest(asked) => self.on_request(scene, asked),
+            Seen::Answered(asked, Reply::Share(response)) if response.error() == 0 => {
+                return self.on_response(scene, asked, response);
+            }
+            Seen::Answered(asked, Reply::Share(it))
+                if it.error() == ErrorCode::NonEmptyGroup.code() =>
+            {
+                self.changes.remove(&asked.number);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
+        for (log, batch) in std::mem::take(&mut self.unchecked) {
+            for (offset, (key, value)) in
+                (batch.header.base_offset..).zip(batch.records(scene.media))
+            {
+                self.on_state(scene, (log, offset), &key, value.as_deref())?;
+            }
+        }
+        for it in replicas.iter().filter(|it| it.log_start > 0) {
+            if let Err(what) = self.replay.check_pruning(it.partition, it.log_start)
+                && sources::is_observed(scene, share_log::TOPIC)
+            {
+                return fired(REPLAY, what);
+            }
+        }
+        match self.replay.loading.iter().any(|it| it.0 == scene.node) {
+            true => self.sweep(scene),
+            false => Ok(()),
+        }
+    }
+
+    fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
+        let result = self.replay.compare(scene, &self.partitions);
+        result.or_else(|what| fired(REPLAY, what))
+    }
+
+    fn rested(&mut self, scene: &Scene<'_>, rest: Rest) -> Verdict {
+        let interval = scene
+            .script
+            .setting("share.coordinator.state.topic.prune.interval.ms");
+        match interval.is_some_and(|ms| 2 * ms * MS < rest.lasted) {
+            true => self
+                .replay
+                .check_deleted(scene)
+                .or_else(|what| fired(REPLAY, what)),
+            false => Ok(()),
+        }
+    }
+}
+
+impl ShareGroups {
+    /// The oracles of a run that has not started.
+    pub fn new(script: &Script) -> ShareGroups {
+        let topics = script.operations().flat_map(|operation| match operation {
+            Operation::Share(ShareOperation::Consume(it)) => &it.topics[..],
+            _ => &[],
+        });
+        ShareGroups {
+            topics: topics.map(|it| Place::topic_name(*it).into()).collect(),
+            ..ShareGroups::default()
+        }
+    }
+
+    fn source(&mut self, partition: Partition) -> &mut Source {
+        self.sources.entry(partition).or_default()
+    }
+
+    /// A share partition's name for messages.
+    fn describe(&self, (group, partition): &Key) -> String {
+        let topic = self.sources.get(partition).map_or("", |it| &it.topic);
+        format!("{topic}-{} of {group}", partition.index)
+    }
+
+    /// The start offset that a request gives a share partition, which is -1 for a deletion.
+    fn effect(&self, (group, request): (&Arc<str>, &ShareRequest), key: &Key) -> Option<i64> {
+        let topic = &self.sources.get(&key.1).filter(|_| key.0 == *group)?.topic;
+        match request {
+            ShareRequest::AlterOffsets(parts) => {
+                let mut parts = parts.iter();
+                let found = parts.find(|it| it.0.topic == *topic && it.0.index == key.1.index);
+                found.map(|it| it.1)
+            }
+            ShareRequest::DeleteOffsets(name) => (name == topic).then_some(-1),
+            _ => Some(-1),
+        }
+    }
+
+    fn on_batch(
+        &mut self,
+        scene: &Scene<'_>,
+        partition: Partition,
+        batch: &StoredBatch,
+    ) -> Verdict {
+        let (topic, bytes) = (Arc::clone(&self.source(partition).topic), || {
+            batch.bytes(scene.media)
+        });
+        match &*topic {
+            share_log::TOPIC => self.unchecked.push((partition, *batch)),
+            group_log::TOPIC if !batch.header.is_control() => {
+                for (key, value) in batch.records(scene.media) {
+                    self.groups.on_record(scene.at, &key, value.as_deref());
+                }
+            }
+            name if name.starts_with(Place::DEAD_LETTER_PREFIX) => {
+                self.on_dead_letters(scene, &bytes())?
+            }
+            name if self.topics.contains(name) => {
+                self.source(partition).on_batch(scene.at, &bytes())
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_dead_letters(&mut self, scene: &Scene<'_>, bytes: &[u8]) -> Verdict {
+        let Some(letters) = self.dead_letters.on_batch(bytes) else {
+            return fired(DEAD_LETTERS, "a dead letter lacks a header".to_owned());
+        };
+        for (origin, id) in letters {
+            let is_origin = |(key, partition): (&Key, &SharePartition)| {
+                let source = &self.sources[&key.1];
+                let record = source.records.get(&origin.offset);
+                (&key.0, &source.topic, key.1.index) == (&origin.group, &origin.topic, origin.index)
+                    && partition.archiving.contains(&origin.offset)
+                    && (id.is_none()
+                        || record.is_none_or(|it| it.id == id)
+                        || sources::truth(scene, key.1).is_none())
+            };
+            if !self.partitions.iter().any(is_origin)
+                && sources::is_observed(scene, share_log::TOPIC)
+            {
+                return fired(
+                    DEAD_LETTERS,
+                    format!("no record is Archiving for {origin:?} with {id:?}"),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn on_state(
+        &mut self,
+        scene: &Scene<'_>,
+        at: (Partition, i64),
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Verdict {
+        let decoded = share_log::decode(key, value);
+        let (key, change) = decoded.map_err(|what| Violation {
+            oracle: STATE,
+            what,
+        })?;
+        self.replay.on_change(at, &key, &change);
+        let changes = self.changes.iter();
+        let requested =
+            changes.filter_map(|(number, it)| Some((*number, self.effect((&it.0, &it.1), &key)?)));
+        let requested = requested.collect();
+        let created_at = self.source(key.1).created_at;
+        let is_older_sibling = |(of, it): (&Key, &SharePartition)| {
+            (&of.0, of.1.topic) == (&key.0, key.1.topic)
+                && it.reset_at.is_none()
+                && it.used_at.is_some_and(|at| at < created_at)
+        };
+        let is_added = self.partitions.iter().any(is_older_sibling);
+        let partition = self.partitions.entry(key.clone()).or_default();
+        (partition.requested, partition.is_added) = (requested, is_added);
+        partition.may_start_late = self.may_start_late.contains(&key.0);
+        let of = (&key, &*self.sources.entry(key.1).or_default());
+        let (oracle, result) = match partition.on_change(scene, of, change) {
+            Ok(failed) => (
+                DEAD_LETTERS,
+                failed
+                    .into_iter()
+                    .try_for_each(|it| self.dead_letters.check(scene, of, it)),
+            ),
+            Err(what) => (STATE, Err(what)),
+        };
+        judged(oracle, || self.describe(&key), result)
+    }
+
+    fn on_request(&mut self, scene: &Scene<'_>, asked: &SentRequest) {
+        let Ask::Share(group, request) = &asked.ask else {
+            return;
+        };
+        match request {
+            ShareRequest::Heartbeat { .. } => self.dead_letters.watch(scene, group),
+            ShareRequest::Session(request) => {
+                let image = scene.broker.map(|it| it.image());
+                let reset =
+                    image.and_then(|it| sources::config(it, group, "share.auto.offset.reset"));
+                if image.is_some() && reset != Some("earliest") {
+                    self.may_start_late.insert(Arc::clone(group));
+                }
+                if image.is_some_and(|it| sources::reads_committed(it, group)) {
+                    self.reads_committed.insert(asked.number);
+                }
+                for (partition, acks) in &request.parts {
+                    let partition = self.partitions.entry((Arc::clone(group), *partition));
+                    partition.or_default().sent.extend(acks);
+                }
+                self.locks.on_request(group, asked, request);
+            }
+            ShareRequest::DescribeOffsets(_) => self.groups.on_describe(scene, asked),
+            _ => {
+                _ = self
+                    .changes
+                    .insert(asked.number, (Arc::clone(group), request.clone()))
+            }
+        }
+    }
+
+    fn on_response(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &SentRequest,
+        response: &ShareResponse,
+    ) -> Verdict {
+        let Ask::Share(group, request) = &asked.ask else {
+            return Ok(());
+        };
+        let is_observed = |topic| sources::is_observed(scene, topic);
+        let result = match (request, response) {
+            (ShareRequest::Session(request), ShareResponse::Session { parts, .. }) => {
+                return self.on_session_response(scene, (asked, group, request), parts);
+            }
+            _ if !is_observed(share_log::TOPIC) || !is_observed(group_log::TOPIC) => Ok(()),
+            (
+                ShareRequest::Heartbeat { member, .. },
+                ShareResponse::Heartbeat {
+                    epoch, assignment, ..
+                },
+            ) => {
+                let assignment = assignment.as_deref().unwrap_or_default();
+                self.groups
+                    .check_heartbeat(&self.partitions, (group, member), *epoch, assignment)
+            }
+            (_, ShareResponse::Offsets { parts, .. }) => {
+                self.groups
+                    .check_offsets(scene, &self.partitions, (asked, group), parts)
+            }
+            _ => {
+                // A name that was deleted may refer to another topic.
+                let is_sure = |key: &Key| {
+                    self.sources
+                        .get(&key.1)
+                        .is_some_and(|it| !scene.ledger.unsure.contains(&it.topic))
+                };
+                let sure = self.partitions.iter().filter(|it| is_sure(it.0));
+                let changed =
+                    sure.filter_map(|(key, it)| Some((it, self.effect((group, request), key)?)));
+                self.groups.check_change((asked, group, request), changed)
+            }
+        };
+        judged(GROUPS, || group.to_string(), result)
+    }
+
+    fn on_session_response(
+        &mut self,
+        scene: &Scene<'_>,
+        (asked, group, request): (&SentRequest, &Arc<str>, &SessionRequest),
+        parts: &[Delivery],
+    ) -> Verdict {
+        let opened_at = self.locks.on_served(scene.at, asked, request);
+        let opened_at = opened_at.map_err(|what| Violation {
+            oracle: LOCKS,
+            what,
+        })?;
+        let reads_committed = self.reads_committed.remove(&asked.number);
+        let records = parts
+            .iter()
+            .map(|it| it.offsets().filter(|at| it.record(at.0).is_some()).count());
+        let records = records.sum::<usize>() as i32;
+        if let Some(fetch) = &request.fetch
+            && (fetch.record_limit || fetch.max_records == 0)
+            && fetch.max_records < records
+        {
+            return fired(DELIVERIES, format!("{fetch:?} acquires {records} records"));
+        }
+        for delivery in parts {
+            let key = (Arc::clone(group), delivery.partition);
+            let acks = request
+                .parts
+                .iter()
+                .find(|it| it.0 == key.1)
+                .map_or(&[][..], |it| &it.1);
+            let result =
+                deliveries::check_records(scene, self.source(key.1), delivery, reads_committed);
+            judged(DELIVERIES, || self.describe(&key), result)?;
+            let partition = &*self.partitions.entry(key.clone()).or_default();
+            let locks =
+                self.locks
+                    .on_delivery(scene, (&key, partition), (asked, request), acks, delivery);
+            if sources::truth(scene, key.1).is_some()
+                && sources::is_observed(scene, share_log::TOPIC)
+            {
+                let confirmed = if delivery.acknowledge_error == 0 {
+                    acks
+                } else {
+                    &[]
+                };
+                let result =
+                    deliveries::check_confirmed(partition, asked, confirmed).and_then(|()| {
+                        deliveries::check_counts(
+                            scene,
+                            (group, partition),
+                            (asked, opened_at),
+                            delivery,
+                        )
+                    });
+                judged(DELIVERIES, || self.describe(&key), result)?;
+                judged(LOCKS, || self.describe(&key), locks)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,102 @@
+//! The rules for the share coordinator (`share-replay`):
+//!
+//! - Its state equals a replay of all records that its log has ever had. This is checked as soon as
+//!   it has loaded and all of its log is committed, and at every sweep.
+//! - Pruning never deletes the last snapshot of a share partition.
+//! - It deletes the state of deleted topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_coordinator::share::{SharePartitionKey, ShareState};
+use ottla_machine::NodeId;
+
+use super::partition::SharePartition;
+use crate::history::Partition;
+use crate::oracle::Scene;
+use crate::share_log::{Change, Key, State};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Replay {
+    /// The offset of each share partition's last snapshot, by partition of the log.
+    snapshots: BTreeMap<Partition, BTreeMap<Key, i64>>,
+    /// New coordinators that have not been checked yet.
+    pub loading: BTreeSet<(NodeId, Partition)>,
+}
+
+impl Replay {
+    pub fn on_change(&mut self, (log, offset): (Partition, i64), key: &Key, change: &Change) {
+        let snapshots = self.snapshots.entry(log).or_default();
+        match change {
+            Change::Snapshot { .. } => _ = snapshots.insert(key.clone(), offset),
+            Change::Tombstone => _ = snapshots.remove(key),
+            Change::Update(_) => {}
+        }
+    }
+
+    /// Checks the log start offset of a replica of any partition.
+    pub fn check_pruning(&self, log: Partition, start: i64) -> Result<(), String> {
+        let mut snapshots = self.snapshots.get(&log).into_iter().flatten();
+        match snapshots.find(|it| *it.1 < start) {
+            Some(lost) => Err(format!(
+                "the log starts at {start}, after the last snapshot of {lost:?}"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the node's coordinators whose logs are completely committed.
+    pub fn compare(
+        &mut self,
+        scene: &Scene<'_>,
+        partitions: &BTreeMap<Key, SharePartition>,
+    ) -> Result<(), String> {
+        for (id, states, end) in scene.broker.iter().flat_map(|it| it.share_states()) {
+            let (topic, index) = (id.topic_id.0, id.index);
+            let log = Partition { topic, index };
+            let committed = scene.observer.partitions.get(&log).map(|it| it.log.end());
+            if committed != Some(end.0) || !scene.observer.has_led_since(scene.node, log, scene.at)
+            {
+                continue;
+            }
+            self.loading.remove(&(scene.node, log));
+            let held = states.all().map(|(key, state)| as_logged(key, state));
+            let held = held.collect::<Result<BTreeMap<Key, State>, String>>()?;
+            let logged = self.snapshots.entry(log).or_default();
+            for key in held.keys().chain(logged.keys()) {
+                let logged = partitions.get(key).and_then(|it| it.state.as_ref());
+                if held.get(key) != logged {
+                    let held = held.get(key);
+                    return Err(format!(
+                        "memory has {held:?} for {key:?}, but the log has {logged:?}"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no state is left of a deleted topic.
+    pub fn check_deleted(&self, scene: &Scene<'_>) -> Result<(), String> {
+        let mut keys = self.snapshots.values().flat_map(BTreeMap::keys);
+        match keys.find(|key| !scene.observer.partitions.contains_key(&key.1)) {
+            Some(key) => Err(format!("the state of {key:?} outlasts its topic")),
+            None => Ok(()),
+        }
+    }
+}
+
+fn as_logged(key: &SharePartitionKey, state: &ShareState) -> Result<(Key, State), String> {
+    let ranges = state.batches.iter().map(|it| {
+        let mark = (it.delivery_count, it.delivery_state);
+        (it.first_offset.0..=it.last_offset.0, mark)
+    });
+    let (topic, index) = (key.topic_id.0, key.partition);
+    let numbers = (
+        state.state_epoch,
+        state.start_offset.0,
+        state.delivery_complete_count,
+    );
+    let key = (Arc::clone(&key.group), Partition { topic, index });
+    Ok((key, State::new(numbers, ranges)?))
+}

@@ -1,0 +1,417 @@
+//! Adds share groups to a script: their consumers and settings, topics that are compacted, trimmed,
+//! extended or recreated under them, and an administrator who changes their offsets.
+
+use super::cluster::{STARTUP, add_client, partitions};
+use super::operator::reassign;
+use crate::draw::Stream;
+use crate::script::share::{RecordOutcome, ShareConsumerScript, ShareOperation};
+use crate::script::{
+    ConfigResource, Fault, MS, Nanos, Operation, Place, SECOND, Script, Target, Versions,
+};
+
+/// The topic that keeps all of its records. Other workloads use other numbers.
+const PLAIN: u32 = 401;
+/// The topic that loses records, or is deleted.
+const LOSSY: u32 = 402;
+
+/// Settings and their ranges.
+const SETTINGS: [(&str, u64, u64); 13] = [
+    ("group.share.min.record.lock.duration.ms", 1_000, 1_000),
+    ("group.share.record.lock.duration.ms", 1_000, 5_000),
+    ("group.share.min.heartbeat.interval.ms", 100, 100),
+    ("group.share.heartbeat.interval.ms", 300, 1_000),
+    ("group.share.min.session.timeout.ms", 1_000, 1_000),
+    ("group.share.session.timeout.ms", 1_500, 6_000),
+    ("group.share.assignment.interval.ms", 0, 1_000),
+    ("group.share.delivery.count.limit", 2, 6),
+    ("group.share.partition.max.record.locks", 100, 400),
+    ("share.coordinator.state.topic.num.partitions", 1, 3),
+    (
+        "share.coordinator.snapshot.update.records.per.snapshot",
+        1,
+        100,
+    ),
+    (
+        "share.coordinator.cold.partition.snapshot.interval.ms",
+        200,
+        4_000,
+    ),
+    (
+        "share.coordinator.state.topic.prune.interval.ms",
+        200,
+        4_000,
+    ),
+];
+
+type Ops = Vec<(Nanos, Operation)>;
+
+struct Generator<'a> {
+    stream: &'a mut Stream,
+    /// When topics are created, when the workload starts, and when it ends.
+    setup: Nanos,
+    start: Nanos,
+    end: Nanos,
+    /// The operations of the client that sets up topics and configs and then changes them.
+    operator: Ops,
+}
+
+pub(super) fn add(stream: &mut Stream, script: &mut Script) {
+    configure(stream, script);
+    let (setup, start) = match script.is_cluster() {
+        true => (STARTUP / 2, STARTUP),
+        false => (0, 300 * MS),
+    };
+    let mut generator = Generator {
+        stream,
+        setup,
+        start,
+        end: script.horizon,
+        operator: Vec::new(),
+    };
+    let mut others: Vec<u32> = partitions(script).iter().map(|it| it.topic).collect();
+    others.sort_unstable();
+    others.dedup();
+    let mut places = generator.topic(PLAIN, Vec::new());
+    let mut topics = vec![PLAIN];
+    if !generator.stream.one_in(4) {
+        places.extend(generator.lossy_topic());
+        topics.push(LOSSY);
+    }
+    topics.extend(others.into_iter().filter(|_| !generator.stream.one_in(3)));
+    let load = generator.load(&places);
+    add_client(script, generator.stream.coin(), load);
+    let first = generator.stream.below(2) as u32;
+    for group in first..first + generator.stream.within(1, 2) as u32 {
+        generator.group(script, group, &topics);
+    }
+    if script.is_cluster() && !generator.stream.one_in(4) {
+        for topic in [Place::SHARE_STATE, Place::SHARE_STATE, Place::OFFSETS] {
+            places.push(Place {
+                topic,
+                partition: 0,
+            });
+        }
+        for at in generator.times(2, 30) {
+            let fixed = usize::from(generator.stream.coin());
+            let moves = reassign(generator.stream, script, &places, fixed);
+            generator
+                .operator
+                .extend([(at, moves), (at + 200 * MS, Operation::ElectLeaders)]);
+        }
+    }
+    add_client(script, false, generator.operator);
+}
+
+fn configure(stream: &mut Stream, script: &mut Script) {
+    for (name, least, most) in SETTINGS {
+        let value = stream.size(least, most).to_string();
+        script.settings.insert(name.to_owned(), value);
+    }
+    let mut set = |name: &str, value: String| script.settings.insert(name.to_owned(), value);
+    set(
+        "offsets.topic.num.partitions",
+        stream.within(1, 2).to_string(),
+    );
+    set(
+        "group.share.initialize.retry.interval.ms",
+        stream.size(500, 8_000).to_string(),
+    );
+    if stream.one_in(4) {
+        set(
+            "share.coordinator.state.topic.compression.codec",
+            stream.within(1, 4).to_string(),
+        );
+    }
+    if stream.one_in(4) {
+        set(
+            "errors.deadletterqueue.auto.create.topics.enable",
+            true.to_string(),
+        );
+    }
+    for name in ["max.connections", "message.max.bytes"] {
+        script.settings.remove(name);
+    }
+    if !script.is_cluster() {
+        // A share partition would be ahead of a log that has lost records, and never have no lag.
+        script
+            .settings
+            .insert("log.flush.on.ack".to_owned(), true.to_string());
+        script.faults.retain(|fault| match &fault.what {
+            Fault::Damage(it) => !matches!(it.target, Target::Segment | Target::LeaderEpochs),
+            what => !matches!(what, Fault::Visit { .. } | Fault::Wipe),
+        });
+    }
+}
+
+fn create(topic: u32, partitions: i32, settings: &[(&str, String)]) -> Operation {
+    let settings = settings
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), value.clone()));
+    Operation::CreateTopic {
+        topic,
+        partitions,
+        replicas: 0,
+        settings: settings.collect(),
+    }
+}
+
+impl Generator<'_> {
+    fn time(&mut self) -> Nanos {
+        self.stream.within(self.start, self.end)
+    }
+
+    fn times(&mut self, least: u64, most: u64) -> Vec<Nanos> {
+        (0..self.stream.size(least, most))
+            .map(|_| self.time())
+            .collect()
+    }
+
+    /// Creates a topic, which may get more partitions later, and returns all of its partitions.
+    fn topic(&mut self, topic: u32, settings: Vec<(&str, String)>) -> Vec<Place> {
+        let mut count = self.stream.within(1, 2) as i32;
+        self.operator
+            .push((self.setup, create(topic, count, &settings)));
+        if self.stream.one_in(3) {
+            count += 1;
+            let at = self.time();
+            self.operator
+                .push((at, Operation::CreatePartitions { topic, count }));
+        }
+        (0..count)
+            .map(|partition| Place { topic, partition })
+            .collect()
+    }
+
+    fn lossy_topic(&mut self) -> Vec<Place> {
+        let mut number = |least, most| self.stream.size(least, most).to_string();
+        let mut settings = vec![("internal.segment.bytes", number(1_000, 4_000))];
+        let compacted = [
+            ("cleanup.policy", "compact".to_owned()),
+            ("min.cleanable.dirty.ratio", "0".to_owned()),
+            ("delete.retention.ms", number(1, 1_000)),
+        ];
+        let trimmed = ("retention.bytes", number(1_000, 8_000));
+        let kind = self.stream.below(4);
+        match kind {
+            0 => settings.extend(compacted),
+            1 => settings.push(trimmed),
+            _ => {}
+        }
+        let places = self.topic(LOSSY, settings.clone());
+        for at in self.times(1, 6) {
+            let (place, back) = (
+                *self.stream.pick(&places),
+                Some(self.stream.size(1, 50) as u32),
+            );
+            let (topic, by_id, later) = (
+                LOSSY,
+                self.stream.coin(),
+                at + self.stream.size(20 * MS, SECOND),
+            );
+            match kind {
+                2 => self.operator.extend([
+                    (
+                        at,
+                        Operation::Seek {
+                            place,
+                            to_end: true,
+                        },
+                    ),
+                    (later, Operation::DeleteRecords { place, back }),
+                ]),
+                3 => self.operator.extend([
+                    (at, Operation::DeleteTopic { topic, by_id }),
+                    (later, create(topic, 1, &settings)),
+                ]),
+                _ => {}
+            }
+        }
+        places
+    }
+
+    fn load(&mut self, places: &[Place]) -> Ops {
+        let (most, codecs) = (
+            *self.stream.pick(&[2, 8, 8, 30, 150]),
+            self.stream.within(1, 5),
+        );
+        let times = self.times(30, (3_000 / most).clamp(30, 150));
+        let produce = |at| {
+            let records = self.stream.size(1, most) as u32;
+            let produce = Operation::Produce {
+                places: vec![*self.stream.pick(places)],
+                acks: -1,
+                records,
+                bytes: 100 + 30 * records,
+                codec: self.stream.below(codecs) as u8,
+                skew: 0,
+            };
+            (at, produce)
+        };
+        times.into_iter().map(produce).collect()
+    }
+
+    fn group(&mut self, script: &mut Script, group: u32, topics: &[u32]) {
+        self.configure_group(script, group);
+        // The group is empty during these periods, unless a fault keeps a member from leaving.
+        let count = *self.stream.pick(&[0, 0, 1, 2]);
+        let pause = |_| (self.time(), self.stream.size(300 * MS, 2 * SECOND));
+        let pauses: Vec<(Nanos, Nanos)> = (0..count).map(pause).collect();
+        let (poison, shares_topics) = (*self.stream.pick(&[0, 30, 100]), self.stream.coin());
+        for _ in 0..self.stream.within(1, 3) {
+            let consume = |this: &mut Self| {
+                let mut consumer = this.consumer(group, poison);
+                let mut is_subscribed =
+                    |it: &u32| shares_topics || *it == PLAIN || this.stream.coin();
+                consumer.topics = topics.iter().copied().filter(&mut is_subscribed).collect();
+                Operation::Share(ShareOperation::Consume(consumer))
+            };
+            let mut ops = vec![(self.start + self.stream.size(MS, SECOND), consume(self))];
+            for at in self.times(1, 12) {
+                let lasts = self.stream.size(10 * MS, 4 * SECOND);
+                let stop = match self.stream.below(6) {
+                    0 | 1 => Operation::Share(ShareOperation::Close),
+                    2 => Operation::Share(ShareOperation::Crash),
+                    3 => Operation::Freeze { lasts },
+                    _ => Operation::Reconnect,
+                };
+                ops.extend([(at, stop), (at + lasts / 2 + 100 * MS, consume(self))]);
+            }
+            for (at, lasts) in &pauses {
+                ops.retain(|it| !(*at..at + lasts).contains(&it.0));
+                ops.push((*at, Operation::Share(ShareOperation::Close)));
+                ops.push((at + lasts, consume(self)));
+            }
+            add_client(script, false, ops);
+            let client = script.clients.last_mut().expect("it was just added");
+            (client.in_flight, client.patience) = (5, self.stream.size(SECOND, 15 * SECOND));
+            client.versions = *self.stream.pick(&[Versions::Newest, Versions::Drawn]);
+        }
+        let ops = self.administrator(group, topics, &pauses);
+        add_client(script, false, ops);
+    }
+
+    fn configure_group(&mut self, script: &Script, group: u32) {
+        let limit = script.setting("group.share.delivery.count.limit");
+        let (limit, topic) = (limit.unwrap_or(5) + 2, Place::DEAD_LETTERS + group);
+        let has_dead_letters = self.stream.coin();
+        let configs = [
+            (
+                "share.auto.offset.reset",
+                "earliest".to_owned(),
+                !self.stream.one_in(4),
+            ),
+            (
+                "share.isolation.level",
+                "read_committed".to_owned(),
+                !self.stream.one_in(3),
+            ),
+            (
+                "share.delivery.count.limit",
+                limit.to_string(),
+                self.stream.one_in(6),
+            ),
+            (
+                "errors.deadletterqueue.topic.name",
+                Place::topic_name(topic).into(),
+                has_dead_letters,
+            ),
+            (
+                "errors.deadletterqueue.copy.record.enable",
+                true.to_string(),
+                self.stream.coin(),
+            ),
+        ];
+        let creates = "errors.deadletterqueue.auto.create.topics.enable";
+        if has_dead_letters && !script.settings.contains_key(creates) {
+            let settings = [
+                ("errors.deadletterqueue.group.enable", true.to_string()),
+                ("max.message.bytes", (2 << 20).to_string()),
+            ];
+            self.operator.push((
+                self.setup,
+                create(topic, self.stream.within(1, 2) as i32, &settings),
+            ));
+        }
+        let at = (self.setup + self.start) / 2;
+        self.operator
+            .extend(has_dead_letters.then_some((at, Operation::EnableDeadLetters)));
+        for (name, value, _) in configs.into_iter().filter(|it| it.2) {
+            let (resource, name, value) = (
+                ConfigResource::ShareGroup(group),
+                name.to_owned(),
+                Some(value),
+            );
+            self.operator.push((
+                at,
+                Operation::AlterConfig {
+                    resource,
+                    name,
+                    value,
+                },
+            ));
+        }
+    }
+
+    fn consumer(&mut self, group: u32, poison: u32) -> ShareConsumerScript {
+        use RecordOutcome::{Accept, AcceptLate, Ignore, Reject, Release, Renew};
+        let stream = &mut *self.stream;
+        let mut outcomes = vec![Accept; stream.size(1, 12) as usize];
+        let others = [Release, Release, Reject, Renew, AcceptLate, Ignore];
+        outcomes.extend(others.into_iter().filter(|_| stream.coin()));
+        ShareConsumerScript {
+            group,
+            topics: Vec::new(),
+            record_limit: stream.coin(),
+            max_records: stream.size(2, 500) as i32 - 1,
+            min_bytes: *stream.pick(&[1, 1, 1, 1_000]),
+            max_bytes: *stream.pick(&[100, 2_000, 1 << 20, 1 << 20]),
+            max_wait_ms: stream.size(50, 500) as i32,
+            pause: stream.size(10 * MS, 300 * MS),
+            processing: stream.size(MS, 800 * MS),
+            run: stream.size(1, 50) as u32,
+            outcomes,
+            poison,
+        }
+    }
+
+    fn administrator(&mut self, group: u32, topics: &[u32], pauses: &[(Nanos, Nanos)]) -> Ops {
+        let mut ops = Vec::new();
+        for at in self.times(4, 20) {
+            let topics = if self.stream.coin() {
+                topics.to_vec()
+            } else {
+                Vec::new()
+            };
+            ops.push((at, ShareOperation::DescribeOffsets { group, topics }));
+        }
+        let mut times = if self.stream.coin() {
+            self.times(1, 3)
+        } else {
+            Vec::new()
+        };
+        times.extend(
+            pauses
+                .iter()
+                .map(|(at, lasts)| at + self.stream.within(lasts / 4, *lasts)),
+        );
+        for at in times {
+            let (topic, back) = (
+                *self.stream.pick(topics),
+                self.stream.size(1, 200) as u32 - 1,
+            );
+            let change = match self.stream.below(4) {
+                0 => ShareOperation::DeleteGroup { group },
+                1 => ShareOperation::DeleteOffsets { group, topic },
+                // A new topic with an old name may end before the described offsets.
+                _ => ShareOperation::AlterOffsets {
+                    group,
+                    topic: PLAIN,
+                    back,
+                },
+            };
+            ops.push((at, change));
+        }
+        let ops = ops.into_iter();
+        ops.map(|(at, it)| (at, Operation::Share(it))).collect()
+    }
+}
