@@ -3,19 +3,8 @@
 use super::keys::LISTENER_PREFIX;
 use super::{Definition, Scope, Unit, UpdateMode, definitions, topic_synonyms};
 
-/// Kafka features that Ottla lacks, each with the name prefixes of its settings.
-const UNSUPPORTED_FEATURES: [(&str, &[&str]); 4] = [
-    (
-        "tiered storage",
-        &["remote.", "local.", "log.remote.", "log.local."],
-    ),
-    ("share groups", &["share.", "group.share."]),
-    ("streams groups", &["streams.", "group.streams."]),
-    (
-        "the consumer group protocol",
-        &["consumer.", "group.consumer."],
-    ),
-];
+/// The name prefixes of the settings for tiered storage, which Ottla lacks.
+const TIERED_STORAGE: [&str; 4] = ["remote.", "local.", "log.remote.", "log.local."];
 
 impl Definition {
     /// Whether Ottla acts on this setting.
@@ -77,11 +66,10 @@ impl Definition {
                     stops startup."
                 .to_owned();
         }
-        let mut features = UNSUPPORTED_FEATURES.iter();
-        match features.find(|(_, prefixes)| prefixes.iter().any(|it| self.name.starts_with(it))) {
-            Some((feature, _)) => format!("Has no effect: Ottla does not support {feature}."),
-            None => "Has no effect: Ottla accepts it for compatibility with Kafka.".to_owned(),
+        if TIERED_STORAGE.iter().any(|it| self.name.starts_with(it)) {
+            return "Has no effect: Ottla does not support tiered storage.".to_owned();
         }
+        "Has no effect: Ottla accepts it for compatibility with Kafka.".to_owned()
     }
 
     fn document_default_of(&self, topic: &Definition) -> String {

@@ -109,28 +109,40 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "follower.fetch.last.tiered.offset.enable" Boolean "false" any Medium cluster;
     "follower.replication.throttled.rate" Long null [0..] Medium cluster internal
         => "The bytes per second that this broker fetches for throttled replicas.";
-    "group.consumer.assignment.interval.ms" Int "1000" [0..] Medium cluster;
+    "group.consumer.assignment.interval.ms" Int "1000" [0..] Medium cluster
+        => "The default of the group config `consumer.assignment.interval.ms`.";
     "group.consumer.assignor.offload.enable" Boolean "true" any Medium cluster internal;
     "group.consumer.assignors" List "uniform,range" any Medium readonly
-        => "ConsumerGroupDescribe reports the first entry for a group inherited from Kafka that \
-            names no assignor. Ottla does not run these assignors.";
-    "group.consumer.heartbeat.interval.ms" Int "5000" [1..] Medium readonly;
-    "group.consumer.max.assignment.interval.ms" Int "15000" [0..] Medium readonly;
-    "group.consumer.max.heartbeat.interval.ms" Int "15000" [1..] Medium readonly;
-    "group.consumer.max.session.timeout.ms" Int "60000" [1..] Medium readonly;
-    "group.consumer.max.size" Int "2147483647" [1..] Medium readonly;
-    "group.consumer.migration.policy" String "bidirectional" [anycase "DISABLED" "DOWNGRADE" "UPGRADE" "BIDIRECTIONAL"] Medium readonly;
-    "group.consumer.min.assignment.interval.ms" Int "0" [0..] Medium readonly;
-    "group.consumer.min.heartbeat.interval.ms" Int "5000" [1..] Medium readonly;
-    "group.consumer.min.session.timeout.ms" Int "45000" [1..] Medium readonly;
-    "group.consumer.regex.refresh.interval.ms" Int "600000" [10000..] Medium readonly internal;
+        => "The assignors that a consumer group's members may choose from: `uniform` and \
+            `range`. The first is the default.";
+    "group.consumer.heartbeat.interval.ms" Int "5000" [1..] Medium readonly
+        => "The default of the group config `consumer.heartbeat.interval.ms`.";
+    "group.consumer.max.assignment.interval.ms" Int "15000" [0..] Medium readonly
+        => "The highest value that a group may set for `consumer.assignment.interval.ms`.";
+    "group.consumer.max.heartbeat.interval.ms" Int "15000" [1..] Medium readonly
+        => "The highest value that a group may set for `consumer.heartbeat.interval.ms`.";
+    "group.consumer.max.session.timeout.ms" Int "60000" [1..] Medium readonly
+        => "The highest value that a group may set for `consumer.session.timeout.ms`.";
+    "group.consumer.max.size" Int "2147483647" [1..] Medium readonly
+        => "The maximum number of members in a consumer group.";
+    "group.consumer.migration.policy" String "bidirectional" [anycase "DISABLED" "DOWNGRADE" "UPGRADE" "BIDIRECTIONAL"] Medium readonly
+        => "The directions in which a group with members may change between the classic and the \
+            consumer protocol.";
+    "group.consumer.min.assignment.interval.ms" Int "0" [0..] Medium readonly
+        => "The lowest value that a group may set for `consumer.assignment.interval.ms`.";
+    "group.consumer.min.heartbeat.interval.ms" Int "5000" [1..] Medium readonly
+        => "The lowest value that a group may set for `consumer.heartbeat.interval.ms`.";
+    "group.consumer.min.session.timeout.ms" Int "45000" [1..] Medium readonly
+        => "The lowest value that a group may set for `consumer.session.timeout.ms`.";
+    "group.consumer.regex.refresh.interval.ms" Int "600000" [10000..] Medium readonly internal
+        => "How often a regex subscription is resolved again if the metadata has not changed.";
     "group.consumer.session.timeout.ms" Int "45000" [1..] Medium readonly
-        => "How long the coordinator keeps the members of a `consumer` protocol group inherited \
-            from Kafka.";
+        => "The default of the group config `consumer.session.timeout.ms`.";
     "group.coordinator.append.linger.ms" Int "-1" [-1..] Medium readonly;
     "group.coordinator.background.threads" Int "2" [1..] High readonly;
     "group.coordinator.cached.buffer.max.bytes" Int "1048588" [524288..] Medium cluster;
-    "group.coordinator.rebalance.protocols" List "classic,consumer,streams" [of "consumer" "classic" "share" "streams"] Medium readonly;
+    "group.coordinator.rebalance.protocols" List "classic,consumer,streams" [of "consumer" "classic" "share" "streams"] Medium readonly
+        => "The broker rejects consumer or streams groups if this omits `consumer` or `streams`.";
     "group.coordinator.threads" Int "4" [1..] High readonly;
     "group.initial.rebalance.delay.ms" Int "3000" any Medium readonly
         => "How long an empty group waits for more members before its first rebalance. With a \
@@ -141,54 +153,95 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The maximum number of members in a group.";
     "group.min.session.timeout.ms" Int "6000" any Medium readonly
         => "The shortest session timeout that a group member may request.";
-    "group.share.assignment.interval.ms" Int "1000" [0..] Medium cluster;
+    "group.share.assignment.interval.ms" Int "1000" [0..] Medium cluster
+        => "The default of the group config `share.assignment.interval.ms`.";
     "group.share.assignor.offload.enable" Boolean "true" any Medium cluster internal;
     "group.share.assignors" List "simple" any Medium readonly;
-    "group.share.delivery.count.limit" Int "5" [2..10] Medium readonly;
+    "group.share.delivery.count.limit" Int "5" [2..10] Medium readonly
+        => "The default of the group config `share.delivery.count.limit`.";
     "group.share.dlq.manager.class.name" String "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager" any Medium readonly internal;
-    "group.share.heartbeat.interval.ms" Int "5000" [1..] Medium readonly;
-    "group.share.initialize.retry.interval.ms" Int "30000" [1..] Low readonly internal;
-    "group.share.max.assignment.interval.ms" Int "15000" [0..] Medium readonly;
-    "group.share.max.delivery.count.limit" Int "10" [5..25] Medium readonly;
-    "group.share.max.heartbeat.interval.ms" Int "15000" [1..] Medium readonly;
-    "group.share.max.partition.max.record.locks" Int "4000" [2000..10000] Medium readonly;
-    "group.share.max.record.lock.duration.ms" Int "60000" [30000..3600000] Medium readonly;
-    "group.share.max.session.timeout.ms" Int "60000" [1..] Medium readonly;
-    "group.share.max.share.sessions" Int "2000" [1..] Medium readonly;
-    "group.share.max.size" Int "200" [1..1000] Medium readonly;
-    "group.share.min.assignment.interval.ms" Int "0" [0..] Medium readonly;
-    "group.share.min.delivery.count.limit" Int "2" [2..5] Medium readonly;
-    "group.share.min.heartbeat.interval.ms" Int "5000" [1..] Medium readonly;
-    "group.share.min.partition.max.record.locks" Int "100" [100..2000] Medium readonly;
-    "group.share.min.record.lock.duration.ms" Int "15000" [1000..30000] Medium readonly;
-    "group.share.min.session.timeout.ms" Int "45000" [1..] Medium readonly;
-    "group.share.partition.max.record.locks" Int "2000" [100..10000] Medium readonly;
+    "group.share.heartbeat.interval.ms" Int "5000" [1..] Medium readonly
+        => "The default of the group config `share.heartbeat.interval.ms`.";
+    "group.share.initialize.retry.interval.ms" Int "30000" [1..] Low readonly internal
+        => "The longest backoff between two attempts to initialize a share group's partitions.";
+    "group.share.max.assignment.interval.ms" Int "15000" [0..] Medium readonly
+        => "The highest value that a group may set for `share.assignment.interval.ms`.";
+    "group.share.max.delivery.count.limit" Int "10" [5..25] Medium readonly
+        => "The highest value that a group may set for `share.delivery.count.limit`.";
+    "group.share.max.heartbeat.interval.ms" Int "15000" [1..] Medium readonly
+        => "The highest value that a group may set for `share.heartbeat.interval.ms`.";
+    "group.share.max.partition.max.record.locks" Int "4000" [2000..10000] Medium readonly
+        => "The highest value that a group may set for `share.partition.max.record.locks`.";
+    "group.share.max.record.lock.duration.ms" Int "60000" [30000..3600000] Medium readonly
+        => "The highest value that a group may set for `share.record.lock.duration.ms`.";
+    "group.share.max.session.timeout.ms" Int "60000" [1..] Medium readonly
+        => "The highest value that a group may set for `share.session.timeout.ms`.";
+    "group.share.max.share.sessions" Int "2000" [1..] Medium readonly
+        => "The maximum number of share sessions on this broker.";
+    "group.share.max.size" Int "200" [1..1000] Medium readonly
+        => "The maximum number of members in a share group.";
+    "group.share.min.assignment.interval.ms" Int "0" [0..] Medium readonly
+        => "The lowest value that a group may set for `share.assignment.interval.ms`.";
+    "group.share.min.delivery.count.limit" Int "2" [2..5] Medium readonly
+        => "The lowest value that a group may set for `share.delivery.count.limit`.";
+    "group.share.min.heartbeat.interval.ms" Int "5000" [1..] Medium readonly
+        => "The lowest value that a group may set for `share.heartbeat.interval.ms`.";
+    "group.share.min.partition.max.record.locks" Int "100" [100..2000] Medium readonly
+        => "The lowest value that a group may set for `share.partition.max.record.locks`.";
+    "group.share.min.record.lock.duration.ms" Int "15000" [1000..30000] Medium readonly
+        => "The lowest value that a group may set for `share.record.lock.duration.ms`.";
+    "group.share.min.session.timeout.ms" Int "45000" [1..] Medium readonly
+        => "The lowest value that a group may set for `share.session.timeout.ms`.";
+    "group.share.partition.max.record.locks" Int "2000" [100..10000] Medium readonly
+        => "The default of the group config `share.partition.max.record.locks`.";
     "group.share.persister.class.name" String "org.apache.kafka.server.share.persister.DefaultStatePersister" any Medium readonly internal;
-    "group.share.record.lock.duration.ms" Int "30000" [1000..3600000] Medium readonly;
-    "group.share.session.timeout.ms" Int "45000" [1..] Medium readonly;
-    "group.streams.acceptable.recovery.lag" Long "10000" [0..] Medium readonly internal;
-    "group.streams.assignment.interval.ms" Int "1000" [0..] Medium cluster;
+    "group.share.record.lock.duration.ms" Int "30000" [1000..3600000] Medium readonly
+        => "The default of the group config `share.record.lock.duration.ms`.";
+    "group.share.session.timeout.ms" Int "45000" [1..] Medium readonly
+        => "The default of the group config `share.session.timeout.ms`.";
+    "group.streams.acceptable.recovery.lag" Long "10000" [0..] Medium readonly internal
+        => "The default of the group config `streams.acceptable.recovery.lag`.";
+    "group.streams.assignment.interval.ms" Int "1000" [0..] Medium cluster
+        => "The default of the group config `streams.assignment.interval.ms`.";
     "group.streams.assignor.offload.enable" Boolean "true" any Medium cluster internal;
     "group.streams.assignors" List "sticky" any Medium readonly;
-    "group.streams.heartbeat.interval.ms" Int "5000" [1..] Medium readonly;
-    "group.streams.initial.rebalance.delay.ms" Int "3000" [0..] Medium readonly;
-    "group.streams.max.assignment.interval.ms" Int "15000" [0..] Medium readonly;
-    "group.streams.max.heartbeat.interval.ms" Int "15000" [1..] Medium readonly;
-    "group.streams.max.session.timeout.ms" Int "60000" [1..] Medium readonly;
-    "group.streams.max.size" Int "2147483647" [1..] Medium readonly;
-    "group.streams.max.standby.replicas" Int "2" [0..] Medium readonly;
+    "group.streams.heartbeat.interval.ms" Int "5000" [1..] Medium readonly
+        => "The default of the group config `streams.heartbeat.interval.ms`.";
+    "group.streams.initial.rebalance.delay.ms" Int "3000" [0..] Medium readonly
+        => "The default of the group config `streams.initial.rebalance.delay.ms`.";
+    "group.streams.max.assignment.interval.ms" Int "15000" [0..] Medium readonly
+        => "The highest value that a group may set for `streams.assignment.interval.ms`.";
+    "group.streams.max.heartbeat.interval.ms" Int "15000" [1..] Medium readonly
+        => "The highest value that a group may set for `streams.heartbeat.interval.ms`.";
+    "group.streams.max.session.timeout.ms" Int "60000" [1..] Medium readonly
+        => "The highest value that a group may set for `streams.session.timeout.ms`.";
+    "group.streams.max.size" Int "2147483647" [1..] Medium readonly
+        => "The maximum number of members in a streams group.";
+    "group.streams.max.standby.replicas" Int "2" [0..] Medium readonly
+        => "The highest value that a group may set for `streams.num.standby.replicas`.";
     "group.streams.max.warmup.replicas" Int "20" [0..] Medium readonly internal;
-    "group.streams.min.assignment.interval.ms" Int "0" [0..] Medium readonly;
-    "group.streams.min.heartbeat.interval.ms" Int "5000" [1..] Medium readonly;
-    "group.streams.min.session.timeout.ms" Int "45000" [1..] Medium readonly;
-    "group.streams.min.task.offset.interval.ms" Int "15000" [1..] Medium readonly internal;
-    "group.streams.num.standby.replicas" Int "0" [0..] Medium readonly;
+    "group.streams.min.assignment.interval.ms" Int "0" [0..] Medium readonly
+        => "The lowest value that a group may set for `streams.assignment.interval.ms`.";
+    "group.streams.min.heartbeat.interval.ms" Int "5000" [1..] Medium readonly
+        => "The lowest value that a group may set for `streams.heartbeat.interval.ms`.";
+    "group.streams.min.session.timeout.ms" Int "45000" [1..] Medium readonly
+        => "The lowest value that a group may set for `streams.session.timeout.ms`.";
+    "group.streams.min.task.offset.interval.ms" Int "15000" [1..] Medium readonly internal
+        => "The lowest value that a group may set for `streams.task.offset.interval.ms`.";
+    "group.streams.num.standby.replicas" Int "0" [0..] Medium readonly
+        => "The default of the group config `streams.num.standby.replicas`.";
     "group.streams.num.warmup.replicas" Int "2" [0..] Medium readonly internal;
-    "group.streams.rack.aware.assignment.tags" List "" any Low readonly;
-    "group.streams.session.timeout.ms" Int "45000" [1..] Medium readonly;
-    "group.streams.task.offset.interval.ms" Int "60000" [1..] Medium readonly internal;
+    "group.streams.rack.aware.assignment.tags" List "" any Low readonly
+        => "The default of the group config `streams.rack.aware.assignment.tags`.";
+    "group.streams.session.timeout.ms" Int "45000" [1..] Medium readonly
+        => "The default of the group config `streams.session.timeout.ms`.";
+    "group.streams.task.offset.interval.ms" Int "60000" [1..] Medium readonly internal
+        => "The default of the group config `streams.task.offset.interval.ms`.";
     "group.streams.topology.description.plugin.class" Class null any Medium readonly;
     "initial.broker.registration.timeout.ms" Int "60000" any Medium readonly;
+    "initial.share.version" Short "1" [1..2] Medium readonly
+        => "The level of `share.version` in a new cluster. Level 2 enables dead letters, but Kafka \
+            4.3 cannot open such a cluster. Kafka does not have this setting.";
     "inter.broker.listener.name" String null any Medium readonly
         => "The listener that brokers use for replication and other requests to each other. \
             Defaults to the first client listener.";
