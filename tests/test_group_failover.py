@@ -5,6 +5,8 @@ With OTTLA_TEST_BROKER=apache, the same tests run against three nodes of Apache 
 
 import base64
 import collections
+import re
+import urllib.request
 
 import brokers
 import confluent_kafka
@@ -76,6 +78,12 @@ class Cluster(launcher.Cluster):
             "DescribeShareGroupOffsets", 1, lambda it: [p.lag for t in it.topics for p in t.partitions] == [0] * PARTITIONS,
             "all records to be acknowledged", groups=[{"group_id": GROUP, "topics": None}])
 
+    def metrics(self, name):
+        """The lines of one metric, from all running nodes."""
+        pages = [re.search(r"^metrics on (\S+)$", node.stdout(), re.M)[1] for node in self.nodes.values() if node.alive()]
+        texts = [urllib.request.urlopen(page, timeout=SECONDS).read().decode() for page in pages]
+        return sorted(line.removeprefix(name) for text in texts for line in text.splitlines() if line.startswith(name + "{"))
+
     def restart(self, node):
         node.start()
         wait_until(self.fully_replicated, "all replicas to be in sync", SECONDS, pause=0.05)
@@ -84,6 +92,8 @@ class Cluster(launcher.Cluster):
 @pytest.fixture
 def cluster(tmp_path):
     nodes = Cluster.static(tmp_path, kind=brokers.Apache if brokers.APACHE else brokers.Ottla, settings=SETTINGS)
+    for node in nodes.nodes.values():
+        node.arguments += ["--metrics", "127.0.0.1:0"]
     try:
         nodes.start()
         nodes.create_topic(TOPIC, PARTITIONS, 3)
@@ -155,3 +165,13 @@ def test_a_share_group_survives_both_of_its_coordinators(cluster, member):
         delivered = deliveries(members)
         assert {place: delivered[place] for place in acknowledged} == acknowledged, "an acknowledged record was delivered again"
         cluster.restart(killed)
+
+    for one in members:
+        one.leave()
+    cluster.write()
+    if not brokers.APACHE:
+        lags = [f'{{group="{GROUP}",topic="{TOPIC}",partition="{index}"}} {RECORDS}' for index in range(PARTITIONS)]
+        wait_until(lambda: cluster.metrics("ottla_sharegroup_lag") == lags, "the lag in the metrics", SECONDS, pause=0.05)
+        cluster.await_group("ShareGroupDescribe", 1, lambda it: not it.members, "an empty group",
+                            group_ids=[GROUP], include_authorized_operations=False)
+        assert cluster.metrics("ottla_group_state") == [f'{{consumergroup="{GROUP}",type="share",state="Empty"}} 1']

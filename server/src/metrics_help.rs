@@ -41,6 +41,10 @@ pub const HELP: &[(&str, &str)] = &[
         "Number of members of the group"),
     ("ottla_consumergroup_stale_partitions",
         "Partitions whose lag may be too low because the leader did not respond"),
+    ("ottla_group_state",
+        "1 for the current state of a consumer, share or streams group"),
+    ("ottla_sharegroup_lag",
+        "Records of the partition that the share group has not finished"),
     ("ottla_groups",
         "Groups that this node coordinates"),
     // Topic traffic

@@ -23,6 +23,11 @@ pub enum BrokerCommand {
     },
     /// Runs retention and offset expiration now.
     Upkeep,
+    /// Expires the record locks of share groups now, if they are due within this time.
+    ExpireRecordLocks {
+        /// The time, in milliseconds.
+        within_ms: i64,
+    },
     /// Query other brokers for the end offsets that consumer lag needs. A scrape sends this first,
     /// and waits for
     /// [`Broker::has_refreshed_end_offsets`](crate::Broker::has_refreshed_end_offsets).

@@ -147,6 +147,10 @@ impl Broker {
             BrokerCommand::Start(start) => self.on_start(now, start, fx),
             BrokerCommand::Stop { by } => self.on_stop(now, by, fx),
             BrokerCommand::Upkeep => self.command_shard(now, ShardCommand::Upkeep),
+            BrokerCommand::ExpireRecordLocks { within_ms } => {
+                let shares = &mut self.front_mut().context.shares;
+                shares.expire_locks(now.mono.after_ms(within_ms));
+            }
             BrokerCommand::RefreshEndOffsets => self.refresh_end_offsets(now),
             BrokerCommand::Fail(fault) => self.front_mut().fail(*fault),
             BrokerCommand::Heal => self.front_mut().heal(),

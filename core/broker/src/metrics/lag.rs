@@ -11,6 +11,7 @@ use ottla_shard::limits::SHOWN_PARTITIONS;
 use ottla_shard::{PartitionId, Shard, report_omitted};
 
 use super::end_offsets::{EndOffset, EndOffsets};
+use super::share_lag;
 use crate::limits::{SCRAPED_COMMITS, SHOWN_GROUPS};
 
 /// The committed offsets of one group in one topic.
@@ -63,7 +64,8 @@ fn consumptions<'a>(shard: &'a Shard, image: &'a Image) -> (Vec<Consumption<'a>>
 pub(crate) fn consumed_partitions(shard: &Shard, image: &Image) -> BTreeSet<PartitionId> {
     let (consumptions, _) = consumptions(shard, image);
     let offsets = consumptions.iter().flat_map(Consumption::offsets);
-    offsets.map(|(partition, _)| partition).collect()
+    let consumed = offsets.map(|(partition, _)| partition);
+    consumed.chain(share_lag::partitions(shard)).collect()
 }
 
 /// Reports members, committed offsets and lag, the largest lags first.
@@ -72,7 +74,9 @@ pub(crate) fn inspect(shard: &Shard, image: &Image, ends: &EndOffsets, out: &mut
     out.gauge("ottla_groups", &[], count as i64);
     report_omitted("groups", count, SHOWN_GROUPS, out);
     // Active groups come first, so that abandoned ones cannot crowd them out.
-    let members = |group: &StoredGroup| group.metadata.as_ref().map_or(0, |it| it.members.len());
+    let members = |group: &StoredGroup| {
+        group.modern_members() + group.metadata.as_ref().map_or(0, |it| it.members.len())
+    };
     let active = groups(shard).filter(|(_, group)| members(group) > 0);
     let empty = groups(shard).filter(|(_, group)| members(group) == 0);
     for (name, group) in active.chain(empty).take(SHOWN_GROUPS) {
@@ -82,6 +86,10 @@ pub(crate) fn inspect(shard: &Shard, image: &Image, ends: &EndOffsets, out: &mut
             &labels,
             members(group) as i64,
         );
+        if let Some(state) = group.modern_state() {
+            let labels = [labels[0], ("type", group.kind().name()), ("state", state)];
+            out.gauge("ottla_group_state", &labels, 1);
+        }
     }
 
     let open = shard.logs().filter(|log| log.is_open() && !log.leaving);
@@ -92,6 +100,7 @@ pub(crate) fn inspect(shard: &Shard, image: &Image, ends: &EndOffsets, out: &mut
         })
         .collect();
     let end_of = |partition| ends.get(partition, local.get(&partition).copied());
+    share_lag::inspect(shard, image, end_of, out);
     let (consumptions, skipped) = consumptions(shard, image);
     let mut lags: Vec<Lag<'_>> = consumptions.iter().map(|it| Lag::new(it, end_of)).collect();
     let shown = lags.len().min(SHOWN_GROUPS);

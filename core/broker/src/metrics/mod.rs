@@ -5,3 +5,4 @@ pub(crate) mod cluster;
 pub(crate) mod end_offsets;
 pub(crate) mod lag;
 pub(crate) mod partitions;
+mod share_lag;

@@ -242,6 +242,12 @@ impl Hosted {
         self.needs_revalidation = false;
     }
 
+    pub fn expire_locks(&mut self, time: Time) {
+        if let Stage::Active(active) = &mut self.stage {
+            active.partition.on_time(time, &self.settings.partition);
+        }
+    }
+
     /// Expires locks, and issues the next call and the dead letters that are due.
     pub fn settle(&mut self, now: Time, outbox: &mut Outbox) {
         self.retry_at.take_if(|at| *at <= now);

@@ -212,6 +212,15 @@ impl Shares {
         }
     }
 
+    /// Expires the locks that are due by `time`, which may be in the future.
+    pub fn expire_locks(&mut self, time: Time) {
+        for group in self.table.groups() {
+            for index in self.table.of_group(&group) {
+                self.table.touch(index).expire_locks(time);
+            }
+        }
+    }
+
     /// Handles expired locks, backoffs and fetches.
     pub fn on_time(&mut self, now: Time) {
         self.table.on_time(now);
