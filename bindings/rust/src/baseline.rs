@@ -13,7 +13,11 @@ use ottla_metadata::{Image, Resource, resource_type};
 use crate::new_topic::{NewTopic, Settings};
 
 /// The topics that hold the coordinators' state.
-pub(crate) const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+pub(crate) const INTERNAL_TOPICS: [&str; 3] = [
+    "__consumer_offsets",
+    "__share_group_state",
+    "__transaction_state",
+];
 
 /// Topics by name.
 pub(crate) type Topics = BTreeMap<String, NewTopic>;

@@ -14,7 +14,8 @@ use ottla_protocol::{ApiKey, ErrorCode, Reader};
 
 use crate::connection_pool::ConnectionPool;
 use crate::error::{Error, malformed};
-use crate::groups::{self, Group};
+use crate::group::Group;
+use crate::groups;
 use crate::message::Record;
 use crate::records::{self, Records};
 use crate::topics::{self, LATEST, Topic};

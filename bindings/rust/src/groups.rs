@@ -1,4 +1,4 @@
-//! Describes and deletes consumer groups, and expires their members.
+//! Describes and deletes groups, and expires their members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,8 +16,9 @@ use ottla_protocol::{ErrorCode, Reader};
 use crate::broker::Broker;
 use crate::error::Error;
 use crate::error::malformed;
-use crate::topics;
+use crate::group::{Committed, DEAD, Group, Member, Protocol};
 use crate::transport::{Target, Transport, retry_until, when_loaded};
+use crate::{modern_groups, topics};
 
 /// Versions that Kafka 3.0 supports, for external clusters.
 const OFFSETS_VERSION: i16 = 8;
@@ -28,69 +29,6 @@ const DELETE_VERSION: i16 = 2;
 
 /// The interval between two attempts to delete a group.
 const BACKOFF: Duration = Duration::from_millis(5);
-
-/// The state of an unknown group.
-const DEAD: &str = "Dead";
-
-/// A group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Group {
-    /// Its id.
-    pub id: String,
-    /// Its state, such as `Stable`, `Empty` or `PreparingRebalance`.
-    pub state: String,
-    /// Its members.
-    pub members: Vec<Member>,
-    /// Its committed offsets.
-    pub offsets: Vec<Committed>,
-}
-
-impl Group {
-    pub(crate) fn exists(&self) -> bool {
-        self.state != DEAD
-    }
-
-    /// The topics of which a member has a partition.
-    pub(crate) fn assigned_topics(&self) -> BTreeSet<&str> {
-        let assigned = self.members.iter().flat_map(|member| &member.partitions);
-        assigned.map(|(topic, _)| &**topic).collect()
-    }
-
-    /// The topics that are assigned or have committed offsets.
-    pub(crate) fn topics(&self) -> BTreeSet<&str> {
-        let mut topics = self.assigned_topics();
-        topics.extend(self.offsets.iter().map(|committed| &*committed.topic));
-        topics
-    }
-}
-
-/// A member of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    /// The id that the broker gave it.
-    pub id: String,
-    /// Its `client.id`.
-    pub client_id: String,
-    /// Its `group.instance.id`.
-    pub instance_id: Option<String>,
-    /// Its assigned topics and partitions.
-    pub partitions: Vec<(String, i32)>,
-}
-
-/// A committed offset.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
-    /// The topic.
-    pub topic: String,
-    /// The partition.
-    pub partition: i32,
-    /// The offset of the next record to read.
-    pub offset: i64,
-    /// The log end offset minus `offset`. Transaction markers count.
-    pub lag: i64,
-    /// The metadata of the commit.
-    pub metadata: String,
-}
 
 impl Broker {
     /// Returns all groups with their members, offsets and lag, sorted by id.
@@ -104,7 +42,8 @@ impl Broker {
     }
 
     /// Removes the members with this `client.id` from a group, as if their sessions had timed out.
-    /// They find out at their next heartbeat.
+    /// They find out at their next heartbeat. A share consumer keeps its records until their locks
+    /// expire; see [`Broker::advance`].
     pub fn expire_member(&self, group: &str, client_id: &str) -> Result<(), Error> {
         expire(self, group, client_id)
     }
@@ -112,31 +51,30 @@ impl Broker {
 
 /// The ids of all groups, in order.
 pub(crate) fn ids(transport: &dyn Transport) -> Result<Vec<String>, Error> {
-    let request = ListGroupsRequest::default();
     let mut ids = Vec::new();
     for node in transport.nodes()? {
-        let (code, listed) = when_loaded(transport, || {
-            let body = transport.send(
-                Target::Node(node),
-                ListGroupsRequest::KEY,
-                LIST_VERSION,
-                &|w| request.encode(w, LIST_VERSION),
-            )?;
-            let response = ListGroupsResponse::decode(&mut Reader::new(&body), LIST_VERSION);
-            let response = response.map_err(malformed)?;
-            let listed = response
-                .groups
-                .iter()
-                .map(|group| group.group_id.to_string());
-            Ok((response.error_code, listed.collect::<Vec<_>>()))
-        })?;
-        if code != 0 {
-            return Err(Error::kafka("cannot list groups", code, None));
-        }
-        ids.extend(listed);
+        ids.extend(list(transport, Target::Node(node))?.into_keys());
     }
     ids.sort_unstable();
     Ok(ids)
+}
+
+/// The protocol type of each group that one node coordinates.
+fn list(transport: &dyn Transport, node: Target<'_>) -> Result<BTreeMap<String, String>, Error> {
+    let request = ListGroupsRequest::default();
+    let (key, version) = (ListGroupsRequest::KEY, LIST_VERSION);
+    let (code, listed) = when_loaded(transport, || {
+        let body = transport.send(node, key, version, &|w| request.encode(w, version))?;
+        let response = ListGroupsResponse::decode(&mut Reader::new(&body), version);
+        let response = response.map_err(malformed)?;
+        let listed = response.groups.iter();
+        let listed = listed.map(|it| (it.group_id.to_string(), it.protocol_type.to_string()));
+        Ok((response.error_code, listed.collect()))
+    })?;
+    match code {
+        0 => Ok(listed),
+        code => Err(Error::kafka("cannot list groups", code, None)),
+    }
 }
 
 /// All groups.
@@ -149,13 +87,44 @@ pub(crate) fn all(transport: &dyn Transport) -> Result<Vec<Group>, Error> {
 
 /// One group.
 pub(crate) fn one(transport: &dyn Transport, id: &str) -> Result<Group, Error> {
-    let mut group = describe(transport, id)?;
-    group.offsets = committed(transport, id)?;
+    let (protocol, mut group) = describe(transport, id)?;
+    group.offsets = match protocol {
+        Protocol::Share => modern_groups::share_offsets(transport, id)?,
+        _ => committed(transport, id)?,
+    };
+    group
+        .offsets
+        .sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     Ok(group)
 }
 
-/// A group's state and members, without its offsets.
-pub(crate) fn describe(transport: &dyn Transport, id: &str) -> Result<Group, Error> {
+/// A group's protocol, state and members, without its offsets.
+pub(crate) fn describe(transport: &dyn Transport, id: &str) -> Result<(Protocol, Group), Error> {
+    retry_until(&format!("group {id}"), BACKOFF, || {
+        let group = describe_classic(transport, id)?;
+        if group.exists() {
+            return Ok(Some((Protocol::Classic, group)));
+        }
+        let protocol = match list(transport, Target::Coordinator(id))?
+            .get(id)
+            .map(|it| &**it)
+        {
+            Some("consumer") => Protocol::Consumer,
+            Some("share") => Protocol::Share,
+            Some("streams") => Protocol::Streams,
+            _ => return Ok(Some((Protocol::Classic, group))),
+        };
+        // A classic group may have appeared meanwhile, on a broker that lacks the newer requests.
+        if describe_classic(transport, id)?.exists() {
+            return Ok(None);
+        }
+        let group = modern_groups::describe(transport, id, protocol)?;
+        Ok(group.exists().then_some((protocol, group)))
+    })
+}
+
+/// A classic group. Groups of other protocols are reported as dead.
+fn describe_classic(transport: &dyn Transport, id: &str) -> Result<Group, Error> {
     let request = DescribeGroupsRequest {
         groups: vec![id.into()],
         ..DescribeGroupsRequest::default()
@@ -172,12 +141,7 @@ pub(crate) fn describe(transport: &dyn Transport, id: &str) -> Result<Group, Err
     })?;
     let response = DescribeGroupsResponse::decode(&mut Reader::new(&body), version);
     let response = response.map_err(malformed)?;
-    let mut group = Group {
-        id: id.to_owned(),
-        state: DEAD.to_owned(),
-        members: Vec::new(),
-        offsets: Vec::new(),
-    };
+    let mut group = Group::dead(id);
     for described in &response.groups {
         // There is no coordinator until the first group creates `__consumer_offsets`.
         let unknown = [ErrorCode::GroupIdNotFound, ErrorCode::NotCoordinator];
@@ -200,7 +164,7 @@ pub(crate) fn describe(transport: &dyn Transport, id: &str) -> Result<Group, Err
 
 /// Removes the members with this client id from a group.
 pub(crate) fn expire(transport: &dyn Transport, group: &str, client_id: &str) -> Result<(), Error> {
-    let found = describe(transport, group)?;
+    let (protocol, found) = describe(transport, group)?;
     let ids: BTreeSet<&str> = found.members.iter().map(|it| &*it.client_id).collect();
     if !ids.contains(client_id) {
         let ids = ids.into_iter().collect::<Vec<_>>().join(", ");
@@ -214,7 +178,7 @@ pub(crate) fn expire(transport: &dyn Transport, group: &str, client_id: &str) ->
     }
     let members = found.members.into_iter();
     let members = members.filter(|member| member.client_id == client_id);
-    let code = remove(transport, group, &members.collect::<Vec<_>>())?;
+    let code = remove(transport, group, protocol, &members.collect::<Vec<_>>())?;
     match code {
         0 => Ok(()),
         code => {
@@ -231,10 +195,10 @@ pub(crate) fn delete(transport: &dyn Transport, id: &str) -> Result<(), Error> {
         groups_names: vec![id.into()],
     };
     retry_until(&format!("group {id}"), BACKOFF, || {
-        let members = describe(transport, id)?.members;
+        let (protocol, Group { members, .. }) = describe(transport, id)?;
         if !members.is_empty() {
             // A member may have left meanwhile. DeleteGroups reports whether any remain.
-            remove(transport, id, &members)?;
+            remove(transport, id, protocol, &members)?;
         }
         let body = transport.send(Target::Coordinator(id), key, version, &|w| {
             request.encode(w, version)
@@ -255,7 +219,23 @@ pub(crate) fn delete(transport: &dyn Transport, id: &str) -> Result<(), Error> {
 }
 
 /// Removes members from their group and returns the first error code, or 0.
-fn remove(transport: &dyn Transport, group: &str, members: &[Member]) -> Result<i16, Error> {
+fn remove(
+    transport: &dyn Transport,
+    group: &str,
+    protocol: Protocol,
+    members: &[Member],
+) -> Result<i16, Error> {
+    let leave = match protocol {
+        Protocol::Classic | Protocol::Consumer => return leave_group(transport, group, members),
+        Protocol::Share => modern_groups::leave_share,
+        Protocol::Streams => modern_groups::leave_streams,
+    };
+    let codes = members.iter().map(|member| leave(transport, group, member));
+    let codes = codes.collect::<Result<Vec<_>, _>>()?;
+    Ok(codes.into_iter().find(|code| *code != 0).unwrap_or(0))
+}
+
+fn leave_group(transport: &dyn Transport, group: &str, members: &[Member]) -> Result<i16, Error> {
     let members = members.iter().map(|member| MemberIdentity {
         member_id: (&*member.id).into(),
         group_instance_id: member.instance_id.as_deref().map(Into::into),
@@ -324,7 +304,6 @@ fn committed(transport: &dyn Transport, group: &str) -> Result<Vec<Committed>, E
             });
         }
     }
-    committed.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     Ok(committed)
 }
 

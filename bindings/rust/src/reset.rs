@@ -16,7 +16,8 @@ use ottla_protocol::ErrorCode;
 use crate::baseline::{Baseline, Configs, INTERNAL_TOPICS, Inventory};
 use crate::broker::Broker;
 use crate::error::{Error, ErrorKind};
-use crate::groups::{self, Group};
+use crate::group::Group;
+use crate::groups;
 use crate::new_topic::{NewTopic, Settings};
 use crate::transport::{Transport, retry_until};
 use crate::{admin, locked, topics};
@@ -116,7 +117,7 @@ impl Broker {
     fn inventory(&self) -> Result<Inventory, Error> {
         let mut inventory = Inventory::of(&self.latest_image()?);
         for id in groups::ids(self)? {
-            let members = groups::describe(self, &id)?.members;
+            let members = groups::describe(self, &id)?.1.members;
             if !members.is_empty() {
                 let members = members.into_iter().map(|member| member.id);
                 inventory.groups.insert(id, members.collect());

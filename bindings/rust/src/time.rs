@@ -24,8 +24,9 @@ const MAX_ADVANCE_MS: u128 = 1 << 62;
 
 impl Broker {
     /// Applies what idle time would cause: retention, transaction timeouts, and expiry of offsets,
-    /// groups and transactional ids. Connections and group members stay, and the clock is unchanged
-    /// afterwards. In a cluster, all nodes must be running and connected.
+    /// groups, transactional ids and share consumers' record locks. Connections and group members
+    /// stay, and the clock is unchanged afterwards. In a cluster, all nodes must be running and
+    /// connected.
     ///
     /// ```
     /// use std::time::Duration;
@@ -44,7 +45,7 @@ impl Broker {
         let Some(network) = &self.network else {
             let node = self.members[0].running()?;
             node.set_ahead(ms);
-            let done = run_upkeep(std::slice::from_ref(&node));
+            let done = run_upkeep(std::slice::from_ref(&node), ms);
             node.set_ahead(0);
             return done.ok_or_else(stopped_error);
         };
@@ -61,7 +62,7 @@ impl Broker {
             nodes.iter().for_each(|node| node.set_ahead_with_others(ms));
         };
         set(ms);
-        let done = run_upkeep(&nodes);
+        let done = run_upkeep(&nodes, ms);
         set(0);
         done.ok_or_else(stopped_error)
     }
@@ -69,7 +70,10 @@ impl Broker {
 
 /// Runs the nodes' periodic work until the logs stop changing. Returns `None` if a node has
 /// stopped.
-fn run_upkeep(nodes: &[NodeHandle]) -> Option<()> {
+fn run_upkeep(nodes: &[NodeHandle], within_ms: i64) -> Option<()> {
+    for node in nodes {
+        node.command(BrokerCommand::ExpireRecordLocks { within_ms });
+    }
     let mut last = Vec::new();
     let mut same = 0;
     while same < STABLE_PASSES {

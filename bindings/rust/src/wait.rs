@@ -11,11 +11,12 @@ use ottla_protocol::ErrorCode;
 
 use crate::broker::Broker;
 use crate::error::{Error, ErrorKind};
-use crate::groups::{self, Group};
+use crate::group::{Group, Protocol};
 use crate::message::{Record, RecordState};
 use crate::records;
 use crate::topics::{self, Partition};
 use crate::transport::Transport;
+use crate::{groups, modern_groups};
 
 /// The interval between two checks.
 const INTERVAL: Duration = Duration::from_millis(5);
@@ -193,7 +194,8 @@ impl Broker {
     }
 
     /// Waits until a group has committed offsets past every record of the topics it consumes.
-    /// Transaction markers and aborted records do not count.
+    /// Transaction markers and aborted records do not count. A share group must have finished every
+    /// record.
     pub fn wait_until_caught_up(&self, group: &str, within: Duration) -> Result<(), Error> {
         self.wait(Wait::caught_up(group, within))
     }
@@ -260,18 +262,13 @@ struct Assignment {
 
 impl Assignment {
     fn check(&mut self, transport: &dyn Transport) -> Result<Progress, Error> {
-        let group = groups::describe(transport, &self.group)?;
+        let (protocol, group) = groups::describe(transport, &self.group)?;
         if let Some(missing) = self.missing(transport, &group)? {
             self.complete_since = None;
             return Ok(Progress::Pending(missing));
         }
         let since = self.complete_since.get_or_insert_with(Instant::now);
-        let fetches = transport.waiting_fetches()?;
-        let all_fetch = group.members.iter().all(|member| {
-            member.partitions.iter().all(|(topic, partition)| {
-                fetches.contains(&(member.client_id.clone(), topic.clone(), *partition))
-            })
-        });
+        let all_fetch = all_fetch(transport, protocol, &group)?;
         Ok(match all_fetch || since.elapsed() > FETCH_GRACE {
             true => Progress::Done,
             false => Progress::Settling,
@@ -306,6 +303,25 @@ impl Assignment {
         }
         Ok(None)
     }
+}
+
+/// Whether the group has chosen its position in every assigned partition.
+fn all_fetch(transport: &dyn Transport, protocol: Protocol, group: &Group) -> Result<bool, Error> {
+    let mut assigned = group.members.iter().flat_map(|member| {
+        let partitions = member.partitions.iter();
+        partitions.map(|(topic, partition)| (member.client_id.clone(), topic.clone(), *partition))
+    });
+    if protocol == Protocol::Share {
+        // The first fetch stores the start offset.
+        let offsets = modern_groups::share_offsets(transport, &group.id)?;
+        let started: BTreeSet<_> = offsets
+            .into_iter()
+            .map(|it| (it.topic, it.partition))
+            .collect();
+        return Ok(assigned.all(|(_, topic, partition)| started.contains(&(topic, partition))));
+    }
+    let fetches = transport.waiting_fetches()?;
+    Ok(assigned.all(|fetch| fetches.contains(&fetch)))
 }
 
 fn check_caught_up(transport: &dyn Transport, id: &str) -> Result<Progress, Error> {

@@ -154,6 +154,48 @@ impl Client {
         assert_eq!(answer.expect("an answer").error_code, 0);
     }
 
+    /// Joins a streams group whose topology reads one topic.
+    pub fn join_streams(&mut self, group: &str, topic: &str) {
+        let subtopology = streams_group_heartbeat_request::Subtopology {
+            subtopology_id: "0".into(),
+            source_topics: vec![topic.into()],
+            ..Default::default()
+        };
+        let request = StreamsGroupHeartbeatRequest {
+            group_id: group.into(),
+            member_id: "member".into(),
+            rebalance_timeout_ms: 60_000,
+            topology: Some(streams_group_heartbeat_request::Topology {
+                epoch: 0,
+                subtopologies: vec![subtopology],
+            }),
+            active_tasks: Some(Vec::new()),
+            standby_tasks: Some(Vec::new()),
+            warmup_tasks: Some(Vec::new()),
+            process_id: Some("process".into()),
+            ..StreamsGroupHeartbeatRequest::default()
+        };
+        let find = FindCoordinatorRequest {
+            key: group.into(),
+            ..FindCoordinatorRequest::default()
+        };
+        let key = ApiKey::StreamsGroupHeartbeat;
+        loop {
+            self.send(ApiKey::FindCoordinator, |w| find.encode(w, VERSION));
+            self.receive(ApiKey::FindCoordinator).expect("a response");
+            let frame = ottla_protocol::request(key, 0, 1, Some(self.id), |w| request.encode(w, 0));
+            self.stream
+                .write_all(&frame.expect("a request").bytes)
+                .expect("it is sent");
+            let body = self.receive(key).expect("a response");
+            let response = StreamsGroupHeartbeatResponse::decode(&mut Reader::new(&body), 0);
+            let error = response.expect("a response").error_code;
+            if !NOT_YET.contains(&error) {
+                return assert_eq!(error, 0);
+            }
+        }
+    }
+
     /// Sends a fetch that waits at offset 0 of partition 0. It does not read the response.
     pub fn start_fetch(&mut self, topic: &str) {
         let request = FetchRequest {

@@ -6,6 +6,7 @@ mod faults;
 mod fixtures;
 mod groups;
 mod lifecycle;
+mod modern_groups;
 mod ottla_client;
 mod scenarios;
 mod security;
