@@ -1,4 +1,4 @@
-"""Classic groups as Apache Kafka 4.3.1 answers for them: scripted requests, valid and invalid, whose recorded answers ours must be.
+"""Groups of every protocol get the responses that Apache Kafka 4.3.1 gave to the same scripted requests, valid and invalid.
 
 In: the scripts and answers of tests/kafka-replay, spoken by its tool. Out: a failure that shows every difference that is not
 listed in its file `differences`, and everything listed there that differs no more.

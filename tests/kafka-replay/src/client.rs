@@ -6,7 +6,7 @@
 //! - A timeout or a closed connection counts as a response. The next request reconnects.
 
 use crate::codec::Codec;
-use crate::mask::{Mask, Selection};
+use crate::mask::{Mask, Selection, without};
 use crate::script::{Keep, Request, Script, Step};
 use crate::transcript::Exchange;
 use crate::value::{Value, Variables};
@@ -74,6 +74,12 @@ impl Client<'_> {
                 self.heading = words.clone();
                 self.mask.forget();
             }
+            Step::Let(name, value) => {
+                let value = value.filled(&self.variables)?;
+                self.variables.insert(name.clone(), value);
+            }
+            Step::Ignore(fields) => self.mask.ignore(fields),
+            Step::Unordered(fields) => self.mask.sort(fields),
             Step::Close(name) => drop(self.connections.remove(name)),
             Step::Coordinator => self.coordinator()?,
             Step::Topic(name, count) => self.topic(name, *count)?,
@@ -88,7 +94,8 @@ impl Client<'_> {
                     request_text.ok_or(format!("connection {name} has no pending request"))?;
                 let (api, text) = (*api, format!("{name}< {text}"));
                 let response = self.receive(name);
-                self.note((api, Selection::Any), text, response, keeps);
+                self.keep(&response, keeps);
+                self.note((api, Selection::Any), text, &response);
             }
         }
         Ok(())
@@ -100,10 +107,14 @@ impl Client<'_> {
             return Ok(());
         }
         let mut response = self.receive(&request.connection);
-        if let Some((path, wanted)) = &request.until {
-            let wanted = wanted.filled(&self.variables)?;
+        if let Some(until) = &request.until {
+            let value = until.value.filled(&self.variables)?;
+            let holds = |response: &Value| {
+                let found = response.at(&until.path);
+                found.is_some_and(|found| (found == value) == until.equal)
+            };
             let limit = Instant::now() + TIMEOUT;
-            while response.at(path).as_ref() != Some(&wanted) && Instant::now() < limit {
+            while !holds(&response) && Instant::now() < limit {
                 std::thread::sleep(POLL_INTERVAL);
                 self.send(request)?;
                 response = self.receive(&request.connection);
@@ -111,28 +122,32 @@ impl Client<'_> {
         }
         let all = request.body.line().contains("Topics: null");
         let selection = if all { Selection::All } else { Selection::Any };
-        let request_text = (request.api, selection);
-        self.note(request_text, request.text.clone(), response, &request.keeps);
+        self.keep(&response, &request.keeps);
+        let response = without(&request.without, &response);
+        self.note((request.api, selection), request.text.clone(), &response);
         Ok(())
     }
 
-    /// Records an exchange, and stores the response fields that the script keeps in variables.
-    fn note(
-        &mut self,
-        (api, selection): (ApiKey, Selection),
-        request_text: String,
-        response: Value,
-        keeps: &[Keep],
-    ) {
+    /// Stores fields of a response in variables.
+    fn keep(&mut self, response: &Value, keeps: &[Keep]) {
         for (name, path) in keeps {
             // An error response may lack the field. Later exchanges then show up as differences.
             let kept = response.at(path).unwrap_or(Value::Text(String::new()));
             self.variables.insert(name.clone(), kept);
         }
+    }
+
+    /// Records an exchange.
+    fn note(
+        &mut self,
+        (api, selection): (ApiKey, Selection),
+        request_text: String,
+        response: &Value,
+    ) {
         self.exchanges.push(Exchange {
             heading: self.heading.clone(),
             request_text,
-            response: self.mask.shown(api, selection, &response).lines() + "\n",
+            response: self.mask.shown(api, selection, response).lines() + "\n",
         });
     }
 
@@ -250,6 +265,7 @@ impl Client<'_> {
             text: String::new(),
             waits: true,
             until: None,
+            without: Vec::new(),
             keeps: Vec::new(),
         };
         let limit = Instant::now() + TIMEOUT;

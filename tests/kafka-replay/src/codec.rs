@@ -6,6 +6,7 @@
 //!
 //! Decoding consumes every byte, and encoding the result yields the same bytes.
 
+use crate::records;
 use crate::value::Value;
 use ottla_generator::{Field, Kind, Message, Type, read_specs, workspace};
 use ottla_protocol::{Reader, Uuid, Writer};
@@ -197,7 +198,8 @@ impl Codec {
         Ok(())
     }
 
-    /// The bytes of a string or of a call. The calls are `repeat("x", 9)`, `hex("00ff")`, and
+    /// The bytes of a string or of a call. The calls are `repeat("x", 9)`, `hex("00ff")`,
+    /// `records(3)` for a record batch, and
     /// `versioned("ConsumerProtocolSubscription", 1, {Topics: ["t"]})` for an embedded message with
     /// its version prefix.
     pub fn bytes(&self, value: &Value) -> Result<Vec<u8>, String> {
@@ -210,6 +212,9 @@ impl Codec {
                 }
                 ("hex", [Value::Text(text)]) => {
                     hex::decode(text).map_err(|why| format!("{text:?}: {why}"))
+                }
+                ("records", arguments) => {
+                    records::batch(arguments).ok_or(format!("invalid call {}", value.line()))
                 }
                 ("versioned", [Value::Text(name), Value::Number(version), fields]) => {
                     let version = *version as i16;

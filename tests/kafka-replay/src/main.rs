@@ -7,6 +7,7 @@
 mod client;
 mod codec;
 mod mask;
+mod records;
 mod script;
 mod transcript;
 mod value;

@@ -2,8 +2,10 @@
 //!
 //! Ids are numbered in order of appearance within a section, so equal ids stay equal. The broker's
 //! address becomes `<host>` and `<port>`; any other address is left visible. The arrays in
-//! [`ANY_ORDER`] are sorted, because Kafka returns them in hash map order.
+//! [`ANY_ORDER`] are sorted, because Kafka returns them in hash map order. A script can name
+//! more such arrays, and fields to omit. Fetched records become their offset ranges.
 
+use crate::records;
 use crate::value::Value;
 use ottla_protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
@@ -36,6 +38,8 @@ pub struct Mask {
     port: i64,
     ids: Vec<String>,
     topics: BTreeMap<String, String>,
+    ignored: Vec<String>,
+    unordered: Vec<String>,
 }
 
 impl Mask {
@@ -46,12 +50,24 @@ impl Mask {
             port: port.into(),
             ids: Vec::new(),
             topics: BTreeMap::new(),
+            ignored: Vec::new(),
+            unordered: Vec::new(),
         }
     }
 
     /// Replaces this topic id with the topic's name from now on.
     pub fn topic(&mut self, name: &str, id: &str) {
         self.topics.insert(id.to_owned(), name.to_owned());
+    }
+
+    /// Omits these fields from now on. See [`without`].
+    pub fn ignore(&mut self, fields: &[String]) {
+        self.ignored.extend_from_slice(fields);
+    }
+
+    /// Sorts these arrays from now on.
+    pub fn sort(&mut self, fields: &[String]) {
+        self.unordered.extend_from_slice(fields);
     }
 
     /// Restarts the numbering, so that one extra id does not change every later section.
@@ -61,7 +77,8 @@ impl Mask {
 
     /// Masks a response.
     pub fn shown(&mut self, api: ApiKey, selection: Selection, response: &Value) -> Value {
-        self.field("", &ordered(api, selection, response))
+        let response = without(&self.ignored, response);
+        self.field("", &ordered(api, selection, &response))
     }
 
     fn field(&mut self, name: &str, value: &Value) -> Value {
@@ -72,8 +89,16 @@ impl Mask {
                     .map(|(name, value)| (name.clone(), self.field(name, value)))
                     .collect(),
             ),
-            Value::List(list) => Value::List(list.iter().map(|v| self.field(name, v)).collect()),
-            Value::Number(code) if name == "ErrorCode" => {
+            Value::List(list) => {
+                let mut list: Vec<Value> = list.iter().map(|v| self.field(name, v)).collect();
+                // After masking, because topic ids are random.
+                if self.unordered.iter().any(|field| field == name) {
+                    list.sort_by_cached_key(Value::line);
+                }
+                Value::List(list)
+            }
+            Value::Bytes(bytes) if name == "Records" => records::summary(bytes),
+            Value::Number(code) if name.ends_with("ErrorCode") => {
                 let known = i16::try_from(*code).ok().and_then(ErrorCode::from_code);
                 Value::Placeholder(format!("{code} {}", known.map_or("?", ErrorCode::name)))
             }
@@ -109,6 +134,30 @@ impl Mask {
             rest = &rest[at + UUID..];
         }
         out + rest
+    }
+}
+
+/// Omits fields at any depth. An entry is `FIELD`, or `FIELD=VALUE` to omit only that value.
+pub fn without(omitted: &[String], value: &Value) -> Value {
+    match value {
+        Value::Fields(fields) => {
+            let is_omitted = |name: &str, value: &Value| {
+                omitted.iter().any(|entry| match entry.split_once('=') {
+                    Some((field, only)) => field == name && value.line() == only,
+                    None => entry == name,
+                })
+            };
+            let fields = fields
+                .iter()
+                .map(|(name, value)| (name.clone(), without(omitted, value)));
+            Value::Fields(
+                fields
+                    .filter(|(name, value)| !is_omitted(name, value))
+                    .collect(),
+            )
+        }
+        Value::List(list) => Value::List(list.iter().map(|v| without(omitted, v)).collect()),
+        other => other.clone(),
     }
 }
 
@@ -205,6 +254,18 @@ mod tests {
             shown(&mut mask, api, &text),
             text,
             "Kafka's UUIDs are lowercase"
+        );
+    }
+
+    #[test]
+    fn script_omits_fields_and_sorts_arrays() {
+        let mut mask = Mask::new("h", 9);
+        mask.ignore(&["A".into(), "B=0".into()]);
+        mask.sort(&["C".into()]);
+        let text = "{A: 1, B: 0, C: [{A: 2, B: 2}, {B: 1}], D: [2, 1]}";
+        assert_eq!(
+            shown(&mut mask, ApiKey::Heartbeat, text),
+            "{C: [{B: 1}, {B: 2}], D: [2, 1]}"
         );
     }
 

@@ -6,6 +6,9 @@
 //! | `coordinator` | Waits until the group coordinator has loaded. |
 //! | `topic NAME COUNT` | Creates a topic with `COUNT` partitions. Its id is `$NAME_id`. |
 //! | `with API {..}` | Sets default fields for later requests, in the versions that have them. |
+//! | `let NAME = VALUE` | Sets the variable `$NAME`. |
+//! | `ignore FIELD ..` | Omits these fields from later responses; `FIELD=VALUE`, only that value. |
+//! | `unordered FIELD ..` | Sorts these arrays in later responses. |
 //! | `== WORDS` | Starts a section. |
 //! | `A: API vN {..}` | Sends a request on connection A and waits for the response. |
 //! | `A> API vN {..}` | Sends a request without waiting. |
@@ -13,6 +16,8 @@
 //! | `close A` | Closes the connection. |
 //! | `  keep NAME = PATH` | After a response: stores one of its fields in a variable. |
 //! | `  until PATH = VALUE` | After `A:`: polls for this value, and records the last response. |
+//! | `  until PATH != VALUE` | After `A:`: polls for any other value. |
+//! | `  without FIELD ..` | After `A:`: like `ignore`, for this response. |
 //! | `repeat NAME A-B` .. `end` | Repeats the lines between, with each number as `$NAME`. |
 //!
 //! A connection's name is its client id, and `null` sends none. A line continues while a bracket is
@@ -37,6 +42,12 @@ pub enum Step {
     Coordinator,
     /// Creates a topic.
     Topic(String, i64),
+    /// Sets a variable.
+    Let(String, Value),
+    /// Omits fields from later responses.
+    Ignore(Vec<String>),
+    /// Sorts arrays in later responses.
+    Unordered(Vec<String>),
     /// Starts a section.
     Heading(String),
     /// Sends a request.
@@ -64,10 +75,23 @@ pub struct Request {
     pub text: String,
     /// Whether to wait for the response.
     pub waits: bool,
-    /// The path and the value to poll for.
-    pub until: Option<(String, Value)>,
+    /// The condition to poll for.
+    pub until: Option<Condition>,
+    /// The fields to omit from the response.
+    pub without: Vec<String>,
     /// The response fields to store in variables.
     pub keeps: Vec<Keep>,
+}
+
+/// A condition on a response. It is false while the response lacks the field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Condition {
+    /// The path of the field.
+    pub path: String,
+    /// Whether the field must equal `value` or differ from it.
+    pub equal: bool,
+    /// The value to compare with.
+    pub value: Value,
 }
 
 /// A variable name, and the path of its value in a response.
@@ -177,7 +201,13 @@ impl ScriptParser {
                 return Ok(());
             }
             "with" => return self.with(rest),
-            "keep" | "until" => return self.modifier(word, rest),
+            "keep" | "until" | "without" => return self.modifier(word, rest),
+            "let" => {
+                let (name, value) = rest.split_once(" = ").ok_or("expected let NAME = VALUE")?;
+                Step::Let(name.to_owned(), Value::parse(value)?)
+            }
+            "ignore" => Step::Ignore(words(rest)),
+            "unordered" => Step::Unordered(words(rest)),
             "coordinator" => Step::Coordinator,
             "topic" => {
                 let (name, count) = rest.split_once(' ').ok_or("expected topic NAME COUNT")?;
@@ -237,22 +267,33 @@ impl ScriptParser {
             text: line.to_owned(),
             waits,
             until: None,
+            without: Vec::new(),
             keeps: Vec::new(),
         })
     }
 
-    /// Parses a `keep` or `until` line.
+    /// Parses a `keep`, `until` or `without` line.
     fn modifier(&mut self, word: &str, rest: &str) -> Result<(), String> {
-        let (left, right) = rest.split_once(" = ").ok_or("an equals sign is missing")?;
+        let sides = |sign| rest.split_once(sign).ok_or("an equals sign is missing");
+        let keep = || sides(" = ").map(|(name, path)| (name.to_owned(), path.to_owned()));
         match (self.script.steps.last_mut(), word) {
             (Some(Step::Send(request)), "until") if request.waits => {
-                request.until = Some((left.to_owned(), Value::parse(right)?));
+                let equal = sides(" = ").is_ok();
+                let (path, value) = sides(if equal { " = " } else { " != " })?;
+                request.until = Some(Condition {
+                    path: path.to_owned(),
+                    equal,
+                    value: Value::parse(value)?,
+                });
+            }
+            (Some(Step::Send(request)), "without") if request.waits => {
+                request.without.extend(words(rest));
             }
             (Some(Step::Send(request)), "keep") if request.waits => {
-                request.keeps.push((left.to_owned(), right.to_owned()));
+                request.keeps.push(keep()?);
             }
             (Some(Step::Receive(_, keeps)), "keep") => {
-                keeps.push((left.to_owned(), right.to_owned()));
+                keeps.push(keep()?);
             }
             _ => {
                 return Err(format!(
@@ -262,6 +303,10 @@ impl ScriptParser {
         }
         Ok(())
     }
+}
+
+fn words(text: &str) -> Vec<String> {
+    text.split_whitespace().map(str::to_owned).collect()
 }
 
 fn api(name: &str) -> Result<ApiKey, String> {
@@ -296,7 +341,11 @@ mod tests {
             (request.api, request.version, request.waits),
             (ApiKey::Heartbeat, 4, true)
         );
-        assert_eq!(request.until, Some(("ErrorCode".into(), Value::Number(27))));
+        let until = request.until.unwrap();
+        assert_eq!(
+            (until.path.as_str(), until.equal, until.value),
+            ("ErrorCode", true, Value::Number(27))
+        );
         assert_eq!(request.keeps, [("e".to_owned(), "ErrorCode".to_owned())]);
     }
 
