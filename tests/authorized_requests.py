@@ -11,6 +11,7 @@ from typing import Any
 
 from brokers import wait_until
 from logins import SCRAM_256
+from raw_members import KINDS, RawMember, subscription
 from secured import Acl, Operation, Resource, scram_upsertion
 from wire import TRANSACTIONAL, Connection, batch
 
@@ -20,6 +21,8 @@ GROUPS = ("app-group", "app-no-group", "other-group", "other-no-group")
 TRANSACTIONS = ("app-txn", "app-no-txn", "other-txn", "other-no-txn")
 # Requests delete these.
 SPARE_TOPICS, SPARE_GROUP = ("app-spare", "app-spare-by-id"), "app-spare-group"
+# A share group without members. Requests alter and delete its offsets.
+IDLE_SHARE_GROUP = "app-idle-share-group"
 UNKNOWN_PRODUCER = {"producer_id": 987_654, "producer_epoch": 0}
 TOPIC_CONFIG, BROKER_CONFIG, CLIENT_METRICS_CONFIG, GROUP_CONFIG = 2, 4, 16, 32
 UNUSED_ACL = Acl("User:nobody", Operation.READ, Resource.TOPIC, "unused")
@@ -44,6 +47,7 @@ class Fixtures:
         admin.ask("IncrementalAlterConfigs", 1, validate_only=False, resources=[{
             "resource_type": CLIENT_METRICS_CONFIG, "resource_name": "app-metrics",
             "configs": [{"name": "interval.ms", "config_operation": 0, "value": "60000"}]}])
+        self.members = {kind: RawMember(kind, f"app-{kind}", TOPICS[0]).join(admin) for kind in KINDS}
         self.restore([*SPARE_TOPICS])
 
     def commit(self, group: str) -> None:
@@ -57,13 +61,16 @@ class Fixtures:
         for name in deleted_topics:
             self.ids[name] = self.admin.create(name)
         self.commit(SPARE_GROUP)
+        offsets = [{"topic_name": name, "partitions": [{"partition_index": 0, "start_offset": 0}]} for name in TOPICS[::2]]
+        assert self.admin.ask("AlterShareGroupOffsets", 0, group_id=IDLE_SHARE_GROUP, topics=offsets).error_code == 0
 
     def topics(self, name_field: str, with_id: bool = False, **fields: Any) -> list[dict[str, Any]]:
         return [{name_field: name, **({"topic_id": self.ids[name]} if with_id else {}), **fields} for name in TOPICS]
 
     def requests(self, unique: int) -> Iterator[Request]:
         """`unique` goes into the names of resources that a request may create."""
-        for part in (self.records(), self.topic_administration(unique), self.groups(), self.transactions(), self.configs(), self.cluster(), self.security()):
+        for part in (self.records(), self.topic_administration(unique), self.groups(), self.newer_groups(), self.share_groups(),
+                     self.transactions(), self.configs(), self.cluster(), self.security()):
             yield from part
 
     def records(self) -> Iterator[Request]:
@@ -104,7 +111,6 @@ class Fixtures:
             yield "FindCoordinator", keys[0], {"key_type": key_type, "key": keys[0], "coordinator_keys": keys}
         yield "DescribeGroups", "", {"groups": GROUPS, "include_authorized_operations": True}
         yield "ListGroups", "", {"states_filter": [], "types_filter": []}
-        yield "ConsumerGroupDescribe", "", {"group_ids": GROUPS, "include_authorized_operations": True}
         yield "StreamsGroupDescribe", "", {"group_ids": GROUPS, "include_authorized_operations": True}
         for group, topic in zip(GROUPS + GROUPS[:1], TOPICS + TOPICS[2:3]):
             # Only a joining member may send a topology, which is checked after authorization.
@@ -118,8 +124,6 @@ class Fixtures:
                                        "protocols": [{"name": "range", "metadata": b""}]}
             yield "SyncGroup", group, {**member, "generation_id": 1, "assignments": [], "protocol_type": "consumer", "protocol_name": "range"}
             yield "Heartbeat", group, {**member, "generation_id": 1}
-            for topic in TOPICS:
-                yield "ConsumerGroupHeartbeat", f"{group} {topic}", {**member, "member_epoch": 1, "subscribed_topic_names": [topic]}
             yield "LeaveGroup", group, {**member, "members": [{"member_id": "stranger"}]}
             # Without a generation, a commit would create the group.
             generation = 1 if "-no-" in group else -1
@@ -131,6 +135,35 @@ class Fixtures:
         for group in (SPARE_GROUP, *GROUPS[1::2]):
             yield "OffsetDelete", group, {"group_id": group, "topics": self.topics("name", partitions=[{"partition_index": 0}])}
         yield "DeleteGroups", "", {"groups_names": [SPARE_GROUP, *GROUPS[1:2], *GROUPS[3:]]}
+
+    def newer_groups(self) -> Iterator[Request]:
+        for kind, member in self.members.items():
+            yield f"{kind}GroupDescribe", "", {"group_ids": [*GROUPS, member.group], "include_authorized_operations": True}
+            for group in GROUPS[1::2]:
+                for topics in (TOPICS[:2], TOPICS):
+                    # Only epoch 0 would create the group.
+                    yield f"{kind}GroupHeartbeat", f"{len(topics)} topics in {group}", {
+                        "group_id": group, "member_id": "stranger", "member_epoch": 1, **subscription(kind, list(topics))}
+
+    def share_groups(self) -> Iterator[Request]:
+        def by_id(**partition: Any) -> list[dict[str, Any]]:
+            # Kafka fails a ShareFetch with an unknown topic id with UNKNOWN_SERVER_ERROR.
+            return [{"topic_id": self.ids[name], "partitions": [partition]} for name in TOPICS[::2]]
+
+        accepted = [{"first_offset": 0, "last_offset": 0, "acknowledge_types": [1]}]
+        # These requests name a missing partition, so that they acquire and change nothing.
+        for group in (IDLE_SHARE_GROUP, GROUPS[3]):
+            member = {"group_id": group, "member_id": "stranger"}
+            yield "ShareFetch", group, {**member, "share_session_epoch": 0, "max_records": 1, "batch_size": 1, "topics": by_id(partition_index=7)}
+            yield "ShareAcknowledge", group, {**member, "share_session_epoch": 1, "topics": by_id(partition_index=7, acknowledgement_batches=accepted)}
+            for label, topics in ((group, self.topics("topic_name", partitions=[0])), (f"every topic of {group}", None)):
+                yield "DescribeShareGroupOffsets", label, {"groups": [{"group_id": group, "topics": topics}]}
+            yield "AlterShareGroupOffsets", group, {
+                "group_id": group, "topics": self.topics("topic_name", partitions=[{"partition_index": 0, "start_offset": 0}])}
+            yield "DeleteShareGroupOffsets", group, {"group_id": group, "topics": self.topics("topic_name")}
+        yield "FindCoordinator", "share", {"key_type": 2, "coordinator_keys": [f"{GROUPS[0]}:AAAAAAAAAAAAAAAAAAAAAQ:0"]}
+        for api in ("InitializeShareGroupState", "ReadShareGroupState", "WriteShareGroupState", "DeleteShareGroupState", "ReadShareGroupStateSummary"):
+            yield api, "", {"group_id": GROUPS[0], "topics": by_id(partition=7)}
 
     def transactions(self) -> Iterator[Request]:
         for name in (None, *TRANSACTIONS[::2]):

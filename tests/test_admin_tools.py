@@ -7,9 +7,11 @@ import pytest
 
 import brokers
 from clients import Tools
+from raw_members import RawMember
 from wire import Connection
 
 
+SETTINGS = {"group.streams.initial.rebalance.delay.ms": "0"}
 CONFIGS = "kafka.admin.ConfigCommand"
 
 
@@ -79,6 +81,7 @@ def test_features(tools: Tools, at: list[str]) -> None:
     said = tools("FeatureCommand", *at, "describe")
     levels = dict(re.findall(r"^Feature: (\S+)\s.*FinalizedVersionLevel: (\S+)", said, re.M))
     assert levels["eligible.leader.replicas.version"] == "1" and levels["metadata.version"]
+    assert [levels[f"{kind}.version"] for kind in ("group", "share", "streams")] == ["1", "1", "1"]
     for way, level in (("downgrade", 0), ("upgrade", 1)):
         feature = f"eligible.leader.replicas.version={level}"
         assert f"was {way}d to {level}." in tools("FeatureCommand", *at, way, "--feature", feature)
@@ -107,3 +110,18 @@ ACLS = {
 def test_acls_are_switched_off(tools: Tools, at: list[str], what: str) -> None:
     said = tools("AclCommand", *at, *ACLS[what], ok=False, seconds=30)
     assert "SecurityDisabledException: No Authorizer is configured" in said["out"] + said["err"]
+
+
+def test_console_consumer_uses_the_consumer_protocol(tools: Tools, at: list[str], raw: Connection, topic: str) -> None:
+    assert raw.produce(topic, [b"one", b"two"]).error_code == 0
+    consumed = tools("consumer.ConsoleConsumer", *at, "--topic", topic, "--group", topic, "--from-beginning", "--max-messages", 2,
+                     "--command-property", "group.protocol=consumer")
+    assert consumed.split() == ["one", "two"]
+    state = tools("consumer.group.ConsumerGroupCommand", *at, "--describe", "--group", topic, "--state")
+    assert state.split()[-3:] == ["uniform", "Empty", "0"], state
+
+
+def test_streams_group_is_described(tools: Tools, at: list[str], raw: Connection, topic: str) -> None:
+    RawMember("Streams", topic, topic).join(raw)
+    state = tools("streams.StreamsGroupCommand", *at, "--describe", "--group", topic, "--state")
+    assert state.split()[-2:] == ["Stable", "1"], state

@@ -23,6 +23,7 @@ from confluent_kafka import admin as confluent_admin
 
 from abilities import (CODECS, FEATURES, PARTITIONS, Table, check_read, check_read_partitions, check_write,
                        check_write_partitions, keyed, large, records_of, sample, stored)
+from brokers import wait_until
 from clients import CONFLUENT, KAFKA_PYTHON, KAFKAJS, KCAT, kafkajs, kcat, kcat_records
 from wire import Record, batch
 
@@ -236,6 +237,32 @@ def test_kafkajs_admin(broker, raw, name):
     assert sorted((o["partition"], o["high"], o["low"]) for o in got["offsets"]) == \
         [(i, "0", "0") for i in range(PARTITIONS)]
     assert raw.topic(name).error_code == 3
+
+
+def test_confluent_uses_the_consumer_protocol(broker, raw, topic):
+    assert raw.produce(topic, [b"one"]).error_code == 0
+    consumer = confluent_kafka.Consumer({"bootstrap.servers": broker.address, "group.id": topic, "group.protocol": "consumer",
+                                         "auto.offset.reset": "earliest"})
+    consumer.subscribe([topic])
+    assert wait_until(lambda: consumer.consume(1, 0.1), "a record")[0].value() == b"one"
+    admin = confluent_admin.AdminClient({"bootstrap.servers": broker.address})
+    group = admin.describe_consumer_groups([topic])[topic].result(30)
+    assert (group.type, len(group.members)) == (confluent_kafka.ConsumerGroupType.CONSUMER, 1)
+    consumer.close()
+
+
+def test_confluent_consumes_in_a_share_group(broker, raw, topic):
+    assert raw.produce(topic, [b"one"]).error_code == 0
+    raw.ask("FindCoordinator", 3, key=topic, key_type=0)
+    start = [{"topic_name": topic, "partitions": [{"partition_index": 0, "start_offset": 0}]}]
+    wait_until(lambda: raw.ask("AlterShareGroupOffsets", 0, group_id=topic, topics=start).error_code == 0, "the group's start offset")
+    consumer = confluent_kafka.ShareConsumer({"bootstrap.servers": broker.address, "group.id": topic, "fetch.wait.max.ms": 50})
+    consumer.subscribe([topic])
+    assert wait_until(lambda: list(consumer.poll(0.1)), "a record")[0].value() == b"one"
+    consumer.commit_sync()
+    consumer.close()
+    [group] = raw.ask("DescribeShareGroupOffsets", 1, groups=[{"group_id": topic, "topics": None}]).groups
+    assert group.topics[0].partitions[0].lag == 0
 
 
 # ---- One writes, all read

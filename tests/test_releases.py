@@ -17,8 +17,10 @@ import pytest
 
 import brokers
 from brokers import wait_until
+from clients import Tools
 from directories import complains
 from jvm import NEWEST_JARS
+from raw_members import KINDS, PATIENT, RawMember
 from test_cluster import Cluster, serving
 from wire import Connection
 
@@ -27,6 +29,7 @@ VECTORS = brokers.ROOT / "vectors"
 AGELESS = {"log.retention.ms": "-1", "offsets.retention.minutes": "2147483647"}
 # A killed broker's session is not waited out for long.
 SOON = {"broker.session.timeout.ms": "1500", "broker.heartbeat.interval.ms": "500"}
+UNSUPPORTED_VERSION = 35
 Nodes = Callable[..., Any]
 STORED = [("ottla-2f1afed", "clean"), ("ottla-2f1afed", "crashed"), ("kafka-4.4.0", "clean")]
 
@@ -81,15 +84,42 @@ def test_kafka_4_4_takes_a_directory_over_and_gives_it_back(own: Nodes, release:
     assert holds(ottla) == says
 
 
-def test_cluster_of_the_first_release_keeps_its_id_and_replaces_a_disk(tmp_path: Path) -> None:
-    stored = VECTORS / "ottla-ca99e2c"
-    expected = (stored / "expected.txt").read_text().splitlines()
-    with tarfile.open(stored / "nodes.tar.gz") as archive:
-        archive.extractall(tmp_path / "stored", filter="tar")
-    cluster = Cluster.static(tmp_path)
+def cluster_of_the_first_release(directory: Path, **settings: str) -> Cluster:
+    with tarfile.open(VECTORS / "ottla-ca99e2c" / "nodes.tar.gz") as archive:
+        archive.extractall(directory / "stored", filter="tar")
+    cluster = Cluster.static(directory)
     for number, node in cluster.nodes.items():
-        node.data = tmp_path / "stored" / f"node-{number}"
-        node.settings |= {**AGELESS, **SOON, "offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
+        node.data = directory / "stored" / f"node-{number}"
+        node.settings |= {**AGELESS, **SOON, "offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3", **settings}
+    return cluster
+
+
+def test_cluster_of_the_first_release_serves_newer_groups_after_the_command_in_the_error(tmp_path: Path, tools: Tools) -> None:
+    settings = {**PATIENT, "share.coordinator.state.topic.num.partitions": "1"}
+    for cluster in serving(cluster_of_the_first_release(tmp_path, **settings)):
+        wait_until(lambda: cluster.whole("ledger"), "all replicas of ledger")
+        for kind in KINDS:
+            member = RawMember(kind, kind, "ledger")
+            with Connection(cluster.nodes[1].address) as raw:
+                rejected = member.heartbeat(raw)
+            command = re.search(r"kafka-features\.sh (.*)", rejected.error_message or "")
+            assert rejected.error_code == UNSUPPORTED_VERSION and command, rejected
+            tools("FeatureCommand", *command[1].replace("HOST:PORT", cluster.nodes[1].address).split())
+
+            def is_assigned() -> bool:
+                # The coordinator may still move after the start.
+                for node in cluster.nodes.values():
+                    with Connection(node.address) as raw:
+                        member.heartbeat(raw)
+                return bool(member.partitions)
+
+            wait_until(is_assigned, f"an assignment in the {kind} group", 60, pause=0.05)
+
+
+def test_cluster_of_the_first_release_keeps_its_id_and_replaces_a_disk(tmp_path: Path) -> None:
+    expected = (VECTORS / "ottla-ca99e2c" / "expected.txt").read_text().splitlines()
+    cluster = cluster_of_the_first_release(tmp_path)
+    for node in cluster.nodes.values():
         # That release ignored the variable, so existing compose files contradict their volumes.
         node.environment["CLUSTER_ID"] = "set-but-never-used"
     third = cluster.nodes[3]

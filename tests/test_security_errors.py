@@ -13,6 +13,7 @@ import pytest
 from authorized_requests import PREFIX, SPARE_TOPICS, Fixtures
 from brokers import Apache, Broker, Ottla, await_serving
 from certificates import Authority
+from raw_members import PATIENT
 from secured import ALLOW, DENY, LITERAL, PREFIXED, Acl, Operation, Resource, grant, revoke, sasl_login, secure
 from wire import api_key, last_version
 
@@ -43,6 +44,7 @@ VERSIONS = {
     ("Metadata", ""): range(4, 99), ("Metadata", "by id"): range(12, 99), ("Metadata", "all"): range(1, 99),
     ("DeleteTopics", ""): range(6, 99), ("DeleteTopics", "by id"): range(6, 99), ("DeleteTopics", "old"): range(6),
     ("CreateDelegationToken", "for another user"): range(3, 99), ("FindCoordinator", "app-txn"): range(1, 99),
+    ("FindCoordinator", "share"): range(6, 99),
 }
 # Repeating these would meet the effect of the first request.
 ONCE = {("DeleteTopics", ""), ("DeleteTopics", "by id"), ("Metadata", "creating"), ("DeleteGroups", "")}
@@ -80,6 +82,9 @@ def comparable(api: str, label: str, path: str, value: Any) -> Any:
     if (api, label) == ("Fetch", "replica") and value == NOT_LEADER_OR_FOLLOWER:
         # Ottla serves an authorized broker even if that has no replica of the partition.
         return 0
+    if api == "AlterShareGroupOffsets" and path.endswith("topic_id"):
+        # Kafka reveals the id of a topic that it denies.
+        return None
     if api == "DescribeUserScramCredentials" and path.startswith("results[0]"):
         # Kafka repeats the error of the request in a result without a user name.
         return None
@@ -118,7 +123,8 @@ class Side:
 
 @pytest.fixture(scope="module")
 def sides(shared: Callable[..., Broker], authority: Authority) -> Iterator[list[Side]]:
-    nodes = [secure(shared(kind.__name__, kind), authority) for kind in (Apache, Ottla)]
+    settings = {**PATIENT, "share.coordinator.state.topic.num.partitions": "1"}
+    nodes = [secure(shared(kind.__name__, kind, settings=settings), authority) for kind in (Apache, Ottla)]
     for node in nodes:
         node.launch()
     await_serving(nodes, pause=0.2)

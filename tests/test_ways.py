@@ -18,6 +18,7 @@ from clients import CONFLUENT
 from directories import (GROUPS, METADATA, ONLY, RECORDED, complains, described, described_groups, end, expected, group_lines,
                          in_order, kept, listed, records, security, served, sound, unpack)
 from group_clients import Verifiable
+from raw_members import KINDS, PATIENT, RawMember
 from wire import Connection, Record, batch
 
 
@@ -214,8 +215,7 @@ def settled(tools, kafka):
     """Gives Apache Kafka every kind of state, including what only Kafka writes."""
     at = ["--bootstrap-server", kafka.address]
     alter = ["kafka.admin.ConfigCommand", *at, "--alter"]
-    for feature in ("transaction.version=2", "group.version=1", "share.version=1"):
-        tools("FeatureCommand", *at, "upgrade", "--feature", feature)
+    tools("FeatureCommand", *at, "upgrade", "--feature", "transaction.version=2")
     tools(*alter, "--entity-type", "users", "--entity-name", "carol", "--add-config", "SCRAM-SHA-512=[iterations=4096,password=x]")
     tools(*alter, "--entity-type", "users", "--entity-name", "carol", "--entity-type", "clients", "--entity-default",
           "--add-config", "consumer_byte_rate=4711,request_percentage=50")
@@ -442,7 +442,52 @@ def test_kafka_is_kept_out_of_a_directory_that_is_served(node):
 # ---- Groups of the newer protocols
 
 
-def test_groups_that_only_kafka_has_members_in_are_described(tools, node, tmp_path):
+def take_one_record(raw, member, topic_id):
+    """Acquires and accepts the next record of partition 0 in a share group, and returns its offset and delivery count."""
+    session = {"group_id": member.group, "member_id": member.id}
+
+    def acquired():
+        response = raw.ask("ShareFetch", 2, **session, share_session_epoch=0, max_wait_ms=9000, min_bytes=1, max_records=1, batch_size=1,
+                           share_acquire_mode=1, topics=[{"topic_id": topic_id, "partitions": [{"partition_index": 0}]}])
+        return [it for topic in response.responses for partition in topic.partitions for it in partition.acquired_records]
+
+    [record] = brokers.wait_until(acquired, f"a record for {member.group}", 60)
+    accepted = [{"first_offset": record.first_offset, "last_offset": record.last_offset, "acknowledge_types": [1]}]
+    response = raw.ask("ShareAcknowledge", 2, **session, share_session_epoch=-1, topics=[
+        {"topic_id": topic_id, "partitions": [{"partition_index": 0, "acknowledgement_batches": accepted}]}])
+    assert response.responses[0].partitions[0].error_code == 0
+    return record.first_offset, record.delivery_count
+
+
+def test_live_consumer_share_and_streams_groups_carry_over_in_both_directions(node):
+    ottla, kafka = node(brokers.Ottla, **PATIENT), node(brokers.Apache, **PATIENT)
+    ottla.start()
+    with Connection(ottla.address) as raw:
+        topic_id = raw.create("read", 2)
+        for _ in range(3):
+            assert raw.produce("read", [b"v"]).error_code == 0
+        assert raw.ask("IncrementalAlterConfigs", 1, resources=[{"resource_type": 32, "resource_name": "Share-0", "configs": [
+            {"name": "share.auto.offset.reset", "config_operation": 0, "value": "earliest"}]}]).responses[0].error_code == 0
+    members, descriptions = {}, {}
+    for turn, broker in enumerate((ottla, kafka, ottla)):
+        if turn:
+            broker.start()
+        with Connection(broker.address, 60) as raw:
+            for group, member in members.items():
+                assert member.described(raw) == descriptions[group]
+                epoch = member.epoch
+                assert member.heartbeat(raw).error_code == 0
+                assert (member.epoch, member.partitions) == (epoch, [0, 1]), f"{group} was rebalanced"
+            for kind in KINDS:
+                member = members[f"{kind}-{turn}"] = RawMember(kind, f"{kind}-{turn}", "read").join(raw)
+                descriptions[member.group] = member.described(raw)
+            assert take_one_record(raw, members["Share-0"], topic_id) == (turn, 1)
+        if broker is kafka:
+            assert complains(kafka, "stop") == []
+        end(broker, "kill" if broker is kafka else "stop")
+
+
+def test_consumer_groups_of_kafkas_clients_are_described_and_taken_over(tools, node, tmp_path):
     ottla, kafka = node(brokers.Ottla), node(brokers.Apache)
     kafka.start()
     with Connection(kafka.address) as raw:
