@@ -1,7 +1,7 @@
 //! ConsumerGroupDescribe: key 69, versions 0 and 1.
 //!
-//! Sends one coordinator query per group. A classic group is reported as not found, and the client
-//! falls back to DescribeGroups.
+//! Sends one coordinator query per distinct group. A classic group is reported as not found, and
+//! the client falls back to DescribeGroups.
 //!
 //! Needs Describe on each group and on the topics that are assigned to its members.
 //!
@@ -19,7 +19,7 @@ use ottla_protocol::messages::consumer_group_describe_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
 use super::describe_groups::why_not;
-use super::group_requests::{code, coordinator_response, submit};
+use super::group_requests::{code, coordinator_response, distinct, submit};
 use super::{Access, Api, ApiOutcome, access, group_features, when_complete};
 use crate::auth::{NOT_REQUESTED, Operation, Resource};
 use crate::connection::Reply;
@@ -49,14 +49,14 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     }
     let guard = context.guard(&call);
     let pending = context.pending.open(call, None);
-    for group in &request.group_ids {
-        let permit = guard.group(&mut context.audit, Operation::Describe, group);
+    for group in distinct(request.group_ids) {
+        let permit = guard.group(&mut context.audit, Operation::Describe, &group);
         let permit = permit.and_then(|it| it.non_empty().ok_or(ErrorCode::InvalidGroupId));
         submit(
             context,
             pending,
             permit,
-            Request::DescribeConsumers((**group).into()),
+            Request::DescribeConsumers((*group).into()),
         );
     }
     Ok(when_complete(context, now, pending))
@@ -72,7 +72,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     };
     let guard = context.guard(&call);
     let mut response = ConsumerGroupDescribeResponse::default();
-    for (group_id, outcome) in request.group_ids.into_iter().zip(results) {
+    for (group_id, outcome) in distinct(request.group_ids).zip(results) {
         let mut entry = DescribedGroup {
             authorized_operations: NOT_REQUESTED,
             ..DescribedGroup::default()

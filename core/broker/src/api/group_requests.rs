@@ -1,6 +1,7 @@
 //! Code shared by the group APIs: the round trip to a group's coordinator.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use ottla_coordinator::{MemberIdentity, Request, Response, partition_of};
 use ottla_machine::{Now, Ticket, Time};
@@ -13,6 +14,12 @@ use crate::request_context::{PartResult, RequestContext};
 
 /// The topic that stores the groups.
 pub(super) const TOPIC: &str = "__consumer_offsets";
+
+/// Drops repeated group ids. Otherwise a small request could ask for gigabytes of descriptions.
+pub(super) fn distinct(ids: Vec<Cow<'_, str>>) -> impl Iterator<Item = Cow<'_, str>> {
+    let mut seen = BTreeSet::new();
+    ids.into_iter().filter(move |id| seen.insert(id.clone()))
+}
 
 /// Checks an operation on a group, and audits a denial.
 pub(super) fn authorize<'a>(

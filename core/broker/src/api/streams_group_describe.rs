@@ -1,6 +1,6 @@
 //! StreamsGroupDescribe: key 89, versions 0 and 1.
 //!
-//! Sends one coordinator query per group. A group of another type is reported as not found.
+//! Sends one coordinator query per distinct group. Groups of other types are reported as not found.
 //!
 //! Needs Describe on each group and on the topics of its topology.
 //!
@@ -22,7 +22,7 @@ use ottla_protocol::messages::streams_group_describe_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::describe_groups::why_not;
-use super::group_requests::{code, coordinator_response, submit};
+use super::group_requests::{code, coordinator_response, distinct, submit};
 use super::{Access, Api, ApiOutcome, group_features, when_complete};
 use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
@@ -61,10 +61,10 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     }
     let guard = context.guard(&call);
     let pending = context.pending.open(call, None);
-    for group in &request.group_ids {
-        let permit = guard.group(&mut context.audit, Operation::Describe, group);
+    for group in distinct(request.group_ids) {
+        let permit = guard.group(&mut context.audit, Operation::Describe, &group);
         let permit = permit.and_then(|it| it.non_empty().ok_or(ErrorCode::InvalidGroupId));
-        let request = Request::Streams(StreamsRequest::Describe((**group).into()));
+        let request = Request::Streams(StreamsRequest::Describe((*group).into()));
         submit(context, pending, permit, request);
     }
     Ok(when_complete(context, now, pending))
@@ -83,7 +83,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     let results = results.map(|it| coordinator_response(it, ErrorCode::UnknownServerError));
     let results: Vec<Response> = results.collect();
     let mut groups = Vec::new();
-    for (group_id, result) in request.group_ids.into_iter().zip(&results) {
+    for (group_id, result) in distinct(request.group_ids).zip(&results) {
         let described = match result {
             Response::Streams(StreamsResponse::Described(Ok(group))) => {
                 let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);

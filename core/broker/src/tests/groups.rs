@@ -10,8 +10,9 @@ use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use ottla_protocol::messages::{
-    MetadataRecord, OffsetFetchRequest, OffsetFetchResponse, RemoveTopicRecord,
-    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, MetadataRecord,
+    OffsetFetchRequest, OffsetFetchResponse, RemoveTopicRecord, StreamsGroupDescribeRequest,
+    StreamsGroupDescribeResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_shard::{Answer, ShardReply};
@@ -115,5 +116,40 @@ fn marker_for_a_loading_group_partition_gets_a_retriable_error() {
             let told = answer.markers[0].topics[0].partitions[0].error_code;
             assert_eq!(told, ErrorCode::NotLeaderOrFollower.code());
         }
+    );
+}
+
+#[test]
+fn repeated_group_is_described_once() {
+    let mut harness = Harness::new();
+    harness.feature("group.version", 1);
+    harness.feature("streams.version", 1);
+    let conn = harness.connect();
+    let ids = || vec!["g".into(), "g".into(), "h".into(), "g".into()];
+    let consumers = ConsumerGroupDescribeRequest {
+        group_ids: ids(),
+        ..Default::default()
+    };
+    ask!(
+        harness,
+        conn,
+        ConsumerGroupDescribe,
+        1,
+        consumers,
+        ConsumerGroupDescribeResponse,
+        |it| assert!(it.groups.iter().map(|it| &*it.group_id).eq(["g", "h"]))
+    );
+    let streams = StreamsGroupDescribeRequest {
+        group_ids: ids(),
+        ..Default::default()
+    };
+    ask!(
+        harness,
+        conn,
+        StreamsGroupDescribe,
+        0,
+        streams,
+        StreamsGroupDescribeResponse,
+        |it| assert!(it.groups.iter().map(|it| &*it.group_id).eq(["g", "h"]))
     );
 }
