@@ -53,7 +53,7 @@ pub const REGEX_DEPTH: usize = 32;
 /// Topics matched against a regular expression per slice.
 pub const REGEX_TOPICS: Limit = Limit::new("topics matched per slice", 1024, 1);
 
-/// The worst-case matching steps per slice: a few milliseconds.
+/// The worst-case matching steps of all searches in one turn: a few milliseconds.
 pub const REGEX_STEPS: usize = 1 << 20;
 
 /// The pause after a search for matching topics, in milliseconds per slice that it took. A small

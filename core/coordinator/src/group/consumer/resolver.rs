@@ -7,10 +7,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Level, plant, quoted};
+use ottla_machine::{Emit, Level, Time, plant, quoted};
 use ottla_metadata::acl::{Access, AclDecision, Operation, ResourceType};
 
 use super::draft::Draft;
+use super::members::STATIC_LEAVE_EPOCH;
 use super::regex::TopicRegex;
 use super::soft::{ConsumerGroups, Progress, Scan, Search};
 use crate::group::limits;
@@ -43,6 +44,9 @@ pub(super) fn refresh<E: Emit>(
             return false;
         };
         let searcher = group.membership.members.get(&last.member);
+        // A static member that has left sends no heartbeats, so another member takes over.
+        let current = group.membership.currents.get(&last.member);
+        let searcher = searcher.filter(|_| current.is_none_or(|it| it.epoch != STATIC_LEAVE_EPOCH));
         let is_subscribed = searcher.is_some_and(|it| it.regex.as_ref() == Some(regex));
         // The log may have rejected the result.
         let is_stored = group
@@ -93,7 +97,10 @@ pub(super) fn on_timer<E: Emit>(
     let Progress::Running(scan) = &mut search.progress else {
         return;
     };
-    if scan_slice(turn, scan) {
+    let now = turn.now.mono;
+    soft.matched.take_if(|(at, _)| *at != now);
+    let (_, steps) = soft.matched.get_or_insert((now, 0));
+    if *steps <= limits::REGEX_STEPS && scan_slice(turn, scan, steps) {
         let stored = group.resolved.get(regex);
         let stored = stored.filter(|it| scan.regex.is_none() || it.topics == scan.found);
         let result = stored.cloned().unwrap_or_else(|| {
@@ -117,13 +124,14 @@ pub(super) fn on_timer<E: Emit>(
         let refresh_ms = statics.integer("group.consumer.regex.refresh.interval.ms");
         turn.schedule(timer(id, regex), refresh_ms);
     } else {
-        turn.continue_next_turn(timer(id, regex));
+        // All are due in the next turn, where the search that has had the fewest slices goes first.
+        turn.schedule_at(timer(id, regex), Time(now.0 + 1 + scan.slices as u64));
     }
     soft.searches.insert(key, search);
 }
 
-/// Checks the next topics. Returns whether the search is complete.
-fn scan_slice<E: Emit>(turn: &Turn<'_, E>, scan: &mut Scan) -> bool {
+/// Checks the next topics, and adds their cost to `steps`. Returns whether the search is complete.
+fn scan_slice<E: Emit>(turn: &Turn<'_, E>, scan: &mut Scan, steps: &mut usize) -> bool {
     scan.slices += 1;
     let Some(regex) = &scan.regex else {
         return true;
@@ -131,12 +139,12 @@ fn scan_slice<E: Emit>(turn: &Turn<'_, E>, scan: &mut Scan) -> bool {
     let caller = scan.caller.as_ref();
     plant!(turn.fx, "regex-resolution-skips-authorization" => let caller = None);
     let after = Arc::clone(&scan.after);
-    let (max_topics, mut steps) = (limits::REGEX_TOPICS.of(turn.view.switch), 0);
+    let max_topics = limits::REGEX_TOPICS.of(turn.view.switch);
     for (checked, topic) in turn.view.image.topics_after(&after).enumerate() {
-        if checked == max_topics || limits::REGEX_STEPS < steps {
+        if checked == max_topics || limits::REGEX_STEPS < *steps {
             return false;
         }
-        steps += regex.steps(&topic.name);
+        *steps += regex.steps(&topic.name);
         if regex.matches(&topic.name)
             && caller.is_none_or(|it| may_describe(turn.view, it, &topic.name))
         {

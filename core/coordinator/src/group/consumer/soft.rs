@@ -22,6 +22,8 @@ pub(in crate::group) struct ConsumerGroups {
     pub(super) rejoining: BTreeSet<(Arc<str>, Arc<str>)>,
     /// The latest search for each group and regular expression.
     pub(super) searches: BTreeMap<(Arc<str>, Arc<str>), Search>,
+    /// The last turn with a search, and the matching steps that all searches took in it.
+    pub(super) matched: Option<(Time, usize)>,
     /// The groups that were recently assigned or downgraded, with their target epoch before that.
     pub(super) attempts: BTreeMap<Arc<str>, Option<TargetEpoch>>,
 }

@@ -6,7 +6,7 @@ use ottla_protocol::messages::{AccessControlEntryRecord, MetadataRecord};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_replicated::AppendRejection;
 
-use super::driver::{NO_INTERVAL, beat, joining, owning};
+use super::driver::{NO_INTERVAL, beat, joining, owning, with_instance};
 use crate::world::World;
 
 fn subscribing(member: &str, regex: &str) -> ConsumerHeartbeat {
@@ -55,6 +55,37 @@ fn partitions_move_when_their_owner_switches_to_a_regex_without_matches() {
     world.expect(beat("b", 3), 4, Some(&[0, 1, 2, 3]));
     world.expect(beat("b", -1), -1, None);
     assert!(resolved(&world).is_empty());
+}
+
+#[test]
+fn regex_is_refreshed_while_the_static_member_that_resolved_it_is_away() {
+    let mut world = World::new(&[NO_INTERVAL]);
+    world.expect(with_instance("i", subscribing("a", "t.?")), 1, Some(&[]));
+    world.pass(1_001);
+    world.try_beat(subscribing("b", "t.?")).unwrap();
+    world.expect(with_instance("i", beat("a", -2)), -2, None);
+    world.topics(&[("t", 4), ("t2", 0)]);
+    world.try_beat(beat("b", 3)).unwrap();
+    world.pass(1);
+    assert_eq!(resolved(&world), ["t", "t2"]);
+}
+
+#[test]
+fn searches_share_the_matching_steps_of_a_turn() {
+    let mut world = World::new(&[]);
+    world.pass(1);
+    let names: Vec<String> = (0..10).map(|it| format!("{it:016}")).collect();
+    world.topics(&names.iter().map(|it| (&**it, 0)).collect::<Vec<_>>());
+    for member in ["a", "b", "c"] {
+        let regex = format!("(?:{member}{member}{member}){{1000}}");
+        world.try_beat(subscribing(member, &regex)).unwrap();
+    }
+    // Each search takes two thirds of the budget.
+    for count in [1, 3] {
+        world.now.mono = world.now.mono.after_ms(1);
+        world.on_time();
+        assert_eq!(world.consumer_group().unwrap().resolved.len(), count);
+    }
 }
 
 #[test]
