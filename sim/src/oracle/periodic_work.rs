@@ -230,9 +230,7 @@ fn groups(scene: &Scene<'_>, broker: &Broker, statics: &StaticConfig, rest: Rest
                     format!("{dir}: all clients have left {name}, but it has {members} members");
                 return fired(NAME, what);
             }
-            // A modern group has no record of when it became empty.
-            let checked = checked && (!is_modern || rest.covers((session / MS) as i64));
-            let since = metadata.map_or(0, |it| it.since);
+            let since = metadata.map_or(stored.modern_empty_since(), |it| it.since);
             let commits = stored.topics.values().flat_map(BTreeMap::values);
             let old = |at: i64| rest.half() - at.max(since) > kept_ms;
             let mut old = commits.filter(|it| it.expire_timestamp < 0 && old(it.commit_timestamp));

@@ -38,6 +38,10 @@ pub(super) fn subscribed_topics(
     live: Option<&ClassicGroup>,
     stored: Option<&StoredGroup>,
 ) -> SubscribedTopics {
+    let consumers = stored.and_then(|it| it.consumer.as_deref());
+    if consumers.is_some_and(|it| it.has_unresolved_regex()) {
+        return SubscribedTopics::Anything;
+    }
     live.map_or_else(
         || SubscribedTopics::stored(stored.and_then(|it| it.metadata.as_deref())),
         ClassicGroup::subscribed_topics,

@@ -70,6 +70,14 @@ impl StoredGroup {
         modern!(self, it => it.membership.members.len()).unwrap_or(0)
     }
 
+    /// The wall time at which a modern group became empty, which is that of its last target
+    /// assignment. It is 0 if that is unknown, and for every other group.
+    pub fn modern_empty_since(&self) -> i64 {
+        let target = modern!(self, it => it.membership.target_epoch).flatten();
+        let target = target.filter(|_| self.modern_members() == 0);
+        target.map_or(0, |it| it.timestamp)
+    }
+
     /// Kafka's name for the state of a modern group.
     pub fn modern_state(&self) -> Option<&'static str> {
         modern!(self, it => it.state_name())

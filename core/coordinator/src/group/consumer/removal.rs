@@ -34,10 +34,10 @@ pub(super) fn remove<E: Emit>(
     draft.write_removals(soft, turn);
     draft.update_epoch(soft, turn);
     if draft.members().next().is_none() {
-        // An empty group needs no assignor, and its next member need not wait for the interval.
+        // An empty group needs no assignor, and the retention of its offsets starts now.
         let epoch = TargetEpoch {
             epoch: draft.epoch,
-            timestamp: 0,
+            timestamp: turn.wall(),
         };
         turn.write::<Consumer>(group_id, ModernRecord::TargetEpoch(Some(epoch)));
     }

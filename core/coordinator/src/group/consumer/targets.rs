@@ -26,7 +26,7 @@ pub(super) fn update<E: Emit>(
     let is_due = draft.assignment_epoch != draft.epoch && {
         let config = turn.view.config(draft.id);
         let interval_ms = config.integer("consumer.assignment.interval.ms");
-        modern::may_assign(membership.target_epoch, turn.wall(), interval_ms)
+        modern::may_assign(membership, turn.wall(), interval_ms)
     };
     if !is_due || !soft.may_rewrite(turn, draft.id, draft.stored) {
         return draft.stored_target(member).cloned();

@@ -30,10 +30,15 @@ pub(in crate::group) fn remove_member<P: Logged, E>(
 }
 
 /// Whether `interval_ms` have passed since the last target assignment. A clock that was set back
-/// does not delay the next one.
-pub(in crate::group) fn may_assign(last: Option<TargetEpoch>, wall: i64, interval_ms: i64) -> bool {
-    let last = last.map_or(0, |it| it.timestamp);
-    last == 0 || !(0..interval_ms).contains(&wall.saturating_sub(last))
+/// does not delay the next one, and a group without targets does not wait.
+pub(in crate::group) fn may_assign<P: Logged>(
+    membership: &Membership<P>,
+    wall: i64,
+    interval_ms: i64,
+) -> bool {
+    let last = membership.target_epoch.map_or(0, |it| it.timestamp);
+    let is_recent = last != 0 && (0..interval_ms).contains(&wall.saturating_sub(last));
+    !is_recent || membership.targets.is_empty()
 }
 
 /// Writes the targets that differ from the stored ones, and then their epoch.

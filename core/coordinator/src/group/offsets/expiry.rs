@@ -2,7 +2,7 @@
 //!
 //! - the offsets of a group that has been empty for that long;
 //! - a stable classic consumer group's offsets for topics that it does not subscribe to;
-//! - offsets of that age in a consumer or streams group, unless it subscribes to their topic;
+//! - an active consumer or streams group's offsets for topics that it does not subscribe to;
 //! - offsets of that age in a group that does not use membership.
 //!
 //! The group itself is removed last. Offsets of a deleted topic are removed immediately, regardless
@@ -250,7 +250,10 @@ fn has_expired<E: Emit>(
         (Some(metadata), ClassicGroupState::Empty) if metadata.since >= 0 => {
             metadata.since.max(commit.commit_timestamp)
         }
-        (Some(_), ClassicGroupState::Empty) | (None, _) => commit.commit_timestamp,
+        (Some(_), ClassicGroupState::Empty) => commit.commit_timestamp,
+        // Kafka uses only the commit time here, so a restart of the last member can cost a modern
+        // group the offsets of its idle partitions.
+        (None, _) => commit.commit_timestamp.max(stored.modern_empty_since()),
         (Some(metadata), ClassicGroupState::Stable) if &*metadata.protocol_type == CONSUMER => {
             commit.commit_timestamp
         }

@@ -237,7 +237,7 @@ fn assignment_delay_ms<E>(turn: &Turn<'_, E>, sender: &Sender<'_>) -> i64 {
     let membership = &sender.stored.membership;
     let config = turn.view.config(sender.group);
     let interval_ms = config.integer("share.assignment.interval.ms");
-    if modern::may_assign(membership.target_epoch, turn.wall(), interval_ms)
+    if modern::may_assign(membership, turn.wall(), interval_ms)
         || membership.targets.values().all(|it| it.is_empty())
     {
         return 0;

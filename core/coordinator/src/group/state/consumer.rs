@@ -60,6 +60,12 @@ impl ConsumerGroup {
         current.is_some_and(|it| it.state == MemberState::Stable && it.epoch == epoch)
     }
 
+    /// Whether the topics of a subscribed regular expression are still unknown.
+    pub fn has_unresolved_regex(&self) -> bool {
+        let mut regexes = self.regexes.iter();
+        regexes.any(|(regex, _)| !self.resolved.contains_key(regex))
+    }
+
     /// The group's progress towards its target assignment.
     pub fn state(&self) -> ConsumerGroupState {
         let members = &self.membership.members;

@@ -114,8 +114,8 @@ fn remove<E: Emit>(
     };
     turn.write::<Streams>(group, ModernRecord::Group(Some(next)));
     if members.len() == 1 {
-        // An empty group has reached its target, and the assignment interval starts again.
-        let timestamp = 0;
+        // An empty group has reached its target, and the retention of its offsets starts now.
+        let timestamp = turn.wall();
         let target = Some(TargetEpoch { epoch, timestamp });
         turn.write::<Streams>(group, ModernRecord::TargetEpoch(target));
     }

@@ -240,7 +240,7 @@ impl<'a> Heartbeat<'a> {
         // A group that is no longer ready must stop handing out tasks immediately.
         let mut targets = membership.targets.values();
         let must_withdraw = !self.layout.is_ready() && targets.any(|it| !it.active.is_empty());
-        let is_due = must_withdraw || may_assign(membership.target_epoch, turn.wall(), interval_ms);
+        let is_due = must_withdraw || may_assign(membership, turn.wall(), interval_ms);
         (!is_due).then_some(INTERVAL)
     }
 

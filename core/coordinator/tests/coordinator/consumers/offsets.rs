@@ -3,6 +3,7 @@
 use ottla_coordinator::{CommitOffsets, NewCommit, Request, Response, Transactional};
 use ottla_machine::ProducerId;
 use ottla_protocol::ErrorCode;
+use ottla_replicated::AppendRejection;
 
 use super::driver::{beat, joining, owning};
 use crate::world::{World, errors, identity_of, topic_id};
@@ -142,9 +143,39 @@ fn offsets_expire_unless_subscribed_and_then_the_empty_group_does() {
     }
     assert_eq!((world.offset("t"), world.offset("u")), (5, -1));
     world.expect(beat("a", -1), -1, None);
+    world.pass(59_000);
+    assert_eq!(
+        world.offset("t"),
+        5,
+        "retention starts when the group empties"
+    );
     world.pass(2_000);
     assert!(world.runtime.state().groups().is_empty());
     super::kafka_replay::check(&world.log);
+}
+
+#[test]
+fn offsets_do_not_expire_while_a_regex_is_unresolved() {
+    let mut world = with_offsets();
+    world.pass(31_000);
+    world.expect(beat("a", 2), 2, None);
+    let mut switch = owning("a", 2, &[]);
+    (switch.topics, switch.regex) = (Some([].into()), Some("t".into()));
+    world.try_beat(switch).unwrap();
+    // The result of the search is lost, and only the next heartbeat repeats it.
+    world.log.refuse = Some(AppendRejection::Full);
+    world.pass(1);
+    world.log.refuse = None;
+    world.pass(31_000);
+    assert!(world.consumer_group().unwrap().has_unresolved_regex());
+    assert_eq!(world.offset("t"), 5);
+}
+
+#[test]
+fn member_of_an_emptied_group_does_not_wait_for_the_assignment_interval() {
+    let mut world = with_offsets();
+    world.expect(beat("a", -1), -1, None);
+    world.expect(joining("b"), 4, Some(&[0, 1, 2, 3]));
 }
 
 #[test]

@@ -86,7 +86,7 @@ fn member_fetches_offsets_only_in_its_epoch() {
 }
 
 #[test]
-fn offsets_of_inputs_are_retained_until_the_group_is_empty() {
+fn offsets_of_inputs_are_retained_until_the_group_has_long_been_empty() {
     let mut world = world(&[
         IMMEDIATE[0],
         ("offsets.retention.minutes", "1"),
@@ -111,6 +111,12 @@ fn offsets_of_inputs_are_retained_until_the_group_is_empty() {
     }
     assert_eq!((world.offset("t"), world.offset("log")), (7, -1));
     call(&mut world, a.with_epoch(-1)).unwrap();
+    world.pass(59_000);
+    assert_eq!(
+        world.offset("t"),
+        7,
+        "retention starts when the group empties"
+    );
     world.pass(30_000);
     assert!(world.runtime.state().group("g").is_none());
 }
