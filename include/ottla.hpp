@@ -234,13 +234,17 @@ struct Header {
 // A view of a fetched record. It and its fields are valid as long as the batch.
 class Record {
 public:
-    explicit Record(const OttlaConsumerRecord *record) noexcept : record_(record) {}
+    explicit Record(const OttlaConsumerRecord *record, const OttlaBatch *batch = nullptr) noexcept
+        : record_(record), batch_(batch) {}
 
+    const OttlaConsumerRecord *get() const noexcept { return record_; }
     std::string_view topic() const noexcept { return record_->topic; }
     std::int32_t partition() const noexcept { return record_->partition; }
     std::int64_t offset() const noexcept { return record_->offset; }
     // Milliseconds since the epoch.
     std::int64_t timestamp() const noexcept { return record_->timestamp_ms; }
+    // How often a share group has delivered the record, including this time. Otherwise 0.
+    std::int32_t delivery_count() const noexcept { return ottla_batch_delivery_count(batch_, record_); }
     Bytes key() const noexcept { return detail::bytes(record_->key, record_->key_len); }
     Bytes value() const noexcept { return detail::bytes(record_->value, record_->value_len); }
     std::vector<Header> headers() const {
@@ -254,6 +258,7 @@ public:
 
 private:
     const OttlaConsumerRecord *record_;
+    const OttlaBatch *batch_;
 };
 
 // The records of one poll.
@@ -267,15 +272,17 @@ public:
         using pointer = void;
         using reference = Record;
 
-        explicit iterator(const OttlaConsumerRecord *at = nullptr) noexcept : at_(at) {}
-        Record operator*() const noexcept { return Record(at_); }
+        explicit iterator(const OttlaConsumerRecord *at = nullptr, const OttlaBatch *batch = nullptr) noexcept
+            : at_(at), batch_(batch) {}
+        Record operator*() const noexcept { return Record(at_, batch_); }
         iterator &operator++() noexcept { return ++at_, *this; }
-        iterator operator++(int) noexcept { return iterator(at_++); }
+        iterator operator++(int) noexcept { return iterator(at_++, batch_); }
         bool operator==(iterator other) const noexcept { return at_ == other.at_; }
         bool operator!=(iterator other) const noexcept { return at_ != other.at_; }
 
     private:
         const OttlaConsumerRecord *at_;
+        const OttlaBatch *batch_;
     };
 
     using Handle::Handle;
@@ -284,10 +291,10 @@ public:
     explicit operator bool() const noexcept { return get() != nullptr; }
     std::size_t size() const noexcept { return ottla_batch_len(get()); }
     bool empty() const noexcept { return size() == 0; }
-    iterator begin() const noexcept { return iterator(ottla_batch_at(get(), 0)); }
-    iterator end() const noexcept { return iterator(ottla_batch_at(get(), 0) + size()); }
+    iterator begin() const noexcept { return iterator(ottla_batch_at(get(), 0), get()); }
+    iterator end() const noexcept { return iterator(ottla_batch_at(get(), 0) + size(), get()); }
     Record at(std::size_t index) const {
-        if (const OttlaConsumerRecord *record = ottla_batch_at(get(), index)) return Record(record);
+        if (const OttlaConsumerRecord *record = ottla_batch_at(get(), index)) return Record(record, get());
         throw std::out_of_range("the batch has no record at index " + std::to_string(index));
     }
     // The change of the assignment that the poll returned instead of records, or nullptr.
@@ -337,6 +344,8 @@ public:
     }
     // Without this overload, `{"a", "b"}` would also match a vector's constructor from two iterators.
     void subscribe(std::initializer_list<std::string> topics) { subscribe(std::vector<std::string>(topics)); }
+    // Subscribes to all topics whose whole name matches a regular expression in RE2 syntax. It needs Kafka 4.0.
+    void subscribe_pattern(Text pattern) { detail::check(ottla_consumer_subscribe_pattern(get(), pattern.c_str())); }
     void assign(const std::vector<PartitionStart> &partitions) {
         std::vector<OttlaPartitionStart> all;
         for (const auto &it : partitions) all.push_back({Text(it.topic).c_str(), it.partition, it.start.kind, it.start.at});
@@ -391,6 +400,50 @@ public:
     void clear_fd() noexcept { ottla_consumer_clear_fd(get()); }
     void close(Timeout timeout = std::chrono::seconds(30)) {
         detail::check(ottla_consumer_close(get(), detail::ms(timeout)));
+    }
+};
+
+// Reads topics as a work queue, in a share group. Only one thread may poll at a time, and any may acknowledge. Without
+// `close`, the destructor blocks for up to five seconds.
+class ShareConsumer : public detail::Handle<OttlaShareConsumer, ottla_share_consumer_free> {
+public:
+    explicit ShareConsumer(Text servers, const Settings &settings = {}, const Options &options = {})
+        : Handle(detail::client<OttlaShareConsumer>(ottla_share_consumer_new, servers, settings, options)) {}
+
+    void subscribe(const std::vector<std::string> &topics) {
+        std::vector<const char *> names;
+        for (const auto &topic : topics) names.push_back(Text(topic).c_str());
+        detail::check(ottla_share_consumer_subscribe(get(), names.data(), names.size()));
+    }
+    void subscribe(std::initializer_list<std::string> topics) { subscribe(std::vector<std::string>(topics)); }
+    // In implicit mode, accepts the records of the last poll that are not released or rejected. Then waits for more.
+    Batch poll(Timeout timeout = forever, std::size_t max_records = 1) {
+        return Batch(detail::make<OttlaBatch>(ottla_share_consumer_poll, get(), max_records, detail::ms(timeout)));
+    }
+    void accept(Record record) { detail::check(ottla_share_consumer_accept(get(), record.get())); }
+    // Makes the group deliver the record again, unless it has reached the delivery limit.
+    void release(Record record) { detail::check(ottla_share_consumer_release(get(), record.get())); }
+    // Gives up on the record. The broker writes it to the group's dead-letter topic, if it has one.
+    void reject(Record record) { detail::check(ottla_share_consumer_reject(get(), record.get())); }
+    // Restarts the lock of the record.
+    void renew(Record record) { detail::check(ottla_share_consumer_renew(get(), record.get())); }
+    // Sends all acknowledgements. Throws the first failure since the last commit.
+    void commit() { detail::check(ottla_share_consumer_commit(get(), nullptr)); }
+    // Like `commit`, but returns the failures as a JSON array with one object per partition.
+    std::string try_commit() { return detail::json(ottla_share_consumer_commit, get()); }
+    // Makes the current and all later polls return a false batch. Any thread may call it.
+    void stop() { detail::check(ottla_share_consumer_stop(get())); }
+    // Waits until the consumer has an assignment and has fetched from its partitions.
+    void ready(Timeout timeout = std::chrono::seconds(60)) {
+        detail::check(ottla_share_consumer_ready(get(), detail::ms(timeout)));
+    }
+    // A JSON object.
+    std::string status() const { return detail::json(ottla_share_consumer_status, get()); }
+    int fd() const noexcept { return ottla_share_consumer_fd(get()); }
+    void clear_fd() noexcept { ottla_share_consumer_clear_fd(get()); }
+    // Sends the acknowledgements, and releases all other records.
+    void close(Timeout timeout = std::chrono::seconds(30)) {
+        detail::check(ottla_share_consumer_close(get(), detail::ms(timeout)));
     }
 };
 

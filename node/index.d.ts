@@ -4,6 +4,7 @@ export * from './client/admin.js'
 export * from './client/consumer.js'
 export * from './client/options.js'
 export * from './client/producer.js'
+export * from './client/share-consumer.js'
 
 /** A key, a value or a header value. A string is stored as UTF-8. */
 export type Data = string | Uint8Array

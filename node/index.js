@@ -2,6 +2,7 @@ const { Broker } = require('./broker.js')
 const { Admin } = require('./client/admin.js')
 const { Consumer } = require('./client/consumer.js')
 const { Producer } = require('./client/producer.js')
+const { ShareConsumer } = require('./client/share-consumer.js')
 const { KafkaError } = require('./errors.js')
 
-module.exports = { Admin, Broker, Consumer, KafkaError, Producer }
+module.exports = { Admin, Broker, Consumer, KafkaError, Producer, ShareConsumer }

@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 import threading
+from itertools import islice
 
 import ottla
 import pytest
@@ -15,6 +16,9 @@ from groups import SECONDS, await_commits, await_owners, described, ends, places
 
 SETTINGS = {"group.initial.rebalance.delay.ms": "0", "group.min.session.timeout.ms": "1000", "offsets.topic.num.partitions": "4",
             "offsets.topic.replication.factor": "1"}
+KAFKA_4 = {"group.consumer.assignment.interval.ms": "0", "group.share.assignment.interval.ms": "0",
+           "share.coordinator.state.topic.num.partitions": "1", "share.coordinator.state.topic.replication.factor": "1",
+           "share.coordinator.state.topic.min.isr": "1"}
 PARTITIONS = 6
 JAVA_COOPERATIVE = "org.apache.kafka.clients.consumer.CooperativeStickyAssignor"
 
@@ -25,7 +29,8 @@ class Ours:
     who = "ottla"
 
     def __init__(self, address, topic, group):
-        self.consumer = ottla.Consumer(address, group=group, topics=[topic], heartbeat_interval_ms=100, auto_commit_interval_ms=100)
+        self.consumer = ottla.Consumer(address, group=group, topics=[topic], group_protocol="classic", heartbeat_interval_ms=100,
+                                       auto_commit_interval_ms=100)
         self.records = []
         self.thread = threading.Thread(target=self.read, daemon=True)
         self.thread.start()
@@ -103,8 +108,82 @@ def test_partitioners_agree_with_java_and_librdkafka(broker, raw, name):
 @pytest.mark.parametrize("release", ["4.3.1", pytest.param("3.9.1", id="transaction-version-1")])
 def test_shared_scenarios_pass_against_apache_kafka(own, release):
     kind = type("Release", (Apache,), {"jars": ROOT / ".cache" / f"kafka-{release}"})
-    kafka = own(kind=kind, settings={**SETTINGS, "transaction.state.log.num.partitions": "2", "log.message.timestamp.after.max.ms": "3600000"})
+    kafka = own(kind=kind, settings={**SETTINGS, "transaction.state.log.num.partitions": "2", "log.message.timestamp.after.max.ms": "3600000",
+                                     **(KAFKA_4 if release.startswith("4") else {})})
     kafka.start()
     command = [sys.executable, "-m", "pytest", "--quiet", "--tb=short", ROOT / "python" / "tests" / "test_client_scenarios.py", "-k", "blocking"]
     done = subprocess.run(command, env={**os.environ, "OTTLA_TEST_KAFKA": kafka.address}, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout[-6000:]
+    with ottla.Admin(kafka.address) as admin:
+        admin.create_topic("jobs", 1)
+        admin.create_topic("events", 2)
+        with ottla.Producer(kafka.address) as producer:
+            for number in range(4):
+                producer.send("jobs", b"%d" % number)
+                producer.send("events", b"", partition=number % 2)
+        if release.startswith("4"):
+            check_consumer_protocol(kafka.address, admin)
+            check_share_consumer(kafka.address, admin)
+        else:
+            check_fallback(kafka.address, admin)
+
+
+def check_consumer_protocol(address, admin):
+    def join(**settings):
+        return ottla.Consumer(address, group="modern", pattern="event.", group_protocol="consumer", heartbeat_interval_ms=100, **settings)
+
+    with join(group_instance_id="one") as first:
+        assert len(list(islice(first, 4))) == 4 and not first.poll(0)
+        with join() as second:
+            second.ready(SECONDS)
+            (moved,), kept = second.assignment(), first.assignment()
+            assert second.position(moved) == 2
+            first.commit()
+            with join(group_instance_id="one") as successor:
+                successor.ready(SECONDS)
+                assert successor.assignment() == kept
+                with pytest.raises(ottla.KafkaError, match="FENCED_INSTANCE_ID"):
+                    first.poll(SECONDS)
+                group = admin.describe_group("modern")
+                assert (group.group_type, sorted(it.partitions for it in group.members)) == ("consumer", [[("events", 0)], [("events", 1)]])
+    assert [it.lag for it in admin.list_group_lag("modern")] == [0, 0]
+    # Kafka cannot convert a group whose assignments have user data.
+    with ottla.Consumer(address, group="mixed", topics=["events"], heartbeat_interval_ms=100) as classic:
+        classic.ready(SECONDS)
+        with ottla.Consumer(address, group="mixed", topics=["events"]) as second:
+            wait_until(lambda: classic.poll(0) is not None and second.assignment(), "a partition for the second member")
+            assert admin.describe_group("mixed").group_type == "classic"
+
+
+def check_share_consumer(address, admin):
+    def join():
+        return ottla.ShareConsumer(address, group="queue", topics=["jobs"], fetch_max_wait_ms=100)
+
+    admin.alter_configs({"share.auto.offset.reset": "earliest"}, group="queue")
+    wait_until(lambda: any(it.source == "group" for it in admin.describe_configs(group="queue")), "the group's config")
+    with join() as queue:
+        accepted, rejected, released, unfinished = queue.poll(SECONDS)
+        queue.renew(unfinished)
+        queue.accept(accepted)
+        queue.reject(rejected)
+        queue.release(released)
+        assert admin.describe_group("queue").members[0].partitions == [("jobs", 0)]
+    with join() as queue:
+        assert sorted((it.offset, it.delivery_count) for it in islice(queue, 2)) == [(2, 2), (3, 2)]
+        assert queue.commit() == {}
+    assert [it.lag for it in admin.list_group_lag("queue")] == [0]
+    admin.alter_share_group_offsets("queue", {("jobs", 0): 1})
+    assert admin.list_group_offsets("queue") == [("jobs", 0, 1)]
+    admin.delete_share_group_offsets("queue", ["jobs"])
+    assert admin.list_group_offsets("queue") == []
+    assert [it.group_type for it in admin.list_groups() if it.group == "queue"] == ["share"]
+
+
+def check_fallback(address, admin):
+    with ottla.Consumer(address, group="old", topics=["jobs"]) as consumer:
+        assert next(consumer).value == b"0" and admin.describe_group("old").group_type == "classic"
+    with ottla.ShareConsumer(address, group="queue", topics=["jobs"]) as queue, pytest.raises(ottla.KafkaError, match="Kafka 4.1"):
+        queue.poll(SECONDS)
+    with pytest.raises(ottla.KafkaError, match="GROUP_ID_NOT_FOUND"):
+        admin.describe_group("queue")
+    assert admin.list_group_lag("queue") == []

@@ -159,6 +159,14 @@ impl ShareConsumer {
         self.with(|it| it.acknowledge(partition, offset, kind))
     }
 
+    /// In implicit mode, accepts the records that the next poll would accept, without fetching.
+    pub fn finish(&self) -> Result<(), Error> {
+        self.with(|it| {
+            it.finish();
+            Ok(())
+        })
+    }
+
     /// In implicit mode, releases the records that the next poll would accept. Call it before a
     /// loop that continues after a failure.
     pub fn release_unfinished(&self) -> Result<(), Error> {

@@ -56,7 +56,7 @@ internal static class Behavior
 
     private static Consumer Member(Broker broker, Func<Rebalance, Task>? onRebalance = null)
     {
-        var consumer = new Consumer(broker.BootstrapServers, new() { ["group.id"] = "g", ["heartbeat.interval.ms"] = "50" }, onRebalance);
+        var consumer = new Consumer(broker.BootstrapServers, new() { ["group.id"] = "g", ["group.protocol"] = "classic", ["heartbeat.interval.ms"] = "50" }, onRebalance);
         consumer.Subscribe("t");
         return consumer;
     }

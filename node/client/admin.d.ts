@@ -42,13 +42,13 @@ export interface CreateTopicRequest {
 }
 
 /** `cluster` stands for the dynamic defaults of all brokers. */
-export type ConfigResource = { topic: string } | { broker: number } | 'cluster'
+export type ConfigResource = { topic: string } | { group: string } | { broker: number } | 'cluster'
 
 export interface ConfigEntry {
   name: string
   /** `null` if it is not set or is sensitive. */
   value: string | null
-  source: 'topic' | 'broker' | 'cluster' | 'file' | 'default' | 'unknown'
+  source: 'topic' | 'group' | 'broker' | 'cluster' | 'file' | 'default' | 'unknown'
   readOnly: boolean
   sensitive: boolean
 }
@@ -58,6 +58,7 @@ export interface GroupListing {
   /** A Kafka group state, such as `Stable` or `Empty`. */
   state: string
   protocolType: string
+  groupType: 'classic' | 'consumer' | 'share' | 'streams'
 }
 
 export interface GroupDescription extends GroupListing {
@@ -65,6 +66,12 @@ export interface GroupDescription extends GroupListing {
   protocol: string
   coordinator: number
   members: { memberId: string; instanceId: string | null; clientId: string; host: string; partitions: TopicPartition[] }[]
+}
+
+/** `offset` is the committed offset, or a share group's start offset. */
+export interface PartitionLag extends PartitionOffset {
+  /** The number of offsets that the group has yet to process, if that is known. */
+  lag: number | null
 }
 
 export interface Reassignment extends TopicPartition {
@@ -143,6 +150,10 @@ export class Admin {
   listGroupOffsets(request: { group: string; requireStable?: boolean }, options?: SignalOptions): Promise<PartitionOffset[]>
   alterGroupOffsets(request: { group: string; offsets: readonly PartitionOffset[] }, options?: SignalOptions): Promise<void>
   deleteGroupOffsets(request: { group: string; partitions: readonly TopicPartition[] }, options?: SignalOptions): Promise<void>
+  listGroupLag(request: { group: string }, options?: SignalOptions): Promise<PartitionLag[]>
+  /** Sets start offsets of a share group without members, which delivers the records from there again. */
+  alterShareGroupOffsets(request: { group: string; offsets: readonly PartitionOffset[] }, options?: SignalOptions): Promise<void>
+  deleteShareGroupOffsets(request: { group: string; topics: readonly string[] }, options?: SignalOptions): Promise<void>
 
   /** The brokers apply the ACLs shortly after this resolves. */
   createAcls(request: { acls: readonly Acl[] }, options?: SignalOptions): Promise<void>

@@ -13,6 +13,8 @@ export interface ConsumerOptions extends ConsumerSettings {
   group?: string
   /** The topics to subscribe to, which needs a group. */
   topics?: readonly string[]
+  /** A regular expression for the topics to subscribe to instead. See `subscribePattern`. */
+  pattern?: string
   /** The partitions to read without joining a group. */
   assign?: readonly Assignment[]
   /** Runs before the first record of these partitions. */
@@ -77,6 +79,8 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   stop(): void
   /** Joins the group with these topics, or replaces the subscription. */
   subscribe(topics: readonly string[]): void
+  /** Like `subscribe`, for all topics whose whole name matches a regular expression in RE2 syntax. It needs Kafka 4.0. */
+  subscribePattern(pattern: string): void
   /** Reads exactly these partitions, without joining a group. */
   assign(partitions: readonly Assignment[]): void
   assignment(): TopicPartition[]

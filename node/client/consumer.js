@@ -1,8 +1,9 @@
-// The class Consumer and its iterators. consumer.d.ts documents them.
+// The class Consumer. consumer.d.ts documents it.
 
 const { object, optional, parameters, positive, reject, string, timeout } = require('../arguments.js')
 const { closed, invalid } = require('../errors.js')
 const native = require('../native.js')
+const { Iteration } = require('./iteration.js')
 const { Link, disposeWith } = require('./link.js')
 const options = require('./options.js')
 const { Reader } = require('./reader.js')
@@ -24,6 +25,7 @@ const offsets = list((name, value) => ({ ...topicPartition(name, value), offset:
 const CONSUMER_OPTIONS = {
   group: optional(string),
   topics: optional(topics),
+  pattern: optional(string),
   assign: optional(targets),
   onAssigned: optional(callback),
   onRevoked: optional(callback),
@@ -40,76 +42,22 @@ function consumerOf(name, batch) {
   return source.link.client
 }
 
-/** One loop over a consumer. Unlike a generator, it can be ended while it waits. */
-class Iteration {
-  #controller = new AbortController()
-  #signal
-  #tryNext
-  #next
-  #onEnd
-  #isDone = false
-  #abort = () => this.#controller.abort(this.#signal.reason)
-
-  constructor(signal, { tryNext, next, onEnd }) {
-    this.#signal = signal
-    this.#tryNext = tryNext
-    this.#next = next
-    this.#onEnd = onEnd
-    if (signal?.aborted) this.#abort()
-    else signal?.addEventListener('abort', this.#abort)
-  }
-
-  [Symbol.asyncIterator]() {
-    return this
-  }
-
-  next() {
-    if (this.#isDone) return this.return()
-    const value = this.#signal?.aborted ? undefined : this.#tryNext?.()
-    return value === undefined ? this.#wait() : Promise.resolve({ value, done: false })
-  }
-
-  async #wait() {
-    try {
-      const value = await this.#next(this.#controller.signal)
-      if (value !== null) return { value, done: false }
-    } catch (error) {
-      if (error !== RETURNED) {
-        await this.return()
-        throw error
-      }
-    }
-    return this.return()
-  }
-
-  async return() {
-    if (!this.#isDone) {
-      this.#isDone = true
-      this.#signal?.removeEventListener('abort', this.#abort)
-      this.#controller.abort(RETURNED)
-      this.#onEnd()
-    }
-    return { value: undefined, done: true }
-  }
-}
-
-/** The reason for ending a wait whose loop has ended. */
-const RETURNED = Symbol('returned')
-
 class Consumer {
   #link
   #reader
   #isIterating = false
 
   constructor(...given) {
-    const { logger, tokenProvider, servers, settings, group, topics, assign, ...callbacks } = options.clientOptions('Consumer', given, CONSUMER_OPTIONS)
+    const { logger, tokenProvider, servers, settings, group, topics, pattern, assign, ...callbacks } = options.clientOptions('Consumer', given, CONSUMER_OPTIONS)
     if (topics && assign) throw new TypeError('options has both topics and assign: a consumer either joins a group or is assigned partitions')
+    if (pattern !== undefined && (topics || assign)) throw new TypeError('options has pattern, so it can have neither topics nor assign')
     if (group !== undefined) settings.push({ name: 'group.id', value: group })
     const listens = Object.values(callbacks).some(Boolean)
     this.#link = new Link(logger, tokenProvider, (wakeup) => {
       const consumer = options.withGivenNames(settings, () => new native.Consumer(wakeup, servers, settings, listens))
       try {
         if (topics) consumer.subscribe(topics)
+        if (pattern !== undefined) consumer.subscribePattern(pattern)
         if (assign) consumer.assign(assign)
       } catch (error) {
         consumer.release()
@@ -181,6 +129,10 @@ class Consumer {
 
   subscribe(...given) {
     this.#call('subscribe', given, { topics })
+  }
+
+  subscribePattern(...given) {
+    this.#call('subscribePattern', given, { pattern: string })
   }
 
   assign(...given) {

@@ -81,7 +81,8 @@ export interface ProducerSettings extends ClientOptions {
 export interface ConsumerSettings extends ClientOptions {
   groupId?: string
   groupInstanceId?: string
-  groupProtocol?: 'classic'
+  groupProtocol?: 'auto' | 'consumer' | 'classic'
+  groupRemoteAssignor?: string
   partitionAssignmentStrategy?: string
   sessionTimeoutMs?: number
   heartbeatIntervalMs?: number
@@ -97,6 +98,20 @@ export interface ConsumerSettings extends ClientOptions {
   maxPartitionFetchBytes?: number
   checkCrcs?: boolean
   clientRack?: string
+}
+
+export interface ShareConsumerSettings extends ClientOptions {
+  groupId?: string
+  heartbeatIntervalMs?: number
+  maxPollIntervalMs?: number
+  maxPollRecords?: number
+  fetchMinBytes?: number
+  fetchMaxWaitMs?: number
+  fetchMaxBytes?: number
+  checkCrcs?: boolean
+  clientRack?: string
+  shareAcknowledgementMode?: 'implicit' | 'explicit'
+  shareAcquireMode?: 'record_limit' | 'batch_optimized'
 }
 
 export interface SignalOptions {

@@ -145,4 +145,4 @@ class Reader {
   }
 }
 
-module.exports = { Reader }
+module.exports = { Reader, SLICE_MS }

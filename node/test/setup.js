@@ -1,6 +1,6 @@
 // Starts a broker for one test, and closes it and its clients afterwards.
 
-const { Admin, Broker, Consumer, Producer } = require('../index.js')
+const { Admin, Broker, Consumer, Producer, ShareConsumer } = require('../index.js')
 
 async function setup(t, topics = ['t'], options = {}) {
   const kafka = await Broker.start({ topics, ...options })
@@ -19,7 +19,8 @@ async function setup(t, topics = ['t'], options = {}) {
     kafka,
     admin,
     producer: create(Producer),
-    consumer: (options) => create(Consumer)({ group: 'g', topics: ['t'], heartbeatIntervalMs: 20, fetchMaxWaitMs: 50, ...options }),
+    consumer: (options) => create(Consumer)({ group: 'g', topics: ['t'], groupProtocol: 'classic', heartbeatIntervalMs: 20, fetchMaxWaitMs: 50, ...options }),
+    shareConsumer: (options) => create(ShareConsumer)({ group: 'g', topics: ['t'], fetchMaxWaitMs: 50, ...options }),
     /** Appends the values '0', '1', ... to the topic `t`. */
     fill: (count, partition = 0) => create(Producer)().sendAll('t', numbers(count).map((value) => ({ value, partition }))),
     committed: async () => (await admin.listGroupOffsets({ group: 'g', requireStable: true })).map(({ offset }) => offset),

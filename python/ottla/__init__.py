@@ -21,6 +21,7 @@ from ottla.broker import Broker
 from ottla.consumer import Consumer
 from ottla.kafka import Cluster
 from ottla.producer import Producer, Transaction
+from ottla.share_consumer import ShareConsumer
 from ottla.snapshot import read_topic
 from ottla.values import (
     Committed,
@@ -55,6 +56,7 @@ __all__ = [
     "Producer",
     "Record",
     "RecordState",
+    "ShareConsumer",
     "Status",
     "Timestamp",
     "TopicOptions",

@@ -13,6 +13,7 @@ from ottla.admin_values import (
     ConfigEntry,
     GroupDescription,
     GroupListing,
+    PartitionLag,
     PartitionOffset,
     ProducerDescription,
     Reassignment,
@@ -43,7 +44,11 @@ def _build(kind: Any, value: Any) -> Any:
     if get_origin(kind) is list:
         return [_build(get_args(kind)[0], it) for it in value]
     if isinstance(value, dict):
-        return kind(**{name: _build(field, value[name]) for name, field in kind.__annotations__.items()})
+        fields = next(it for it in kind.__mro__ if "_fields" in vars(it)).__annotations__
+        built = kind(**{name: _build(field, value[name]) for name, field in fields.items()})
+        if "group_type" in value:
+            built.group_type = value["group_type"]
+        return built
     return value
 
 
@@ -64,11 +69,13 @@ def _offsets(name: str, offsets: object, least: int) -> list[dict[str, object]]:
     return [{**_partition(partition), "offset": offset} for partition, offset in check.offsets(name, offsets, least)]
 
 
-def _resource(topic: object, broker: object, cluster: object) -> object:
-    if (topic is not None) + (broker is not None) + check.boolean("cluster", cluster) != 1:
-        raise TypeError("name one resource: topic=NAME, broker=ID or cluster=True")
+def _resource(topic: object, group: object, broker: object, cluster: object) -> object:
+    if sum(it is not None for it in (topic, group, broker)) + check.boolean("cluster", cluster) != 1:
+        raise TypeError("name one resource: topic=NAME, group=ID, broker=ID or cluster=True")
     if topic is not None:
         return _strings(topic=topic)
+    if group is not None:
+        return _strings(group=group)
     return "cluster" if cluster else {"broker": check.integer("broker", broker, 0)}
 
 
@@ -132,9 +139,11 @@ def delete_records(self: Native, before: Offsets) -> Running[list[PartitionOffse
     return Running(self, "delete_records", list[PartitionOffset], before=_offsets("before", before, -1))
 
 
-def describe_configs(self: Native, *, topic: str | None = None, broker: int | None = None, cluster: bool = False) -> Running[list[ConfigEntry]]:
-    """Returns the configs of a topic or a broker, or the dynamic defaults of the cluster."""
-    return Running(self, "describe_configs", list[ConfigEntry], resource=_resource(topic, broker, cluster))
+def describe_configs(
+    self: Native, *, topic: str | None = None, group: str | None = None, broker: int | None = None, cluster: bool = False
+) -> Running[list[ConfigEntry]]:
+    """Returns the configs of a topic, a group or a broker, or the dynamic defaults of the cluster."""
+    return Running(self, "describe_configs", list[ConfigEntry], resource=_resource(topic, group, broker, cluster))
 
 
 def alter_configs(
@@ -142,6 +151,7 @@ def alter_configs(
     configs: Mapping[str, Setting | None],
     *,
     topic: str | None = None,
+    group: str | None = None,
     broker: int | None = None,
     cluster: bool = False,
     validate_only: bool = False,
@@ -151,7 +161,7 @@ def alter_configs(
         check.reject("configs", "a mapping of keys to values", configs)
     values = dict(check.settings({name: it for name, it in configs.items() if it is not None}, "configs"))
     changes = {check.string("each key in configs", name): values.get(name) for name in configs}
-    resource, dry_run = _resource(topic, broker, cluster), check.boolean("validate_only", validate_only)
+    resource, dry_run = _resource(topic, group, broker, cluster), check.boolean("validate_only", validate_only)
     return Running(self, "alter_configs", type(None), resource=resource, configs=changes, validate_only=dry_run)
 
 
@@ -176,7 +186,7 @@ def remove_member(self: Native, group: str, instance_id: str) -> Running[None]:
 
 
 def list_group_offsets(self: Native, group: str, *, require_stable: bool = False) -> Running[list[PartitionOffset]]:
-    """Returns the committed offsets. `require_stable` waits for transactions that have offsets for the group."""
+    """Returns the committed offsets, or a share group's start offsets. `require_stable` waits for transactions that have offsets for the group."""
     stable = check.boolean("require_stable", require_stable)
     return Running(self, "list_group_offsets", list[PartitionOffset], require_stable=stable, **_strings(group=group))
 
@@ -189,6 +199,21 @@ def alter_group_offsets(self: Native, group: str, offsets: Offsets) -> Running[N
 def delete_group_offsets(self: Native, group: str, partitions: Partitions) -> Running[None]:
     """Deletes the committed offsets of these partitions."""
     return Running(self, "delete_group_offsets", type(None), partitions=_partitions(partitions), **_strings(group=group))
+
+
+def list_group_lag(self: Native, group: str) -> Running[list[PartitionLag]]:
+    """Returns the offsets and the lag of a group of any type."""
+    return Running(self, "list_group_lag", list[PartitionLag], **_strings(group=group))
+
+
+def alter_share_group_offsets(self: Native, group: str, offsets: Offsets) -> Running[None]:
+    """Sets start offsets of a share group without members, which delivers the records from there again."""
+    return Running(self, "alter_share_group_offsets", type(None), offsets=_offsets("offsets", offsets, 0), **_strings(group=group))
+
+
+def delete_share_group_offsets(self: Native, group: str, topics: Iterable[str]) -> Running[None]:
+    """Deletes the state that a share group without members has for these topics."""
+    return Running(self, "delete_share_group_offsets", type(None), topics=check.strings("topics", topics), **_strings(group=group))
 
 
 def describe_cluster(self: Native) -> Running[ClusterDescription]:

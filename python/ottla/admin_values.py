@@ -13,6 +13,15 @@ class PartitionOffset(NamedTuple):
     offset: int
 
 
+class PartitionLag(NamedTuple):
+    """A group's committed offset or start offset, and the number of offsets that it has yet to process, if that is known."""
+
+    topic: str
+    partition: int
+    offset: int
+    lag: int | None
+
+
 class PartitionDescription(NamedTuple):
     """The replicas of a partition. The first is the preferred leader."""
 
@@ -32,7 +41,7 @@ class TopicDescription(NamedTuple):
 
 
 class ConfigEntry(NamedTuple):
-    """A config. ``source`` is ``topic``, ``broker``, ``cluster``, ``file``, ``default`` or ``unknown``."""
+    """A config. ``source`` is ``topic``, ``group``, ``broker``, ``cluster``, ``file``, ``default`` or ``unknown``."""
 
     name: str
     value: str | None
@@ -41,12 +50,17 @@ class ConfigEntry(NamedTuple):
     sensitive: bool
 
 
-class GroupListing(NamedTuple):
-    """A group. ``state`` is Kafka's name, such as ``Stable`` or ``Empty``."""
-
+class _GroupListing(NamedTuple):
     group: str
     state: str
     protocol_type: str
+
+
+class GroupListing(_GroupListing):
+    """A group. ``state`` is Kafka's name, such as ``Stable`` or ``Empty``."""
+
+    group_type: str = "classic"
+    """``classic``, ``consumer``, ``share`` or ``streams``. It is an attribute, and not an item of the tuple."""
 
 
 class MemberDescription(NamedTuple):
@@ -59,15 +73,20 @@ class MemberDescription(NamedTuple):
     partitions: list[TopicPartition]
 
 
-class GroupDescription(NamedTuple):
-    """A group and its members. ``protocol`` is the assignor, and ``coordinator`` is a node id."""
-
+class _GroupDescription(NamedTuple):
     group: str
     state: str
     protocol_type: str
     protocol: str
     coordinator: int
     members: list[MemberDescription]
+
+
+class GroupDescription(_GroupDescription):
+    """A group and its members. ``protocol`` is the assignor, and ``coordinator`` is a node id."""
+
+    group_type: str = "classic"
+    """``classic``, ``consumer``, ``share`` or ``streams``. It is an attribute, and not an item of the tuple."""
 
 
 class BrokerDescription(NamedTuple):

@@ -14,13 +14,14 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 from ottla import _arguments as check
 from ottla import _operations, _ottla, _runtime
 from ottla._event_loop import run
-from ottla._ottla import Batch, ConsumerRecord, Delivery
+from ottla._ottla import Batch, ConsumerRecord, Delivery, KafkaError
 from ottla.admin import BaseAdmin
 from ottla.consumer import BaseConsumer, K, V
 from ottla.producer import BaseProducer, BaseTransaction
-from ottla.values import ArrowTable, Duration, Offsets
+from ottla.share_consumer import BaseShareConsumer
+from ottla.values import ArrowTable, Duration, Offsets, TopicPartition
 
-__all__ = ["Admin", "Consumer", "Producer", "Transaction"]
+__all__ = ["Admin", "Consumer", "Producer", "ShareConsumer", "Transaction"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -187,6 +188,61 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
             return taken
 
 
+class ShareConsumer(BaseShareConsumer[K, V]):
+    """See `ottla.ShareConsumer`. Acknowledging never waits, so `accept`, `release`, `reject` and `renew` are not awaited."""
+
+    _is_async = True
+
+    async def __aiter__(self) -> AsyncIterator[ConsumerRecord[K, V]]:
+        self._start_loop()
+        while (record := await self._wait_for(self._take_record, math.inf)) is not None:
+            yield record
+
+    async def poll(self, timeout: Duration | None = None, *, max_records: int | None = None) -> Batch[K, V]:
+        """See `ottla.ShareConsumer.poll`."""
+        return await self._wait_for(self._batch_taker(max_records), check.optional_timeout(timeout)) or self._empty_batch()
+
+    async def batches(self, *, max_records: int | None = None, idle_timeout: Duration | None = None) -> AsyncIterator[Batch[K, V]]:
+        """See `ottla.Consumer.batches`."""
+        self._start_loop()
+        while batch := await self.poll(idle_timeout, max_records=max_records):
+            yield batch
+        self._check_idle(check.optional_timeout(idle_timeout))
+
+    async def commit(self) -> dict[TopicPartition, KafkaError]:
+        """See `ottla.ShareConsumer.commit`."""
+        return self._failures(await run(self._commit()))
+
+    async def ready(self, timeout: Duration = 60) -> None:
+        """See `ottla.ShareConsumer.ready`."""
+        await run(self._ready(check.timeout(timeout)))
+
+    async def close(self, timeout: Duration = _runtime.CLOSE_SECONDS) -> None:
+        """See `ottla.ShareConsumer.close`."""
+        seconds = check.timeout(timeout)
+        if self._lifetime.needs_close:
+            with self._lifetime:
+                await run(self._close(seconds))
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        with _runtime.Cleanup("close the share consumer", error) as timeout:
+            await self.close(timeout)
+
+    async def _wait_for(self, take: Callable[[], T | None], seconds: float) -> T | None:
+        deadline = time.monotonic() + seconds
+        with self._polling():
+            # The last records are finished even if the task is cancelled in the next line.
+            self._finish()
+            await asyncio.sleep(0)
+            while (taken := take()) is None:
+                if self.stopped or not await run(self._readable(max(0, deadline - time.monotonic()))):
+                    return None
+            return taken
+
+
 def _method(
     start: Callable[Concatenate[_ottla.Admin, P], _operations.Running[T]],
 ) -> Callable[Concatenate["Admin", P], Coroutine[Any, Any, T]]:
@@ -219,6 +275,9 @@ class Admin(BaseAdmin):
     list_group_offsets = _method(_operations.list_group_offsets)
     alter_group_offsets = _method(_operations.alter_group_offsets)
     delete_group_offsets = _method(_operations.delete_group_offsets)
+    list_group_lag = _method(_operations.list_group_lag)
+    alter_share_group_offsets = _method(_operations.alter_share_group_offsets)
+    delete_share_group_offsets = _method(_operations.delete_share_group_offsets)
     describe_cluster = _method(_operations.describe_cluster)
     elect_leaders = _method(_operations.elect_leaders)
     reassign_partition = _method(_operations.reassign_partition)

@@ -41,6 +41,7 @@ class BaseConsumer(_ottla.Consumer[K, V]):
         *,
         group: str | None = None,
         topics: Iterable[str] | None = None,
+        pattern: str | None = None,
         assign: Assignment | None = None,
         key_deserializer: Callable[[bytes], K] | None = None,
         value_deserializer: Callable[[bytes], V] | None = None,
@@ -54,6 +55,8 @@ class BaseConsumer(_ottla.Consumer[K, V]):
             check.optional_function(name, function)
         if topics is not None and assign is not None:
             raise TypeError("a consumer takes either topics= or assign=, not both")
+        if pattern is not None and (topics is not None or assign is not None):
+            raise TypeError("a consumer with pattern= takes neither topics= nor assign=")
         given = Settings(servers, settings, {"group.id": check.optional_string("group", group), **keywords})
         listens = any(it is not None for it in self._callbacks.values())
         with given.starting(self._is_async) as native:
@@ -61,12 +64,18 @@ class BaseConsumer(_ottla.Consumer[K, V]):
         self._lifetime = _runtime.Lifetime(self, self._close(_runtime.HURRIED_CLOSE_SECONDS))
         if topics is not None:
             self.subscribe(topics)
+        if pattern is not None:
+            self.subscribe_pattern(pattern)
         if assign is not None:
             self.assign(assign)
 
     def subscribe(self, topics: Iterable[str]) -> None:
         """Joins the group with these topics, or replaces the subscription."""
         self._subscribe(check.strings("topics", topics))
+
+    def subscribe_pattern(self, pattern: str) -> None:
+        """Like `subscribe`, for all topics whose whole name matches a regular expression in RE2 syntax. It needs Kafka 4.0."""
+        self._subscribe_pattern(check.string("pattern", pattern))
 
     def assign(self, partitions: Assignment) -> None:
         """Reads exactly these partitions, without joining a group. A mapping gives the start of each."""
@@ -124,6 +133,7 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
     :param settings: settings with Kafka's names, such as ``{"auto.offset.reset": "latest"}``.
     :param group: the ``group.id``.
     :param topics: the topics to subscribe to, which needs a group.
+    :param pattern: a regular expression for the topics to subscribe to instead.
     :param assign: the ``(topic, partition)`` pairs to read instead, or a mapping of them to their starts.
     :param key_deserializer: converts a key that is not ``None``, when it is first read.
     :param value_deserializer: the same for values, such as `json.loads`.

@@ -259,7 +259,7 @@ def test_callbacks_seek_commit_and_raise_inside_the_poll(kafka: ottla.Broker) ->
         consumer.commit()
         raise LookupError(len(partitions))
 
-    settings = {"group.id": "g", "enable.auto.commit": False, "heartbeat.interval.ms": 20}
+    settings = {"group.id": "g", "group.protocol": "classic", "enable.auto.commit": False, "heartbeat.interval.ms": 20}
     with ottla.Consumer(kafka, settings, topics=["two"], on_assigned=skip_one, on_revoked=commit_and_fail) as first:
         assert [next(first).offset, next(first).offset] == [1, 1]
         with ottla.Consumer(kafka, settings, topics=["two"]) as second:
@@ -292,7 +292,8 @@ def test_transaction_loop_continues_after_a_rebalance(kafka: ottla.Broker) -> No
     fill(kafka, "a")
     results, lost = [], []
     with (
-        ottla.Consumer(kafka, group="g", topics=["t"], client_id="c", heartbeat_interval_ms=20, on_lost=lambda _, it: lost.extend(it)) as consumer,
+        ottla.Consumer(kafka, group="g", topics=["t"], client_id="c", group_protocol="classic", heartbeat_interval_ms=20,
+                       on_lost=lambda _, it: lost.extend(it)) as consumer,
         ottla.Producer(kafka, transactional_id="x") as producer,
     ):
         for batch in consumer.batches(idle_timeout=30):

@@ -85,6 +85,19 @@ pub unsafe extern "C" fn ottla_consumer_subscribe(
     })
 }
 
+/// Like `ottla_consumer_subscribe`, for all topics whose whole name matches a regular expression in
+/// RE2 syntax. The coordinator evaluates it, which needs Kafka 4.0.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_consumer_subscribe_pattern(
+    consumer: Option<&OttlaConsumer>,
+    pattern: Text,
+) -> Option<Box<OttlaError>> {
+    call(|| {
+        let client = &usable(consumer)?.client;
+        Ok(client.subscribe_pattern(pattern.read("the pattern")?)?)
+    })
+}
+
 /// Reads exactly these partitions, without joining a group.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ottla_consumer_assign(

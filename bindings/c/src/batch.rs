@@ -208,6 +208,20 @@ pub extern "C" fn ottla_batch_at(
     }
 }
 
+/// Returns how often a share group has delivered a record of the batch, including this time. It is
+/// 0 for any other record.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_batch_delivery_count(
+    batch: Option<&OttlaBatch>,
+    record: *const OttlaConsumerRecord,
+) -> i32 {
+    let record = batch.and_then(|batch| {
+        let distance = record.addr().checked_sub(batch.records.as_ptr().addr())?;
+        batch.batch.get(distance / size_of::<OttlaConsumerRecord>())
+    });
+    record.map_or(0, |it| it.delivery_count().into())
+}
+
 /// Returns the change of the assignment that a poll has returned instead of records, or NULL. The
 /// batch owns it. Only a consumer with `OTTLA_CLIENT_REBALANCES` returns changes.
 #[unsafe(no_mangle)]

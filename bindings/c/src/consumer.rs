@@ -2,7 +2,7 @@
 
 use std::ffi::c_int;
 use std::mem::MaybeUninit;
-use std::sync::{Mutex, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
@@ -78,14 +78,7 @@ pub extern "C" fn ottla_consumer_poll(
     call(|| {
         let place = given(batch, "the output pointer for the batch")?.write(None);
         let consumer = usable(consumer)?;
-        let mut watch = match consumer.watch.try_lock() {
-            Ok(watch) => watch,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => {
-                let why = "another thread is polling this consumer: poll from one thread at a time";
-                return Err(OttlaError::invalid(why.to_owned()));
-            }
-        };
+        let mut watch = begin_poll(&consumer.watch)?;
         let client = &consumer.client;
         let most = match max_records {
             0 => client.max_poll_records(),
@@ -99,22 +92,38 @@ pub extern "C" fn ottla_consumer_poll(
             return Ok(());
         }
         if polled.is_none() && timeout_ms == 0 {
-            *watch = Some(watch_for_records(consumer));
+            let client = client.clone();
+            let readable = async move { client.readable(Duration::MAX).await };
+            *watch = Some(watch_for_records(&consumer.signal, readable));
         }
         *place = Some(Box::new(OttlaBatch::new(polled, &consumer.signal)));
         Ok(())
     })
 }
 
+/// Fails if another thread is polling.
+pub(crate) fn begin_poll(
+    watch: &Mutex<Option<Watch>>,
+) -> Result<MutexGuard<'_, Option<Watch>>, OttlaError> {
+    match watch.try_lock() {
+        Ok(watch) => Ok(watch),
+        Err(TryLockError::Poisoned(poisoned)) => Ok(poisoned.into_inner()),
+        Err(TryLockError::WouldBlock) => {
+            let why = "another thread is polling this consumer: poll from one thread at a time";
+            Err(OttlaError::invalid(why.to_owned()))
+        }
+    }
+}
+
 /// Registers the signal for the consumer's next change. The future is polled only here, while the
 /// application holds no records, because polling it marks them as finished.
-fn watch_for_records(consumer: &OttlaConsumer) -> Watch {
-    let (client, waker) = (
-        consumer.client.clone(),
-        Waker::from(consumer.signal.clone()),
-    );
+pub(crate) fn watch_for_records(
+    signal: &Arc<Signal>,
+    readable: impl Future + Send + 'static,
+) -> Watch {
+    let waker = Waker::from(signal.clone());
     // An error means that the consumer is closed, which the next poll reports.
-    let mut watch = Box::pin(async move { drop(client.readable(Duration::MAX).await) });
+    let mut watch = Box::pin(async move { drop(readable.await) });
     if watch
         .as_mut()
         .poll(&mut Context::from_waker(&waker))

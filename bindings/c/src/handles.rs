@@ -5,7 +5,7 @@ use std::ffi::CString;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
-use ottla::client::{Admin, Consumer, Delivery, Producer, Runtime, Transaction};
+use ottla::client::{Admin, Consumer, Delivery, Producer, Runtime, ShareConsumer, Transaction};
 
 use crate::signal::Signal;
 
@@ -23,6 +23,14 @@ pub struct OttlaConsumer {
     pub(crate) client: Consumer,
     pub(crate) signal: Arc<Signal>,
     /// The future that sets the signal after an empty poll. Its lock detects concurrent polls.
+    pub(crate) watch: Mutex<Option<Watch>>,
+}
+
+/// A share consumer.
+pub struct OttlaShareConsumer {
+    pub(crate) client: ShareConsumer,
+    pub(crate) signal: Arc<Signal>,
+    /// As in [`OttlaConsumer`].
     pub(crate) watch: Mutex<Option<Watch>>,
 }
 

@@ -25,6 +25,7 @@ mod pointers;
 mod producer;
 mod records;
 mod send;
+mod share_consumer;
 mod signal;
 mod token;
 mod topics;

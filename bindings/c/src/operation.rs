@@ -23,7 +23,7 @@ pub struct OttlaResult {
     pub delivery: Option<Box<OttlaDelivery>>,
     /// From `ottla_producer_begin_start`.
     pub transaction: Option<Box<OttlaTransaction>>,
-    /// From `ottla_admin_run_start`.
+    /// From `ottla_admin_run_start` and `ottla_share_consumer_commit_start`.
     pub json: Option<Box<OttlaJson>>,
     /// From `ottla_consumer_position_start`.
     pub offset: i64,

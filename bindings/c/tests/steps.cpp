@@ -8,6 +8,7 @@
 #include <cstdio>
 #include <iostream>
 #include <map>
+#include <poll.h>
 #include <sstream>
 
 using namespace std::chrono_literals;
@@ -185,6 +186,47 @@ static void check_the_rest() {
     }
 }
 
+static void check_share_consumer() {
+    ottla::Broker broker;
+    ottla::Admin admin(broker.bootstrap());
+    admin.run("create_topic", R"({"topic": "t", "partitions": 1})");
+    admin.run("alter_share_group_offsets", R"({"group": "q", "offsets": [{"topic": "t", "partition": 0, "offset": 0}]})");
+    ottla::Producer producer(broker.bootstrap());
+    producer.enqueue_all("t", {"a", "b", "c"});
+    producer.flush();
+    ottla::ShareConsumer queue(broker.bootstrap(), {{"group.id", "q"}, {"fetch.max.wait.ms", "50"}}, {nullptr, true});
+    queue.subscribe({"t"});
+    const auto batch = queue.poll(30s, 3);
+    assert(batch.size() == 3 && batch.at(2).delivery_count() == 1 && ottla_batch_delivery_count(batch.get(), nullptr) == 0);
+    queue.renew(batch.at(0));
+    queue.commit();
+    queue.accept(batch.at(0));
+    queue.reject(batch.at(1));
+    queue.release(batch.at(2));
+    assert(queue.try_commit() == "[]");
+    for (const auto *record : {batch.at(0).get(), static_cast<const OttlaConsumerRecord *>(nullptr)}) {
+        OttlaError *error = ottla_share_consumer_accept(queue.get(), record);
+        assert(ottla_error_kind(error) == OTTLA_ERROR_KIND_INVALID);
+        ottla_error_free(error);
+    }
+    // An event loop learns of the retry from the descriptor.
+    ottla::Batch retry;
+    while (queue.clear_fd(), (retry = queue.poll(0s)).empty()) {
+        pollfd readable{queue.fd(), POLLIN, 0};
+        assert(poll(&readable, 1, 30000) == 1);
+    }
+    assert(retry.at(0).value() == "c" && (*retry.begin()).delivery_count() == 2);
+    assert(!ottla_refuse(broker.get(), "ShareAcknowledge", "INVALID_RECORD_STATE", nullptr));
+    assert(queue.try_commit().find(R"("code":"INVALID_RECORD_STATE")") != string::npos);
+    queue.stop();
+    assert(!queue.poll());
+    queue.close();
+
+    ottla::Consumer consumer(broker.bootstrap(), {{"group.id", "g"}});
+    consumer.subscribe_pattern("[s-u]");
+    assert(consumer.poll(30s).at(0).value() == "a");
+}
+
 static void check_token_provider() {
     const OttlaUser alice{"alice", "secret"};
     const OttlaSetting settings[] = {{"sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER"}, {"sasl.oauthbearer.allow.unsigned.tokens", "true"}};
@@ -202,7 +244,7 @@ static void check_token_provider() {
 }
 
 int main(int argc, char **) {
-    if (argc > 1) return check_the_rest(), check_token_provider(), 0;
+    if (argc > 1) return check_the_rest(), check_share_consumer(), check_token_provider(), 0;
     Clients clients;
     for (string line; std::getline(std::cin, line);) {
         std::istringstream words(line);

@@ -22,8 +22,8 @@ mod _ottla {
     #[pymodule_export]
     use super::client::{
         Admin, ArrowRows, AsyncConsumer, AsyncProducer, Batch, BlockingConsumer, BlockingProducer,
-        Call, Consumer, ConsumerRecord, Delivery, Polling, Producer, Runtime, Signal,
-        TokenRequests, Transaction,
+        Call, Consumer, ConsumerRecord, Delivery, Polling, Producer, Runtime, ShareConsumer,
+        Signal, TokenRequests, Transaction,
     };
     #[pymodule_export]
     use super::cluster::Cluster;

@@ -1,6 +1,6 @@
 // Only type-checked: the declarations must fit how the clients are used.
 
-import { Admin, Consumer, type ConsumerRecord, KafkaError, type Position, Producer } from 'ottla'
+import { Admin, Consumer, type ConsumerRecord, KafkaError, type Position, Producer, ShareConsumer } from 'ottla'
 
 await using producer = new Producer(['a:9092'], { transactionalId: 't', 'linger.ms': 1, compressionType: 'zstd', logger: console })
 await using consumer = new Consumer('a:9092', { group: 'g', topics: ['in'], onRevoked: (): Promise<void> => consumer.commit() })
@@ -14,6 +14,10 @@ for await (const batch of consumer.batches({ signal })) {
   await producer.transaction(batch.slice(1), () => {})
 }
 for await (const record of consumer) consumer.seek(record, record.offset)
+
+await using queue = new ShareConsumer('a:9092', { group: 'q', topics: ['in'], shareAcknowledgementMode: 'explicit' })
+for await (const job of queue) if (job.deliveryCount > 1) queue.reject(job)
+export const codes: (string | null)[] = (await queue.commit()).map(({ error }) => error.code)
 
 export const positions: Position[] = await Promise.all([producer.send('out', 'v'), producer.send('out', { value: null }, { signal })])
 export const lag: number | null | undefined = consumer.status().partitions[0]?.lag

@@ -6,7 +6,7 @@ use std::path::Path;
 use cbindgen::{Builder, Config};
 
 /// The source files, in the order in which the header presents them.
-const SOURCES: [&str; 21] = [
+const SOURCES: [&str; 22] = [
     "error",
     "broker",
     "topics",
@@ -26,6 +26,7 @@ const SOURCES: [&str; 21] = [
     "consumer",
     "assignment",
     "batch",
+    "share_consumer",
     "admin",
     "operation",
 ];

@@ -38,6 +38,8 @@ pub struct Taken {
     pub slices: Option<Vec<Slice>>,
     /// The records, in the format of `fetched.rs`.
     pub packed: Option<Buffer>,
+    /// The delivery count of each record of a share consumer.
+    pub delivery_counts: Option<Vec<i32>>,
 }
 
 /// A partition with a position.
@@ -74,20 +76,6 @@ impl Consumer {
     /// The consumer and its last batch, for a transaction.
     pub(super) fn input(&self) -> napi::Result<(Rc<Detached<client::Consumer>>, Batch)> {
         Ok((self.handle.client()?, self.batch.clone()))
-    }
-
-    fn records(&self, env: &Env) -> napi::Result<Taken> {
-        let packed = BufferSlice::copy_from(env, pack(&self.batch).map_err(js)?)?;
-        let slices = self.batch.slices().iter().map(|slice| Slice {
-            topic: slice.chunk().partition().topic.to_string(),
-            partition: slice.chunk().partition().partition,
-            count: slice.entries().len() as u32,
-        });
-        Ok(Taken {
-            slices: Some(slices.collect()),
-            packed: Some(packed.into_buffer(env)?),
-            ..taken("records")
-        })
     }
 }
 
@@ -127,7 +115,7 @@ impl Consumer {
         let (kind, partitions) = match consumer.try_poll(most as usize).map_err(js)? {
             Some(Polled::Records(batch)) => {
                 self.batch = batch;
-                let records = self.records(env);
+                let records = records(env, &self.batch);
                 if records.is_err() {
                     self.put_back(0)?;
                 }
@@ -187,6 +175,15 @@ impl Consumer {
     pub fn subscribe(&self, topics: Vec<String>) -> napi::Result<()> {
         let topics = topics.iter().map(String::as_str);
         self.handle.client()?.subscribe(topics).map_err(js)
+    }
+
+    /// Replaces the subscription with a regular expression.
+    #[napi]
+    pub fn subscribe_pattern(&self, pattern: String) -> napi::Result<()> {
+        self.handle
+            .client()?
+            .subscribe_pattern(&pattern)
+            .map_err(js)
     }
 
     /// Replaces the assignment.
@@ -276,7 +273,21 @@ impl Consumer {
     }
 }
 
-fn taken(kind: &str) -> Taken {
+pub(super) fn records(env: &Env, batch: &Batch) -> napi::Result<Taken> {
+    let packed = BufferSlice::copy_from(env, pack(batch).map_err(js)?)?;
+    let slices = batch.slices().iter().map(|slice| Slice {
+        topic: slice.chunk().partition().topic.to_string(),
+        partition: slice.chunk().partition().partition,
+        count: slice.entries().len() as u32,
+    });
+    Ok(Taken {
+        slices: Some(slices.collect()),
+        packed: Some(packed.into_buffer(env)?),
+        ..taken("records")
+    })
+}
+
+pub(super) fn taken(kind: &str) -> Taken {
     Taken {
         kind: kind.into(),
         ..Taken::default()

@@ -1,4 +1,5 @@
-//! The native half of `Producer`, `Consumer` and `Admin`. `node/client/` is the other half.
+//! The native half of `Producer`, `Consumer`, `ShareConsumer` and `Admin`. `node/client/` is the
+//! other half.
 //!
 //! All methods run on the JavaScript thread and return immediately. A call that has to wait returns
 //! a [`task::Task`], which JavaScript polls whenever the client's [`wakeup::Wakeup`] calls it.
@@ -9,6 +10,7 @@ mod fetched;
 mod handle;
 pub mod outbox;
 pub mod producer;
+pub mod share_consumer;
 mod staged;
 pub mod task;
 pub mod wakeup;

@@ -63,7 +63,7 @@ impl Started {
     fn batch(&self, batch: client::Batch) -> Batch {
         Batch {
             batch,
-            consumer: self.client.clone(),
+            consumer: Some(self.client.clone()),
             deserializers: self.deserializers.clone(),
         }
     }
@@ -187,6 +187,10 @@ impl Consumer {
         self.with(|it| it.client.subscribe(topics.iter().map(String::as_str)))
     }
 
+    fn _subscribe_pattern(&self, pattern: &str) -> PyResult<()> {
+        self.with(|it| it.client.subscribe_pattern(pattern))
+    }
+
     fn _assign(&self, partitions: Vec<(Partition, Place)>) -> PyResult<()> {
         let convert = |(id, start)| Ok((values::partition(id), values::start(start)?));
         let partitions: PyResult<Vec<_>> = partitions.into_iter().map(convert).collect();
@@ -241,7 +245,7 @@ impl Consumer {
 
 /// A context manager around a poll. It is native so that Ctrl-C cannot skip its exit.
 #[pyclass(frozen, module = "ottla._ottla")]
-pub struct Polling(Arc<AtomicBool>);
+pub struct Polling(pub(super) Arc<AtomicBool>);
 
 #[pymethods]
 impl Polling {

@@ -174,7 +174,7 @@ impl Producer {
     }
 
     fn _begin(slf: &Bound<'_, Self>, batch: Option<&Batch>) -> PyResult<Call> {
-        let (client, input) = (client_of(slf)?, batch.map(Batch::input));
+        let (client, input) = (client_of(slf)?, batch.map(Batch::input).transpose()?);
         Ok(Call::new(async move {
             let open = match &input {
                 Some((consumer, batch)) => client.begin_with(consumer, batch).await,

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use ottla::client;
 use pyo3::IntoPyObjectExt;
-use pyo3::exceptions::PyIndexError;
+use pyo3::exceptions::{PyIndexError, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyCapsule};
 
@@ -30,7 +30,7 @@ struct Deserialized {
 /// A fetched record. It keeps the buffer of its fetch alive.
 #[pyclass(frozen, generic, module = "ottla")]
 pub struct ConsumerRecord {
-    record: client::ConsumerRecord,
+    pub(super) record: client::ConsumerRecord,
     deserialized: Option<Box<Deserialized>>,
 }
 
@@ -103,6 +103,12 @@ impl ConsumerRecord {
         self.record.timestamp()
     }
 
+    /// How often a share group has delivered the record, including this time. Otherwise 0.
+    #[getter]
+    fn delivery_count(&self) -> i16 {
+        self.record.delivery_count()
+    }
+
     /// The key, after the consumer's `key_deserializer`.
     #[getter]
     fn key(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
@@ -152,14 +158,20 @@ impl ConsumerRecord {
 #[pyclass(frozen, generic, sequence, module = "ottla")]
 pub struct Batch {
     pub batch: client::Batch,
-    pub consumer: client::Consumer,
+    /// `None` for the batch of a share consumer.
+    pub consumer: Option<client::Consumer>,
     pub deserializers: Option<Deserializers>,
 }
 
 impl Batch {
     /// What a transaction needs to commit the offsets.
-    pub fn input(&self) -> (client::Consumer, client::Batch) {
-        (self.consumer.clone(), self.batch.clone())
+    pub fn input(&self) -> PyResult<(client::Consumer, client::Batch)> {
+        let why = "a transaction cannot acknowledge the batch of a share consumer";
+        let consumer = self.consumer.clone();
+        Ok((
+            consumer.ok_or_else(|| PyTypeError::new_err(why))?,
+            self.batch.clone(),
+        ))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The consumer in rebalances and under faults.
+//! The consumer in classic groups, and under faults.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,24 +9,9 @@ use ottla::client::admin::{
 use ottla::client::{
     Admin, Blocking, Consumer, Polled, Rebalance, Recovery, Start, TopicPartition,
 };
-use ottla::{Broker, Message, Requests};
+use ottla::{Broker, Requests};
 
-use super::{Outcome, TIMEOUT, batch, member, numbers, until, values};
-
-fn fill(broker: &Broker, partition: i32, values: &[String]) {
-    let messages = values
-        .iter()
-        .map(|it| Message::new(it.clone()).partition(partition));
-    broker.produce_all("t", messages).unwrap();
-}
-
-fn read(consumer: &Consumer, count: usize) -> Vec<String> {
-    let mut all = Vec::new();
-    while all.len() < count {
-        all.extend(values(&batch(consumer, count - all.len()).unwrap()));
-    }
-    all
-}
+use super::{Outcome, TIMEOUT, batch, fill, member, numbers, read, until};
 
 fn committed(broker: &Broker) -> Vec<i64> {
     let offsets = broker.group("g").unwrap().offsets;

@@ -2,16 +2,19 @@
 
 mod admin;
 mod consumer;
+mod consumer_protocol;
 mod guide;
 mod producer;
 mod scenarios;
 mod security;
+mod share_consumer;
 mod transactions;
 
 use std::time::{Duration, Instant};
 
-use ottla::Broker;
-use ottla::client::{Batch, Blocking, Builder, Consumer, Error, Polled, Producer};
+use ottla::client::admin::ListGroupOffsets;
+use ottla::client::{Admin, Batch, Blocking, Builder, Consumer, Error, Polled, Producer};
+use ottla::{Broker, Message};
 
 /// A bound on waiting for something that is expected to happen.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,9 +25,25 @@ fn producer(broker: &Broker) -> Builder<Producer> {
     Producer::builder(broker.bootstrap()).log(|_, _| {})
 }
 
+fn admin(broker: &Broker) -> Admin {
+    Admin::builder(broker.bootstrap()).build().unwrap()
+}
+
+/// The committed offsets or start offsets of the group `g`.
+fn offsets(broker: &Broker) -> Vec<i64> {
+    let list = ListGroupOffsets {
+        group: "g".into(),
+        require_stable: true,
+    };
+    let all = admin(broker).run(list).wait().unwrap();
+    all.iter().map(|it| it.offset).collect()
+}
+
+/// A member of the classic group `g`.
 fn member(broker: &Broker, topic: &str) -> Builder<Consumer> {
     let builder = Consumer::builder(broker.bootstrap()).log(|_, _| {});
     let builder = builder.group("g").topics([topic]);
+    let builder = builder.set("group.protocol", "classic");
     builder.set("heartbeat.interval.ms", 20)
 }
 
@@ -36,6 +55,21 @@ fn batch(consumer: &Consumer, most: usize) -> Result<Batch, Error> {
             None => panic!("no records: {:?}", consumer.status()),
         }
     }
+}
+
+fn fill(broker: &Broker, partition: i32, values: &[String]) {
+    let messages = values
+        .iter()
+        .map(|it| Message::new(it.clone()).partition(partition));
+    broker.produce_all("t", messages).unwrap();
+}
+
+fn read(consumer: &Consumer, count: usize) -> Vec<String> {
+    let mut all = Vec::new();
+    while all.len() < count {
+        all.extend(values(&batch(consumer, count - all.len()).unwrap()));
+    }
+    all
 }
 
 fn values(batch: &Batch) -> Vec<String> {

@@ -197,3 +197,87 @@ fn rest(
     }
     rest
 }
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::ApiKey;
+    use ottla_record::{Builder, BuilderSettings};
+
+    use super::*;
+
+    const RELEASE: i8 = Acknowledgement::Release as i8;
+
+    /// A batch of two records.
+    fn batch(base_offset: i64) -> Vec<u8> {
+        let mut builder = Builder::new(BuilderSettings {
+            base_offset,
+            ..BuilderSettings::default()
+        });
+        for _ in 0..2 {
+            builder.append(0, None, Some(base_offset.to_string().as_bytes()), &[]);
+        }
+        builder.finish().to_vec()
+    }
+
+    fn decode(records: &[u8], ranges: &[(i64, i64)]) -> Result<Acquired, Error> {
+        let job = ShareDecode {
+            body: Body {
+                node: 0,
+                key: ApiKey::ShareFetch,
+                version: 2,
+                bytes: records.to_vec().into(),
+            },
+            partitions: BTreeMap::new(),
+            budget: usize::MAX,
+            check_crcs: true,
+            switch: Switch::default(),
+        };
+        let acquired = |&(first_offset, last_offset): &(i64, i64)| AcquiredRecords {
+            first_offset,
+            last_offset,
+            delivery_count: 2,
+        };
+        let data = PartitionData {
+            records: Some(Records::Bytes(&job.body.bytes)),
+            acquired_records: ranges.iter().map(acquired).collect(),
+            ..PartitionData::default()
+        };
+        job.partition(Uuid::ONE, TopicPartition::new("t", 0), &data)
+    }
+
+    fn offsets(acquired: &Acquired) -> Vec<i64> {
+        acquired.chunk.entries.iter().map(|it| it.offset).collect()
+    }
+
+    #[test]
+    fn only_acquired_records_are_returned_and_missing_offsets_are_gaps() {
+        let acquired = decode(&[batch(2), batch(8)].concat(), &[(0, 2), (5, 8)]).unwrap();
+        assert_eq!(offsets(&acquired), [2, 8]);
+        assert_eq!(acquired.rest, [(0..=1, GAP), (5..=7, GAP)]);
+    }
+
+    #[test]
+    fn corrupt_and_truncated_batches_are_released_instead_of_skipped() {
+        let mut corrupt = batch(2);
+        *corrupt.last_mut().unwrap() ^= 1;
+        let records = [batch(0), corrupt, batch(4), batch(6)[..30].to_vec()].concat();
+        let acquired = decode(&records, &[(0, 7)]).unwrap();
+        assert_eq!(offsets(&acquired), [0, 1, 4, 5]);
+        assert_eq!(acquired.rest, [(2..=3, RELEASE), (6..=7, RELEASE)]);
+        let chunk = &acquired.chunk;
+        assert_eq!(chunk.bytes(chunk.entries[2].value), Some(&b"4"[..]));
+        assert!(acquired.failure.unwrap().message().contains("offset 2"));
+    }
+
+    #[test]
+    fn invalid_ranges_are_rejected() {
+        for ranges in [
+            &[(0, 1), (1, 2)][..],
+            &[(-1, 0)],
+            &[(2, 1)],
+            &[(0, i64::MAX)],
+        ] {
+            assert!(decode(&batch(0), ranges).is_err());
+        }
+    }
+}
