@@ -80,6 +80,18 @@ def test_copier_commits_on_sigterm(kafka: ottla.Broker, name: str, expected: lis
     assert committed(kafka) == [2]
 
 
+@pytest.mark.parametrize("name", ["work_queue.py", "asyncio_queue.py"])
+def test_queue_retries_and_writes_dead_letters(name: str) -> None:
+    with ottla.Broker(settings={"group.share.assignment.interval.ms": 0}) as kafka:
+        output(kafka, EXAMPLES["queue_setup.py"])
+        for job in ("{", '{"path": ""}', '{"path": "/dev/null"}'):
+            kafka.produce("uploads", job)
+        with running(kafka, EXAMPLES[name]) as program:
+            assert program.stdout and program.stdout.readline() == "0\n"
+            letters = {it.value: dict(it.headers)["__dlq.errors.delivery.count"] for it in kafka.records("dlq.uploads", count=2)}
+            assert letters == {b"{": b"1", b'{"path": ""}': b"5"}
+
+
 def test_duckdb_queries_a_topic(kafka: ottla.Broker) -> None:
     for customer, total in ("ada", 1), ("bob", 2), ("ada", 4):
         kafka.produce("orders", f'{{"total": {total}}}', key=customer)

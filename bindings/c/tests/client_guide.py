@@ -1,5 +1,7 @@
 """Runs the programs in docs/client/c.md. Each code block starts with a comment that names its file."""
 
+import ctypes as c
+import json
 import re
 import select
 import signal
@@ -9,7 +11,7 @@ from typing import Any
 
 from library import ROOT
 
-TOPICS = {"orders": 1, "invoices": 1}
+TOPICS = {"orders": 1, "invoices": 1, "uploads": 1}
 
 
 def sources(directory: Path) -> list[Path]:
@@ -24,6 +26,27 @@ def sources(directory: Path) -> list[Path]:
     return [path for path in paths if path.suffix != ".h"]
 
 
+def check_queue(broker: Any, *command: Any) -> None:
+    """A work queue processes the good job, and the other two become dead letters."""
+    admin, call = c.c_void_p(), broker.library.call
+    call("admin_new", broker.bootstrap().encode(), None, c.byref(admin))
+    topic = {"topic": "dlq.uploads", "configs": {"errors.deadletterqueue.group.enable": "true"}}
+    group = {"resource": {"group": "scanners"}, "configs": {"share.auto.offset.reset": "earliest", "errors.deadletterqueue.topic.name": "dlq.uploads"}}
+    for name, arguments in ((b"create_topic", topic), (b"alter_configs", group)):
+        call("admin_run", admin, name, json.dumps(arguments).encode(), None)
+    broker.library.library.ottla_admin_free(admin)
+    for value in ("relative", "/no/such/file", "/dev/null"):
+        broker.produce("uploads", value)
+    with subprocess.Popen([*command, broker.bootstrap()], stdout=subprocess.PIPE, bufsize=0) as process:
+        assert process.stdout
+        try:
+            assert select.select([process.stdout], [], [], 30)[0] and process.stdout.readline() == b"scanning /dev/null\n"
+            broker.wait_for_records("dlq.uploads", 2, "committed", 30)
+        finally:
+            process.kill()
+            broker.free()
+
+
 def check(broker: Any, name: str, *command: Any) -> None:
     """Runs a program against a new broker, and checks its effects."""
     def values(topic: str) -> list[str]:
@@ -32,6 +55,8 @@ def check(broker: Any, name: str, *command: Any) -> None:
     def committed() -> list[int]:
         return [at["offset"] for group in broker.groups() for at in group["offsets"]]
 
+    if name in ("queue", "jobs"):
+        return check_queue(broker, *command)
     is_consumer = name in ("worker", "loop", "copier")
     for value in ("a", "b") if is_consumer else ():
         broker.produce("orders", value)

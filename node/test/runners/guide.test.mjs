@@ -6,9 +6,9 @@ import { once } from 'node:events'
 import { after, describe, test } from 'node:test'
 import { promisify } from 'node:util'
 
-import { Broker } from 'ottla'
+import { Admin, Broker } from 'ottla'
 
-const kafka = await Broker.start({ topics: { orders: 1, invoices: 1, events: 2 } })
+const kafka = await Broker.start({ topics: { orders: 1, invoices: 1, events: 2, uploads: 1 } })
 after(() => kafka.close())
 
 const env = { ...process.env, KAFKA_BROKERS: kafka.bootstrap, PORT: '0' }
@@ -24,6 +24,20 @@ describe('the examples', { concurrency: true }, () => {
   test('the loader stores all records', async () => {
     await run('load.mjs')
     assert.equal((await kafka.records('events')).length, 10_000)
+  })
+
+  test('the queue retries a job and writes dead letters', async () => {
+    const admin = new Admin(kafka)
+    await admin.createTopic({ topic: 'dlq.uploads', configs: { 'errors.deadletterqueue.group.enable': true } })
+    const configs = { 'share.auto.offset.reset': 'earliest', 'errors.deadletterqueue.topic.name': 'dlq.uploads' }
+    await admin.alterConfigs({ resource: { group: 'scanners' }, configs })
+    await admin.close()
+    for (const value of ['{', '{"path": ""}', '{"path": "/dev/null"}']) await kafka.produce('uploads', value)
+    const program = run('queue.mjs')
+    assert.equal(await firstOutput(program), '0\n')
+    await kafka.records('dlq.uploads', { count: 2 })
+    program.child.kill('SIGTERM')
+    await program
   })
 
   test('an order passes the service and both workers, which then shut down cleanly', async () => {
