@@ -1,4 +1,5 @@
-// Ottla: a Kafka client (ottla_producer_*, ottla_consumer_*, ottla_admin_*), and a Kafka broker in your process.
+// Ottla: a Kafka client (ottla_producer_*, ottla_consumer_*, ottla_share_consumer_*, ottla_admin_*), and a Kafka broker
+// in your process.
 //
 //     OttlaBroker *broker;
 //     OttlaError *error = ottla_new(NULL, &broker);
@@ -179,6 +180,9 @@ typedef struct OttlaRuntime OttlaRuntime;
 
 // A list of settings.
 typedef struct OttlaSettings OttlaSettings;
+
+// A share consumer.
+typedef struct OttlaShareConsumer OttlaShareConsumer;
 
 // Receives the result of a token provider. It is valid until the provider returns.
 typedef struct OttlaTokenReply OttlaTokenReply;
@@ -498,7 +502,7 @@ typedef struct OttlaResult {
   struct OttlaDelivery *delivery;
   // From `ottla_producer_begin_start`.
   struct OttlaTransaction *transaction;
-  // From `ottla_admin_run_start`.
+  // From `ottla_admin_run_start` and `ottla_share_consumer_commit_start`.
   struct OttlaJson *json;
   // From `ottla_consumer_position_start`.
   int64_t offset;
@@ -1080,6 +1084,10 @@ struct OttlaError *ottla_consumer_subscribe(const struct OttlaConsumer *consumer
                                             const char *const *topics,
                                             size_t topics_len);
 
+// Like `ottla_consumer_subscribe`, for all topics whose whole name matches a regular expression in
+// RE2 syntax. The coordinator evaluates it, which needs Kafka 4.0.
+struct OttlaError *ottla_consumer_subscribe_pattern(const struct OttlaConsumer *consumer, const char* pattern);
+
 // Reads exactly these partitions, without joining a group.
 struct OttlaError *ottla_consumer_assign(const struct OttlaConsumer *consumer,
                                          const struct OttlaPartitionStart *partitions,
@@ -1128,12 +1136,117 @@ size_t ottla_batch_len(const struct OttlaBatch *batch);
 // array, so one call with index 0 is enough to read them all.
 const struct OttlaConsumerRecord *ottla_batch_at(const struct OttlaBatch *batch, size_t index);
 
+// Returns how often a share group has delivered a record of the batch, including this time. It is
+// 0 for any other record.
+int32_t ottla_batch_delivery_count(const struct OttlaBatch *batch, const struct OttlaConsumerRecord *record);
+
 // Returns the change of the assignment that a poll has returned instead of records, or NULL. The
 // batch owns it. Only a consumer with `OTTLA_CLIENT_REBALANCES` returns changes.
 const struct OttlaRebalance *ottla_batch_rebalance(const struct OttlaBatch *batch);
 
 // Frees a batch. This does not finish its records; the next poll does. Accepts NULL.
 void ottla_batch_free(struct OttlaBatch *batch);
+
+// Creates a share consumer, which needs a `group.id`. It returns immediately and connects in the
+// background.
+//
+// `servers`: a comma-separated list of `HOST:PORT`.
+// `options`: NULL for the defaults.
+// `consumer`: output. Free it with `ottla_share_consumer_free`.
+struct OttlaError *ottla_share_consumer_new(const char* servers,
+                                            const struct OttlaClientOptions *options,
+                                            struct OttlaShareConsumer **consumer);
+
+// Joins the group with these topics, or replaces the subscription.
+struct OttlaError *ottla_share_consumer_subscribe(const struct OttlaShareConsumer *consumer,
+                                                  const char *const *topics,
+                                                  size_t topics_len);
+
+// Waits for records. Unless `share.acknowledgement.mode` is `explicit`, it first accepts the
+// records of the last poll that are not released or rejected. Only one thread may poll at a time.
+//
+// `max_records`: 0 means `max.poll.records`. With 1, the consumer acquires as many records as the
+// application processes in a moment, which suits both quick and slow jobs.
+// `timeout_ms`: with 0, the call never blocks. If it then returns an empty batch, the descriptor
+// becomes readable when it is time to poll again.
+// `batch`: output. Free it with `ottla_batch_free`. It is empty after the timeout, and NULL after
+// `ottla_share_consumer_stop`.
+struct OttlaError *ottla_share_consumer_poll(const struct OttlaShareConsumer *consumer,
+                                             size_t max_records,
+                                             uint64_t timeout_ms,
+                                             struct OttlaBatch **batch);
+
+// Marks a record as processed. Like the next three functions, it never blocks, any thread may call
+// it, and it reads only the record's topic, partition and offset. It fails if the record is
+// already accepted, released or rejected.
+struct OttlaError *ottla_share_consumer_accept(const struct OttlaShareConsumer *consumer,
+                                               const struct OttlaConsumerRecord *record);
+
+// Makes the group deliver a record again, unless it has reached the delivery limit.
+struct OttlaError *ottla_share_consumer_release(const struct OttlaShareConsumer *consumer,
+                                                const struct OttlaConsumerRecord *record);
+
+// Gives up on a record. The broker writes it to the group's dead-letter topic, if it has one.
+struct OttlaError *ottla_share_consumer_reject(const struct OttlaShareConsumer *consumer,
+                                               const struct OttlaConsumerRecord *record);
+
+// Restarts the lock of a record on which the application is still working.
+struct OttlaError *ottla_share_consumer_renew(const struct OttlaShareConsumer *consumer,
+                                              const struct OttlaConsumerRecord *record);
+
+// Makes the current and all later polls return no batch. Any thread may call it, but a signal
+// handler must not.
+struct OttlaError *ottla_share_consumer_stop(const struct OttlaShareConsumer *consumer);
+
+// Sends all acknowledgements, and waits for their results. In implicit mode, it first accepts the
+// records of the last poll.
+//
+// `failures`: optional output. Free it with `ottla_json_free`. It is an array with the `topic`,
+// `partition`, `code`, `outcome` and `message` of each partition in which acknowledgements have
+// failed since the last commit. With NULL, the first of them is returned as the error.
+struct OttlaError *ottla_share_consumer_commit(const struct OttlaShareConsumer *consumer, struct OttlaJson **failures);
+
+// Like `ottla_share_consumer_commit`, without blocking. The result's `json` has the failures.
+//
+// `operation`: output. Free it with `ottla_operation_free`.
+struct OttlaError *ottla_share_consumer_commit_start(const struct OttlaShareConsumer *consumer,
+                                                     struct OttlaOperation **operation);
+
+// Waits until the consumer has an assignment and has fetched from its partitions.
+struct OttlaError *ottla_share_consumer_ready(const struct OttlaShareConsumer *consumer, uint64_t timeout_ms);
+
+// Like `ottla_share_consumer_ready`, without blocking.
+//
+// `operation`: output. Free it with `ottla_operation_free`.
+struct OttlaError *ottla_share_consumer_ready_start(const struct OttlaShareConsumer *consumer,
+                                                    uint64_t timeout_ms,
+                                                    struct OttlaOperation **operation);
+
+// Like `ottla_consumer_status`.
+//
+// `json`: output. Free it with `ottla_json_free`.
+struct OttlaError *ottla_share_consumer_status(const struct OttlaShareConsumer *consumer, struct OttlaJson **json);
+
+// Returns the descriptor for an event loop, or -1 for NULL. The client owns it.
+int ottla_share_consumer_fd(const struct OttlaShareConsumer *consumer);
+
+// Makes the descriptor unreadable. Call this before the non-blocking calls. Accepts NULL.
+void ottla_share_consumer_clear_fd(const struct OttlaShareConsumer *consumer);
+
+// Sends the acknowledgements, releases all other records, leaves the group and closes the
+// connections. It returns by the timeout.
+struct OttlaError *ottla_share_consumer_close(const struct OttlaShareConsumer *consumer, uint64_t timeout_ms);
+
+// Like `ottla_share_consumer_close`, without blocking.
+//
+// `operation`: output. Free it with `ottla_operation_free`.
+struct OttlaError *ottla_share_consumer_close_start(const struct OttlaShareConsumer *consumer,
+                                                    uint64_t timeout_ms,
+                                                    struct OttlaOperation **operation);
+
+// Frees a share consumer. Without `ottla_share_consumer_close`, this blocks for up to five seconds
+// to close it. Accepts NULL.
+void ottla_share_consumer_free(struct OttlaShareConsumer *consumer);
 
 // Creates an admin client. It returns immediately and connects in the background.
 //
