@@ -232,8 +232,8 @@ fn pattern_follows_new_topics_and_a_bad_one_is_reported() -> Outcome {
     broker.produce("in-1", "a")?;
     assert_eq!(read(&consumer, 1), ["a"]);
     assert_eq!(consumer.assignment()?, [TopicPartition::new("in-1", 0)]);
-    let group = admin(&broker).run(DescribeGroup { group: "g".into() });
-    assert_eq!(group.wait()?.protocol, "range");
+    let describe = DescribeGroup { group: "g".into() };
+    assert_eq!(admin(&broker).run(describe).wait()?.protocol, "range");
     fill(&broker, 0, &numbers(1));
     consumer.subscribe(["t"])?;
     assert_eq!(read(&consumer, 1), ["0"]);
