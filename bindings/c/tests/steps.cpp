@@ -194,7 +194,7 @@ static void check_share_consumer() {
     ottla::Producer producer(broker.bootstrap());
     producer.enqueue_all("t", {"a", "b", "c"});
     producer.flush();
-    ottla::ShareConsumer queue(broker.bootstrap(), {{"group.id", "q"}, {"fetch.max.wait.ms", "50"}}, {nullptr, true});
+    ottla::ShareConsumer queue(broker.bootstrap(), {{"group.id", "q"}, {"share.acknowledgement.mode", "explicit"}}, {nullptr, true});
     queue.subscribe({"t"});
     const auto batch = queue.poll(30s, 3);
     assert(batch.size() == 3 && batch.at(2).delivery_count() == 1 && ottla_batch_delivery_count(batch.get(), nullptr) == 0);
@@ -217,6 +217,7 @@ static void check_share_consumer() {
     }
     assert(retry.at(0).value() == "c" && (*retry.begin()).delivery_count() == 2);
     assert(!ottla_refuse(broker.get(), "ShareAcknowledge", "INVALID_RECORD_STATE", nullptr));
+    queue.accept(retry.at(0));
     assert(queue.try_commit().find(R"("code":"INVALID_RECORD_STATE")") != string::npos);
     queue.stop();
     assert(!queue.poll());
