@@ -83,6 +83,7 @@ operations! {
     "list_transactions" ListTransactions,
     "reassign_partition" ReassignPartition,
     "remove_member" RemoveMember,
+    "upgrade_feature" UpgradeFeature,
 }
 
 impl Admin {

@@ -114,6 +114,8 @@ export class Admin {
   constructor(servers: Servers, options?: ClientOptions)
 
   describeCluster(request?: Record<string, never>, options?: SignalOptions): Promise<ClusterDescription>
+  /** Raises the finalized level of a feature, such as `share.version`. */
+  upgradeFeature(request: { feature: string; level: number }, options?: SignalOptions): Promise<void>
   /** Elects the preferred leaders of the partitions, or of all. `unclean` can lose records. */
   electLeaders(request?: { partitions?: readonly TopicPartition[]; unclean?: boolean }, options?: SignalOptions): Promise<TopicPartition[]>
   /** Starts to move a partition. `replicas: null` cancels that. */

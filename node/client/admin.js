@@ -38,6 +38,7 @@ const OPERATIONS = [
   'list_transactions',
   'reassign_partition',
   'remove_member',
+  'upgrade_feature',
 ]
 
 const snakeCase = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)

@@ -221,6 +221,11 @@ def describe_cluster(self: Native) -> Running[ClusterDescription]:
     return Running(self, "describe_cluster", ClusterDescription)
 
 
+def upgrade_feature(self: Native, feature: str, level: int) -> Running[None]:
+    """Raises the finalized level of a feature, such as ``share.version``."""
+    return Running(self, "upgrade_feature", type(None), level=check.integer("level", level, 0, 2**15 - 1), **_strings(feature=feature))
+
+
 def elect_leaders(self: Native, partitions: Partitions | None = None, *, unclean: bool = False) -> Running[list[TopicPartition]]:
     """Elects the preferred leaders of these partitions or of all, and returns those whose leader has changed.
 

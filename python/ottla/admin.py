@@ -62,6 +62,7 @@ class Admin(BaseAdmin):
     alter_share_group_offsets = _method(_operations.alter_share_group_offsets)
     delete_share_group_offsets = _method(_operations.delete_share_group_offsets)
     describe_cluster = _method(_operations.describe_cluster)
+    upgrade_feature = _method(_operations.upgrade_feature)
     elect_leaders = _method(_operations.elect_leaders)
     reassign_partition = _method(_operations.reassign_partition)
     list_reassignments = _method(_operations.list_reassignments)

@@ -32,7 +32,7 @@ def check_queue(broker: Any, *command: Any) -> None:
     call("admin_new", broker.bootstrap().encode(), None, c.byref(admin))
     topic = {"topic": "dlq.uploads", "configs": {"errors.deadletterqueue.group.enable": "true"}}
     group = {"resource": {"group": "scanners"}, "configs": {"share.auto.offset.reset": "earliest", "errors.deadletterqueue.topic.name": "dlq.uploads"}}
-    for name, arguments in ((b"create_topic", topic), (b"alter_configs", group)):
+    for name, arguments in ((b"upgrade_feature", {"feature": "share.version", "level": 2}), (b"create_topic", topic), (b"alter_configs", group)):
         call("admin_run", admin, name, json.dumps(arguments).encode(), None)
     broker.library.library.ottla_admin_free(admin)
     for value in ("relative", "/no/such/file", "/dev/null"):

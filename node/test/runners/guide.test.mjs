@@ -28,6 +28,7 @@ describe('the examples', { concurrency: true }, () => {
 
   test('the queue retries a job and writes dead letters', async () => {
     const admin = new Admin(kafka)
+    await admin.upgradeFeature({ feature: 'share.version', level: 2 })
     await admin.createTopic({ topic: 'dlq.uploads', configs: { 'errors.deadletterqueue.group.enable': true } })
     const configs = { 'share.auto.offset.reset': 'earliest', 'errors.deadletterqueue.topic.name': 'dlq.uploads' }
     await admin.alterConfigs({ resource: { group: 'scanners' }, configs })

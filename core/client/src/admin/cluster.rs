@@ -233,3 +233,44 @@ impl Operation for ListReassignments {
         Ok(())
     }
 }
+
+/// Raises the finalized level of a feature, such as `share.version`. The brokers apply it shortly
+/// after the call returns.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UpgradeFeature {
+    /// The feature's name.
+    pub feature: String,
+    /// The new level. A lower one than the current level is an error.
+    pub level: i16,
+}
+
+impl Operation for UpgradeFeature {
+    type Output = ();
+    const WRITES: bool = true;
+
+    fn describe(&self) -> String {
+        let feature = ottla_machine::quoted(&self.feature);
+        format!("upgrade feature {feature} to level {}", self.level)
+    }
+
+    fn request(&self, _: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
+        let update = update_features_request::FeatureUpdateKey {
+            feature: self.feature.clone().into(),
+            max_version_level: self.level,
+            ..Default::default()
+        };
+        Box::new(UpdateFeaturesRequest {
+            timeout_ms,
+            feature_updates: vec![update],
+            validate_only: false,
+        })
+    }
+
+    fn read(&self, body: &Body, (): &mut ()) -> Result<(), Error> {
+        let response = body.decode(UpdateFeaturesResponse::decode)?;
+        check(response.error_code, response.error_message.as_deref())?;
+        let mut results = response.results.iter();
+        results.try_for_each(|it| check(it.error_code, it.error_message.as_deref()))
+    }
+}

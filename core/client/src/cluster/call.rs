@@ -111,6 +111,7 @@ requests! {
     StreamsGroupDescribeRequest<'static>: 0..=0,
     SyncGroupRequest<'static>: 3..=5,
     TxnOffsetCommitRequest<'static>: 3..=5,
+    UpdateFeaturesRequest<'static>: 0..=2,
     WriteTxnMarkersRequest<'static>: 1..=1,
 }
 
