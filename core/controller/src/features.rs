@@ -20,8 +20,7 @@ pub const FRESH_FEATURES: &[(&str, i16)] = &[
     (TRANSACTION_VERSION, 2),
 ];
 
-/// The range of levels of each feature whose records are parsed or retained. Some exceed what is
-/// served, because a cluster may have been finalized at them.
+/// The supported features with their lowest and highest levels.
 pub const READABLE_FEATURES: &[(&str, i16, i16)] = &[
     (ELR_VERSION, 0, 1),
     (GROUP_VERSION, 0, 1),

@@ -10,10 +10,8 @@
 
 use std::borrow::Cow;
 
+use ottla_controller::READABLE_FEATURES;
 use ottla_machine::{Now, plant};
-use ottla_metadata::levels::{
-    GROUP_VERSION, METADATA_VERSION, READABLE, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
-};
 use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_protocol::messages::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -35,18 +33,6 @@ pub(super) const API: Api = Api {
     start,
     finish: never,
 };
-
-/// The supported features with their lowest and highest levels. Features that Ottla does not
-/// implement are omitted.
-pub(super) const FEATURES: [(&str, i16, i16); 7] = [
-    (METADATA_VERSION, *READABLE.start(), *READABLE.end()),
-    ("kraft.version", 0, 1),
-    ("eligible.leader.replicas.version", 0, 1),
-    (TRANSACTION_VERSION, 0, 2),
-    (GROUP_VERSION, 0, 1),
-    (SHARE_VERSION, 0, 2),
-    (STREAMS_VERSION, 0, 1),
-];
 
 fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     if !(API.first..=API.last).contains(&call.version) {
@@ -95,7 +81,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     response.api_keys.sort_by_key(|api| api.api_key);
     if call.version >= 3 {
         let lowest = if call.version == 3 { 1 } else { 0 };
-        response.supported_features = FEATURES
+        response.supported_features = READABLE_FEATURES
             .iter()
             .filter(|(_, min, _)| *min >= lowest)
             .map(|(name, min, max)| SupportedFeatureKey {

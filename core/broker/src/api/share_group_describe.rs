@@ -15,6 +15,7 @@ use ottla_protocol::messages::share_group_describe_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader};
 
+use super::group_requests::distinct;
 use super::share_group_requests::{authorize, fields, non_empty, response, submit};
 use super::{Access, Api, ApiOutcome, when_complete};
 use crate::auth::{Guard, NOT_REQUESTED, Operation, Resource};
@@ -36,8 +37,9 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let body = call.body.clone();
     let request = ShareGroupDescribeRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let pending = context.pending.open(call.clone(), None);
-    for group in &request.group_ids {
-        let permit = authorize(context, now, &call, Operation::Describe, group).and_then(non_empty);
+    for group in distinct(request.group_ids) {
+        let permit =
+            authorize(context, now, &call, Operation::Describe, &group).and_then(non_empty);
         let checked = permit.map(|it| (it, ShareGroupRequest::Describe(it.id().into())));
         submit(context, pending, checked);
     }
@@ -54,7 +56,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     };
     let guard = context.guard(&call);
     let mut reply = ShareGroupDescribeResponse::default();
-    for (group_id, outcome) in request.group_ids.into_iter().zip(results) {
+    for (group_id, outcome) in distinct(request.group_ids).zip(results) {
         let described = match response(outcome) {
             ShareGroupResponse::Described(group) => describe(context, &guard, &group),
             ShareGroupResponse::Failed(error) => Err(error),

@@ -1,14 +1,11 @@
 //! UpdateFeatures: key 57, versions 0 to 2.
 //!
-//! Upgrades or downgrades the listed features, all or none. Features that Ottla does not serve
-//! cannot be upgraded.
+//! Upgrades or downgrades the listed features, all or none.
 //!
 //! Version notes: 0: a flag that allows downgrades. 1: upgrade types and validate-only. 2: no
 //! per-feature results.
 
-use ottla_controller::{
-    ApiError, FeatureChange, FeatureUpdate, QuorumMembers, READABLE_FEATURES, Request, Response,
-};
+use ottla_controller::{ApiError, FeatureChange, FeatureUpdate, QuorumMembers, Request, Response};
 use ottla_machine::{Level, NodeId, Now};
 use ottla_protocol::messages::UpdateFeaturesRequest;
 use ottla_protocol::messages::update_features_response::{
@@ -16,7 +13,6 @@ use ottla_protocol::messages::update_features_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::api_versions::FEATURES;
 use super::{Access, Api, ApiOutcome, late, when_complete};
 use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
@@ -36,7 +32,7 @@ pub(super) const API: Api = Api {
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = UpdateFeaturesRequest::decode(&mut Reader::of_request(&body), call.version)?;
-    match updates(context, &request, call.version) {
+    match updates(&request, call.version) {
         Ok(updates) => {
             let pending = context.pending.open(call, None);
             let ticket = context.pending.expect(pending);
@@ -79,7 +75,6 @@ fn quorum_members(context: &RequestContext, now: Now) -> QuorumMembers {
 }
 
 fn updates(
-    context: &RequestContext,
     request: &UpdateFeaturesRequest<'_>,
     version: i16,
 ) -> Result<Vec<FeatureUpdate>, ApiError> {
@@ -89,14 +84,6 @@ fn updates(
             let why = format!("Invalid update version {level} for feature {name}. {why}");
             Err((ErrorCode::InvalidUpdateVersion, why))
         };
-        let highest = |ranges: &[(&str, i16, i16)]| {
-            let range = ranges.iter().find(|range| range.0 == name);
-            range.map(|range| range.2)
-        };
-        let served = highest(&FEATURES).unwrap_or(context.image.feature(name));
-        if level > served && highest(READABLE_FEATURES) >= Some(level) {
-            return invalid("Ottla does not support this feature level yet.".to_owned());
-        }
         let change = match (version, wanted.upgrade_type) {
             (0, _) if wanted.allow_downgrade => FeatureChange::SafeDowngrade,
             (0, _) | (_, 1) => FeatureChange::Upgrade,

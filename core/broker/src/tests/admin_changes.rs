@@ -258,7 +258,7 @@ fn partitions_are_added_by_the_controller() {
 }
 
 #[test]
-fn features_are_updated_unless_unsupported() {
+fn feature_updates_go_to_the_controller() {
     for version in 0..=2 {
         let mut harness = Harness::new();
         let conn = harness.connect();
@@ -296,18 +296,6 @@ fn features_are_updated_unless_unsupported() {
                     (it.error_code, it.results.len()),
                     (0, usize::from(version < 2))
                 );
-            }
-        );
-        let asked = update("share.version".into(), 1);
-        ask!(
-            harness,
-            conn,
-            UpdateFeatures,
-            version,
-            asked,
-            UpdateFeaturesResponse,
-            |it| {
-                assert_eq!(it.error_code, ErrorCode::InvalidUpdateVersion.code());
             }
         );
     }
