@@ -43,6 +43,15 @@ impl Builder<ShareConsumer> {
     /// Starts the consumer.
     pub fn build(mut self) -> Result<ShareConsumer, Error> {
         let topics = self.topics.take();
+        for (name, _) in &self.settings {
+            let name = name.replace('_', ".");
+            if ["auto.offset.reset", "isolation.level"].contains(&&*name) {
+                let warning = format!(
+                    "a share consumer ignores {name}: set the group config share.{name} instead"
+                );
+                (self.log)(ottla_machine::Level::Warn, &warning);
+            }
+        }
         let consumer = ShareConsumer(Owner::start(self, Role::ShareConsumer)?);
         if let Some(topics) = topics {
             consumer.subscribe(topics.iter().map(String::as_str))?;

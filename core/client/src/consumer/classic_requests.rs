@@ -105,9 +105,9 @@ pub(super) fn leave(config: &Config, group: &str, member_id: &str, reason: &str)
 /// How to fix a rejected JoinGroup.
 pub(super) fn advice(code: i16) -> Option<&'static str> {
     match ErrorCode::from_code(code)? {
-        ErrorCode::InconsistentGroupProtocol => {
-            Some("set partition.assignment.strategy to an assignor that the other members use")
-        }
+        ErrorCode::InconsistentGroupProtocol => Some(
+            "set partition.assignment.strategy to an assignor that the other members use; a share or streams group needs another group.id",
+        ),
         ErrorCode::InvalidSessionTimeout => Some(
             "session.timeout.ms must be between the broker's group.min.session.timeout.ms and group.max.session.timeout.ms",
         ),
