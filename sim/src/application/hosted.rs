@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-use ottla_client_core::{Client, Config, Error, Reply, Role, Ticket, Work};
+use ottla_client_core::{Client, CommitFailures, Config, Error, Reply, Role, Ticket, Work};
 use ottla_machine::{
     CloseReason, Conn, Effect, Effects, Event, Job, Level, Machine, NodeId, Now, Op, Output, Parts,
     Peer, Rng, Time, WallMs,
@@ -299,7 +299,12 @@ impl Hosted {
         match reply {
             Reply::Progress => {}
             Reply::Done(ticket, result) => {
-                let result = result.map(drop);
+                let result = result.and_then(|output| {
+                    let failures = output.downcast_ref::<CommitFailures>();
+                    failures
+                        .and_then(|it| it.values().next().cloned())
+                        .map_or(Ok(()), Err)
+                });
                 oracles.trace(self.script.id, || format!("{ticket:?}: {result:?}"));
                 if self.results.insert(ticket, result).is_some() {
                     oracles.fire("client-deliveries", format!("{ticket:?} has two results"));

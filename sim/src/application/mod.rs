@@ -1,6 +1,6 @@
 //! Applications that run Ottla's real client against the simulated brokers: the profile `client`.
 //!
-//! Each application is a `process` with a program (`producer`, `consumer`, `processor` or
+//! Each application is a `process` with a program (`producer`, `consumer`, `processor`, `worker` or
 //! `operator`) and its `hosted` client machines. The `oracle` module compares what the programs are
 //! told with the brokers' disks. The brokers' own oracles are off, because they need the history of
 //! the model clients.
@@ -18,6 +18,7 @@ mod processor;
 mod producer;
 mod socket;
 mod transaction;
+mod worker;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ use crate::observer::{ClusterEvent, Observer};
 use crate::oracle::Violation;
 use crate::script::applications::Program;
 use crate::script::{Nanos, SECOND, Script};
+use crate::share_log;
 pub use hosted::Wire;
 use oracle::Oracles;
 use process::Process;
@@ -113,11 +115,23 @@ impl Applications {
         let mut oracles = self.oracles.borrow_mut();
         oracles.now = now;
         match event {
+            ClusterEvent::Committed(_, batches) if *id.topic == *share_log::TOPIC => {
+                let (oracles, batches) = (&mut *oracles, batches.iter());
+                for (key, value) in batches.flat_map(|it| it.records(media)) {
+                    let verdict = oracles
+                        .queue
+                        .on_state(&oracles.logs, &key, value.as_deref());
+                    oracles.note(verdict);
+                }
+            }
             ClusterEvent::Committed(_, batches) => {
                 let batches = batches.iter();
                 batches.for_each(|batch| oracles.on_batch(&id, &batch.bytes(media)));
             }
-            _ => oracles.logs.on_created(now, id),
+            _ => {
+                oracles.queue.names.insert(*partition, id.clone());
+                oracles.logs.on_created(now, id);
+            }
         }
     }
 

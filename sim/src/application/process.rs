@@ -17,7 +17,7 @@ use std::task::{Context, Poll, Waker};
 use super::handle::{Env, State};
 use super::hosted::{Delays, Wire};
 use super::oracle::Oracles;
-use super::{consumer, operator, processor, producer};
+use super::{consumer, operator, processor, producer, worker};
 use crate::draw::{Domain, Draw};
 use crate::net::ClientSocketEvent;
 use crate::script::applications::{Action, Application, Program};
@@ -182,6 +182,7 @@ impl Process {
             .get_or_insert_with(|| match env.script.program.clone() {
                 Program::Operator(topics) => Box::pin(operator::run(env, topics)),
                 Program::Producer => Box::pin(producer::run(env)),
+                Program::Worker { topics, work } => Box::pin(worker::run(env, topics, work)),
                 Program::Processor { work } => Box::pin(processor::run(env, work)),
                 Program::Consumer {
                     topics,
@@ -221,6 +222,6 @@ fn stage(program: &Program) -> Option<usize> {
         Program::Operator(_) => None,
         Program::Producer => Some(0),
         Program::Processor { .. } => Some(1),
-        Program::Consumer { .. } => Some(2),
+        Program::Consumer { .. } | Program::Worker { .. } => Some(2),
     }
 }

@@ -7,6 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::nanos::Nanos;
 
+/// The share group of all [`Program::Worker`]s.
+pub const SHARE_GROUP: &str = "workers";
+/// Its delivery limit.
+pub const DELIVERY_LIMIT: i16 = 6;
+
 /// One application. It restarts whenever it crashes or closes, until its work is done.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
 pub struct Application {
@@ -47,6 +52,14 @@ pub enum Program {
         topics: Vec<Topic>,
         /// Whether its polls return rebalances.
         listens: bool,
+        /// The longest time that it spends on a batch.
+        #[serde(with = "crate::nanos")]
+        work: Nanos,
+    },
+    /// Accepts, releases and rejects records as a member of [`SHARE_GROUP`].
+    Worker {
+        /// The topics that it subscribes to.
+        topics: Vec<Topic>,
         /// The longest time that it spends on a batch.
         #[serde(with = "crate::nanos")]
         work: Nanos,

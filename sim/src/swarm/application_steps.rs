@@ -67,6 +67,12 @@ const GROUP_KEYS: [ApiKey; 5] = [
     ApiKey::OffsetFetch,
 ];
 
+const SHARE_KEYS: [ApiKey; 3] = [
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::ShareFetch,
+    ApiKey::ShareAcknowledge,
+];
+
 /// The steps of an application, in time order.
 pub(super) fn steps(
     stream: &mut Stream,
@@ -93,7 +99,10 @@ pub(super) fn steps(
             .filter(|_| application.program == Program::Producer),
     );
     keys.extend(TRANSACTION_KEYS.iter().filter(|_| is_transactional));
-    keys.extend(GROUP_KEYS.iter().filter(|_| is_member));
+    match application.program {
+        Program::Worker { .. } => keys.extend(SHARE_KEYS),
+        _ => keys.extend(GROUP_KEYS.iter().filter(|_| is_member)),
+    }
     for _ in 0..stream.size(1, 12) - 1 {
         actions.push(Action::Delay {
             key: stream.pick(&keys).code(),
@@ -135,6 +144,7 @@ fn kinds(script: &Script, application: &Application, topics: &[Topic]) -> Vec<(K
                 kinds.extend([(COMMIT, 0, 8), (CANCEL, 0, 8)]);
             }
         }
+        Program::Worker { .. } => kinds.extend([(COMMIT, 2, 20), (CANCEL, 0, 4), (CLOSE, 0, 4)]),
         Program::Processor { .. } => kinds.extend([(ABORT, 0, 6), (CANCEL, 0, 10), (STALL, 0, 2)]),
     }
     kinds

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::ApiKey;
 
-use super::{Profile, application_steps, cluster, faults};
+use super::{Profile, application_steps, cluster, faults, share};
 use crate::draw::{Domain, Draw, Stream};
-use crate::script::applications::{Application, Offered, Program, Topic, TopicScript};
+use crate::script::applications::{
+    Application, DELIVERY_LIMIT, Offered, Program, SHARE_GROUP, Topic, TopicScript,
+};
 use crate::script::{Aim, Direction, Fault, MS, SECOND, Script, TimedFault, Trigger, US};
 
 /// The prefixes of the broker settings that are kept. The others delete or reject records, or only
@@ -99,7 +101,48 @@ pub(super) fn script(seed: u64, base: impl FnOnce(Profile) -> Script) -> Script 
     if !stream.one_in(4) {
         use_consumer_protocol(stream, &mut script);
     }
+    let stream = &mut Draw::new(seed).stream(Domain::Script, 103);
+    if script.applications[0].offered == Offered::Newest && stream.one_in(3) {
+        add_workers(stream, &mut script, &topics);
+    }
     script
+}
+
+/// Adds the members of a share group.
+fn add_workers(stream: &mut Stream, script: &mut Script, scripts: &[TopicScript]) {
+    share::set_timers_and_limits(stream, script);
+    set(
+        &mut script.settings,
+        "group.share.delivery.count.limit",
+        DELIVERY_LIMIT,
+    );
+    let topics = scripts.iter().map(|it| it.topic);
+    let topics: Vec<Topic> = topics.filter(|it| *it != Topic::Recreated).collect();
+    for _ in 0..stream.within(1, 3) {
+        let mut settings = Settings::new();
+        tune(stream, &mut settings);
+        set(&mut settings, "group.id", SHARE_GROUP);
+        for (name, value) in [
+            ("share.acknowledgement.mode", "explicit"),
+            ("share.acquire.mode", "batch_optimized"),
+        ] {
+            if stream.coin() {
+                set(&mut settings, name, value);
+            }
+        }
+        let (topics, work) = (topics.clone(), stream.size(US, 400 * MS));
+        let mut application = Application {
+            id: script.applications.len() as u32 + 1,
+            start: stream.below(script.horizon / 2),
+            program: Program::Worker { topics, work },
+            settings,
+            offered: Offered::Newest,
+            is_probed: stream.coin(),
+            steps: Vec::new(),
+        };
+        application.steps = application_steps::steps(stream, script, &application, &[]);
+        script.applications.push(application);
+    }
 }
 
 fn configure(stream: &mut Stream, script: &mut Script) {

@@ -102,11 +102,16 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     add_client(script, false, generator.operator);
 }
 
-fn configure(stream: &mut Stream, script: &mut Script) {
+/// Makes the brokers' timers and limits for share groups small enough for a run.
+pub(super) fn set_timers_and_limits(stream: &mut Stream, script: &mut Script) {
     for (name, least, most) in SETTINGS {
         let value = stream.size(least, most).to_string();
         script.settings.insert(name.to_owned(), value);
     }
+}
+
+fn configure(stream: &mut Stream, script: &mut Script) {
+    set_timers_and_limits(stream, script);
     let mut set = |name: &str, value: String| script.settings.insert(name.to_owned(), value);
     set(
         "offsets.topic.num.partitions",

@@ -3,16 +3,18 @@
 pub mod consumers;
 pub mod deliveries;
 pub mod logs;
+mod queue;
 
 use std::collections::BTreeSet;
 
-use ottla_client_core::{Error, TopicPartition};
+use ottla_client_core::{Batch, Error, TopicPartition};
 
 use crate::oracle::{Verdict, Violation};
 use crate::script::Nanos;
 use consumers::Consumers;
 use deliveries::Deliveries;
 use logs::{Change, Logs};
+use queue::Queue;
 
 /// The oracles, and what the applications may know about the run.
 #[derive(Debug, Default)]
@@ -23,6 +25,7 @@ pub struct Oracles {
     pub logs: Logs,
     pub deliveries: Deliveries,
     pub consumers: Consumers,
+    pub queue: Queue,
     /// Whether the faults have ended and the cluster has recovered.
     pub is_healed: bool,
     /// The producers, processors and consumers that still have work, by application.
@@ -58,6 +61,11 @@ impl Oracles {
     pub fn is_written(&self, stages: usize) -> bool {
         let has_finished = self.unfinished[..stages].iter().all(BTreeSet::is_empty);
         self.is_healed && has_finished && !self.logs.has_open_transactions()
+    }
+
+    /// Checks the records that a share consumer has returned.
+    pub fn on_shared_records(&mut self, batch: &Batch) {
+        self.note(queue::check_records(&self.logs, batch));
     }
 
     /// Checks a batch that a high watermark has passed.

@@ -6,8 +6,8 @@
 //! - A finished record is not delivered again, and a confirmed accept or reject is committed.
 //!
 //! The last two do not apply to a share session that is older than a reset of the state, until the
-//! leader writes. As in Kafka, a deposed leader may also deliver
-//! records that its successor has finished.
+//! leader writes. As in Kafka, a deposed leader may also deliver records that its successor has
+//! finished.
 
 use super::partition::SharePartition;
 use super::sources::{self, Source};

@@ -3,7 +3,8 @@
 //! - A heartbeat returns only a committed member epoch, and only initialized partitions.
 //! - Offsets are altered or deleted only while the group is empty, and a success is committed.
 //! - A described start offset is a committed one, and the lag is the number of offsets up to the
-//!   high watermark that are not complete, or unknown. Both are current unless a broker's metadata lags.
+//!   high watermark that are not complete, or unknown. Both are current unless a broker's
+//!   metadata lags.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

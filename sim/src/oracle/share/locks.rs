@@ -20,6 +20,9 @@ use crate::script::Nanos;
 use crate::share::{self, Acknowledge, CLOSE, Delivery, OPEN, SessionRequest};
 use crate::share_log::Key;
 
+/// The errors for an acknowledgement of records that the member does not hold.
+const INVALID: [ErrorCode; 2] = [ErrorCode::InvalidRecordState, ErrorCode::InvalidRequest];
+
 /// A member id and a broker.
 type Owner = (Arc<str>, NodeId);
 
@@ -100,10 +103,8 @@ impl Locks {
         acks: &[(i64, Acknowledge)],
         delivery: &Delivery,
     ) -> Result<(), String> {
-        let (locks, sessions) = (
-            self.locks.entry(key.clone()).or_default(),
-            &mut self.sessions,
-        );
+        let locks = self.locks.entry(key.clone()).or_default();
+        let sessions = &mut self.sessions;
         let owner = (Arc::clone(&request.member), asked.node);
         let until = asked.at + share::lock_duration(scene.script);
         let may_reload = partition.reset_at.is_some() || scene.atlas.entries().next().is_some();
@@ -122,12 +123,8 @@ impl Locks {
                 .get(offset)
                 .is_some_and(|it| it.owner == owner && is_held(it, sessions))
         };
-        let invalid = [
-            ErrorCode::InvalidRecordState.code(),
-            ErrorCode::InvalidRequest.code(),
-        ];
         let error = delivery.acknowledge_error;
-        if invalid.contains(&error) && acks.iter().all(|it| owns(&it.0)) {
+        if INVALID.iter().any(|it| it.code() == error) && acks.iter().all(|it| owns(&it.0)) {
             return Err(format!(
                 "{owner:?} has locked {acks:?}, but gets error {error}"
             ));
@@ -146,19 +143,8 @@ impl Locks {
                     .closed_at
                     .is_some_and(|at| at < asked.at)
             };
-            for (offset, lock) in locks.extract_if(.., |_, lock| is_closed(lock)) {
-                let state = partition
-                    .state
-                    .as_ref()
-                    .filter(|_| is_current(&lock, sessions));
-                if state.is_some_and(|it| {
-                    !it.is_final(offset) && it.mark(offset).0 < lock.delivery_count
-                }) {
-                    return Err(format!(
-                        "offset {offset} keeps the {lock:?} of a closed session"
-                    ));
-                }
-            }
+            let closed = locks.extract_if(.., |_, lock| is_closed(lock));
+            check_released(partition, closed.filter(|it| is_current(&it.1, sessions)))?;
         }
         for (offset, delivery_count) in delivery.offsets() {
             let lock = Lock {
@@ -178,5 +164,22 @@ impl Locks {
             }
         }
         Ok(())
+    }
+}
+
+/// Checks that the ends of these locks are committed.
+fn check_released(
+    partition: &SharePartition,
+    mut locks: impl Iterator<Item = (i64, Lock)>,
+) -> Result<(), String> {
+    let is_kept = |(offset, lock): &(i64, Lock)| {
+        let state = partition.state.as_ref();
+        state.is_some_and(|it| !it.is_final(*offset) && it.mark(*offset).0 < lock.delivery_count)
+    };
+    match locks.find(is_kept) {
+        Some((offset, lock)) => Err(format!(
+            "offset {offset} keeps the {lock:?} of a closed session"
+        )),
+        None => Ok(()),
     }
 }
