@@ -27,9 +27,18 @@ impl ShareConsumer {
         let session = self.sessions.entry(response.node).or_default();
         let job = session.on_response(cx, (&mut self.inbox, &mut self.ledger), response);
         self.jobs.extend(job);
+        self.notify_if_closing(cx);
+    }
+
+    /// A member that has already left its group is closed as soon as its last session ends.
+    fn notify_if_closing(&self, cx: &mut Context<'_>) {
+        if self.closed.is_some() {
+            cx.notify();
+        }
     }
 
     pub(crate) fn on_decoded(&mut self, cx: &mut Context<'_>, decoded: ShareDecoded) {
+        self.notify_if_closing(cx);
         let session = self.sessions.entry(decoded.node).or_default();
         let fetched = match decoded.result {
             Ok(fetched) => fetched,
