@@ -128,12 +128,22 @@ def batches_of(raw, topic, partition):
     return f"{topic}:{partition} {length} {digest.hexdigest()}\n"
 
 
+def await_group_coordinators(broker: brokers.Broker, count: int) -> None:
+    """Kafka lists no groups, and no error, for a coordinator that has not started to load."""
+    # Consecutive hash codes cover all partitions.
+    groups = [chr(ord("A") + index) for index in range(count)]
+    with Connection(broker.address) as raw:
+        brokers.wait_until(lambda: not any(it.error_code for it in raw.ask("DescribeGroups", 5, groups=groups).groups),
+                           "the group coordinators to load", 60, pause=0.05)
+
+
 def served(tools, broker):
     """What any broker says of what it serves."""
     at = ["--bootstrap-server", broker.address]
     says = {time: tools("GetOffsetShell", *at, "--time", time).strip() for time in ("earliest", "latest", "max-timestamp")}
     places = partitions(says["earliest"])
     topics = sorted({topic for topic, _ in places})
+    await_group_coordinators(broker, sum(topic == "__consumer_offsets" for topic, _ in places))
     says["kinds of groups"] = listed(tools, broker)
     says["groups described"] = described_groups(tools, broker)
     says["groups"] = group_lines(tools(GROUPS, *at, "--describe", "--all-groups", "--offsets"))
