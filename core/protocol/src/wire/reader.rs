@@ -163,18 +163,25 @@ impl<'a> Reader<'a> {
         Ok((self.uvarint()? as usize).checked_sub(1))
     }
 
-    /// Reads the raw bytes of a string, or `None` for null.
-    fn text(&mut self, flexible: bool) -> Result<Option<&'a [u8]>, DecodeError> {
+    /// Reads a string, or `None` for null. Callers rely on being able to encode it again.
+    fn text(&mut self, flexible: bool) -> Result<Option<Cow<'a, str>>, DecodeError> {
         let at = self.at;
         let length = if flexible {
             self.compact_length()?
         } else {
             usize::try_from(self.i16()?).ok()
         };
-        match length {
-            None => Ok(None),
-            Some(length) if length > LONGEST_STRING => Err(DecodeError::Length { at, length }),
-            Some(length) => self.take(length).map(Some),
+        let text = match length {
+            None => return Ok(None),
+            Some(length) if length > LONGEST_STRING => {
+                return Err(DecodeError::Length { at, length });
+            }
+            Some(length) => String::from_utf8_lossy(self.take(length)?),
+        };
+        // The replacement of an invalid byte takes three bytes.
+        match text.len() {
+            length if length > LONGEST_STRING => Err(DecodeError::Length { at, length }),
+            _ => Ok(Some(text)),
         }
     }
 
@@ -190,9 +197,7 @@ impl<'a> Reader<'a> {
     /// Reads a string. As in Kafka, invalid UTF-8 is replaced with U+FFFD.
     pub fn string(&mut self, flexible: bool) -> Result<Cow<'a, str>, DecodeError> {
         let at = self.at;
-        self.text(flexible)?
-            .map(String::from_utf8_lossy)
-            .ok_or(DecodeError::Null { at })
+        self.text(flexible)?.ok_or(DecodeError::Null { at })
     }
 
     /// Reads a nullable string. `null` is whether this version allows null.
@@ -203,7 +208,7 @@ impl<'a> Reader<'a> {
     ) -> Result<Option<Cow<'a, str>>, DecodeError> {
         let at = self.at;
         let text = self.text(flexible)?;
-        Reader::allow(at, text.map(String::from_utf8_lossy), null)
+        Reader::allow(at, text, null)
     }
 
     /// Reads length-prefixed bytes.
@@ -389,6 +394,17 @@ mod tests {
                 left: 0
             })
         );
+    }
+
+    #[test]
+    fn string_must_fit_after_its_invalid_bytes_are_replaced() {
+        let decode = |count: usize| {
+            let bytes = [&(count as i16).to_be_bytes()[..], &vec![0xff; count]].concat();
+            Reader::new(&bytes).string(false).map(|it| it.len())
+        };
+        assert_eq!(decode(10_922), Ok(32_766));
+        let length = 32_769;
+        assert_eq!(decode(10_923), Err(DecodeError::Length { at: 0, length }));
     }
 
     #[test]
