@@ -2,7 +2,7 @@
 
 use ottla_machine::Limit;
 
-/// The ranges in one share partition's state. A leader has at most 10,000 records in flight, and
+/// The ranges in one share partition's state. A leader has at most 30,000 records in flight, and
 /// a snapshot of this many ranges still fits a record batch of the default size.
 pub const STATE_BATCHES: usize = 32_768;
 

@@ -81,6 +81,7 @@ impl SharePartition {
         mode: AcquireMode,
         settings: &Settings,
     ) -> Vec<Acquired> {
+        let offsets = offsets.start..offsets.end.min(self.ranges.start().plus(limits::IN_FLIGHT));
         let mut chosen = Vec::new();
         let mut left = i64::from(max_records);
         let finishes_batch = mode == AcquireMode::BatchOptimized;

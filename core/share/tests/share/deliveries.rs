@@ -45,6 +45,18 @@ fn acknowledge(partition: &mut SharePartition, first: i64, end: i64, kind: Ackno
 }
 
 #[test]
+fn huge_batch_is_delivered_in_parts_whose_state_can_be_stored() {
+    let (mut partition, most) = (empty(), limits::IN_FLIGHT);
+    let demand = (10, AcquireMode::BatchOptimized);
+    assert_eq!(acquire(&mut partition, demand, most + 5), [(0, most, 1)]);
+    acknowledge(&mut partition, 0, most, AcknowledgeType::Accept);
+    assert_eq!(
+        acquire(&mut partition, demand, most + 5),
+        [(most, most + 5, 1)]
+    );
+}
+
+#[test]
 fn only_batch_optimized_mode_exceeds_limits_to_finish_a_batch() {
     let (mut exact, mut optimized) = (empty(), empty());
     assert_eq!(exact.next_read(10, &SETTINGS), Some(offsets(0..10)));
