@@ -30,7 +30,9 @@ use ottla_protocol::messages::describe_share_group_offsets_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 use ottla_shard::{Answer, Isolation, PartitionId, Query, Source};
 
-use super::share_group_requests::{Snapshot, authorize, fields, response, settle, submit};
+use super::share_group_requests::{
+    Snapshot, authorize, fields, non_empty, response, settle, submit,
+};
 use super::{Access, Api, ApiOutcome, Resumed, refused, share_state};
 use crate::auth::{Operation, Resource};
 use crate::calls::share_state::Origin;
@@ -65,6 +67,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     snapshot.store(context, pending);
     for group in &request.groups {
         let permit = authorize(context, now, &call, Operation::Describe, &group.group_id);
+        let permit = permit.and_then(non_empty);
         if let (Ok(_), Some(topics)) = (&permit, &group.topics) {
             for topic in topics {
                 // This only audits. The response reports the denial.
@@ -100,7 +103,7 @@ pub(super) fn resume(
     };
     let mut results = pending.results.iter().cloned();
     let snapshot = Snapshot::take(&mut results);
-    let keys = keys(&plan(&snapshot, &request, &mut results));
+    let (keys, _) = keys(&plan(&snapshot, &request, &mut results));
     let needs_summaries = results.len() == 0;
     let needs_lag = results.len() == keys.len() && pending.call.version >= FIRST_WITH_LAG;
     if keys.is_empty() || !(needs_summaries || needs_lag) {
@@ -233,22 +236,30 @@ fn plan_topics<'a>(
     all.collect()
 }
 
-/// The partitions that have a slot in the second and third stage, in the order of the response.
-fn keys(plan: &[PlannedGroup<'_>]) -> Vec<SharePartitionKey> {
-    let mut keys = Vec::new();
+/// The distinct partitions, which have a slot in the second and third stage, and the index among
+/// them of each partition in the response. Queries for one share partition run one after another,
+/// so duplicates would delay its acknowledgements.
+fn keys(plan: &[PlannedGroup<'_>]) -> (Vec<SharePartitionKey>, Vec<usize>) {
+    let (mut keys, mut slots) = (Vec::new(), Vec::new());
+    let mut by_group: BTreeMap<&str, BTreeMap<(Uuid, i32), usize>> = BTreeMap::new();
     for (group, topics) in plan {
+        let known = by_group.entry(*group).or_default();
         let group: Arc<str> = (*group).into();
-        for topic in topics.iter().flatten() {
-            keys.extend(topic.partitions.iter().filter_map(|index| {
-                Some(SharePartitionKey {
-                    topic_id: topic.lookup(*index)?,
+        let partitions = topics.iter().flatten().flat_map(|topic| {
+            (topic.partitions.iter()).filter_map(move |index| Some((topic.lookup(*index)?, *index)))
+        });
+        for (topic_id, partition) in partitions {
+            slots.push(*known.entry((topic_id, partition)).or_insert_with(|| {
+                keys.push(SharePartitionKey {
                     group: Arc::clone(&group),
-                    partition: *index,
-                })
+                    topic_id,
+                    partition,
+                });
+                keys.len() - 1
             }));
         }
     }
-    keys
+    (keys, slots)
 }
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
@@ -261,8 +272,13 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     let mut results = results.into_iter();
     let snapshot = Snapshot::take(&mut results);
     let plan = plan(&snapshot, &request, &mut results);
-    let summaries: Vec<_> = results.by_ref().take(keys(&plan).len()).collect();
-    let mut summaries = summaries.into_iter().flatten();
+    let (keys, slots) = keys(&plan);
+    let summaries: Vec<_> = results.by_ref().take(keys.len()).collect();
+    let positions = (summaries.into_iter()).map(|it| position(it, results.next().flatten()));
+    let positions: Vec<_> = positions.collect();
+    let mut positions = slots
+        .into_iter()
+        .filter_map(|at| positions.get(at).cloned());
     let mut reply = DescribeShareGroupOffsetsResponse::default();
     for (group, topics) in plan {
         let mut entry = ResponseGroup {
@@ -274,7 +290,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         for topic in topics.into_iter().flatten() {
             let partitions = topic.partitions.iter().map(|index| {
                 let found = match (topic.lookup(*index), topic.found) {
-                    (Some(_), _) => position(summaries.next(), results.next().flatten()),
+                    (Some(_), _) => {
+                        (positions.next()).unwrap_or(Err((ErrorCode::UnknownServerError, None)))
+                    }
                     (_, Err(error @ ErrorCode::TopicAuthorizationFailed)) => Err((error, None)),
                     _ => Ok(NO_STATE),
                 };

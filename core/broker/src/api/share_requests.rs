@@ -36,7 +36,8 @@ pub(super) fn identify(
     group_features::require(context, now, call, GroupType::Share)
         .map_err(|message| Failure::new(ErrorCode::UnsupportedVersion, message))?;
     let invalid = |message| Failure::new(ErrorCode::InvalidRequest, message);
-    let group = group.ok_or_else(|| invalid("The group id must not be null."))?;
+    let group = group.filter(|it| !it.is_empty());
+    let group = group.ok_or_else(|| invalid("The group id must not be null or empty."))?;
     context.authorize(call, Operation::Read, Resource::Group(group))?;
     let member = member.filter(|it| (1..=MEMBER_ID_CHARS).contains(&it.chars().count()));
     let member = member.ok_or_else(|| invalid("The member id must have 1 to 36 characters."))?;

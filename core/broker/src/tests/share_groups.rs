@@ -179,6 +179,51 @@ fn lag_combines_the_share_state_with_local_and_remote_end_offsets() {
 }
 
 #[test]
+fn duplicate_partitions_are_queried_once() {
+    let mut harness = enabled();
+    harness.topic("__share_group_state", 1);
+    harness.topic("t", 2);
+    let groups = ["g", "", "g"].map(|id| DescribeShareGroupOffsetsRequestGroup {
+        group_id: id.into(),
+        topics: Some(vec![DescribeShareGroupOffsetsRequestTopic {
+            topic_name: "t".into(),
+            partitions: vec![0, 0, 2, 1, 0],
+        }]),
+    });
+    let groups = groups.into();
+    let describe = DescribeShareGroupOffsetsRequest { groups };
+    let conn = harness.connect();
+    harness.held = Some(VecDeque::new());
+    let key = ApiKey::DescribeShareGroupOffsets;
+    harness.send(conn, &request(key, 0, 42, |w, v| describe.encode(w, v)));
+    let mut start = 0;
+    respond(&mut harness, || {
+        start += 10;
+        Answer::ShareState(share::Response::Summary {
+            state_epoch: 2,
+            leader_epoch: LeaderEpoch(0),
+            start_offset: Offset(start),
+            delivery_complete_count: 0,
+        })
+    });
+    answered!(
+        harness,
+        conn,
+        DescribeShareGroupOffsets,
+        0,
+        DescribeShareGroupOffsetsResponse,
+        |it| {
+            assert_eq!(it.groups[1].error_code, ErrorCode::InvalidGroupId.code());
+            for group in [&it.groups[0], &it.groups[2]] {
+                let partitions = group.topics[0].partitions.iter();
+                let starts: Vec<_> = partitions.map(|it| it.start_offset).collect();
+                assert_eq!(starts, [10, 10, -1, 20, 10]);
+            }
+        }
+    );
+}
+
+#[test]
 fn describing_offsets_is_limited_per_request() {
     let mut harness = enabled();
     let group = |count| DescribeShareGroupOffsetsRequestGroup {
