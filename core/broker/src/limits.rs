@@ -283,6 +283,10 @@ pub const LOCAL_SHARE_STATE_REQUESTS: usize = 1_024;
 /// Share partitions in one share state request.
 pub const SHARE_STATE_PARTITIONS: Limit = Limit::new("share partitions in a state request", 256, 1);
 
+/// The ranges at which a WriteShareGroupState request ends. Its receiver, which may be this node,
+/// decodes at most [`ottla_protocol::MOST_ELEMENTS`] array elements.
+pub const SHARE_STATE_RANGES: usize = 1 << 15;
+
 /// Batches of dead letters that are being read or produced. Each holds at most the
 /// `max.message.bytes` of its topic.
 pub const DEAD_LETTER_ROUNDS: usize = 16;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use ottla_coordinator::{MemberIdentity, Request, Response, partition_of};
 use ottla_machine::{Now, Ticket, Time};
+use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_shard::{PartitionId, ShardCommand};
 
@@ -19,6 +20,15 @@ pub(super) const TOPIC: &str = "__consumer_offsets";
 pub(super) fn distinct(ids: Vec<Cow<'_, str>>) -> impl Iterator<Item = Cow<'_, str>> {
     let mut seen = BTreeSet::new();
     ids.into_iter().filter(move |id| seen.insert(id.clone()))
+}
+
+/// The partition that stores a group, once the topic exists.
+pub(super) fn partition_for(image: &Image, group: &str) -> Option<PartitionId> {
+    let topic = image.topic_named(TOPIC)?;
+    Some(PartitionId {
+        topic_id: topic.id,
+        index: partition_of(group, topic.partitions.len() as i32),
+    })
 }
 
 /// Checks an operation on a group, and audits a denial.
@@ -41,12 +51,7 @@ pub(super) fn submit(
     request: Request,
 ) {
     let partition = group.and_then(|group| {
-        let topic = context.image.topic_named(TOPIC);
-        let topic = topic.ok_or(ErrorCode::NotCoordinator)?;
-        Ok(PartitionId {
-            topic_id: topic.id,
-            index: partition_of(group.id(), topic.partitions.len() as i32),
-        })
+        partition_for(&context.image, group.id()).ok_or(ErrorCode::NotCoordinator)
     });
     match partition {
         Ok(partition) => submit_to_partition(context, pending, partition, request),

@@ -13,7 +13,7 @@ use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, ErrorCode, Reader};
 use ottla_shard::{CallId, ShardCommand};
 
-use super::{find_coordinator, share_group_state};
+use super::{find_coordinator, group_requests, share_group_state};
 use crate::calls::share_state::{OperationId, Origin};
 use crate::calls::{CallPurpose, own_call};
 use crate::peers::partition_requests::PartitionRequest;
@@ -40,6 +40,11 @@ pub(super) fn submit_call(context: &mut RequestContext, now: Now, id: CallId, ca
 pub(crate) fn send(context: &mut RequestContext, now: Now) {
     let mut lacks_coordinator = false;
     while let Some(id) = context.calls.share_state.next_ready(now.mono) {
+        if is_deposed(context, id) {
+            let response = Response::Refused(ErrorCode::NotCoordinator, None);
+            deliver(context, id, response);
+            continue;
+        }
         let queue = &mut context.calls.share_state;
         match coordinator(&context.image, &queue.request(id).key) {
             Some(node) if !queue.is_overdue(now.mono, id) => queue.enqueue(node, id),
@@ -68,6 +73,16 @@ pub(crate) fn send(context: &mut RequestContext, now: Now) {
             false => context.calls.send(node, purpose, request),
         }
     }
+}
+
+/// Whether an operation belongs to a group coordinator that has moved. Its successor repeats the
+/// work, so a retry from here could delete state that the successor has created since.
+fn is_deposed(context: &RequestContext, id: OperationId) -> bool {
+    let (queue, image) = (&context.calls.share_state, &context.image);
+    matches!(queue.origin(id), Origin::Call(..))
+        && group_requests::partition_for(image, &queue.request(id).key.group)
+            .and_then(|it| image.partition(it.topic_id, it.index))
+            .is_some_and(|it| it.leader != context.config.node_id)
 }
 
 /// Handles the response of `node` to a request with these operations, or the request's failure.
@@ -117,6 +132,11 @@ fn on_result(context: &mut RequestContext, now: Now, id: OperationId, response: 
         }
         warn_of_timeout(context, now, id, response.error());
     }
+    deliver(context, id, response);
+}
+
+/// Ends an operation.
+fn deliver(context: &mut RequestContext, id: OperationId, response: Response) {
     let calls = &mut context.calls;
     match calls.share_state.remove(id) {
         Origin::SharePartition(number) => calls.share_results.push_back((number, response)),

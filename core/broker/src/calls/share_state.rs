@@ -9,6 +9,7 @@
 //! | ready, in flight | a retriable error within the time limit | backing off |
 //! | backing off | the backoff ends | ready |
 //! | ready, in flight | a response, another error, or the time limit | (done) |
+//! | ready | it is a group coordinator's, and the group has moved to another broker | (done) |
 //!
 //! - Order per key: only the oldest operation on a share partition is ever sent, so a retry cannot
 //!   overtake a later operation. The coordinator deals with copies that arrive late.
@@ -17,7 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use ottla_coordinator::share::{Request, Response, SharePartitionKey, StateCall};
+use ottla_coordinator::share::{Operation, Request, Response, SharePartitionKey, StateCall};
 use ottla_machine::{NodeId, Ticket, Time, Timers};
 use ottla_protocol::ApiKey;
 use ottla_shard::CallId;
@@ -117,6 +118,10 @@ impl StateQueue {
         &self.operations[&id].request
     }
 
+    pub fn origin(&self, id: OperationId) -> Origin {
+        self.operations[&id].origin
+    }
+
     /// Whether an operation's time limit has passed.
     pub fn is_overdue(&self, now: Time, id: OperationId) -> bool {
         self.operations[&id].until <= now
@@ -153,7 +158,7 @@ impl StateQueue {
             };
             let outbox = self.outboxes.get_mut(&node);
             let outbox = outbox.filter(|it| it.in_flight < window);
-            if let Some((key, ids)) = outbox.and_then(|it| it.take(most)) {
+            if let Some((key, ids)) = outbox.and_then(|it| it.take(most, &self.operations)) {
                 return Some((node, key, ids));
             }
             self.sendable.pop_first();
@@ -222,10 +227,23 @@ impl StateQueue {
 
 impl Outbox {
     /// Takes the operations of the request whose turn it is.
-    fn take(&mut self, most: usize) -> Option<(ApiKey, Vec<OperationId>)> {
+    fn take(
+        &mut self,
+        most: usize,
+        operations: &BTreeMap<OperationId, Unfinished>,
+    ) -> Option<(ApiKey, Vec<OperationId>)> {
         let batch = self.turns.pop_front()?;
         let queued = self.queued.get_mut(&batch)?;
-        let ids = queued.drain(..most.min(queued.len())).collect();
+        let (mut ids, mut ranges) = (Vec::new(), 0);
+        while ids.len() < most
+            && ranges < limits::SHARE_STATE_RANGES
+            && let Some(id) = queued.pop_front()
+        {
+            if let Operation::Write(write) = &operations[&id].request.operation {
+                ranges += write.batches.len();
+            }
+            ids.push(id);
+        }
         let key = batch.1;
         if queued.is_empty() {
             self.queued.remove(&batch);

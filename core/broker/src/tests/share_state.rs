@@ -259,6 +259,50 @@ fn operations_wait_for_the_window_and_fail_at_the_time_limit() {
 }
 
 #[test]
+fn deletion_is_not_retried_after_its_group_coordinator_has_moved() {
+    let mut harness = Harness::new();
+    let t = harness.topic("t", 1);
+    let topic_id = harness.topic_on(&[1, 3], "__consumer_offsets", 1);
+    harness.topic_on(&[2], TOPIC, 1);
+    harness.call_state(vec![on("g", t, 0, Operation::Delete)]);
+    let lost = harness.sent_state(0).remove(0);
+    harness.front.on_called(harness.now, lost.id, None);
+    harness.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
+        topic_id,
+        partition_id: 0,
+        leader: 3,
+        ..PartitionChangeRecord::default()
+    }));
+    let sent = harness.sent_state(limits::SHARE_STATE_BACKOFF_MS.1);
+    assert!(sent.is_empty());
+    let moved = refused(ErrorCode::NotCoordinator);
+    assert_eq!(harness.returned(), Some(vec![moved]));
+}
+
+#[test]
+fn large_writes_are_split_into_requests_that_the_coordinator_can_decode() {
+    let mut harness = Harness::new();
+    let t = harness.topic("t", 10);
+    harness.topic(TOPIC, 1);
+    let batch = StateBatch {
+        first_offset: Offset(0),
+        last_offset: Offset(0),
+        delivery_state: StateBatch::AVAILABLE,
+        delivery_count: 1,
+    };
+    let write = Operation::Write(StateWrite {
+        state_epoch: 1,
+        leader_epoch: LeaderEpoch(0),
+        start_offset: Offset(0),
+        delivery_complete_count: 0,
+        batches: vec![batch; ottla_protocol::MOST_ELEMENTS / 10],
+    });
+    harness.call_state((0..10).map(|it| on("g", t, it, write.clone())).collect());
+    assert!(harness.sent_state(0).is_empty());
+    assert_eq!(harness.front.context.shard_commands.len(), 10);
+}
+
+#[test]
 fn local_coordinator_is_served_in_process() {
     let mut harness = Harness::new();
     let t = harness.topic("t", 1);
