@@ -1,6 +1,7 @@
 //! ShareGroupDescribe: key 77, version 1.
 //!
-//! Sends one coordinator query per group. A group of another type is reported as not found.
+//! Sends one coordinator query per distinct group. A group of another type is reported as not
+//! found.
 //!
 //! Needs Describe on each group and on the topics that are assigned to its members.
 
