@@ -4,15 +4,16 @@ use std::sync::Arc;
 
 use ottla_machine::{Emit, plant};
 
+use super::draft::Draft;
 use super::soft::ConsumerGroups;
 use super::timeouts::{MemberTimers, session_timeout_ms};
-use super::{removal, resolver};
+use super::{migration, removal, resolver};
 use crate::group::classic::ClassicGroups;
 use crate::group::limits;
 use crate::group::record::MemberState;
 use crate::group::state::ConsumerGroup;
 use crate::group::turn::Turn;
-use crate::group::view::{ConsumerTimer, MemberTimeout};
+use crate::group::view::{ConsumerTimer, MemberTimeout, Timer};
 
 /// Gives each stored member a full session timeout, and a full rebalance timeout if it is revoking.
 pub(in crate::group) fn restore<E: Emit>(
@@ -29,6 +30,16 @@ pub(in crate::group) fn restore<E: Emit>(
             timers.start(turn, MemberTimeout::Revocation, timeout_ms);
         }
     }
+    let members = &group.membership.members;
+    if !members.is_empty() && members.values().all(|it| it.classic.is_some()) {
+        // The previous coordinator may have postponed a downgrade.
+        schedule_backoff(turn, group_id);
+    }
+}
+
+fn schedule_backoff<E>(turn: &mut Turn<'_, E>, group: &Arc<str>) {
+    let timer = ConsumerTimer::Backoff(Arc::clone(group));
+    turn.schedule(Timer::Consumer(timer), limits::REWRITE_BACKOFF_MS);
 }
 
 /// Whether the coordinator waits for a heartbeat that acknowledges a revocation.
@@ -51,7 +62,16 @@ pub(in crate::group) fn on_timer<E: Emit>(
             expire(soft, classic, turn, &group, &member, timeout);
         }
         ConsumerTimer::Search(group, regex) => resolver::on_timer(soft, turn, &group, &regex),
-        ConsumerTimer::Backoff(group) => drop(soft.attempts.remove(&group)),
+        ConsumerTimer::Backoff(id) => {
+            soft.attempts.remove(&id);
+            // The last member of the consumer protocol may have left during the backoff.
+            let draft = turn.consumer_group(&id).map(|it| Draft::new(&id, it));
+            if let Some(draft) = draft.filter(|it| migration::should_downgrade(turn, it)) {
+                migration::downgrade(classic, turn, &draft, None);
+                // Tries again if the log rejects this too. Assignments do not back off meanwhile.
+                schedule_backoff(turn, &id);
+            }
+        }
     }
 }
 

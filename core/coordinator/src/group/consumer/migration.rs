@@ -159,10 +159,14 @@ pub(super) fn may_downgrade<E>(
     turn: &mut Turn<'_, E>,
     draft: &Draft<'_>,
 ) -> bool {
+    should_downgrade(turn, draft) && soft.may_rewrite(turn, draft.id, draft.stored)
+}
+
+/// As [`may_downgrade`], regardless of the backoff.
+pub(super) fn should_downgrade<E>(turn: &Turn<'_, E>, draft: &Draft<'_>) -> bool {
     draft.members().all(|(_, member)| member.classic.is_some())
         && (1..=turn.view.settings.max_size).contains(&draft.members().count())
         && settings::allows_migration(turn.view, "downgrade")
-        && soft.may_rewrite(turn, draft.id, draft.stored)
 }
 
 /// Replaces the consumer group with a classic one, whose generation is the group epoch. `joining`

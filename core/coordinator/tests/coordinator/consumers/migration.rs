@@ -85,6 +85,20 @@ fn cooperative_member_hands_partitions_over_and_the_group_converts_back() {
 }
 
 #[test]
+fn downgrade_that_a_rejected_append_has_postponed_follows_later() {
+    let (mut world, _) = upgraded(&[]);
+    world.log.refuse = Some(AppendRejection::Full);
+    world.expect_error(beat("a", -1), ErrorCode::CoordinatorNotAvailable);
+    world.log.refuse = None;
+    world.expect(beat("a", -1), -1, None);
+    assert_eq!(world.consumer_ids().len(), 1);
+    for mut world in [world.crash(&[]), world] {
+        world.pass(2_000);
+        assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
+    }
+}
+
+#[test]
 fn upgrade_releases_parked_joins_only_if_the_log_accepts_it() {
     let (mut world, id) = classic_group(&[], classic("", &[]), b"");
     let second = world.new_id();
