@@ -42,7 +42,7 @@ pub fn check(scene: &Scene<'_>, history: &History, live: &[&LiveMember]) -> Resu
             });
         let target = records.targets.get(&member.who.member);
         let target = target.cloned().unwrap_or_default();
-        if Some(member.who.generation) != records.epoch || held != target {
+        if member.who.generation != records.epoch.unwrap_or(1) || held != target {
             let epoch = records.epoch;
             return Err(format!(
                 "{member:x?} has not reached {target:x?} in {epoch:x?}"

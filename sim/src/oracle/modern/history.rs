@@ -36,6 +36,8 @@ impl History {
     pub fn new(name: Arc<str>) -> History {
         History {
             name,
+            // A new group starts in epoch 1, without a record for it.
+            highest_epoch: 1,
             ..History::default()
         }
     }
