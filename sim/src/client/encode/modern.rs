@@ -77,7 +77,7 @@ fn consumer(heartbeat: &Heartbeat) -> ConsumerGroupHeartbeatRequest<'_> {
     }) = &heartbeat.subscribed
     {
         // The first alternative matches a prefix of every topic's name, but no complete name.
-        let regex = (!matched.is_empty()).then(|| format!("t2|{}", names(matched).join("|")));
+        let regex = (!matched.is_empty()).then(|| format!("t20|{}", names(matched).join("|")));
         request.subscribed_topic_names = Some(names(topics));
         request.subscribed_topic_regex = Some(regex.unwrap_or_default().into());
         request.server_assignor = assignor.as_deref().map(Cow::Borrowed);
