@@ -23,12 +23,15 @@ pub(super) struct Header<'a> {
     pub(super) epoch: i32,
 }
 
-/// The first offset, last offset and type of each partition's acknowledgement batches. They are
-/// ascending and disjoint, even if a record was delivered twice.
-fn batches(acks: &[Ack]) -> BTreeMap<(Uuid, i32), Vec<(i64, i64, i8)>> {
+/// The first offset, the last offset and the type of an acknowledgement batch.
+type AckBatch = (i64, i64, i8);
+
+/// Each partition's acknowledgement batches. They are ascending and disjoint, even if a record was
+/// delivered twice.
+fn batches(acks: &[Ack]) -> BTreeMap<(Uuid, i32), Vec<AckBatch>> {
     let mut sorted: Vec<&Ack> = acks.iter().collect();
     sorted.sort_by_key(|it| it.first);
-    let mut partitions: BTreeMap<_, Vec<(i64, i64, i8)>> = BTreeMap::new();
+    let mut partitions: BTreeMap<_, Vec<AckBatch>> = BTreeMap::new();
     for ack in sorted {
         let batches = partitions.entry(ack.key()).or_default();
         match batches.last_mut() {
