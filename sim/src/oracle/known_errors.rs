@@ -15,7 +15,7 @@ use crate::atlas::Entry;
 use crate::groups::{GroupRequest, GroupResponse};
 use crate::history::{Ask, Named, Reply, Seen, SentRequest};
 use crate::modern;
-use crate::script::{Nanos, SECOND};
+use crate::script::{Nanos, Operation, SECOND};
 use crate::transactions::{TransactionRequest, TransactionResponse};
 
 #[derive(Clone, Debug, Default)]
@@ -199,11 +199,14 @@ fn is_handled(scene: &Scene<'_>, asked: &SentRequest, error: ErrorCode) -> bool 
         Ask::DeleteRecords { .. } => &[E::OffsetOutOfRange, E::PolicyViolation],
         Ask::CreateTopic { .. } => &[E::TopicAlreadyExists, E::InvalidReplicationFactor],
         Ask::Metadata { .. } => &[E::InvalidReplicationFactor],
+        // New partitions need active brokers, as those of a new topic do.
+        Ask::Admin(Operation::CreatePartitions { .. }) => {
+            &[E::InvalidPartitions, E::InvalidReplicationFactor]
+        }
         Ask::Admin(_) => &[
             E::NoReassignmentInProgress,
             E::InvalidReplicaAssignment,
             E::InvalidConfig,
-            E::InvalidPartitions,
             E::InvalidUpdateVersion,
             E::InvalidRequest,
         ],
