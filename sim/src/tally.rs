@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::groups::GroupResponse;
-use crate::history::{Named, Reply};
+use crate::groups::{GroupRequest, GroupResponse};
+use crate::history::{Ask, Named, Reply};
+use crate::modern;
 use crate::script::security::Action;
 use crate::security::request::{Body, Outcome, UserRequest};
 use crate::share::ShareResponse;
@@ -15,7 +16,15 @@ pub struct Tally(pub BTreeMap<&'static str, (u64, u64)>);
 
 impl Tally {
     /// Counts a response.
-    pub fn count(&mut self, reply: &Reply) {
+    pub fn count(&mut self, ask: &Ask, reply: &Reply) {
+        // These deletions aim at groups with members, to check that they are rejected.
+        if let Ask::Group(
+            GroupRequest::Delete { group } | GroupRequest::DeleteOffsets { group, .. },
+        ) = ask
+            && modern::group_number(group).is_some()
+        {
+            return;
+        }
         let (kind, succeeded) = outcome(reply);
         self.count_kind(kind, succeeded);
     }

@@ -72,7 +72,7 @@ impl World {
                 }
                 Act::Answered(asked, reply) => {
                     self.counts.answered += 1;
-                    self.tally.count(&reply);
+                    self.tally.count(&asked.ask, &reply);
                     self.tell(lane, asked.node, &Seen::Answered(&asked, &reply));
                 }
                 Act::Throttled(lasts) => {
