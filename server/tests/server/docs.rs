@@ -15,14 +15,17 @@ use crate::client::Client;
 use crate::process::{Node, http, ottla};
 use crate::resource_limits::produced;
 
-/// Prefixes of the metrics that appear only on a secured node, or after a limit was exceeded.
-const CONDITIONAL: [&str; 8] = [
+/// Prefixes of the metrics that appear only on a secured node, with groups of the newer protocols,
+/// or after a limit was exceeded.
+const CONDITIONAL: [&str; 10] = [
     "ottla_audit_",
     "ottla_authentications",
     "ottla_authorization_",
     "ottla_certificate_",
     "ottla_connections_rejected",
+    "ottla_group_state",
     "ottla_other_clients",
+    "ottla_sharegroup_",
     "ottla_tls_",
     "ottla_unauthenticated_",
 ];

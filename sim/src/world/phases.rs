@@ -74,11 +74,7 @@ impl World {
             Phase::Faulty | Phase::Over => {}
             _ if self.applications.is_some() => self.await_applications(),
             _ if self.script.is_cluster() && !self.is_tolerated() => self.end_if_overdue(),
-            Phase::Healing if is_idle() && self.is_whole() => {
-                if self.unsettled_group().is_none() {
-                    self.start_checking();
-                }
-            }
+            Phase::Healing if is_idle() && self.is_whole() => self.check_if_groups_settled(),
             Phase::Checking if is_idle() => self.start_resting(),
             Phase::Resting
                 if self.now >= self.rest.1 && self.has_opened_all() && self.is_whole() =>
@@ -86,6 +82,12 @@ impl World {
                 self.start_stopping()
             }
             _ => {}
+        }
+    }
+
+    fn check_if_groups_settled(&mut self) {
+        if self.unsettled_group().is_none() {
+            self.start_checking();
         }
     }
 

@@ -62,6 +62,9 @@ fn bootstrap_records_match_kafka() {
         r#"begin Some("Bootstrap records")"#,
         "metadata.version 30",
         "eligible.leader.replicas.version 1",
+        "group.version 1",
+        "share.version 1",
+        "streams.version 1",
         "transaction.version 2",
         r#"4 "" min.insync.replicas Some("1")"#,
         "end",
@@ -69,7 +72,7 @@ fn bootstrap_records_match_kafka() {
     assert_eq!(written, expected);
     assert_eq!(
         world.log.batches,
-        [6],
+        [9],
         "a decision is one batch or one transaction"
     );
     assert_eq!(
@@ -293,6 +296,9 @@ fn initial_features_are_encoded_as_records() {
         [
             "metadata.version 30",
             "eligible.leader.replicas.version 1",
+            "group.version 1",
+            "share.version 1",
+            "streams.version 1",
             "transaction.version 2"
         ]
     );

@@ -12,17 +12,17 @@ use crate::world::{DIR, DIR2, ONE, TWO, World, alive, code, leaving, registratio
 fn a_broker_is_fenced_until_it_has_seen_its_own_registration() {
     let mut world = World::fresh(&[]);
     let epoch = world.register(ONE, 1, -1).unwrap();
-    assert_eq!(epoch, 9, "six records after a control batch of three");
-    let early = world.beat(alive(ONE, epoch, Offset(8))).unwrap();
+    assert_eq!(epoch, 12, "nine records after a control batch of three");
+    let early = world.beat(alive(ONE, epoch, Offset(11))).unwrap();
     assert!(!early.caught_up && early.fenced);
-    let now = world.beat(alive(ONE, epoch, Offset(9))).unwrap();
+    let now = world.beat(alive(ONE, epoch, Offset(12))).unwrap();
     assert!(now.caught_up && !now.fenced);
-    assert_eq!(world.log.batches, [6, 1, 2]);
-    let quiet = world.beat(alive(ONE, epoch, Offset(9))).unwrap();
+    assert_eq!(world.log.batches, [9, 1, 2]);
+    let quiet = world.beat(alive(ONE, epoch, Offset(12))).unwrap();
     assert!(!quiet.fenced);
     assert_eq!(
         world.log.batches,
-        [6, 1, 2],
+        [9, 1, 2],
         "a plain heartbeat writes no record"
     );
 }
@@ -292,7 +292,7 @@ fn unclean_election_only_where_it_is_allowed() {
     };
     let careless = world.create(vec![topic])[0].1.clone().unwrap().id;
     // Node 1 shuts down and leaves the ISR. Node 2 leads alone, and then fails too.
-    let mut heartbeat_request = alive(ONE, 9, Offset(99));
+    let mut heartbeat_request = alive(ONE, 12, Offset(99));
     heartbeat_request.want_fence = true;
     world.beat(heartbeat_request).unwrap();
     world.wait(9_000);
@@ -300,7 +300,7 @@ fn unclean_election_only_where_it_is_allowed() {
         assert!(!world.partition(id, 0).has_leader());
         assert_eq!(world.partition(id, 0).elr, [TWO]);
     }
-    world.beat(alive(ONE, 9, Offset(99))).unwrap();
+    world.beat(alive(ONE, 12, Offset(99))).unwrap();
     assert!(!world.partition(careful, 0).has_leader());
     let partition = world.partition(careless, 0);
     assert_eq!((partition.leader, partition.isr), (ONE, vec![ONE]));

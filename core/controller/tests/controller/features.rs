@@ -206,14 +206,15 @@ fn enabling_elr_makes_min_isr_cluster_wide() {
 fn level_must_be_supported_by_every_broker() {
     let mut world = World::one_broker(&[]);
     let register = |world: &mut World, id, newest| {
-        let ranges = [(METADATA, newest), (ELR, 1), ("transaction.version", 2)];
-        let features = ranges.map(|(name, max)| FeatureRange {
-            name: name.to_owned(),
-            min: 0,
-            max,
-        });
+        let features = ottla_controller::FRESH_FEATURES
+            .iter()
+            .map(|&(name, level)| FeatureRange {
+                name: name.to_owned(),
+                min: 0,
+                max: if name == METADATA { newest } else { level },
+            });
         let broker = Registration {
-            features: features.into(),
+            features: features.collect(),
             ..registration(id, 1, -1)
         };
         match world.send(Request::RegisterBroker(broker)) {

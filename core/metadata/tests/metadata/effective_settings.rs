@@ -37,15 +37,32 @@ fn is_read(code: &[(String, String)], setting: &Definition) -> bool {
     })
 }
 
+/// The group config whose default or bound a broker setting is. `GroupConfig` reads them together.
+fn group_config(setting: &Definition) -> Option<&'static Definition> {
+    let name = setting.name.strip_prefix("group.")?;
+    let (protocol, rest) = name.split_once('.')?;
+    let bounded = rest.strip_prefix("min.").or(rest.strip_prefix("max."));
+    let names = match bounded {
+        Some(rest) => vec![
+            format!("{protocol}.{rest}"),
+            format!("{protocol}.num.{rest}"),
+        ],
+        None => vec![name.to_owned()],
+    };
+    let mut configs = definitions(Scope::Group).iter();
+    configs.find(|config| names.iter().any(|name| name == config.name))
+}
+
 #[test]
 fn settings_have_a_description_exactly_if_the_code_reads_them() {
     let code = product_code();
     let mut wrong = Vec::new();
-    let settings = [Scope::Broker, Scope::Topic]
+    let settings = [Scope::Broker, Scope::Topic, Scope::Group]
         .into_iter()
         .flat_map(definitions);
     for setting in settings.filter(|it| !it.security) {
-        let mut names = [setting].into_iter().chain(setting.topic_setting());
+        let names = [setting].into_iter().chain(setting.topic_setting());
+        let mut names = names.chain(group_config(setting));
         match (names.any(|it| is_read(&code, it)), setting.has_effect()) {
             (true, false) => wrong.push(format!("{} is read: describe it", setting.name)),
             (false, true) => wrong.push(format!("{} is not read: remove its text", setting.name)),
