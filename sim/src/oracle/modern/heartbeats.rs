@@ -248,11 +248,12 @@ fn check_error(
         Some(E::FencedMemberEpoch) => (!joins, !current.is_some_and(is_valid)),
         Some(E::FencedInstanceId) => (who.instance.is_some(), rival.is_some()),
         Some(E::UnreleasedInstanceId) => (joins, rival.is_some_and(is_unreleased)),
+        // As in Kafka, a classic group with more members than the limit is not upgraded.
         Some(E::GroupIdNotFound) => (
-            !joins || !may_migrate(scene, "upgrade"),
+            !joins || !may_migrate(scene, "upgrade") || limit.is_some(),
             history.group.protocol != Some(sent.protocol),
         ),
-        // A classic group that is too large to upgrade need not have written its members yet.
+        // A classic group that is full need not have written its members yet.
         Some(E::GroupMaxSizeReached) => (
             limit.is_some(),
             current.is_none() && limit <= Some(records.members.len())
