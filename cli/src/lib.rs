@@ -1,0 +1,2 @@
+//! The commands of `ottla` that talk to a cluster.
+#![forbid(unsafe_code)]

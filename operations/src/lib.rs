@@ -1,0 +1,2 @@
+//! Operations on any Kafka cluster, shared by the command line and the console.
+#![forbid(unsafe_code)]
