@@ -1,0 +1,264 @@
+//! The JSON form of a record: one object on one line.
+//!
+//! Invariant: parsing a written record gives the same key, value, headers, timestamp and partition.
+//! Bytes that are not UTF-8 go into a field whose name ends in `_base64`.
+
+use std::io::Write;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_machine::quoted;
+use serde::de::IgnoredAny;
+
+use super::json_text::{elements, members, string};
+use super::position::parse_time;
+use super::record::{Draft, Record, is_unprintable};
+
+type Header = (Vec<u8>, Option<Vec<u8>>);
+
+/// Appends a record as a JSON object, without a line break. The text is safe for a terminal.
+pub fn write_json(record: &Record<'_>, out: &mut Vec<u8>) {
+    out.extend_from_slice(b"{\"topic\":");
+    write_string(record.topic, out);
+    let (partition, offset, timestamp) = (record.partition, record.offset, record.timestamp);
+    write!(
+        out,
+        ",\"partition\":{partition},\"offset\":{offset},\"timestamp\":{timestamp},"
+    )
+    .expect("a vector accepts every write");
+    write_pair(record.key.as_deref(), record.value.as_deref(), out);
+    out.extend_from_slice(b",\"headers\":[");
+    for (index, header) in record.headers.iter().enumerate() {
+        out.extend_from_slice(if index == 0 { b"{" } else { b",{" });
+        write_pair(Some(header.key), header.value, out);
+        out.push(b'}');
+    }
+    out.push(b']');
+    if 0 < record.delivery_count {
+        out.extend(format!(",\"delivery_count\":{}", record.delivery_count).bytes());
+    }
+    out.push(b'}');
+}
+
+fn write_pair(key: Option<&[u8]>, value: Option<&[u8]>, out: &mut Vec<u8>) {
+    for (name, bytes) in [("\"key", key), (",\"value", value)] {
+        out.extend_from_slice(name.as_bytes());
+        match bytes.map(|it| str::from_utf8(it).map_err(|_| it)) {
+            None => out.extend_from_slice(b"\":null"),
+            Some(Ok(text)) => {
+                out.extend_from_slice(b"\":");
+                write_string(text, out);
+            }
+            Some(Err(binary)) => {
+                out.extend_from_slice(b"_base64\":");
+                write_string(&STANDARD.encode(binary), out);
+            }
+        }
+    }
+}
+
+/// Unlike `serde_json`, this also escapes the control characters above U+001F.
+fn write_string(text: &str, out: &mut Vec<u8>) {
+    out.push(b'"');
+    let mut written = 0;
+    for (at, c) in text.char_indices() {
+        if matches!(c, '"' | '\\') || is_unprintable(c) {
+            out.extend_from_slice(&text.as_bytes()[written..at]);
+            written = at + c.len_utf8();
+            match c {
+                '"' | '\\' | '\n' | '\r' | '\t' => out.extend((c as u8).escape_ascii()),
+                _ => out.extend(format!("\\u{:04x}", u32::from(c)).bytes()),
+            }
+        }
+    }
+    out.extend_from_slice(&text.as_bytes()[written..]);
+    out.push(b'"');
+}
+
+/// Parses a record. Only `value` is required, so that a typo never produces a tombstone. A key or
+/// value that is not a string stands for its own JSON text.
+pub fn parse_json(text: &str) -> Result<Draft, String> {
+    let mut fields = Fields::of(text)?;
+    let (key, value) = (fields.bytes("key")?, fields.bytes("value")?);
+    let partition = fields.take("partition").map(|it| {
+        let index = it.parse().ok().filter(|index| 0 <= *index);
+        index.ok_or_else(|| format!("\"partition\" must be an index from 0, not {}", quoted(it)))
+    });
+    let timestamp = fields.take("timestamp").map(parse_timestamp);
+    let headers = fields.take("headers").map(parse_headers);
+    for ignored in ["topic", "offset", "delivery_count"] {
+        fields.take(ignored);
+    }
+    fields.end("a record has \"key\", \"value\", \"headers\", \"timestamp\" and \"partition\"")?;
+    Ok(Draft {
+        key: key.flatten(),
+        value: value.ok_or("\"value\" is missing: for a tombstone, write \"value\":null")?,
+        headers: headers.transpose()?.unwrap_or_default(),
+        timestamp: timestamp.transpose()?.flatten(),
+        partition: partition.transpose()?,
+    })
+}
+
+fn parse_timestamp(text: &str) -> Result<Option<i64>, String> {
+    match (string(text), text.parse()) {
+        (Some(time), _) => parse_time(&time).map(Some),
+        (None, Ok(-1)) => Ok(None),
+        (None, Ok(ms @ 0..)) => Ok(Some(ms)),
+        _ => Err(format!(
+            "\"timestamp\" must be milliseconds since 1970 or an RFC 3339 time, not {}",
+            quoted(text)
+        )),
+    }
+}
+
+fn parse_headers(text: &str) -> Result<Vec<Header>, String> {
+    if let Some(pairs) = members(text) {
+        let header = |(name, value): (String, &str)| Ok((name.into_bytes(), plain(value)?));
+        return pairs.into_iter().map(header).collect();
+    }
+    let header = |text| {
+        let mut fields = Fields::of(text)?;
+        let (key, value) = (fields.bytes("key")?, fields.bytes("value")?);
+        fields.end("a header has \"key\" and \"value\"")?;
+        let key = key.flatten().ok_or("\"key\" is missing")?;
+        Ok((key, value.flatten()))
+    };
+    let all = elements(text).ok_or("\"headers\" must be an array or an object")?;
+    let headers: Result<_, String> = all.into_iter().map(header).collect();
+    headers.map_err(|why| format!("in \"headers\": {why}"))
+}
+
+fn plain(text: &str) -> Result<Option<Vec<u8>>, String> {
+    match string(text) {
+        Some(contents) => Ok(Some(contents.into_bytes())),
+        None if text.starts_with('"') => Err(format!("{} is not valid Unicode", quoted(text))),
+        None => Ok((text != "null").then(|| text.into())),
+    }
+}
+
+/// The members of an object that have not been taken yet.
+struct Fields<'a>(Vec<(String, &'a str)>);
+
+impl<'a> Fields<'a> {
+    fn of(text: &'a str) -> Result<Fields<'a>, String> {
+        let explain = || match serde_json::from_str::<IgnoredAny>(text) {
+            Ok(_) => "expected a JSON object such as {\"key\":\"k\",\"value\":\"v\"}".to_owned(),
+            Err(why) => format!("invalid JSON: {why}").replace(" at line 1 column", " at column"),
+        };
+        members(text).map(Fields).ok_or_else(explain)
+    }
+
+    fn remove(&mut self, name: &str) -> Option<&'a str> {
+        let index = self.0.iter().position(|it| it.0 == name)?;
+        Some(self.0.remove(index).1)
+    }
+
+    /// Takes an optional field, for which null means the same as leaving it out.
+    fn take(&mut self, name: &str) -> Option<&'a str> {
+        self.remove(name).filter(|it| *it != "null")
+    }
+
+    /// Takes `name` or its binary form. The outer `None` means that both are missing.
+    fn bytes(&mut self, name: &str) -> Result<Option<Option<Vec<u8>>>, String> {
+        let binary = format!("{name}_base64");
+        match (self.remove(name), self.remove(&binary)) {
+            (Some(_), Some(_)) => Err(format!("use either \"{name}\" or \"{binary}\"")),
+            (Some(text), None) => plain(text).map(Some),
+            (None, Some(text)) => match string(text).and_then(|it| STANDARD.decode(it).ok()) {
+                Some(bytes) => Ok(Some(Some(bytes))),
+                None => Err(format!("\"{binary}\" must be a string in padded Base64")),
+            },
+            (None, None) => Ok(None),
+        }
+    }
+
+    fn end(self, expected: &str) -> Result<(), String> {
+        self.0.first().map_or(Ok(()), |(name, _)| {
+            let name = quoted(name);
+            Err(format!("unknown or repeated field {name}: {expected}"))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::RecordHeader;
+    use ottla_machine::Rng;
+
+    use super::*;
+
+    fn random_bytes(rng: &mut Rng) -> Option<Vec<u8>> {
+        let parts = [
+            "a", "\"", "\\", "\n", "\0", "\u{9b}", "\u{202e}", "😀", "null",
+        ];
+        let parts: Vec<&[u8]> = parts.iter().map(|it| it.as_bytes()).collect();
+        let parts = [&parts[..], &[b"\xff"]].concat();
+        let count = rng.below(6).checked_sub(1)?;
+        let chosen = (0..count).flat_map(|_| parts[rng.below(parts.len() as u64) as usize]);
+        Some(chosen.copied().collect())
+    }
+
+    #[test]
+    fn every_record_survives_a_round_trip() {
+        let rng = &mut Rng::new([1; 32]);
+        for _ in 0..2000 {
+            let draft = Draft {
+                key: random_bytes(rng),
+                value: random_bytes(rng),
+                headers: (0..rng.below(4))
+                    .map(|_| (random_bytes(rng).unwrap_or_default(), random_bytes(rng)))
+                    .collect(),
+                timestamp: Some((rng.next_u64() >> 1) as i64),
+                partition: Some(rng.below(100) as i32),
+            };
+            let headers = draft.headers.iter().map(|(key, value)| RecordHeader {
+                key,
+                value: value.as_deref(),
+            });
+            let record = Record {
+                partition: draft.partition.unwrap(),
+                timestamp: draft.timestamp.unwrap(),
+                key: draft.key.as_deref().map(Into::into),
+                value: draft.value.as_deref().map(Into::into),
+                headers: headers.collect(),
+                delivery_count: rng.below(2) as i16,
+                ..Record::default()
+            };
+            let mut out = Vec::new();
+            write_json(&record, &mut out);
+            let text = String::from_utf8(out).unwrap();
+            assert!(!text.contains(is_unprintable), "{text}");
+            serde_json::from_str::<serde_json::Value>(&text).unwrap();
+            assert_eq!(parse_json(&text).as_ref(), Ok(&draft), "{text}");
+        }
+    }
+
+    #[test]
+    fn nested_values_keep_their_text() {
+        let text = r#"{"key":7,"value":{"z":1.10,"a":1e400},"headers":{"h":null}}"#;
+        let draft = parse_json(text).unwrap();
+        assert_eq!(draft.key.unwrap(), b"7");
+        assert_eq!(draft.value.unwrap(), br#"{"z":1.10,"a":1e400}"#);
+        assert_eq!(draft.headers, [(b"h".to_vec(), None)]);
+    }
+
+    #[test]
+    fn errors_name_the_field() {
+        for (text, expected) in [
+            (r#"{"key":"k"}"#, "\"value\" is missing"),
+            (r#"{"vaule":"v"}"#, "field \"vaule\""),
+            (r#"{"value":1,"value":2}"#, "repeated field \"value\""),
+            (r#"{"value":"","value_base64":""}"#, "either"),
+            (r#"{"value_base64":"?"}"#, "Base64"),
+            (r#"{"value":"\ud800"}"#, "Unicode"),
+            (r#"{"value":"","partition":-1}"#, "\"partition\""),
+            (r#"{"value":"","timestamp":1.5}"#, "\"timestamp\""),
+            (r#"{"value":"","headers":[{}]}"#, "in \"headers\""),
+            (r#"{"value":"#, "at column 9"),
+            ("[]", "JSON object"),
+        ] {
+            let error = parse_json(text).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! Records as people read, write and search them: their JSON form, positions in a topic, filters
+//! and scans. `docs/records.md` describes the syntax of each.
+
+mod ends;
+mod filter;
+mod json;
+mod json_text;
+mod position;
+mod record;
+mod scan;
+mod template;
+
+pub use ends::Ends;
+pub use filter::Filter;
+pub use json::{parse_json, write_json};
+pub use position::{Position, format_time, parse_time};
+pub use record::{Codec, Draft, Record, is_unprintable, write_printable};
+pub use scan::{Limits, Progress, Query, Scan, Stop};
+pub use template::Template;

@@ -1,0 +1,120 @@
+//! Places in a partition and points in time, as people write them.
+
+use ottla_machine::quoted;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+/// A place in each partition of a topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Position {
+    /// The first record that the partition still has.
+    #[default]
+    Start,
+    /// After the last record.
+    End,
+    /// This offset.
+    Offset(i64),
+    /// This many records before the end.
+    Last(u64),
+    /// The first record at or after this time, in milliseconds since the epoch.
+    Time(i64),
+}
+
+impl Position {
+    /// Parses `start`, `end`, an offset, `-N` records, a duration before `now_ms` such as `-1h`,
+    /// `@MILLISECONDS`, an RFC 3339 time or a date.
+    pub fn parse(text: &str, now_ms: i64) -> Result<Position, String> {
+        let text = text.trim();
+        let is_number = |it: &str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit());
+        let number = |it: &str| {
+            it.parse::<i64>()
+                .map_err(|_| format!("{} is too large: the limit is {}", quoted(it), i64::MAX))
+        };
+        let invalid = || {
+            format!(
+                "{} is not a position: use start, end, an offset, -10 (records), -1h, or a time \
+                 such as 2026-01-31T09:00:00Z",
+                quoted(text)
+            )
+        };
+        match (text, text.split_at_checked(1).ok_or_else(invalid)?) {
+            ("start" | "earliest" | "beginning", _) => Ok(Position::Start),
+            ("end" | "latest", _) => Ok(Position::End),
+            _ if is_number(text) => number(text).map(Position::Offset),
+            (_, ("@", ms)) if is_number(ms) => number(ms).map(Position::Time),
+            (_, ("-", count)) if is_number(count) => Ok(Position::Last(number(count)? as u64)),
+            (_, ("-", duration)) => {
+                let ago = humantime::parse_duration(duration).map_err(|_| invalid())?;
+                let ago_ms = i64::try_from(ago.as_millis()).unwrap_or(i64::MAX);
+                Ok(Position::Time(now_ms.saturating_sub(ago_ms).max(0)))
+            }
+            _ if text.get(..4).is_some_and(is_number) => parse_time(text).map(Position::Time),
+            _ => Err(invalid()),
+        }
+    }
+}
+
+/// Parses an RFC 3339 time, or a date as midnight UTC, into milliseconds since the epoch.
+pub fn parse_time(text: &str) -> Result<i64, String> {
+    let parse = |text: &str| OffsetDateTime::parse(text, &Rfc3339);
+    let time = parse(text).or_else(|_| parse(&format!("{text}T00:00:00Z")));
+    match time.map(|it| it.unix_timestamp_nanos().div_euclid(1_000_000)) {
+        Ok(ms @ 0..) => Ok(ms as i64),
+        Ok(_) => Err(format!("{} is before 1970", quoted(text))),
+        Err(_) => Err(format!(
+            "{} is not a time: write it with seconds and a zone, such as 2026-01-31T09:00:00Z or \
+             2026-01-31T10:00:00+01:00",
+            quoted(text)
+        )),
+    }
+}
+
+/// Formats a timestamp in RFC 3339 with milliseconds, or as a number if it is out of range.
+pub fn format_time(ms: i64) -> String {
+    match OffsetDateTime::from_unix_timestamp(ms / 1000) {
+        Ok(time) if 0 <= ms => {
+            let (hour, minute, second) = time.to_hms();
+            let (date, milli) = (time.date(), ms % 1000);
+            format!("{date}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z")
+        }
+        _ => ms.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_form_parses() {
+        for (text, expected) in [
+            ("start", Position::Start),
+            ("end", Position::End),
+            ("42", Position::Offset(42)),
+            ("-10", Position::Last(10)),
+            ("-1h30m", Position::Time(4_600_000)),
+            ("-100years", Position::Time(0)),
+            ("@5", Position::Time(5)),
+            ("1970-01-02", Position::Time(86_400_000)),
+            ("1970-01-01T01:00:01.5+01:00", Position::Time(1500)),
+        ] {
+            assert_eq!(Position::parse(text, 10_000_000), Ok(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn ambiguous_and_huge_positions_are_rejected() {
+        let huge = "9223372036854775808";
+        for text in ["", "-", "é", "1h", "+1", huge, "2026-01-31T09:00:00"] {
+            assert!(Position::parse(text, 0).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn formatted_time_parses_again() {
+        assert_eq!(format_time(86_400_007), "1970-01-02T00:00:00.007Z");
+        assert_eq!(parse_time(&format_time(86_400_007)), Ok(86_400_007));
+        assert_eq!(format_time(-1), "-1");
+        assert_eq!(format_time(i64::MAX), i64::MAX.to_string());
+    }
+}

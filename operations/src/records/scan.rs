@@ -1,0 +1,398 @@
+//! Reads a range of a topic, or follows it, and returns the records that match. A scan joins no
+//! group and commits nothing.
+//!
+//! Each call of [`Scan::next`] does a bounded amount of work and returns within a moment, so the
+//! caller can show progress in between, and cancels a scan by no longer calling it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use ottla_client::admin::{DescribeTopic, ListOffsets};
+use ottla_client::{
+    Admin, Batch, Builder, Consumer, ConsumerRecord, Error, Polled, Start, TopicPartition,
+};
+
+use super::ends::Ends;
+use super::filter::Filter;
+use super::position::Position;
+use super::record::Codec;
+
+/// The longest wait for records. A position that moves past markers does not end a poll.
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
+const POLL_RECORDS: usize = 5_000;
+/// How often a live tail looks for new partitions.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+
+type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// The records to read. Positions outside a partition's log move to its nearest end.
+#[derive(Clone, Debug, Default)]
+pub struct Query {
+    /// The topic's name.
+    pub topic: String,
+    /// The partitions, or none for all.
+    pub partitions: Vec<i32>,
+    /// The first record.
+    pub from: Position,
+    /// The first record that is left out. `None` follows the topic.
+    pub until: Option<Position>,
+    /// Overrides `from` by partition, to continue from [`Scan::positions`].
+    pub resume: BTreeMap<i32, i64>,
+    /// A record has to match all of these.
+    pub filters: Vec<Filter>,
+    /// Whether to include the records of open and aborted transactions.
+    pub read_uncommitted: bool,
+    /// When to stop early.
+    pub limits: Limits,
+    /// Decodes records for the filters.
+    pub codec: Codec,
+}
+
+/// Bounds on a scan. `None` is unlimited.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Limits {
+    /// The number of matching records.
+    pub matches: Option<u64>,
+    /// The bytes of the keys, values and headers that are read, whether they match or not.
+    pub bytes: Option<u64>,
+    /// The time since the start.
+    pub time: Option<Duration>,
+}
+
+/// The reason a scan has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// It has read its whole range.
+    End,
+    /// [`Limits::matches`].
+    Matches,
+    /// [`Limits::bytes`].
+    Bytes,
+    /// [`Limits::time`].
+    Time,
+}
+
+/// The work that a scan has done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The records that it has read.
+    pub records: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// The records that have matched.
+    pub matches: u64,
+    /// The number of offsets in its range, or `None` for a live tail.
+    pub total: Option<u64>,
+    /// The number of those offsets that it has passed.
+    pub done: u64,
+    /// The reason it has ended, once it has.
+    pub stop: Option<Stop>,
+}
+
+/// A running scan. Dropping it closes its consumer.
+pub struct Scan {
+    admin: Admin,
+    consumer: Consumer,
+    query: Query,
+    positions: Offsets,
+    ends: Option<Ends>,
+    progress: Progress,
+    started: Instant,
+    discovered: Instant,
+}
+
+impl Query {
+    /// Looks up `Start`, `End`, an offset or a time in each selected partition. `Last` counts
+    /// offsets here, whereas a scan counts records.
+    pub async fn offsets(&self, admin: &Admin, position: Position) -> Result<Offsets, Error> {
+        let list = |at| self.list(admin, at);
+        let mut offsets = match position {
+            Position::Start => list(Start::Earliest).await?,
+            _ => list(Start::Latest).await?,
+        };
+        let other = match position {
+            Position::Start | Position::End => Offsets::new(),
+            Position::Time(ms) => list(Start::Timestamp(ms)).await?,
+            _ => list(Start::Earliest).await?,
+        };
+        for (id, end) in &mut offsets {
+            *end = match (position, other.get(id).copied()) {
+                (Position::Time(_), Some(found @ 0..)) => found,
+                (Position::Offset(offset), Some(start)) => offset.min(*end).max(start),
+                (Position::Last(count), Some(start)) => {
+                    end.saturating_sub_unsigned(count).max(start)
+                }
+                _ => *end,
+            };
+        }
+        let count = offsets.len() as i32;
+        if let Some(index) = self.partitions.iter().find(|it| !(0..count).contains(it)) {
+            let (topic, last) = (&self.topic, count - 1);
+            let why = format!("topic {topic} has no partition {index}: use 0 to {last}");
+            return Err(Error::invalid(why));
+        }
+        offsets
+            .retain(|id, _| self.partitions.is_empty() || self.partitions.contains(&id.partition));
+        Ok(offsets)
+    }
+
+    async fn list(&self, admin: &Admin, at: Start) -> Result<Offsets, Error> {
+        let listed = admin.run(ListOffsets {
+            topic: self.topic.clone(),
+            at,
+            read_committed: !self.read_uncommitted,
+        });
+        let listed = listed.await?.into_iter();
+        let entries = listed.map(|it| (TopicPartition::new(it.topic, it.partition), it.offset));
+        Ok(entries.collect())
+    }
+
+    /// The value of the consumer setting `isolation.level`.
+    pub fn isolation_level(&self) -> &'static str {
+        match self.read_uncommitted {
+            true => "read_uncommitted",
+            false => "read_committed",
+        }
+    }
+}
+
+impl Scan {
+    /// Looks up the range. `consumer` has the connection settings of the same cluster as `admin`.
+    pub async fn start(
+        admin: &Admin,
+        consumer: Builder<Consumer>,
+        query: Query,
+    ) -> Result<Scan, Error> {
+        let consumer = consumer
+            .set("enable.auto.commit", false)
+            .set("auto.offset.reset", "earliest")
+            .set("isolation.level", query.isolation_level());
+        let mut scan = Scan {
+            admin: admin.clone(),
+            consumer: consumer.build()?,
+            query,
+            positions: Offsets::new(),
+            ends: None,
+            progress: Progress::default(),
+            started: Instant::now(),
+            discovered: Instant::now(),
+        };
+        scan.positions = scan.resolve(scan.query.from).await?;
+        for (id, offset) in &mut scan.positions {
+            *offset = *scan.query.resume.get(&id.partition).unwrap_or(offset);
+        }
+        let mut starts = scan.positions.clone();
+        if let Some(until) = scan.query.until {
+            let ends = scan.resolve(until).await?;
+            starts.retain(|id, start| ends.get(id).is_some_and(|end| *start < *end));
+            let sizes = starts.iter().map(|(id, start)| ends[id].abs_diff(*start));
+            scan.progress.total = Some(sizes.fold(0, u64::saturating_add));
+            scan.ends = Some(Ends::new(ends));
+        }
+        scan.assign(&starts)?;
+        Ok(scan)
+    }
+
+    /// Returns the next matches, which are often none, or `None` once the scan has ended.
+    pub async fn next(&mut self) -> Result<Option<Vec<ConsumerRecord>>, Error> {
+        self.progress.stop = self.progress.stop.or_else(|| self.exceeded());
+        if self.progress.stop.is_some() {
+            return Ok(None);
+        }
+        let mut matches = Vec::new();
+        let batch = match self.progress.total {
+            Some(0) => Batch::default(),
+            _ => self.poll().await?,
+        };
+        for record in &batch {
+            if self.ends.as_ref().is_some_and(|it| !it.includes(&record)) {
+                continue;
+            }
+            self.progress.stop = self.exceeded();
+            if self.progress.stop.is_some() {
+                return Ok(Some(matches));
+            }
+            self.progress.records += 1;
+            self.progress.bytes += size(&record);
+            if let Some(position) = self.positions.get_mut(record.topic_partition()) {
+                *position = record.offset().saturating_add(1);
+            }
+            if self.is_match(&record) {
+                self.progress.matches += 1;
+                matches.push(record);
+            }
+        }
+        if let (Some(ends), Some(total)) = (&mut self.ends, self.progress.total) {
+            let remaining = ends.remaining(&self.consumer)?;
+            self.progress.done = total.saturating_sub(remaining);
+            self.progress.stop = (remaining == 0).then_some(Stop::End);
+        } else {
+            self.discover().await?;
+        }
+        Ok(Some(matches))
+    }
+
+    /// The work so far.
+    pub fn progress(&self) -> Progress {
+        self.progress
+    }
+
+    /// The offset at which to continue in each partition; see [`Query::resume`].
+    pub fn positions(&self) -> BTreeMap<i32, i64> {
+        let positions = self.positions.iter();
+        positions.map(|(id, at)| (id.partition, *at)).collect()
+    }
+
+    /// The reason the scan cannot reach a broker that it needs, if it cannot.
+    pub fn obstacle(&self) -> Option<Error> {
+        self.consumer.check_idle(POLL_TIMEOUT).err()
+    }
+
+    fn is_match(&self, record: &ConsumerRecord) -> bool {
+        self.query.filters.is_empty() || {
+            let decoded = self.query.codec.decode(record);
+            self.query.filters.iter().all(|it| it.matches(&decoded))
+        }
+    }
+
+    fn exceeded(&self) -> Option<Stop> {
+        let (limits, progress) = (&self.query.limits, &self.progress);
+        if limits.matches.is_some_and(|it| it <= progress.matches) {
+            return Some(Stop::Matches);
+        }
+        if limits.bytes.is_some_and(|it| it <= progress.bytes) {
+            return Some(Stop::Bytes);
+        }
+        let is_late = limits.time.is_some_and(|it| it <= self.started.elapsed());
+        is_late.then_some(Stop::Time)
+    }
+
+    async fn poll(&self) -> Result<Batch, Error> {
+        match self.consumer.poll(POLL_RECORDS, POLL_TIMEOUT).await? {
+            Some(Polled::Records(batch)) => Ok(batch),
+            _ => Ok(Batch::default()),
+        }
+    }
+
+    fn assign(&self, starts: &Offsets) -> Result<(), Error> {
+        // A partition that stayed assigned would also stay paused.
+        self.consumer.assign([])?;
+        let start = |(id, at): (&TopicPartition, &i64)| (id.clone(), Start::Offset(*at));
+        self.consumer.assign(starts.iter().map(start))
+    }
+
+    /// Adds the partitions that were created since the scan started.
+    async fn discover(&mut self) -> Result<(), Error> {
+        let is_due = DISCOVERY_INTERVAL <= self.discovered.elapsed();
+        if !is_due || !self.query.partitions.is_empty() || self.obstacle().is_some() {
+            return Ok(());
+        }
+        self.discovered = Instant::now();
+        let topic = self.query.topic.clone();
+        let count = match self.admin.run(DescribeTopic { topic }).await {
+            Ok(description) => description.partitions.len(),
+            // The consumer reports the failures that persist.
+            Err(_) => return Ok(()),
+        };
+        for index in self.positions.len()..count {
+            let id = TopicPartition::new(self.query.topic.as_str(), index as i32);
+            self.positions.insert(id, 0);
+        }
+        // `Committed` keeps the position of a partition that is already assigned.
+        let assigned = self.consumer.assignment()?;
+        let start = |id: &TopicPartition| match assigned.binary_search(id) {
+            Ok(_) => (id.clone(), Start::Committed),
+            Err(_) => (id.clone(), Start::Earliest),
+        };
+        self.consumer.assign(self.positions.keys().map(start))
+    }
+
+    async fn resolve(&mut self, position: Position) -> Result<Offsets, Error> {
+        match position {
+            Position::Last(count) => self.find_last(count).await,
+            _ => self.query.offsets(&self.admin, position).await,
+        }
+    }
+
+    /// Finds the offset of the last `count` records. Markers and compaction leave offsets without
+    /// records, so this reads ever larger windows backwards until it has seen enough.
+    async fn find_last(&mut self, count: u64) -> Result<Offsets, Error> {
+        let starts = self.query.offsets(&self.admin, Position::Start).await?;
+        let mut found = self.query.offsets(&self.admin, Position::End).await?;
+        let mut missing: BTreeMap<_, _> = found.keys().map(|id| (id.clone(), count)).collect();
+        let (mut width, mut bytes) = (count.saturating_add(1), 0);
+        loop {
+            let ends = found.clone();
+            missing.retain(|id, missing| {
+                let (start, end) = (starts.get(id).copied().unwrap_or(0), ends[id]);
+                let needs_all = end.saturating_sub_unsigned(*missing) <= start;
+                let from = end.saturating_sub_unsigned(width).max(start);
+                if 0 < *missing {
+                    found.insert(id.clone(), from);
+                }
+                0 < *missing && !needs_all
+            });
+            let is_spent = self.query.limits.bytes.is_some_and(|it| it <= bytes);
+            if missing.is_empty() || is_spent || self.exceeded().is_some() {
+                return Ok(found);
+            }
+            self.assign(&missing.keys().map(|id| (id.clone(), found[id])).collect())?;
+            for (id, last) in self
+                .read_last(Ends::new(ends), &missing, &mut bytes)
+                .await?
+            {
+                let missing = missing.get_mut(&id).expect("only these are assigned");
+                *missing -= last.len() as u64;
+                if *missing == 0 {
+                    found.insert(id, last[0]);
+                }
+            }
+            width = width.saturating_mul(4);
+        }
+    }
+
+    /// Reads the assigned partitions, and returns the offsets of up to `most` last records of each.
+    async fn read_last(
+        &self,
+        mut ends: Ends,
+        most: &BTreeMap<TopicPartition, u64>,
+        bytes: &mut u64,
+    ) -> Result<BTreeMap<TopicPartition, VecDeque<i64>>, Error> {
+        let mut offsets: BTreeMap<_, VecDeque<i64>> = BTreeMap::new();
+        while 0 < ends.remaining(&self.consumer)? {
+            if self.query.limits.bytes.is_some_and(|it| it <= *bytes) || self.exceeded().is_some() {
+                return Ok(BTreeMap::new());
+            }
+            for record in self.poll().await?.iter().filter(|it| ends.includes(it)) {
+                let last = offsets.entry(record.topic_partition().clone()).or_default();
+                last.push_back(record.offset());
+                if most[record.topic_partition()] < last.len() as u64 {
+                    last.pop_front();
+                }
+                *bytes += size(&record);
+            }
+        }
+        Ok(offsets)
+    }
+}
+
+fn size(record: &ConsumerRecord) -> u64 {
+    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let headers = record.headers().map(|it| it.key.len() + length(it.value));
+    (length(record.key()) + length(record.value()) + headers.sum::<usize>()) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The console runs scans as tasks, so this has to compile.
+    #[test]
+    fn scan_futures_are_send() {
+        fn check<F: Future + Send>(_: impl FnOnce(Admin, Builder<Consumer>) -> F) {}
+        check(|admin, consumer| async move {
+            let mut scan = Scan::start(&admin, consumer, Query::default()).await?;
+            scan.next().await
+        });
+    }
+}
