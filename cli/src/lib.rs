@@ -1,2 +1,30 @@
-//! The commands of `ottla` that talk to a cluster.
+//! The commands of `ottla` that talk to a cluster. They work with any Kafka 3.0 or later, and
+//! `docs/cli.md` is their manual.
+//!
+//! A command is a blocking function of its arguments and a [`Context`], which has the connection,
+//! the output, confirmation and Ctrl-C. Results go to standard output, and everything else to
+//! standard error.
 #![forbid(unsafe_code)]
+
+mod cluster;
+mod command;
+mod context;
+pub mod encoding;
+mod error;
+mod escape;
+mod flags;
+pub mod input;
+mod interrupt;
+mod output;
+mod profile_file;
+mod target;
+pub mod toml_file;
+
+pub use command::{Command, run};
+pub use context::{Cluster, Context, run_with};
+pub use error::{Error, Result, exit_code};
+pub use escape::escape;
+pub use flags::{Confirm, Flags, move_leading_flags};
+pub use interrupt::Interrupt;
+pub use output::{Output, Table};
+pub use target::{Resolved, Target, VARIABLES};

@@ -1,4 +1,7 @@
 //! Operations on any Kafka cluster, shared by the command line and the console.
 #![forbid(unsafe_code)]
 
+pub mod connection;
 pub mod records;
+pub mod shell;
+pub mod units;

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap_complete::Shell;
 
 /// The parsed command line.
 #[derive(Debug, Parser)]
@@ -33,6 +34,63 @@ pub enum Command {
     /// Set up TLS, passwords and ACLs
     #[command(subcommand)]
     Security(Security),
+    /// Print a completion script for a shell
+    Completion(Completion),
+    /// The commands for a running cluster.
+    #[command(flatten)]
+    Client(Box<ottla_cli::Command>),
+}
+
+/// The sections of `ottla --help`. A command that is not listed goes into the last one.
+const SECTIONS: [(&str, &str); 5] = [
+    ("Run a node", "serve security check log"),
+    ("Read and write records", "produce consume mirror"),
+    (
+        "Manage a cluster",
+        "topic group transaction cluster acl user quota",
+    ),
+    ("Monitor a cluster", "doctor console ready"),
+    ("Set up this command", "profile completion"),
+];
+
+/// The definition of the command line, with the commands in sections. Clap has only one list.
+pub fn definition() -> clap::Command {
+    let command = Arguments::command();
+    let place = |name: &str| {
+        let mut sections = SECTIONS.iter().enumerate();
+        let found = sections.find_map(|(section, (_, names))| {
+            Some((section, names.split(' ').position(|it| it == name)?))
+        });
+        found.unwrap_or((SECTIONS.len() - 1, usize::MAX))
+    };
+    let mut commands: Vec<&clap::Command> = command.get_subcommands().collect();
+    commands.sort_by_key(|it| place(it.get_name()));
+    let mut list = String::new();
+    for section in commands.chunk_by(|a, b| place(a.get_name()).0 == place(b.get_name()).0) {
+        list += &format!("{}:\n", SECTIONS[place(section[0].get_name()).0].0);
+        for it in section {
+            let about = it.get_about().map(ToString::to_string).unwrap_or_default();
+            list += &format!("  {:<13}{about}\n", it.get_name());
+        }
+        list += "\n";
+    }
+    let start = "{about}\n\n{usage-heading} {usage}\n\n";
+    command.help_template(format!("{start}{list}Options:\n{{options}}{{after-help}}"))
+}
+
+const COMPLETION_EXAMPLES: &str = "\
+Examples:
+  source <(ottla completion bash)                                 # in ~/.bashrc
+  source <(ottla completion zsh)                                  # in ~/.zshrc, after compinit
+  ottla completion fish | source                                  # in config.fish
+  ottla completion powershell | Out-String | Invoke-Expression    # in $PROFILE";
+
+/// The arguments of `ottla completion`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = COMPLETION_EXAMPLES)]
+pub struct Completion {
+    /// The shell
+    pub shell: Shell,
 }
 
 /// The subcommands of `ottla security`.
@@ -188,11 +246,10 @@ pub struct Serve {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn the_command_line_is_well_formed() {
-        Arguments::command().debug_assert();
+        definition().debug_assert();
     }
 
     #[test]

@@ -6,10 +6,10 @@
 use std::ffi::OsString;
 use std::io::{self, Write};
 
-use clap::Parser;
+use clap::FromArgMatches;
 use ottla_runtime::node::Failure;
 
-use crate::arguments::{Arguments, Command, Log, Security};
+use crate::arguments::{Arguments, Command, Log, Security, definition};
 use crate::check::check;
 use crate::dump::dump;
 use crate::security_init::init;
@@ -18,7 +18,10 @@ use crate::serve::serve;
 /// Runs the command and returns its exit code. The first argument is the program name. The command
 /// takes over the process's signal handlers and logger.
 pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> u8 {
-    let arguments = match Arguments::try_parse_from(arguments) {
+    let mut arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
+    ottla_cli::move_leading_flags(&mut arguments);
+    let matches = definition().try_get_matches_from(arguments);
+    let arguments = match matches.and_then(|it| Arguments::from_arg_matches(&it)) {
         Ok(arguments) => arguments,
         Err(usage) => {
             // If the output is closed, the exit code still reports the result.
@@ -37,6 +40,14 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
             dump(&flags.files, flags.json, &mut out)
         }
         Command::Security(Security::Init(flags)) => init(&flags, &mut io::stdout()).map(|()| true),
+        Command::Completion(flags) => {
+            // The generator panics if a write fails, so it gets a buffer.
+            let mut script = Vec::new();
+            clap_complete::generate(flags.shell, &mut definition(), "ottla", &mut script);
+            let out = ottla_cli::Output::new(false);
+            return ottla_cli::exit_code(out.write(&script).and_then(|()| out.flush()));
+        }
+        Command::Client(command) => return ottla_cli::run(*command),
     };
     let (message, code) = match result {
         Ok(is_intact) => return u8::from(!is_intact),

@@ -10,7 +10,8 @@
 //! | `KAFKA_OPTS` | the JAAS file, from `-Djava.security.auth.login.config=` |
 //!
 //! Other `KAFKA_*` variables are ignored. Images and applications define many of them, such as
-//! `KAFKA_HEAP_OPTS` and `KAFKA_BROKERS`.
+//! `KAFKA_HEAP_OPTS` and `KAFKA_BROKERS`. So are the variables of the other commands, such as
+//! `OTTLA_BOOTSTRAP`.
 
 use ottla_metadata::config::{Scope, broker_key, nearest, removed};
 use ottla_runtime::settings::OWN;
@@ -60,7 +61,7 @@ pub fn key(name: &str) -> Option<String> {
     if CLUSTER_ID.contains(&name) {
         return Some("cluster.id".to_owned());
     }
-    if secret_file(name, "any").is_some() {
+    if secret_file(name, "any").is_some() || ottla_cli::VARIABLES.contains(&name) {
         return None;
     }
     let ours = name.strip_prefix("OTTLA_");
@@ -163,7 +164,12 @@ mod tests {
         {
             assert_eq!(key(&format!("KAFKA_{name}")), None, "KAFKA_{name}");
         }
-        for name in ["HOME", "OTTLA_CONFIG", "OTTLA_PORT_9092_TCP"] {
+        for name in [
+            "HOME",
+            "OTTLA_CONFIG",
+            "OTTLA_PROFILE",
+            "OTTLA_PORT_9092_TCP",
+        ] {
             assert_eq!(key(name), None, "{name}");
         }
     }

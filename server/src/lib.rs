@@ -3,20 +3,20 @@
 //!
 //! | Purpose | Modules |
 //! |---|---|
-//! | Collect the settings | [`command_line`], [`arguments`], [`environment`], [`encoding`], [`toml_file`], [`settings`] |
+//! | Collect the settings | [`command_line`], [`arguments`], [`environment`], [`settings`] |
 //! | Validate them and start a node | the crate [`ottla_runtime`] |
 //! | Run the node as a process | [`serve`], [`supervisor`], [`node_control`] |
 //! | Logs and metrics | [`logging`], [`metrics`], [`metrics_help`], [`metrics_endpoint`] |
 //! | Offline tools | [`check`], [`dump`], [`segment`], [`security_init`] |
+//! | Commands for a running cluster | the crate [`ottla_cli`] |
 //!
-//! Only this crate uses process-wide state: signals, the logger and the environment.
+//! Only this crate and [`ottla_cli`] use process-wide state: signals, the logger and the environment.
 #![forbid(unsafe_code)]
 
 pub mod arguments;
 pub mod check;
 pub mod command_line;
 pub mod dump;
-pub mod encoding;
 pub mod environment;
 pub mod logging;
 pub mod metrics;
@@ -28,4 +28,3 @@ pub mod segment;
 pub mod serve;
 pub mod settings;
 pub mod supervisor;
-pub mod toml_file;

@@ -11,6 +11,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use ottla_operations::shell;
 use ottla_pki::Authority;
 use ottla_runtime::address::Address;
 use ottla_runtime::node::Failure;
@@ -304,7 +305,7 @@ impl Cluster<'_> {
     }
 
     fn next_steps(&self) -> String {
-        let path = |name: &str| quoted_for_shell(&format!("{}/{name}", self.dir));
+        let path = |name: &str| shell::quote(&format!("{}/{name}", self.dir));
         let mut text = format!("Wrote the configuration to {}.\n\n", self.dir);
         text += match self.nodes[0].is_local() {
             true => "1. Start each node:\n",
@@ -345,16 +346,6 @@ fn escaped(text: &str) -> String {
         _ => format!("\\u{unit:04x}"),
     };
     text.encode_utf16().map(escape).collect()
-}
-
-fn quoted_for_shell(path: &str) -> String {
-    match path
-        .chars()
-        .all(|c| c.is_alphanumeric() || "/-_.".contains(c))
-    {
-        true => path.to_owned(),
-        false => format!("'{path}'"),
-    }
 }
 
 fn write(path: &Path, file: &File) -> io::Result<()> {

@@ -4,11 +4,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_cli::{encoding, toml_file};
 use ottla_metadata::config::{REBALANCE_DELAY, properties};
 use ottla_runtime::settings::{Misuse, Setting, Settings, Source};
 
 use crate::arguments::Serve;
-use crate::{encoding, environment, toml_file};
+use crate::environment;
 
 /// A configuration file that was read.
 #[derive(Clone, Debug)]
@@ -45,7 +46,12 @@ fn canonical(key: &str) -> &str {
 
 fn add_file(settings: &mut Settings, file: &ConfigFile) -> Result<(), Misuse> {
     let parsed = if is_toml(&file.name) {
-        toml_file::parse(&file.bytes)
+        toml_file::parse(&file.bytes).map(|mut pairs| {
+            for pair in &mut pairs {
+                pair.value = pair.value.trim().to_owned();
+            }
+            pairs
+        })
     } else {
         // A Kafka properties file gets Kafka's default.
         settings.unset(REBALANCE_DELAY);

@@ -17,6 +17,13 @@ pub struct Setting {
     pub meaning: &'static str,
 }
 
+impl Setting {
+    /// Looks up a setting by any name that a client accepts for it.
+    pub fn find(name: &str) -> Result<&'static Setting, Error> {
+        find(name)
+    }
+}
+
 macro_rules! settings {
     ($($role:literal $name:literal $default:literal $meaning:literal)*) => {
         &[$(Setting { name: $name, role: $role, default: $default, meaning: $meaning }),*]

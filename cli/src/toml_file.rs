@@ -77,12 +77,14 @@ fn scalar_or_list(value: &Spanned<DeValue>) -> Option<String> {
         return scalar(value.get_ref());
     };
     let items: Option<Vec<String>> = items.iter().map(|item| scalar(item.get_ref())).collect();
-    Some(items?.join(","))
+    let items = items?;
+    let trimmed: Vec<&str> = items.iter().map(|item| item.trim()).collect();
+    Some(trimmed.join(","))
 }
 
 fn scalar(value: &DeValue) -> Option<String> {
     match value {
-        DeValue::String(text) => Some(text.trim().to_owned()),
+        DeValue::String(text) => Some(text.to_string()),
         DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix())
             .ok()
             .map(|number| number.to_string()),

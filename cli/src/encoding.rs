@@ -1,4 +1,4 @@
-//! Decodes a configuration file, however an editor has saved it.
+//! Decodes a text file, however an editor has saved it.
 //!
 //! Windows editors put a byte order mark before UTF-8, and PowerShell's `>` writes UTF-16.
 

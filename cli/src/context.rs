@@ -1,0 +1,253 @@
+//! What every command gets: the cluster, the output, confirmation and Ctrl-C.
+//!
+//! Invariants:
+//! - A [`Cluster`] has the id that its profile pins.
+//! - Every change passes [`Cluster::check_writable`], which enforces read-only profiles.
+
+use std::io::{self, IsTerminal, Write};
+use std::pin::pin;
+use std::sync::OnceLock;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use ottla_client::admin::{ClusterDescription, Operation};
+use ottla_client::{Admin, Blocking, ErrorKind, Recovery};
+use ottla_operations::connection::{Connection, Probe};
+use ottla_operations::units;
+
+use crate::error::{Error, Result, exit_code};
+use crate::escape::escape;
+use crate::flags::{Confirm, Flags};
+use crate::interrupt::Interrupt;
+use crate::output::{Output, Table};
+use crate::target::{Resolved, Target, add_password};
+
+/// Without `--timeout`, how long to retry failed connections. It covers a node that is starting.
+const CONNECT_RETRY: Duration = Duration::from_secs(2);
+/// Without `--timeout`, how long to wait for a broker that neither responds nor fails.
+const CONNECT_WAIT: Duration = Duration::from_secs(15);
+const CONNECT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Runs a command with a new context, reports its error and returns the exit code.
+pub fn run_with(flags: Flags, command: impl FnOnce(&Context) -> Result) -> u8 {
+    let interrupt = Interrupt::install();
+    let interrupt = interrupt.map_err(|why| Error::failed(why).within("cannot handle signals"));
+    exit_code(interrupt.and_then(|interrupt| {
+        let cx = Context {
+            out: Output::new(flags.json),
+            flags,
+            interrupt,
+            resolved: OnceLock::new(),
+            cluster: OnceLock::new(),
+        };
+        command(&cx).and(cx.out.flush())
+    }))
+}
+
+/// The surroundings of a command. It connects on first use.
+pub struct Context {
+    /// Standard output and standard error.
+    pub out: Output,
+    /// The flags as the user gave them.
+    pub flags: Flags,
+    interrupt: Interrupt,
+    resolved: OnceLock<Resolved>,
+    cluster: OnceLock<Cluster>,
+}
+
+impl Context {
+    /// The connection that the flags select, without contacting the cluster.
+    pub fn resolved(&self) -> Result<&Resolved> {
+        once(&self.resolved, || {
+            let mut resolved = Target::of(&self.flags)?.resolve(&self.out)?;
+            add_password(&mut resolved.connection)?;
+            Ok(resolved)
+        })
+    }
+
+    /// The cluster that the flags select.
+    pub fn cluster(&self) -> Result<&Cluster> {
+        once(&self.cluster, || Cluster::connect(self.resolved()?))
+    }
+
+    /// The settings for more clients of that cluster.
+    pub fn connection(&self) -> Result<&Connection> {
+        Ok(&self.cluster()?.connection)
+    }
+
+    /// The admin client of that cluster.
+    pub fn admin(&self) -> Result<&Admin> {
+        Ok(&self.cluster()?.admin)
+    }
+
+    /// Runs an admin call and waits for its result.
+    pub fn run<O: Operation>(&self, operation: O) -> Result<O::Output> {
+        Ok(self.admin()?.run(operation).wait()?)
+    }
+
+    /// Fails if the profile is read-only. A command that does not call [`Context::confirm`] calls
+    /// this before it changes anything.
+    pub fn check_writable(&self) -> Result {
+        self.cluster()?.check_writable()
+    }
+
+    /// Returns whether to make a change. `action` completes "This will ..", and `plan` lists the
+    /// details. A dry run prints the plan and returns false; a declined change is an error.
+    pub fn confirm(&self, flags: Confirm, action: &str, plan: &Table) -> Result<bool> {
+        self.cluster()?.confirm(&self.out, flags, action, plan)
+    }
+
+    /// Makes the first Ctrl-C or SIGTERM notify the command instead of ending the process.
+    pub fn interrupt(&self) -> Interrupt {
+        self.interrupt.take()
+    }
+}
+
+fn once<T>(cell: &OnceLock<T>, make: impl FnOnce() -> Result<T>) -> Result<&T> {
+    if let Some(value) = cell.get() {
+        return Ok(value);
+    }
+    let value = make()?;
+    Ok(cell.get_or_init(|| value))
+}
+
+/// A cluster that has responded.
+pub struct Cluster {
+    /// The settings for more clients.
+    pub connection: Connection,
+    /// An admin client.
+    pub admin: Admin,
+    /// The id and the brokers at the time of connecting.
+    pub description: ClusterDescription,
+    profile: Option<String>,
+    read_only: bool,
+}
+
+impl Cluster {
+    /// Connects, and checks the pinned cluster id. It fails within seconds unless `--timeout` is
+    /// set.
+    pub fn connect(resolved: &Resolved) -> Result<Cluster> {
+        // The errors of the calls report what the log would.
+        let admin = resolved.connection.admin().log(|_, _| {}).build()?;
+        let description = probe(&admin, resolved).map_err(|why| explain(why, resolved))?;
+        let (actual, profile) = (&description.cluster_id, resolved.profile.clone());
+        if let Some(pinned) = resolved.cluster_id.as_ref().filter(|it| *it != actual) {
+            let (address, name) = (resolved.connection.bootstrap(), profile.unwrap_or_default());
+            return Err(Error::failed(format!(
+                "{address} belongs to cluster {actual}, but profile {name} is pinned to {pinned}"
+            ))
+            .hint(format!(
+                "If that is intended, run: ottla profile set {name} --pin"
+            )));
+        }
+        Ok(Cluster {
+            connection: resolved.connection.clone(),
+            admin,
+            description,
+            profile,
+            read_only: resolved.read_only,
+        })
+    }
+
+    /// Fails if the profile is read-only.
+    pub fn check_writable(&self) -> Result {
+        match self.profile.as_ref().filter(|_| self.read_only) {
+            Some(name) => Err(Error::usage(format!(
+                "profile {name} is read-only, and this command changes the cluster"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// See [`Context::confirm`].
+    pub fn confirm(
+        &self,
+        out: &Output,
+        flags: Confirm,
+        action: &str,
+        plan: &Table,
+    ) -> Result<bool> {
+        if flags.dry_run {
+            out.table(plan)?;
+            out.note(format!("Dry run: this would {action} on {self}."));
+            return Ok(false);
+        }
+        self.check_writable()?;
+        if flags.yes {
+            return Ok(true);
+        }
+        if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+            let why = format!("this would {action} on {self}, and there is no terminal to confirm");
+            return Err(
+                Error::usage(why).hint("Add --yes to proceed, or --dry-run to see the change.")
+            );
+        }
+        let question = format!("This will {action} on {self}. Continue? [y/N] ");
+        let mut answer = String::new();
+        write!(io::stderr(), "{}{}", plan.text(), escape(&question))
+            .and_then(|()| io::stdin().read_line(&mut answer))
+            .map_err(|why| Error::failed(why).within("cannot ask for confirmation"))?;
+        match answer.trim().to_ascii_lowercase().as_str() {
+            "y" | "yes" => Ok(true),
+            _ => Err(Error::failed("cancelled; nothing was changed")),
+        }
+    }
+}
+
+impl std::fmt::Display for Cluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "cluster {} (", self.description.cluster_id)?;
+        if let Some(name) = &self.profile {
+            write!(f, "profile {name}, ")?;
+        }
+        write!(f, "{})", self.connection.bootstrap())
+    }
+}
+
+fn probe(admin: &Admin, resolved: &Resolved) -> Result<ClusterDescription, ottla_client::Error> {
+    let start = Instant::now();
+    let limit = resolved.timeout.unwrap_or(CONNECT_WAIT);
+    // An unreachable broker in the metadata fails one attempt, and the next one avoids it.
+    let mut attempts = 0;
+    let mut last = None;
+    loop {
+        let left = limit.saturating_sub(start.elapsed());
+        let error = match Blocking::wait_for(pin!(admin.run(Probe)), left) {
+            Poll::Ready(Ok(description)) => return Ok(description),
+            Poll::Ready(Err(error)) => error,
+            Poll::Pending => {
+                let address = resolved.connection.bootstrap();
+                let limit = units::duration(limit.as_millis() as i64);
+                let why = format!("cannot connect: no response from {address} within {limit}");
+                return Err(last.unwrap_or(ottla_client::Error::timed_out(&why, None)));
+            }
+        };
+        attempts += 1;
+        let is_over = start.elapsed() >= resolved.timeout.unwrap_or(CONNECT_RETRY);
+        if error.recovery() != Recovery::Retry || is_over && attempts >= 5 {
+            return Err(error);
+        }
+        last = Some(error);
+        std::thread::sleep(CONNECT_BACKOFF);
+    }
+}
+
+fn explain(error: ottla_client::Error, resolved: &Resolved) -> Error {
+    let hint = match error.kind() {
+        _ if error.message().contains("security.protocol") => {
+            "Pass TLS and SASL settings with --command-config FILE or --profile NAME."
+        }
+        ErrorKind::Network | ErrorKind::TimedOut if error.message().contains(" at ") => {
+            "The cluster advertises this address. Check the broker's --advertise or \
+             advertised.listeners."
+        }
+        ErrorKind::Network | ErrorKind::TimedOut if resolved.is_default => {
+            "Start a node with `ottla serve`, or select a cluster with -b HOST:PORT or --profile."
+        }
+        ErrorKind::Network | ErrorKind::TimedOut => {
+            "Check the address, and that the broker is running. --timeout 1m waits for it."
+        }
+        _ => return error.into(),
+    };
+    Error::from(error).hint(hint)
+}

@@ -1,0 +1,98 @@
+//! The errors of commands, and their exit codes.
+
+use std::fmt::{self, Display};
+
+use ottla_client::{ErrorKind, Outcome};
+
+use crate::escape::{escape, print_error};
+
+/// The result of a command.
+pub type Result<T = (), E = Error> = std::result::Result<T, E>;
+
+/// A failed command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error {
+    code: u8,
+    /// `None` if the command has reported the failure itself.
+    message: Option<String>,
+    hints: Vec<String>,
+}
+
+impl Error {
+    /// The command failed, completely or in part: exit code 1.
+    pub fn failed(message: impl Display) -> Error {
+        Error {
+            message: Some(message.to_string()),
+            ..Error::silent()
+        }
+    }
+
+    /// An argument, a setting or an input file is invalid: exit code 2.
+    pub fn usage(message: impl Display) -> Error {
+        Error {
+            code: 2,
+            ..Error::failed(message)
+        }
+    }
+
+    /// Exit code 1, for a failure that the command's output already shows.
+    pub fn silent() -> Error {
+        Error {
+            code: 1,
+            message: None,
+            hints: Vec::new(),
+        }
+    }
+
+    /// Adds a line that says what to do.
+    pub fn hint(mut self, hint: impl Display) -> Error {
+        self.hints.push(hint.to_string());
+        self
+    }
+
+    /// Puts the name of the failed object or operation before the message.
+    pub fn within(self, what: impl Display) -> Error {
+        let message = self.message.map(|message| format!("{what}: {message}"));
+        Error { message, ..self }
+    }
+
+    /// Prints the error to standard error.
+    pub fn report(&self) {
+        if let Some(message) = &self.message {
+            print_error(&format!("ottla: {}", escape(message)));
+        }
+        for hint in &self.hints {
+            print_error(&format!("  {}", escape(hint)));
+        }
+    }
+}
+
+impl From<ottla_client::Error> for Error {
+    fn from(error: ottla_client::Error) -> Error {
+        let message = error.message();
+        let message = message.replace("ms (default.api.timeout.ms)", "ms (--timeout)");
+        match (error.kind(), error.outcome()) {
+            (ErrorKind::Invalid, _) => Error::usage(message),
+            (_, Outcome::NotWritten) => Error::failed(message),
+            (_, Outcome::Unknown) => {
+                Error::failed(message).hint("The change may have taken effect.")
+            }
+        }
+    }
+}
+
+impl Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.message.as_deref().unwrap_or("the command failed"))
+    }
+}
+
+impl std::error::Error for Error {}
+
+/// Reports the error, if there is one, and returns the exit code.
+pub fn exit_code(result: Result) -> u8 {
+    result
+        .inspect_err(Error::report)
+        .err()
+        .map_or(0, |it| it.code)
+}

@@ -1,0 +1,116 @@
+//! The flags that many commands share.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use ottla_operations::units::parse_duration;
+
+const HEADING: &str = "Connection and output";
+
+/// The flags that select the cluster and the output format.
+#[derive(Args, Clone, Debug, Default)]
+#[command(about = None, long_about = None)]
+pub struct Flags {
+    /// The brokers to contact first [env: OTTLA_BOOTSTRAP] [default: 127.0.0.1:9092]
+    #[arg(short, long, alias = "bootstrap-server", value_name = "HOST:PORT,..")]
+    #[arg(global = true, help_heading = HEADING)]
+    pub bootstrap: Option<String>,
+
+    /// A connection saved with `ottla profile` [env: OTTLA_PROFILE]
+    #[arg(long, value_name = "NAME", global = true, help_heading = HEADING)]
+    pub profile: Option<String>,
+
+    /// A client.properties file with TLS and SASL settings [env: OTTLA_COMMAND_CONFIG]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    pub command_config: Option<PathBuf>,
+
+    /// A client setting that is not a secret; repeatable
+    #[arg(short = 'X', id = "client_settings", value_name = "KEY=VALUE")]
+    #[arg(global = true, help_heading = HEADING)]
+    pub settings: Vec<String>,
+
+    /// How long to retry connecting and each request [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
+    #[arg(global = true, help_heading = HEADING)]
+    pub timeout: Option<Duration>,
+
+    /// Print one JSON object per line
+    #[arg(long, global = true, help_heading = HEADING)]
+    pub json: bool,
+}
+
+fn parse_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = parse_duration(text)?;
+    match (1..=24 * 86_400_000).contains(&timeout.as_millis()) {
+        true => Ok(timeout),
+        false => Err("expected a duration from 1ms to 24d".into()),
+    }
+}
+
+/// The flags of a command that asks before it changes anything.
+#[derive(Args, Clone, Copy, Debug, Default)]
+#[command(about = None, long_about = None)]
+pub struct Confirm {
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+
+    /// Show the change without making it
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+/// Moves [`Flags`] from before the command's name to after it, so that an alias such as
+/// `ottla --profile prod` works. Clap would also offer global flags to `serve`.
+pub fn move_leading_flags(arguments: &mut [OsString]) {
+    let with_value = [
+        "-b",
+        "-X",
+        "--bootstrap",
+        "--bootstrap-server",
+        "--profile",
+        "--command-config",
+        "--timeout",
+    ];
+    let mut name = 1;
+    while let Some(word) = arguments.get(name).and_then(|it| it.to_str()) {
+        name += match word {
+            "--json" => 1,
+            _ if with_value.contains(&word) => 2,
+            _ if with_value.iter().any(|flag| word.starts_with(flag)) => 1,
+            _ => return arguments[1..=name].rotate_right(1),
+        };
+    }
+}
+
+/// Parses `KEY=VALUE` for clap.
+pub(crate) fn parse_pair(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().into(), value.into())),
+        _ => Err("expected KEY=VALUE".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leading_flags_move_behind_the_command() {
+        for (given, moved) in [
+            (
+                "o -b a --json --profile=p topic list",
+                "o topic -b a --json --profile=p list",
+            ),
+            ("o topic -b a", "o topic -b a"),
+            ("o --help", "o --help"),
+            ("o -b", "o -b"),
+        ] {
+            let mut words: Vec<OsString> = given.split(' ').map(Into::into).collect();
+            move_leading_flags(&mut words);
+            assert_eq!(words, moved.split(' ').collect::<Vec<_>>());
+        }
+    }
+}

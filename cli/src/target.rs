@@ -1,0 +1,248 @@
+//! Resolves flags, environment variables, a properties file and a profile into one connection.
+//!
+//! In ascending order of precedence: the profile, the properties file, the bootstrap addresses,
+//! `-X`, `--timeout`.
+//!
+//! Invariant: credentials are sent only to a cluster that the user has chosen them for. The default
+//! profile therefore applies only if nothing else selects a cluster, and a profile or file in a
+//! flag replaces those in the environment.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ottla_client::Setting;
+use ottla_operations::connection::{BOOTSTRAP, Connection, is_secret};
+
+use crate::error::{Error, Result};
+use crate::flags::{Flags, parse_pair};
+use crate::input;
+use crate::output::Output;
+use crate::profile_file::Store;
+
+/// The environment variables of these commands. `ottla serve` must not take them for settings.
+pub const VARIABLES: [&str; 4] = [
+    BOOTSTRAP_VARIABLE,
+    PROFILE_VARIABLE,
+    FILE_VARIABLE,
+    PASSWORD_VARIABLE,
+];
+const BOOTSTRAP_VARIABLE: &str = "OTTLA_BOOTSTRAP";
+const PROFILE_VARIABLE: &str = "OTTLA_PROFILE";
+const FILE_VARIABLE: &str = "OTTLA_COMMAND_CONFIG";
+const PASSWORD_VARIABLE: &str = "OTTLA_SASL_PASSWORD";
+
+const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
+const DEFAULT_TIMEOUT_MS: u32 = 30_000;
+
+/// A command that took these from an application's file would commit its offsets or fence it.
+const IDENTITIES: [&str; 3] = ["group.id", "transactional.id", "group.instance.id"];
+
+/// What the user has specified about a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Target {
+    /// The first brokers to contact.
+    pub bootstrap: Option<String>,
+    /// The name of a profile.
+    pub profile: Option<String>,
+    /// A client.properties file.
+    pub command_config: Option<PathBuf>,
+    /// Client settings as `KEY=VALUE`. Secrets are rejected.
+    pub settings: Vec<String>,
+    /// The timeout of each request.
+    pub timeout: Option<Duration>,
+}
+
+/// A connection, and the limits that its profile sets.
+#[derive(Clone, Debug)]
+pub struct Resolved {
+    /// The client settings.
+    pub connection: Connection,
+    /// The name of the profile, if one applies.
+    pub profile: Option<String>,
+    /// Whether the profile forbids changes.
+    pub read_only: bool,
+    /// The id that the cluster must have.
+    pub cluster_id: Option<String>,
+    /// Whether nothing has set the bootstrap addresses.
+    pub is_default: bool,
+    /// The value of `--timeout`.
+    pub timeout: Option<Duration>,
+}
+
+fn variable(name: &str) -> Option<String> {
+    let value = std::env::var_os(name).filter(|it| !it.is_empty())?;
+    Some(value.to_string_lossy().into_owned())
+}
+
+impl Target {
+    /// Completes the flags from the environment and the default profile.
+    pub(crate) fn of(flags: &Flags) -> Result<Target> {
+        let mut target = Target {
+            bootstrap: flags.bootstrap.clone(),
+            profile: flags.profile.clone(),
+            command_config: flags.command_config.clone(),
+            settings: flags.settings.clone(),
+            timeout: flags.timeout,
+        };
+        if target.profile.is_some() {
+            return Ok(target);
+        }
+        match &target.command_config {
+            Some(file) if names_brokers(file)? => return Ok(target),
+            Some(_) => {}
+            None => {
+                target.profile = variable(PROFILE_VARIABLE);
+                target.command_config = variable(FILE_VARIABLE).map(PathBuf::from);
+            }
+        }
+        target.bootstrap = target.bootstrap.or_else(|| variable(BOOTSTRAP_VARIABLE));
+        let is_chosen = target.bootstrap.is_some() || target.command_config.is_some();
+        if let Some(store) = Store::find().filter(|_| !is_chosen && target.profile.is_none()) {
+            target.profile = store.default_name()?;
+        }
+        Ok(target)
+    }
+
+    /// Reads the profile, its secrets and the file. It does not contact the cluster.
+    pub fn resolve(&self, out: &Output) -> Result<Resolved> {
+        let mut connection = Connection::new("");
+        connection.set("default.api.timeout.ms", DEFAULT_TIMEOUT_MS)?;
+        let (mut read_only, mut cluster_id) = (false, None);
+        if let Some(name) = &self.profile {
+            let store = Store::open()?;
+            let profile = store.load(name)?;
+            if store.exposes_secret(name, &profile) {
+                let path = store.path(name)?.display().to_string();
+                out.warn(format!(
+                    "other users can read a secret in {path}: set its mode to 600"
+                ));
+            }
+            for (key, (source, text)) in profile.settings {
+                let within = |why: Error| why.within(format!("profile {name}: {key}"));
+                connection.set(key, source.read(&text).map_err(within)?)?;
+            }
+            (read_only, cluster_id) = (profile.read_only, profile.cluster_id);
+        }
+        if let Some(file) = &self.command_config {
+            for (name, value) in read_client_properties(file, out)? {
+                connection.set(name, value)?;
+            }
+        }
+        connection.retain(|it| !IDENTITIES.contains(&it.name));
+        let is_default = connection.bootstrap().is_empty() && self.bootstrap.is_none();
+        if is_default || self.bootstrap.is_some() {
+            connection.set(
+                BOOTSTRAP,
+                self.bootstrap.as_deref().unwrap_or(DEFAULT_BOOTSTRAP),
+            )?;
+        }
+        for pair in &self.settings {
+            let (name, value) = parse_setting(pair)?;
+            connection.set(name, value)?;
+        }
+        if let Some(timeout) = self.timeout {
+            for name in [
+                "default.api.timeout.ms",
+                "max.block.ms",
+                "delivery.timeout.ms",
+            ] {
+                connection.set(name, timeout.as_millis())?;
+            }
+        }
+        connection.flags = self.flags();
+        Ok(Resolved {
+            connection,
+            profile: self.profile.clone(),
+            read_only,
+            cluster_id,
+            is_default,
+            timeout: self.timeout,
+        })
+    }
+
+    fn flags(&self) -> Vec<String> {
+        let file = self
+            .command_config
+            .as_ref()
+            .map(|it| it.display().to_string());
+        let single = [
+            ("-b", self.bootstrap.clone()),
+            ("--profile", self.profile.clone()),
+            ("--command-config", file),
+        ];
+        let settings = self.settings.iter().map(|it| ("-X", Some(it.clone())));
+        let flags = single.into_iter().chain(settings);
+        let flags = flags.filter_map(|(flag, value)| Some([flag.to_owned(), value?]));
+        flags.flatten().collect()
+    }
+}
+
+/// Adds the password from the environment for a user who has none.
+pub(crate) fn add_password(connection: &mut Connection) -> Result {
+    if connection.get("sasl.username").is_some() && connection.get("sasl.password").is_none() {
+        let password = variable(PASSWORD_VARIABLE);
+        return Ok(password.map_or(Ok(()), |it| connection.set("sasl.password", it))?);
+    }
+    Ok(())
+}
+
+/// Whether a properties file sets the bootstrap addresses. A pipe can be read only once, so it
+/// counts as one that does.
+fn names_brokers(file: &Path) -> Result<bool> {
+    if variable(BOOTSTRAP_VARIABLE).is_none() || !file.is_file() {
+        return Ok(true);
+    }
+    let is_bootstrap = |key: &str| Setting::find(key).is_ok_and(|it| it.name == BOOTSTRAP);
+    Ok(input::read_properties(file)?
+        .iter()
+        .any(|it| is_bootstrap(&it.key)))
+}
+
+/// Parses the value of `-X`. Its errors leave out the value, which may be a secret.
+pub(crate) fn parse_setting(pair: &str) -> Result<(&'static str, String)> {
+    let (name, value) = parse_pair(pair).map_err(|why| Error::usage(why).within("-X"))?;
+    let name = Setting::find(&name).map_err(|why| why.within("-X"))?.name;
+    let why = match name {
+        BOOTSTRAP => "use --bootstrap",
+        "group.id" => "use --group",
+        _ if is_secret(name) => {
+            "other users can see arguments: put the secret in a profile, in a --command-config \
+             file, or in OTTLA_SASL_PASSWORD"
+        }
+        _ => return Ok((name, value)),
+    };
+    Err(Error::usage(format!("-X cannot set {name}: {why}")))
+}
+
+/// Reads the client settings in a file. An application's file also has settings that this client
+/// does not know. They are skipped, unless they concern security.
+pub(crate) fn read_client_properties(
+    file: &Path,
+    out: &Output,
+) -> Result<Vec<(&'static str, String)>> {
+    let mut settings = Vec::new();
+    for pair in input::read_properties(file)? {
+        match Setting::find(&pair.key) {
+            Ok(setting) if IDENTITIES.contains(&setting.name) => {}
+            Ok(setting) => settings.push((setting.name, pair.value)),
+            Err(why)
+                if ["ssl.", "sasl.", "security."]
+                    .iter()
+                    .any(|it| pair.key.starts_with(it)) =>
+            {
+                return Err(input::at(file, pair.line, why));
+            }
+            Err(_) if pair.key.ends_with("serializer") => {}
+            // A line without a value may be a stray part of a password.
+            Err(_) if pair.value.is_empty() => {
+                out.warn(input::at(
+                    file,
+                    pair.line,
+                    "ignoring a line that is not KEY=VALUE",
+                ));
+            }
+            Err(why) => out.warn(input::at(file, pair.line, format!("ignoring {why}"))),
+        }
+    }
+    Ok(settings)
+}

@@ -1,0 +1,160 @@
+//! How to reach a cluster: the client settings, and the flags that select them in a command.
+//!
+//! Invariant: `Debug` and printed commands never contain a secret.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use ottla_client::admin::{Body, ClusterDescription, DescribeCluster, Operation, Request};
+use ottla_client::{
+    Admin, Builder, Consumer, Error, Producer, Setting, ShareConsumer, TopicPartition,
+};
+
+use crate::shell;
+
+/// The setting with the first brokers to contact.
+pub const BOOTSTRAP: &str = "bootstrap.servers";
+
+/// The settings from which all clients of one cluster are built.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Connection {
+    settings: BTreeMap<&'static str, String>,
+    /// The arguments that select this connection in a command, such as `--profile prod`.
+    pub flags: Vec<String>,
+}
+
+impl Connection {
+    /// A plaintext connection to `bootstrap`, a list of `HOST:PORT`.
+    pub fn new(bootstrap: &str) -> Connection {
+        Connection {
+            settings: BTreeMap::from([(BOOTSTRAP, bootstrap.to_owned())]),
+            flags: vec!["-b".to_owned(), bootstrap.to_owned()],
+        }
+    }
+
+    /// Sets a client setting. An unknown name is an error; `build` validates the value.
+    pub fn set(&mut self, name: &str, value: impl ToString) -> Result<(), Error> {
+        let name = Setting::find(name)?.name;
+        self.settings.insert(name, value.to_string());
+        Ok(())
+    }
+
+    /// The value of a setting, by its name in Kafka. It may be a secret.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.settings.get(name).map(String::as_str)
+    }
+
+    /// All settings that are set, including the secrets.
+    pub fn settings(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.settings.iter().map(|(name, it)| (*name, it.as_str()))
+    }
+
+    /// Removes the settings for which `keep` is false.
+    pub fn retain(&mut self, keep: impl Fn(&Setting) -> bool) {
+        self.settings
+            .retain(|name, _| Setting::find(name).is_ok_and(&keep));
+    }
+
+    /// The first brokers to contact.
+    pub fn bootstrap(&self) -> &str {
+        self.get(BOOTSTRAP).unwrap_or_default()
+    }
+
+    /// Whether clients log in with SASL.
+    pub fn uses_sasl(&self) -> bool {
+        let protocol = self.get("security.protocol").unwrap_or_default();
+        protocol.trim().to_ascii_uppercase().starts_with("SASL")
+    }
+
+    /// Configures an admin client.
+    pub fn admin(&self) -> Builder<Admin> {
+        self.configure(Admin::builder(self.bootstrap()), "admin")
+    }
+
+    /// Configures a producer.
+    pub fn producer(&self) -> Builder<Producer> {
+        self.configure(Producer::builder(self.bootstrap()), "producer")
+    }
+
+    /// Configures a consumer.
+    pub fn consumer(&self) -> Builder<Consumer> {
+        self.configure(Consumer::builder(self.bootstrap()), "consumer")
+    }
+
+    /// Configures a share consumer.
+    pub fn share_consumer(&self) -> Builder<ShareConsumer> {
+        self.configure(ShareConsumer::builder(self.bootstrap()), "consumer")
+    }
+
+    /// Leaves out the settings of other kinds of clients, which `build` would validate too.
+    fn configure<C>(&self, builder: Builder<C>, role: &str) -> Builder<C> {
+        let applies = |it: &Setting| it.role == role || !matches!(it.role, "producer" | "consumer");
+        self.settings()
+            .filter(|(name, _)| Setting::find(name).is_ok_and(applies))
+            .fold(builder, |builder, (name, value)| builder.set(name, value))
+    }
+
+    /// The shell command `ottla WORDS..` for this cluster, with every word quoted.
+    pub fn command(&self, words: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+        let mut words: Vec<String> = words.into_iter().map(|it| it.as_ref().into()).collect();
+        let end = words.iter().position(|it| it == "--");
+        let end = end.unwrap_or(words.len());
+        words.splice(end..end, self.flags.iter().cloned());
+        format!("ottla {}", shell::join(words))
+    }
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Connection({})", self.bootstrap())
+    }
+}
+
+/// Whether a client setting, by its name in Kafka, can contain a password or a key.
+pub fn is_secret(name: &str) -> bool {
+    [".password", ".secret", ".key", ".key.pem", ".jaas.config"]
+        .iter()
+        .any(|end| name.ends_with(end))
+}
+
+/// Like [`DescribeCluster`], but fails as soon as every bootstrap address has failed.
+#[derive(Clone, Copy, Debug)]
+pub struct Probe;
+
+impl Operation for Probe {
+    type Output = ClusterDescription;
+    const ATTEMPTS_ONCE: bool = true;
+
+    fn describe(&self) -> String {
+        "connect".into()
+    }
+
+    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
+        DescribeCluster::default().request(partitions, timeout_ms)
+    }
+
+    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
+        DescribeCluster::default().read(body, output)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn aliases_replace_the_setting_and_debug_hides_it() {
+        let mut connection = Connection::new("a:1");
+        connection.set("sasl.password", "old").unwrap();
+        connection.set("sasl_plain_password", "hunter2").unwrap();
+        assert_eq!(connection.get("sasl.password"), Some("hunter2"));
+        assert!(!format!("{connection:?}").contains("hunter2"));
+        assert!(connection.set("sasl.pasword", "").is_err());
+    }
+
+    #[test]
+    fn flags_precede_the_end_of_options() {
+        let command = Connection::new("a:1").command(["group", "delete", "--", "-x y"]);
+        assert_eq!(command, "ottla group delete -b a:1 -- '-x y'");
+    }
+}
