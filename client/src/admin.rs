@@ -6,23 +6,51 @@ use std::time::Duration;
 
 pub use ottla_client_core::admin::*;
 use ottla_client_core::{Error, ErrorKind, Role, Status};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::builder::Builder;
 use crate::link::Owner;
 
-/// Manages topics, configs, groups, ACLs, reassignments and transactions. Each call is one of the
-/// structs in this module, and is retried for up to `default.api.timeout.ms`.
+/// Manages topics, configs, groups, ACLs, users, quotas, brokers and transactions. Each call is one
+/// of the structs in this module, and is retried for up to `default.api.timeout.ms`.
 ///
 /// Clones share one client, and any thread may use it.
 #[derive(Clone)]
-pub struct Admin(Arc<Owner>);
+pub struct Admin(Arc<Owner>, Options);
 
 impl Builder<Admin> {
     /// Starts the client.
     pub fn build(self) -> Result<Admin, Error> {
-        Owner::start(self, Role::Admin).map(Admin)
+        Owner::start(self, Role::Admin).map(|owner| Admin(owner, Options::default()))
+    }
+}
+
+/// Creates a SCRAM user or changes a password. The client salts and hashes the password.
+#[derive(Clone, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetScramPassword {
+    /// The user's name.
+    pub user: String,
+    /// `SCRAM-SHA-256` or `SCRAM-SHA-512`.
+    pub mechanism: String,
+    /// The new password.
+    pub password: String,
+    /// The iteration count of the hash, from 4096, the default, to 16384.
+    pub iterations: Option<u32>,
+}
+
+impl AdminCall for SetScramPassword {
+    type Output = ();
+
+    fn prepare(self, options: &Options) -> Result<Prepared, Error> {
+        let mut random = [0; 16];
+        getrandom::fill(&mut random).map_err(|why| {
+            Error::new(ErrorKind::Broken, format!("cannot generate a salt: {why}"))
+        })?;
+        let (user, mechanism) = (&self.user, &self.mechanism);
+        UpsertScramCredential::new(user, mechanism, &self.password, self.iterations, random)?
+            .prepare(options)
     }
 }
 
@@ -53,8 +81,10 @@ macro_rules! operations {
 
 operations! {
     "abort_transaction" AbortTransaction,
+    "add_raft_voter" AddRaftVoter,
     "alter_configs" AlterConfigs,
     "alter_group_offsets" AlterGroupOffsets,
+    "alter_quotas" AlterQuotas,
     "alter_share_group_offsets" AlterShareGroupOffsets,
     "create_acls" CreateAcls,
     "create_partitions" CreatePartitions,
@@ -63,26 +93,41 @@ operations! {
     "delete_group" DeleteGroup,
     "delete_group_offsets" DeleteGroupOffsets,
     "delete_records" DeleteRecords,
+    "delete_scram_credential" DeleteScramCredential,
     "delete_share_group_offsets" DeleteShareGroupOffsets,
     "delete_topic" DeleteTopic,
     "describe_cluster" DescribeCluster,
     "describe_configs" DescribeConfigs,
+    "describe_features" DescribeFeatures,
     "describe_group" DescribeGroup,
+    "describe_groups" DescribeGroups,
+    "describe_log_dirs" DescribeLogDirs,
     "describe_producers" DescribeProducers,
+    "describe_quorum" DescribeQuorum,
+    "describe_resource_configs" DescribeResourceConfigs,
     "describe_topic" DescribeTopic,
+    "describe_topics" DescribeTopics,
     "describe_transaction" DescribeTransaction,
     "elect_leaders" ElectLeaders,
     "fence_producer" FenceProducer,
     "list_acls" ListAcls,
+    "list_committed_offsets" ListCommittedOffsets,
+    "list_fenced_brokers" ListFencedBrokers,
     "list_group_lag" ListGroupLag,
     "list_group_offsets" ListGroupOffsets,
     "list_groups" ListGroups,
     "list_offsets" ListOffsets,
+    "list_quotas" ListQuotas,
     "list_reassignments" ListReassignments,
+    "list_scram_credentials" ListScramCredentials,
     "list_topics" ListTopics,
     "list_transactions" ListTransactions,
     "reassign_partition" ReassignPartition,
     "remove_member" RemoveMember,
+    "remove_raft_voter" RemoveRaftVoter,
+    "set_scram_password" SetScramPassword,
+    "unregister_broker" UnregisterBroker,
+    "update_features" UpdateFeatures,
     "upgrade_feature" UpgradeFeature,
 }
 
@@ -92,12 +137,33 @@ impl Admin {
         Builder::new(servers)
     }
 
+    /// The same client, with another timeout than `default.api.timeout.ms` for each call.
+    pub fn with_timeout(&self, timeout: Duration) -> Admin {
+        let mut admin = self.clone();
+        admin.1.timeout_ms = Some(timeout.as_millis().min(i32::MAX as u128) as i64);
+        admin
+    }
+
+    /// The same client, sending the requests that any broker can serve only to this one. It is a
+    /// broker that the client has seen in an earlier call, or [`Options::BOOTSTRAP`].
+    pub fn via(&self, broker: i32) -> Admin {
+        let mut admin = self.clone();
+        admin.1.via = Some(broker);
+        admin
+    }
+
+    /// Waits on the client's timer, which works on any executor.
+    pub async fn sleep(&self, duration: Duration) -> Result<(), Error> {
+        self.0.until(duration, |_| Ok(None::<()>)).await.map(drop)
+    }
+
     /// Runs an operation. It starts when this is called, and continues if the future is dropped.
-    pub fn run<O: Operation>(
+    pub fn run<O: AdminCall>(
         &self,
         operation: O,
     ) -> impl Future<Output = Result<O::Output, Error>> + Send + use<O> {
-        let output = self.0.call(|client| client.run(operation));
+        let prepared = operation.prepare(&self.1);
+        let output = self.0.call(|client| client.start(prepared?));
         async {
             let output = output
                 .await?
@@ -109,7 +175,7 @@ impl Admin {
 
     fn run_parsed<O>(&self, name: &str, arguments: &str) -> Result<JsonFuture, Error>
     where
-        O: Operation<Output: Serialize> + DeserializeOwned,
+        O: AdminCall<Output: Serialize> + DeserializeOwned,
     {
         let operation = serde_json::from_str::<O>(arguments);
         let operation = operation

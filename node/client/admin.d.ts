@@ -27,7 +27,7 @@ export interface TopicDescription {
   id: string
   internal: boolean
   /** The first replica is the preferred leader. */
-  partitions: { partition: number; leader: number | null; replicas: number[]; isr: number[] }[]
+  partitions: { partition: number; leader: number | null; replicas: number[]; isr: number[]; offline: number[] }[]
 }
 
 export interface CreateTopicRequest {

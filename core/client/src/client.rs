@@ -6,7 +6,7 @@ use ottla_machine::{
 };
 use ottla_protocol::ApiKey;
 
-use crate::admin::{Admin, Operation};
+use crate::admin::{Admin, AdminCall, Options, Prepared};
 use crate::cluster::{Cluster, Key, Lane, Response};
 use crate::config::Config;
 use crate::consumer::{Consumer, Decode, Decoded, ShareConsumer, ShareDecode, ShareDecoded};
@@ -135,9 +135,14 @@ impl Client {
     }
 
     /// Starts an admin call. Its reply holds an `O::Output`.
-    pub fn run<O: Operation>(&mut self, operation: O) -> Result<Ticket, Error> {
+    pub fn run<O: AdminCall>(&mut self, call: O) -> Result<Ticket, Error> {
+        self.start(call.prepare(&Options::default())?)
+    }
+
+    /// Starts an admin call that has been prepared with options.
+    pub fn start(&mut self, call: Prepared) -> Result<Ticket, Error> {
         self.stopped.clone().map_or(Ok(()), Err)?;
-        self.parts.admin.start(operation)
+        self.parts.admin.start(call)
     }
 
     /// Whether a method call since the last turn has left work that should not wait for a timer.
@@ -333,7 +338,9 @@ impl Parts {
             cx.cluster.refresh();
         }
         match (response.key, &mut self.producer, &mut self.consumer) {
-            _ if response.lane == Lane::Admin => self.admin.on_response(cx, response),
+            _ if matches!(response.lane, Lane::Admin | Lane::Controller) => {
+                self.admin.on_response(cx, response)
+            }
             (ApiKey::Metadata, ..) if response.lane == Lane::Lookup => {
                 cx.cluster.on_metadata(cx.now, cx.config, response, cx.fx)
             }

@@ -224,7 +224,7 @@ impl Error {
     }
 
     /// Whether authentication or authorization has failed.
-    pub(crate) fn is_denial(&self) -> bool {
+    pub fn is_denial(&self) -> bool {
         self.kind == ErrorKind::Authentication || self.code.and_then(acl_advice).is_some()
     }
 

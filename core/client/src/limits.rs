@@ -59,6 +59,17 @@ pub const MAX_QUEUED_COMMITS: usize = 10_000;
 /// The most admin calls that may run at once. Further ones are rejected.
 pub const MAX_ADMIN_CALLS: usize = 1_000;
 
+/// The most entries in one request of a batched admin call. Kafka's controller rejects a request
+/// that results in more than 10,000 records.
+pub const BATCH_ENTRIES: usize = 1_000;
+
+/// How long a batched admin call retries an entry whose leader or coordinator is moving or loading.
+pub const BATCH_RETRY_MS: i64 = 10_000;
+
+/// How long it retries an entry whose broker, disk or coordinator is down. The other entries wait
+/// that long for their results.
+pub const BATCH_OUTAGE_RETRY_MS: i64 = 1_000;
+
 /// How often unchanged offsets are committed again, so that they do not expire.
 pub const OFFSET_RENEWAL_MS: i64 = 3_600_000;
 

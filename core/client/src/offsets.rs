@@ -27,6 +27,11 @@ impl TopicPartition {
             partition,
         }
     }
+
+    /// Names the partition in a message, even if the topic's name is not a valid one.
+    pub(crate) fn escaped(&self) -> String {
+        format!("{}-{}", self.topic.escape_debug(), self.partition)
+    }
 }
 
 impl fmt::Display for TopicPartition {

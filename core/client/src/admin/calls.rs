@@ -1,4 +1,4 @@
-//! Runs admin calls. A call proceeds in rounds: it sends one request to each of its destinations,
+//! Runs an operation. A call proceeds in rounds: it sends one request to each of its destinations,
 //! and starts again if any of them fails with a retriable error.
 //!
 //! | state | event | next |
@@ -16,19 +16,20 @@ use ottla_machine::Time;
 use ottla_protocol::ErrorCode;
 
 use super::operation::{Erased, Expected, Operation, Output, Route, Step};
+use super::running::{AdminCall, Options, Prepared, Running};
 use super::topics::Confirm;
 use crate::backoff::Backoff;
 use crate::cluster::{Call, FIRST_BOOTSTRAP, Key, Lane, Response};
-use crate::context::{Context, Outputs};
+use crate::context::Context;
 use crate::error::{Error, ErrorKind, Outcome, Recovery};
-use crate::limits::MAX_ADMIN_CALLS;
 use crate::offsets::{TopicPartition, check_topic};
-use crate::reply::{Reply, Ticket};
 
 struct Pending {
     operation: Box<dyn Erased>,
     what: String,
     route: Route,
+    options: Options,
+    lane: Lane,
     writes: bool,
     attempts_once: bool,
     expected: Option<Expected>,
@@ -42,80 +43,57 @@ struct Pending {
     backoff: Backoff,
 }
 
-#[derive(Default)]
-pub(crate) struct Admin {
-    calls: BTreeMap<u64, Pending>,
-    last_ticket: u64,
-    pub(crate) wants_turn: bool,
-}
+impl<O: Operation> AdminCall for O {
+    type Output = O::Output;
 
-impl Admin {
-    pub(crate) fn is_idle(&self) -> bool {
-        self.calls.is_empty()
-    }
-
-    pub(crate) fn start<O: Operation>(&mut self, operation: O) -> Result<Ticket, Error> {
-        operation.validate()?;
-        let route = operation.route();
+    fn prepare(self, options: &Options) -> Result<Prepared, Error> {
+        self.validate()?;
+        let route = self.route();
         match &route {
             Route::Topic(topic) => check_topic(topic)?,
             Route::Leaders(all) => all.iter().try_for_each(|id| check_topic(&id.topic))?,
             _ => {}
         }
-        if MAX_ADMIN_CALLS <= self.calls.len() {
-            let why = format!(
-                "{MAX_ADMIN_CALLS} admin calls are already running: wait for their results"
-            );
-            return Err(Error::new(ErrorKind::Full, why));
-        }
-        let pending = Pending {
-            what: format!("cannot {}", operation.describe()),
+        Ok(Prepared(Box::new(Pending {
+            what: format!("cannot {}", self.describe()),
             route,
+            options: options.clone(),
+            lane: match O::READS_CONTROLLER {
+                true => Lane::Controller,
+                false => Lane::Admin,
+            },
             writes: O::WRITES,
             attempts_once: O::ATTEMPTS_ONCE,
-            expected: operation.expected(),
-            operation: Box::new((operation, O::Output::default())),
+            expected: self.expected(),
+            operation: Box::new((self, <O as Operation>::Output::default())),
             output: None,
             deadline: None,
             metadata: None,
             in_flight: BTreeSet::new(),
             may_be_written: false,
             backoff: Backoff::default(),
-        };
-        (self.last_ticket, self.wants_turn) = (self.last_ticket + 1, true);
-        self.calls.insert(self.last_ticket, pending);
-        Ok(Ticket::Admin(self.last_ticket))
-    }
-
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) {
-        self.wants_turn = false;
-        self.calls.retain(|ticket, call| {
-            let result = call.poll(cx).transpose();
-            result
-                .map(|result| cx.reply(call.reply(*ticket, result)))
-                .is_none()
-        });
-    }
-
-    pub(crate) fn on_response(&mut self, cx: &mut Context<'_>, response: &Response) {
-        let mut calls = self.calls.iter_mut();
-        if let Some((&ticket, call)) = calls.find(|(_, it)| it.in_flight.contains(&response.id))
-            && let Some(result) = call.on_response(cx, response).transpose()
-        {
-            cx.reply(call.reply(ticket, result));
-            self.calls.remove(&ticket);
-        }
-    }
-
-    pub(crate) fn stop(&mut self, error: &Error, out: &mut Outputs) {
-        for (ticket, mut call) in std::mem::take(&mut self.calls) {
-            out.replies.push(call.reply(ticket, Err(error.clone())));
-        }
+        })))
     }
 }
 
-impl Pending {
-    fn reply(&mut self, ticket: u64, result: Result<Output, Error>) -> Reply {
+impl Running for Pending {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Option<Result<Output, Error>> {
+        self.send(cx).transpose()
+    }
+
+    fn awaits(&self, id: u64) -> bool {
+        self.in_flight.contains(&id)
+    }
+
+    fn on_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        response: &Response,
+    ) -> Option<Result<Output, Error>> {
+        self.receive(cx, response).transpose()
+    }
+
+    fn conclude(&mut self, result: Result<Output, Error>) -> Result<Output, Error> {
         let may_be_written = self.writes && (self.may_be_written || !self.in_flight.is_empty());
         let result = result.map_err(|error| {
             error
@@ -123,9 +101,11 @@ impl Pending {
                 .with_outcome(Outcome::NotWritten)
                 .unknown_if(may_be_written)
         });
-        Reply::Done(Ticket::Admin(ticket), self.output.take().map_or(result, Ok))
+        self.output.take().map_or(result, Ok)
     }
+}
 
+impl Pending {
     fn key(&self) -> Option<Key> {
         match &self.route {
             Route::Group(name) => Some(Key::Group(name.as_str().into())),
@@ -134,8 +114,8 @@ impl Pending {
         }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Result<Option<Output>, Error> {
-        let timeout_ms = cx.config.api_timeout_ms;
+    fn send(&mut self, cx: &mut Context<'_>) -> Result<Option<Output>, Error> {
+        let timeout_ms = self.options.timeout_ms(cx.config);
         let deadline = *self.deadline.get_or_insert(cx.now.after_ms(timeout_ms));
         if cx.is_due(deadline) {
             let lookup = || {
@@ -147,8 +127,7 @@ impl Pending {
                 .why_unreachable()
                 .or_else(lookup)
                 .or_else(|| self.backoff.reason());
-            let what = format!("timed out after {timeout_ms} ms (default.api.timeout.ms)");
-            return Err(Error::timed_out(&what, cause.as_deref()));
+            return Err(self.options.timed_out(cx.config, cause.as_deref()));
         }
         if let Some(error) = cx.cluster.outage().filter(|_| self.attempts_once) {
             return Err(error.clone());
@@ -171,7 +150,7 @@ impl Pending {
                 timeout_ms,
             );
             self.in_flight
-                .insert(cx.cluster.network.call(node, Lane::Admin, call));
+                .insert(cx.cluster.network.call(node, self.lane, call));
         }
         Ok(None)
     }
@@ -187,7 +166,7 @@ impl Pending {
         }
         let topics: BTreeSet<Arc<str>> = match &self.route {
             Route::Bootstrap => return Ok(single(Some(FIRST_BOOTSTRAP))),
-            Route::Any => return Ok(single(cx.cluster.any_broker())),
+            Route::Any => return Ok(single(self.options.via.or_else(|| cx.cluster.any_broker()))),
             Route::Broker(node @ 0..) if cx.cluster.network.knows(*node) => {
                 return Ok(single(Some(*node)));
             }
@@ -260,7 +239,7 @@ impl Pending {
         Ok(Some(targets))
     }
 
-    fn on_response(
+    fn receive(
         &mut self,
         cx: &mut Context<'_>,
         response: &Response,
@@ -273,7 +252,7 @@ impl Pending {
         let Err(error) = result else {
             self.may_be_written = true;
             return match self.in_flight.is_empty() {
-                true => self.conclude(cx, Ok(())),
+                true => self.proceed(cx, Ok(())),
                 false => Ok(None),
             };
         };
@@ -289,7 +268,7 @@ impl Pending {
             return Err(error.with_recovery(Recovery::Fatal));
         }
         if !error.is_retriable() || self.attempts_once {
-            return self.conclude(cx, Err(error));
+            return self.proceed(cx, Err(error));
         }
         match self.key() {
             Some(key) => cx.cluster.on_coordinator_error(&key, response.node, &error),
@@ -301,16 +280,13 @@ impl Pending {
         self.in_flight.clear();
         cx.back_off(&mut self.backoff, error);
         // The retry waits here, so that a call that times out meanwhile is known to be unsent.
-        let throttled = cx
-            .cluster
-            .network
-            .throttled_until(response.node, Lane::Admin);
+        let throttled = cx.cluster.network.throttled_until(response.node, self.lane);
         self.backoff.until = self.backoff.until.max(throttled.unwrap_or_default());
         Ok(None)
     }
 
     /// Returns the output, unless the call continues or has to be confirmed first.
-    fn conclude(
+    fn proceed(
         &mut self,
         cx: &mut Context<'_>,
         result: Result<(), Error>,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_machine::quoted;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -13,13 +14,20 @@ use ottla_protocol::messages::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::operation::{Operation, Route, check, only};
+use super::batch::{Batched, Entries, batched_calls};
+use super::destinations::Target;
+use super::operation::{Operation, Route, check};
 use crate::cluster::{Body, Request, owned};
 use crate::error::Error;
 use crate::offsets::TopicPartition;
 
+batched_calls! {
+    DescribeResourceConfigs: Resource => Vec<ConfigEntry>,
+    AlterResourceConfigs: Resource => (),
+}
+
 /// Something that has configs.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Resource {
     /// A topic.
@@ -58,6 +66,23 @@ impl Resource {
         }
     }
 
+    fn parse(kind: i8, name: &str) -> Option<Resource> {
+        match (kind, name) {
+            (2, _) => Some(Resource::Topic(name.into())),
+            (4, "") => Some(Resource::Cluster),
+            (4, _) => name.parse().ok().map(Resource::Broker),
+            (32, _) => Some(Resource::Group(name.into())),
+            _ => None,
+        }
+    }
+
+    fn target(&self) -> Target {
+        match self {
+            Resource::Broker(node) => Target::Broker(*node),
+            _ => Target::Any,
+        }
+    }
+
     fn route(&self) -> Route {
         match self {
             Resource::Broker(node) => Route::Broker(*node),
@@ -89,6 +114,15 @@ pub struct DescribeConfigs {
     pub resource: Resource,
 }
 
+impl DescribeConfigs {
+    fn batch(&self) -> DescribeResourceConfigs {
+        DescribeResourceConfigs {
+            resources: vec![self.resource.clone()],
+            names: None,
+        }
+    }
+}
+
 impl Operation for DescribeConfigs {
     type Output = Vec<ConfigEntry>;
 
@@ -100,39 +134,12 @@ impl Operation for DescribeConfigs {
         self.resource.route()
     }
 
-    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
-        let resource = DescribeConfigsResource {
-            resource_type: self.resource.kind(),
-            resource_name: self.resource.name().into(),
-            configuration_keys: None,
-        };
-        Box::new(DescribeConfigsRequest {
-            resources: vec![resource],
-            ..DescribeConfigsRequest::default()
-        })
+    fn request(&self, _: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
+        self.batch().request_all(timeout_ms)
     }
 
     fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
-        const SOURCES: [&str; 9] = [
-            "unknown", "topic", "broker", "cluster", "file", "default", "unknown", "unknown",
-            "group",
-        ];
-        let response = body.decode(DescribeConfigsResponse::decode)?;
-        let result = only(body, &response.results)?;
-        check(result.error_code, result.error_message.as_deref())?;
-        output.extend(result.configs.iter().map(|it| {
-            ConfigEntry {
-                name: it.name.to_string(),
-                value: it.value.as_deref().map(String::from),
-                source: SOURCES
-                    .get(it.config_source as usize)
-                    .unwrap_or(&SOURCES[0])
-                    .to_string(),
-                read_only: it.read_only,
-                sensitive: it.is_sensitive,
-            }
-        }));
-        output.sort_by(|a, b| a.name.cmp(&b.name));
+        *output = self.batch().read_one(body)?;
         Ok(())
     }
 }
@@ -150,6 +157,15 @@ pub struct AlterConfigs {
     pub validate_only: bool,
 }
 
+impl AlterConfigs {
+    fn batch(&self) -> AlterResourceConfigs {
+        AlterResourceConfigs {
+            changes: [(self.resource.clone(), self.configs.clone())].into(),
+            validate_only: self.validate_only,
+        }
+    }
+}
+
 impl Operation for AlterConfigs {
     type Output = ();
     const WRITES: bool = true;
@@ -162,26 +178,133 @@ impl Operation for AlterConfigs {
         self.resource.route()
     }
 
-    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+    fn request(&self, _: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
+        self.batch().request_all(timeout_ms)
+    }
+
+    fn read(&self, body: &Body, (): &mut ()) -> Result<(), Error> {
+        self.batch().read_one(body)
+    }
+}
+
+/// Lists the configs of many resources, each sorted by name.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct DescribeResourceConfigs {
+    /// The resources.
+    pub resources: Vec<Resource>,
+    /// The configs to return, or `None` for all.
+    pub names: Option<Vec<String>>,
+}
+
+impl Batched for DescribeResourceConfigs {
+    type Key = Resource;
+    type Value = Vec<ConfigEntry>;
+
+    fn describe(&self, resource: &Resource) -> String {
+        format!("describe the configs of {}", resource.describe())
+    }
+
+    fn keys(&self) -> Vec<Resource> {
+        self.resources.clone()
+    }
+
+    fn target(&self, resource: &Resource) -> Target {
+        resource.target()
+    }
+
+    fn request(&self, keys: &[Resource], _: i32) -> Box<dyn Request> {
+        let names = (self.names.as_ref()).map(|all| all.iter().map(|it| owned(it)).collect());
+        let resources = keys.iter().map(|it| DescribeConfigsResource {
+            resource_type: it.kind(),
+            resource_name: it.name().into(),
+            configuration_keys: names.clone(),
+        });
+        Box::new(DescribeConfigsRequest {
+            resources: resources.collect(),
+            ..DescribeConfigsRequest::default()
+        })
+    }
+
+    fn read(&self, body: &Body, _: &[Resource]) -> Result<Entries<Self>, Error> {
+        let response = body.decode(DescribeConfigsResponse::decode)?;
+        let entries = response.results.iter().filter_map(|it| {
+            let resource = Resource::parse(it.resource_type, &it.resource_name)?;
+            Some((resource, entries(it)))
+        });
+        Ok(entries.collect())
+    }
+}
+
+fn entries(result: &DescribeConfigsResult<'_>) -> Result<Vec<ConfigEntry>, Error> {
+    const SOURCES: [&str; 9] = [
+        "unknown", "topic", "broker", "cluster", "file", "default", "unknown", "unknown", "group",
+    ];
+    check(result.error_code, result.error_message.as_deref())?;
+    let entries = result.configs.iter().map(|it| ConfigEntry {
+        name: it.name.to_string(),
+        value: it.value.as_deref().map(String::from),
+        source: (SOURCES
+            .get(it.config_source as usize)
+            .unwrap_or(&SOURCES[0]))
+        .to_string(),
+        read_only: it.read_only,
+        sensitive: it.is_sensitive,
+    });
+    let mut entries: Vec<_> = entries.collect();
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(entries)
+}
+
+/// Changes some configs of many resources, and leaves the others as they are.
+#[derive(Clone, Debug, Default)]
+pub struct AlterResourceConfigs {
+    /// The new values of each resource. `None` restores the default.
+    pub changes: BTreeMap<Resource, BTreeMap<String, Option<String>>>,
+    /// Whether to only check that the changes are valid.
+    pub validate_only: bool,
+}
+
+impl Batched for AlterResourceConfigs {
+    type Key = Resource;
+    type Value = ();
+    const WRITES: bool = true;
+
+    fn describe(&self, resource: &Resource) -> String {
+        format!("alter the configs of {}", resource.describe())
+    }
+
+    fn keys(&self) -> Vec<Resource> {
+        self.changes.keys().cloned().collect()
+    }
+
+    fn target(&self, resource: &Resource) -> Target {
+        resource.target()
+    }
+
+    fn request(&self, keys: &[Resource], _: i32) -> Box<dyn Request> {
         let config = |(name, value): (&String, &Option<String>)| AlterableConfig {
             name: owned(name),
             config_operation: value.is_none().into(),
             value: value.as_deref().map(owned),
         };
-        let resource = AlterConfigsResource {
-            resource_type: self.resource.kind(),
-            resource_name: self.resource.name().into(),
-            configs: self.configs.iter().map(config).collect(),
-        };
+        let resources = keys.iter().map(|it| AlterConfigsResource {
+            resource_type: it.kind(),
+            resource_name: it.name().into(),
+            configs: self.changes[it].iter().map(config).collect(),
+        });
         Box::new(IncrementalAlterConfigsRequest {
-            resources: vec![resource],
+            resources: resources.collect(),
             validate_only: self.validate_only,
         })
     }
 
-    fn read(&self, body: &Body, (): &mut ()) -> Result<(), Error> {
+    fn read(&self, body: &Body, _: &[Resource]) -> Result<Entries<Self>, Error> {
         let response = body.decode(IncrementalAlterConfigsResponse::decode)?;
-        let result = only(body, &response.responses)?;
-        check(result.error_code, result.error_message.as_deref())
+        let entries = response.responses.iter().filter_map(|it| {
+            let resource = Resource::parse(it.resource_type, &it.resource_name)?;
+            Some((resource, check(it.error_code, it.error_message.as_deref())))
+        });
+        Ok(entries.collect())
     }
 }

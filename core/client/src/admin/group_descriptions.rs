@@ -1,4 +1,6 @@
-//! Describes a group of any type. Each type has its own API, so the call tries one after another.
+//! Describes groups of any type. Each type has its own API, so the call tries one after another.
+
+use std::collections::BTreeMap;
 
 use ottla_machine::quoted;
 use ottla_protocol::ErrorCode;
@@ -6,7 +8,11 @@ use ottla_protocol::messages::streams_group_describe_response as streams;
 use ottla_protocol::messages::*;
 use serde::{Deserialize, Serialize};
 
-use super::operation::{Next, Operation, Route, check, is_absent, only};
+use super::batch::{self, Batched, Entries};
+use super::destinations::Target;
+use super::operation::{Next, Operation, Route, check, is_absent};
+use super::results::Results;
+use super::running::{AdminCall, Options, Prepared};
 use crate::cluster::{Body, Request, owned};
 use crate::consumer::decode_share;
 use crate::error::Error;
@@ -66,31 +72,17 @@ impl Operation for DescribeGroup {
         Route::Group(self.group.clone())
     }
 
-    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
-        Box::new(DescribeGroupsRequest {
-            groups: vec![owned(&self.group)],
-            include_authorized_operations: false,
-        })
+    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
+        DescribeAs(self.clone(), Kind::Classic).request(partitions, timeout_ms)
     }
 
     fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
-        *output = classic(body)?.complete(&self.group, "classic", body);
-        Ok(())
+        DescribeAs(self.clone(), Kind::Classic).read(body, output)
     }
 
     fn next(&self, result: Result<GroupDescription, Error>) -> Next<GroupDescription> {
-        match result {
-            Err(error) if is_absent(&error) => Next::run(DescribeAs(self.clone(), Kind::Consumer)),
-            result => Next::done(result),
-        }
+        DescribeAs(self.clone(), Kind::Classic).next(result)
     }
-}
-
-#[derive(Clone, Copy)]
-enum Kind {
-    Consumer,
-    Share,
-    Streams,
 }
 
 struct DescribeAs(DescribeGroup, Kind);
@@ -107,8 +99,112 @@ impl Operation for DescribeAs {
     }
 
     fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
-        let group_ids = vec![owned(&self.0.group)];
-        match self.1 {
+        self.1.request(std::slice::from_ref(&self.0.group))
+    }
+
+    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
+        *output = self
+            .1
+            .read(body)?
+            .pop()
+            .ok_or_else(|| body.incomplete())?
+            .1?;
+        Ok(())
+    }
+
+    fn next(&self, result: Result<GroupDescription, Error>) -> Next<GroupDescription> {
+        match self.1.next() {
+            _ if !result.as_ref().is_err_and(is_absent) => Next::done(result),
+            Some(kind) => Next::run(DescribeAs(self.0.clone(), kind)),
+            None => Next::done(Err(not_found())),
+        }
+    }
+}
+
+/// Describes many groups of any type.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DescribeGroups {
+    /// The group ids.
+    pub groups: Vec<String>,
+}
+
+impl AdminCall for DescribeGroups {
+    type Output = Results<String, GroupDescription>;
+
+    fn prepare(self, options: &Options) -> Result<Prepared, Error> {
+        let kinds = self.groups.into_iter().map(|it| (it, Kind::Classic));
+        batch::prepare(Attempts(kinds.collect()), options)
+    }
+}
+
+/// The type to try next for each group.
+struct Attempts(BTreeMap<String, Kind>);
+
+impl Batched for Attempts {
+    type Key = String;
+    type Value = GroupDescription;
+
+    fn describe(&self, group: &String) -> String {
+        format!("describe group {}", quoted(group))
+    }
+
+    fn keys(&self) -> Vec<String> {
+        self.0.keys().cloned().collect()
+    }
+
+    fn target(&self, group: &String) -> Target {
+        Target::Group(group.clone())
+    }
+
+    fn variant(&self, group: &String) -> u8 {
+        self.0[group] as u8
+    }
+
+    fn request(&self, keys: &[String], _: i32) -> Box<dyn Request> {
+        self.0[&keys[0]].request(keys)
+    }
+
+    fn read(&self, body: &Body, keys: &[String]) -> Result<Entries<Self>, Error> {
+        self.0[&keys[0]].read(body)
+    }
+
+    fn falls_back(&mut self, group: &String, result: &mut Result<Self::Value, Error>) -> bool {
+        if !result.as_ref().is_err_and(is_absent) {
+            return false;
+        }
+        *result = Err(not_found());
+        let next = self.0[group].next();
+        self.0.extend(next.map(|kind| (group.clone(), kind)));
+        next.is_some()
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Classic,
+    Consumer,
+    Share,
+    Streams,
+}
+
+impl Kind {
+    fn next(self) -> Option<Kind> {
+        match self {
+            Kind::Classic => Some(Kind::Consumer),
+            Kind::Consumer => Some(Kind::Share),
+            Kind::Share => Some(Kind::Streams),
+            Kind::Streams => None,
+        }
+    }
+
+    fn request(self, groups: &[String]) -> Box<dyn Request> {
+        let group_ids = groups.iter().map(|it| owned(it)).collect();
+        match self {
+            Kind::Classic => Box::new(DescribeGroupsRequest {
+                groups: group_ids,
+                include_authorized_operations: false,
+            }),
             Kind::Consumer => Box::new(ConsumerGroupDescribeRequest {
                 group_ids,
                 ..Default::default()
@@ -124,26 +220,33 @@ impl Operation for DescribeAs {
         }
     }
 
-    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
-        let (description, kind) = match self.1 {
-            Kind::Consumer => (consumer(body)?, "consumer"),
-            Kind::Share => (share(body)?, "share"),
-            Kind::Streams => (streams(body)?, "streams"),
+    fn read(self, body: &Body) -> Result<Entries<Attempts>, Error> {
+        let entry = |group: &str, kind: &str, found: Result<GroupDescription, Error>| {
+            (group.into(), found.map(|it| it.complete(group, kind, body)))
         };
-        *output = GroupDescription {
-            protocol_type: kind.into(),
-            ..description.complete(&self.0.group, kind, body)
-        };
-        Ok(())
-    }
-
-    fn next(&self, result: Result<GroupDescription, Error>) -> Next<GroupDescription> {
-        match self.1 {
-            _ if !result.as_ref().is_err_and(is_absent) => Next::done(result),
-            Kind::Consumer => Next::run(DescribeAs(self.0.clone(), Kind::Share)),
-            Kind::Share => Next::run(DescribeAs(self.0.clone(), Kind::Streams)),
-            Kind::Streams => Next::done(Err(not_found())),
-        }
+        Ok(match self {
+            Kind::Classic => (body.decode(DescribeGroupsResponse::decode)?.groups.iter())
+                .map(|it| entry(&it.group_id, "classic", classic(body, it)))
+                .collect(),
+            Kind::Consumer => (body
+                .decode(ConsumerGroupDescribeResponse::decode)?
+                .groups
+                .iter())
+            .map(|it| entry(&it.group_id, "consumer", consumer(it)))
+            .collect(),
+            Kind::Share => (body
+                .decode(ShareGroupDescribeResponse::decode)?
+                .groups
+                .iter())
+            .map(|it| entry(&it.group_id, "share", share(it)))
+            .collect(),
+            Kind::Streams => (body
+                .decode(StreamsGroupDescribeResponse::decode)?
+                .groups
+                .iter())
+            .map(|it| entry(&it.group_id, "streams", streams(it)))
+            .collect(),
+        })
     }
 }
 
@@ -151,6 +254,9 @@ impl GroupDescription {
     fn complete(mut self, group: &str, group_type: &str, body: &Body) -> GroupDescription {
         self.members.iter_mut().for_each(|it| it.partitions.sort());
         self.members.sort();
+        if group_type != "classic" {
+            self.protocol_type = group_type.into();
+        }
         GroupDescription {
             group: group.into(),
             group_type: group_type.into(),
@@ -169,9 +275,10 @@ fn expand<'a>(topic: &'a str, indexes: &'a [i32]) -> impl Iterator<Item = TopicP
     (indexes.iter()).map(move |index| TopicPartition::new(topic, *index))
 }
 
-fn classic(body: &Body) -> Result<GroupDescription, Error> {
-    let response = body.decode(DescribeGroupsResponse::decode)?;
-    let group = only(body, &response.groups)?;
+fn classic(
+    body: &Body,
+    group: &describe_groups_response::DescribedGroup<'_>,
+) -> Result<GroupDescription, Error> {
     check(group.error_code, None)?;
     if group.group_state == "Dead" {
         return Err(not_found());
@@ -200,9 +307,9 @@ fn classic(body: &Body) -> Result<GroupDescription, Error> {
     })
 }
 
-fn consumer(body: &Body) -> Result<GroupDescription, Error> {
-    let response = body.decode(ConsumerGroupDescribeResponse::decode)?;
-    let group = only(body, &response.groups)?;
+fn consumer(
+    group: &consumer_group_describe_response::DescribedGroup<'_>,
+) -> Result<GroupDescription, Error> {
     check(group.error_code, group.error_message.as_deref())?;
     let members = group.members.iter().map(|it| MemberDescription {
         member_id: it.member_id.to_string(),
@@ -221,9 +328,9 @@ fn consumer(body: &Body) -> Result<GroupDescription, Error> {
     })
 }
 
-fn share(body: &Body) -> Result<GroupDescription, Error> {
-    let response = body.decode(ShareGroupDescribeResponse::decode)?;
-    let group = only(body, &response.groups)?;
+fn share(
+    group: &share_group_describe_response::DescribedGroup<'_>,
+) -> Result<GroupDescription, Error> {
     check(group.error_code, group.error_message.as_deref())?;
     let members = group.members.iter().map(|it| MemberDescription {
         member_id: it.member_id.to_string(),
@@ -242,9 +349,7 @@ fn share(body: &Body) -> Result<GroupDescription, Error> {
     })
 }
 
-fn streams(body: &Body) -> Result<GroupDescription, Error> {
-    let response = body.decode(StreamsGroupDescribeResponse::decode)?;
-    let group = only(body, &response.groups)?;
+fn streams(group: &streams::DescribedGroup<'_>) -> Result<GroupDescription, Error> {
     check(group.error_code, group.error_message.as_deref())?;
     let members = group.members.iter().map(|it| MemberDescription {
         member_id: it.member_id.to_string(),

@@ -12,12 +12,20 @@ use ottla_protocol::messages::offset_delete_request::{
 use ottla_protocol::messages::*;
 use serde::{Deserialize, Serialize};
 
-use super::operation::{Next, Operation, Route, check, check_partition, is_absent, only};
+use super::batch::{Batched, Entries, batched_calls};
+use super::destinations::Target;
+use super::operation::{
+    Next, Operation, Route, check, check_partition, for_broker, is_absent, only,
+};
+use super::partition_offsets::{PartitionOffset, check_offsets};
 use super::share_offsets::ListShareOffsets;
-use super::topics::{PartitionOffset, check_offsets};
 use crate::cluster::{Body, Request, owned};
 use crate::error::Error;
 use crate::offsets::{TopicPartition, by_topic};
+
+batched_calls! {
+    ListBrokerGroups: i32 => Vec<GroupListing>,
+}
 
 /// A group in a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -68,6 +76,42 @@ impl Operation for ListGroups {
         // Two brokers can list a group while its coordinator moves.
         output.dedup_by(|a, b| a.group == b.group);
         Ok(())
+    }
+}
+
+/// Lists the groups that each of some brokers coordinates. Unlike [`ListGroups`], it
+/// returns what it can while a broker is unreachable.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListBrokerGroups {
+    /// The brokers.
+    pub brokers: Vec<i32>,
+}
+
+impl Batched for ListBrokerGroups {
+    type Key = i32;
+    type Value = Vec<GroupListing>;
+
+    fn describe(&self, node: &i32) -> String {
+        format!("list the groups of broker {node}")
+    }
+
+    fn keys(&self) -> Vec<i32> {
+        self.brokers.clone()
+    }
+
+    fn target(&self, node: &i32) -> Target {
+        Target::Broker(*node)
+    }
+
+    fn request(&self, _: &[i32], timeout_ms: i32) -> Box<dyn Request> {
+        ListGroups {}.request(&[], timeout_ms)
+    }
+
+    fn read(&self, body: &Body, _: &[i32]) -> Result<Entries<Self>, Error> {
+        let mut all = Vec::new();
+        ListGroups {}.read(body, &mut all)?;
+        for_broker(body, all)
     }
 }
 

@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::quoted;
-use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use serde::Deserialize;
 
 use super::groups::ListGroupOffsets;
-use super::operation::{Next, Operation, Route, check_partition, is_absent};
+use super::operation::{Next, Operation, Route, is_absent};
+use super::partition_offsets::{found_offsets, list_offsets};
 use super::share_offsets::{ListShareOffsets, PartitionLag};
 use crate::cluster::{Body, Request};
 use crate::error::Error;
-use crate::offsets::{TopicPartition, by_topic};
+use crate::offsets::{Start, TopicPartition};
 
 /// Lists the offsets and the lag of a group of any type, sorted by partition.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -89,34 +88,18 @@ impl Operation for MeasureLag {
     }
 
     fn request(&self, partitions: &[TopicPartition], _: i32) -> Box<dyn Request> {
-        let entry = |id: &TopicPartition| ListOffsetsPartition {
-            partition_index: id.partition,
-            current_leader_epoch: -1,
-            timestamp: -1,
-        };
-        let entries = partitions.iter().map(|id| (id, entry(id)));
-        Box::new(ListOffsetsRequest {
-            replica_id: -1,
-            topics: by_topic(entries, |name, partitions| ListOffsetsTopic {
-                name: name.into(),
-                partitions,
-            }),
-            ..ListOffsetsRequest::default()
-        })
+        list_offsets(partitions, |_| Start::Latest, false)
     }
 
     fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
-        for topic in &body.decode(ListOffsetsResponse::decode)?.topics {
-            for it in &topic.partitions {
-                check_partition(&topic.name, it.partition_index, it.error_code, None)?;
-                let id = TopicPartition::new(&*topic.name, it.partition_index);
-                output.extend(self.0.get(&id).map(|&offset| PartitionLag {
-                    topic: topic.name.to_string(),
-                    partition: id.partition,
-                    offset,
-                    lag: (0 <= it.offset).then(|| (it.offset - offset).max(0)),
-                }));
-            }
+        for (id, found) in found_offsets(body)? {
+            let end = found.map_err(|it| it.within(&id.escaped()))?.offset;
+            output.extend(self.0.get(&id).map(|&offset| PartitionLag {
+                topic: id.topic.to_string(),
+                partition: id.partition,
+                offset,
+                lag: (0 <= end).then(|| (end - offset).max(0)),
+            }));
         }
         output.sort();
         Ok(())

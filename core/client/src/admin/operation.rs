@@ -53,6 +53,10 @@ pub trait Operation: Send + 'static {
     /// Whether the call fails instead of retrying, even if the cluster is only unreachable.
     const ATTEMPTS_ONCE: bool = false;
 
+    /// Whether the call reads from the controller. It then has its own connection, so that other
+    /// reads do not wait behind it while the cluster has no controller.
+    const READS_CONTROLLER: bool = false;
+
     /// Completes "cannot ..." in an error message.
     fn describe(&self) -> String;
 
@@ -164,6 +168,39 @@ pub(super) fn check_partition(
 /// The only entry of a response.
 pub(super) fn only<'a, T>(body: &Body, entries: &'a [T]) -> Result<&'a T, Error> {
     entries.first().ok_or_else(|| body.incomplete())
+}
+
+/// The only entry of a response to a batched call whose keys are brokers.
+pub(super) fn for_broker<T>(body: &Body, value: T) -> Result<Vec<(i32, Result<T, Error>)>, Error> {
+    Ok(vec![(body.node, Ok(value))])
+}
+
+/// A request that needs other versions than the client otherwise uses for its API.
+pub(super) fn in_versions(
+    request: impl Request,
+    versions: RangeInclusive<i16>,
+) -> Box<dyn Request> {
+    Box::new(Versioned(request, versions))
+}
+
+struct Versioned<R>(R, RangeInclusive<i16>);
+
+impl<R: Request> Request for Versioned<R> {
+    fn key(&self) -> ApiKey {
+        self.0.key()
+    }
+
+    fn versions(&self) -> RangeInclusive<i16> {
+        self.1.clone()
+    }
+
+    fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        self.0.encode(w, version)
+    }
+
+    fn throttle_position(&self) -> Option<usize> {
+        self.0.throttle_position()
+    }
 }
 
 /// Any request, encoded by the caller in one version. The output is the response body. The client

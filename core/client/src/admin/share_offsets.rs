@@ -9,11 +9,12 @@ use ottla_protocol::messages::alter_share_group_offsets_request::{
 };
 use ottla_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use ottla_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
 use ottla_protocol::messages::*;
 use serde::{Deserialize, Serialize};
 
 use super::operation::{Next, Operation, Route, check, check_partition, is_absent, only};
-use super::topics::{PartitionOffset, check_offsets};
+use super::partition_offsets::{PartitionOffset, check_offsets};
 use crate::cluster::{Body, Request, owned};
 use crate::error::Error;
 use crate::offsets::{TopicPartition, by_topic, check_topic};
@@ -49,33 +50,13 @@ impl<T: Clone + Ord + Send + Sync + 'static> Operation for ListShareOffsets<T> {
     }
 
     fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
-        let group = DescribeShareGroupOffsetsRequestGroup {
-            group_id: owned(&self.group),
-            topics: None,
-        };
-        Box::new(DescribeShareGroupOffsetsRequest {
-            groups: vec![group],
-        })
+        list_share_offsets(std::slice::from_ref(&self.group))
     }
 
     fn read(&self, body: &Body, output: &mut Vec<T>) -> Result<(), Error> {
         let response = body.decode(DescribeShareGroupOffsetsResponse::decode)?;
-        let group = only(body, &response.groups)?;
-        check(group.error_code, group.error_message.as_deref())?;
-        for topic in &group.topics {
-            for it in &topic.partitions {
-                let (index, message) = (it.partition_index, it.error_message.as_deref());
-                check_partition(&topic.topic_name, index, it.error_code, message)?;
-                let lag = PartitionLag {
-                    topic: topic.topic_name.to_string(),
-                    partition: index,
-                    offset: it.start_offset,
-                    lag: Some(it.lag).filter(|lag| 0 <= *lag),
-                };
-                output.extend((0 <= lag.offset).then(|| (self.convert)(lag)));
-            }
-        }
-        output.sort();
+        let offsets = share_offsets(only(body, &response.groups)?)?;
+        output.extend(offsets.into_iter().map(self.convert));
         Ok(())
     }
 
@@ -85,6 +66,37 @@ impl<T: Clone + Ord + Send + Sync + 'static> Operation for ListShareOffsets<T> {
             result => Next::done(result),
         }
     }
+}
+
+pub(super) fn list_share_offsets(groups: &[String]) -> Box<dyn Request> {
+    let groups = (groups.iter()).map(|it| DescribeShareGroupOffsetsRequestGroup {
+        group_id: owned(it),
+        topics: None,
+    });
+    Box::new(DescribeShareGroupOffsetsRequest {
+        groups: groups.collect(),
+    })
+}
+
+pub(super) fn share_offsets(
+    group: &DescribeShareGroupOffsetsResponseGroup<'_>,
+) -> Result<Vec<PartitionLag>, Error> {
+    check(group.error_code, group.error_message.as_deref())?;
+    let mut offsets = Vec::new();
+    for topic in &group.topics {
+        for it in &topic.partitions {
+            let (index, message) = (it.partition_index, it.error_message.as_deref());
+            check_partition(&topic.topic_name, index, it.error_code, message)?;
+            offsets.extend((0 <= it.start_offset).then(|| PartitionLag {
+                topic: topic.topic_name.to_string(),
+                partition: index,
+                offset: it.start_offset,
+                lag: Some(it.lag).filter(|lag| 0 <= *lag),
+            }));
+        }
+    }
+    offsets.sort();
+    Ok(offsets)
 }
 
 /// Sets start offsets of a share group without members, and forgets its acknowledgements and

@@ -1,6 +1,6 @@
-//! Admin calls for topics and their records.
+//! Admin calls for topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_machine::quoted;
 use ottla_protocol::ErrorCode;
@@ -8,52 +8,21 @@ use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
-use ottla_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
-use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_protocol::messages::*;
 use serde::{Deserialize, Serialize};
 
-use super::operation::{Expected, Operation, Route, check, check_partition, only};
+use super::batch::{Batched, Entries, batched_calls};
+use super::destinations::metadata;
+use super::operation::{Expected, Operation, check, only};
 use crate::cluster::{Body, Request, owned};
 use crate::error::Error;
-use crate::offsets::{Start, TopicPartition, by_topic};
+use crate::offsets::TopicPartition;
 
-/// An offset in a partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct PartitionOffset {
-    /// The topic's name.
-    pub topic: String,
-    /// The partition's index.
-    pub partition: i32,
-    /// The offset.
-    pub offset: i64,
-}
-
-impl PartitionOffset {
-    /// Names an offset.
-    pub fn new(topic: &str, partition: i32, offset: i64) -> PartitionOffset {
-        PartitionOffset {
-            topic: topic.into(),
-            partition,
-            offset,
-        }
-    }
-
-    pub(super) fn id(&self) -> TopicPartition {
-        TopicPartition::new(self.topic.as_str(), self.partition)
-    }
-}
-
-/// Rejects negative offsets.
-pub(super) fn check_offsets(offsets: &[PartitionOffset]) -> Result<(), Error> {
-    match offsets.iter().find(|it| it.offset < 0) {
-        Some(it) => Err(Error::invalid(format!("offset {} is negative", it.offset))),
-        None => Ok(()),
-    }
+batched_calls! {
+    DescribeTopics: String => TopicDescription,
+    CreateTopics: String => (),
+    DeleteTopics: String => (),
 }
 
 /// A topic and its partitions.
@@ -80,18 +49,8 @@ pub struct PartitionDescription {
     pub replicas: Vec<i32>,
     /// The in-sync replicas.
     pub isr: Vec<i32>,
-}
-
-pub(super) fn metadata(topics: Option<&[&str]>) -> Box<dyn Request> {
-    let topic = |name: &&str| MetadataRequestTopic {
-        name: Some(owned(name)),
-        ..MetadataRequestTopic::default()
-    };
-    Box::new(MetadataRequest {
-        topics: topics.map(|names| names.iter().map(topic).collect()),
-        allow_auto_topic_creation: false,
-        ..MetadataRequest::default()
-    })
+    /// The replicas whose broker or log directory is down.
+    pub offline: Vec<i32>,
 }
 
 fn description(topic: &MetadataResponseTopic<'_>) -> Result<TopicDescription, Error> {
@@ -101,6 +60,7 @@ fn description(topic: &MetadataResponseTopic<'_>) -> Result<TopicDescription, Er
         leader: Some(it.leader_id).filter(|node| 0 <= *node),
         replicas: it.replica_nodes.clone(),
         isr: it.isr_nodes.clone(),
+        offline: it.offline_replicas.clone(),
     });
     let mut partitions: Vec<_> = partitions.collect();
     partitions.sort_by_key(|it| it.partition);
@@ -223,6 +183,24 @@ impl CreateTopic {
             ..CreateTopic::default()
         }
     }
+
+    fn creatable(&self) -> CreatableTopic<'static> {
+        let replicas = |(partition_index, nodes): (i32, &Vec<i32>)| CreatableReplicaAssignment {
+            partition_index,
+            broker_ids: nodes.clone(),
+        };
+        let config = |(name, value): (&String, &String)| CreatableTopicConfig {
+            name: owned(name),
+            value: Some(owned(value)),
+        };
+        CreatableTopic {
+            name: owned(&self.topic),
+            num_partitions: self.partitions.unwrap_or(-1),
+            replication_factor: self.replication_factor.unwrap_or(-1),
+            assignments: (0..).zip(&self.assignment).map(replicas).collect(),
+            configs: self.configs.iter().map(config).collect(),
+        }
+    }
 }
 
 impl Operation for CreateTopic {
@@ -234,23 +212,8 @@ impl Operation for CreateTopic {
     }
 
     fn request(&self, _: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
-        let replicas = |(partition_index, nodes): (i32, &Vec<i32>)| CreatableReplicaAssignment {
-            partition_index,
-            broker_ids: nodes.clone(),
-        };
-        let config = |(name, value): (&String, &String)| CreatableTopicConfig {
-            name: owned(name),
-            value: Some(owned(value)),
-        };
-        let topic = CreatableTopic {
-            name: owned(&self.topic),
-            num_partitions: self.partitions.unwrap_or(-1),
-            replication_factor: self.replication_factor.unwrap_or(-1),
-            assignments: (0..).zip(&self.assignment).map(replicas).collect(),
-            configs: self.configs.iter().map(config).collect(),
-        };
         Box::new(CreateTopicsRequest {
-            topics: vec![topic],
+            topics: vec![self.creatable()],
             timeout_ms,
             validate_only: self.validate_only,
         })
@@ -278,6 +241,14 @@ pub struct DeleteTopic {
     pub topic: String,
 }
 
+impl DeleteTopic {
+    fn batch(&self) -> DeleteTopics {
+        DeleteTopics {
+            topics: vec![self.topic.clone()],
+        }
+    }
+}
+
 impl Operation for DeleteTopic {
     type Output = ();
     const WRITES: bool = true;
@@ -287,17 +258,11 @@ impl Operation for DeleteTopic {
     }
 
     fn request(&self, _: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
-        Box::new(DeleteTopicsRequest {
-            topic_names: vec![owned(&self.topic)],
-            timeout_ms,
-            topics: Vec::new(),
-        })
+        self.batch().request_all(timeout_ms)
     }
 
     fn read(&self, body: &Body, (): &mut ()) -> Result<(), Error> {
-        let response = body.decode(DeleteTopicsResponse::decode)?;
-        let topic = only(body, &response.responses)?;
-        check(topic.error_code, topic.error_message.as_deref())
+        self.batch().read_one(body)
     }
 
     fn expected(&self) -> Option<Expected> {
@@ -353,132 +318,131 @@ impl Operation for CreatePartitions {
     }
 }
 
-/// Looks up an offset in each partition of a topic. A partition without a record at or after the
-/// timestamp gets the offset -1.
-#[derive(Clone, Debug, Deserialize)]
+/// Describes many topics.
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ListOffsets {
-    /// The topic's name.
-    pub topic: String,
-    /// `Earliest`, `Latest` or a `Timestamp`.
-    pub at: Start,
-    /// Whether `Latest` stops before open transactions.
-    #[serde(default)]
-    pub read_committed: bool,
+pub struct DescribeTopics {
+    /// The topics' names.
+    pub topics: Vec<String>,
 }
 
-impl Operation for ListOffsets {
-    type Output = Vec<PartitionOffset>;
+impl Batched for DescribeTopics {
+    type Key = String;
+    type Value = TopicDescription;
 
-    fn describe(&self) -> String {
-        format!("list the offsets of topic {}", quoted(&self.topic))
+    fn describe(&self, topic: &String) -> String {
+        format!("describe topic {}", quoted(topic))
+    }
+
+    fn keys(&self) -> Vec<String> {
+        self.topics.clone()
+    }
+
+    fn request(&self, keys: &[String], _: i32) -> Box<dyn Request> {
+        metadata(Some(&Vec::from_iter(keys.iter().map(String::as_str))))
+    }
+
+    fn read(&self, body: &Body, _: &[String]) -> Result<Entries<Self>, Error> {
+        let response = body.decode(MetadataResponse::decode)?;
+        let topics = response.topics.iter();
+        let entry = |it: &MetadataResponseTopic<'_>| {
+            Some((it.name.as_deref()?.to_owned(), description(it)))
+        };
+        Ok(topics.filter_map(entry).collect())
+    }
+}
+
+/// Creates many topics. Unlike [`CreateTopic`], it does not wait until all brokers know them.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CreateTopics {
+    /// The topics, with distinct names.
+    pub topics: Vec<CreateTopic>,
+}
+
+impl Batched for CreateTopics {
+    type Key = String;
+    type Value = ();
+    const WRITES: bool = true;
+
+    fn describe(&self, topic: &String) -> String {
+        format!("create topic {}", quoted(topic))
     }
 
     fn validate(&self) -> Result<(), Error> {
-        match self.at {
-            Start::Earliest | Start::Latest | Start::Timestamp(0..) => Ok(()),
-            _ => Err(Error::invalid(
-                "offsets can be listed at earliest, latest or a timestamp that is not negative",
+        let mut names = BTreeSet::new();
+        if let Some(it) = self.topics.iter().find(|it| !names.insert(&it.topic)) {
+            let topic = quoted(&it.topic);
+            return Err(Error::invalid(format!("topic {topic} is listed twice")));
+        }
+        let differ = |pair: &[CreateTopic]| pair[0].validate_only != pair[1].validate_only;
+        match self.topics.windows(2).any(differ) {
+            true => Err(Error::invalid(
+                "set validate_only for all topics or for none",
             )),
+            false => Ok(()),
         }
     }
 
-    fn route(&self) -> Route {
-        Route::Topic(self.topic.clone())
+    fn keys(&self) -> Vec<String> {
+        self.topics.iter().map(|it| it.topic.clone()).collect()
     }
 
-    fn request(&self, partitions: &[TopicPartition], _: i32) -> Box<dyn Request> {
-        let timestamp = match self.at {
-            Start::Timestamp(ms) => ms,
-            Start::Latest => -1,
-            _ => -2,
-        };
-        let entry = |id: &TopicPartition| ListOffsetsPartition {
-            partition_index: id.partition,
-            current_leader_epoch: -1,
-            timestamp,
-        };
-        let topic = ListOffsetsTopic {
-            name: owned(&self.topic),
-            partitions: partitions.iter().map(entry).collect(),
-        };
-        Box::new(ListOffsetsRequest {
-            replica_id: -1,
-            isolation_level: self.read_committed.into(),
-            topics: vec![topic],
-            ..ListOffsetsRequest::default()
+    fn request(&self, keys: &[String], timeout_ms: i32) -> Box<dyn Request> {
+        let keys = BTreeSet::from_iter(keys);
+        let topics = self.topics.iter().filter(|it| keys.contains(&it.topic));
+        Box::new(CreateTopicsRequest {
+            topics: topics.map(CreateTopic::creatable).collect(),
+            timeout_ms,
+            validate_only: self.topics.iter().any(|it| it.validate_only),
         })
     }
 
-    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
-        let response = body.decode(ListOffsetsResponse::decode)?;
-        for it in &only(body, &response.topics)?.partitions {
-            check(it.error_code, None)?;
-            output.push(PartitionOffset::new(
-                &self.topic,
-                it.partition_index,
-                it.offset,
-            ));
-        }
-        output.sort();
-        Ok(())
+    fn read(&self, body: &Body, _: &[String]) -> Result<Entries<Self>, Error> {
+        let response = body.decode(CreateTopicsResponse::decode)?;
+        let entries = response.topics.iter().map(|it| {
+            let result = check(it.error_code, it.error_message.as_deref());
+            (it.name.to_string(), result)
+        });
+        Ok(entries.collect())
     }
 }
 
-/// Deletes the records before offsets. The output has the new log start offsets.
+/// Deletes many topics. Unlike [`DeleteTopic`], it does not wait until all brokers know of it.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct DeleteRecords {
-    /// The first offsets to keep. -1 deletes all records of the partition.
-    pub before: Vec<PartitionOffset>,
+pub struct DeleteTopics {
+    /// The topics' names.
+    pub topics: Vec<String>,
 }
 
-impl Operation for DeleteRecords {
-    type Output = Vec<PartitionOffset>;
+impl Batched for DeleteTopics {
+    type Key = String;
+    type Value = ();
     const WRITES: bool = true;
 
-    fn describe(&self) -> String {
-        "delete records".into()
+    fn describe(&self, topic: &String) -> String {
+        format!("delete topic {}", quoted(topic))
     }
 
-    fn route(&self) -> Route {
-        Route::Leaders(self.before.iter().map(PartitionOffset::id).collect())
+    fn keys(&self) -> Vec<String> {
+        self.topics.clone()
     }
 
-    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
-        let offsets: BTreeMap<_, _> = self.before.iter().map(|it| (it.id(), it.offset)).collect();
-        let entries = partitions.iter().map(|id| {
-            (
-                id,
-                DeleteRecordsPartition {
-                    partition_index: id.partition,
-                    offset: offsets[id],
-                },
-            )
+    fn request(&self, keys: &[String], timeout_ms: i32) -> Box<dyn Request> {
+        Box::new(DeleteTopicsRequest {
+            topic_names: keys.iter().map(|it| owned(it)).collect(),
+            timeout_ms,
+            topics: Vec::new(),
+        })
+    }
+
+    fn read(&self, body: &Body, _: &[String]) -> Result<Entries<Self>, Error> {
+        let response = body.decode(DeleteTopicsResponse::decode)?;
+        let entries = response.responses.iter().map(|it| {
+            let result = check(it.error_code, it.error_message.as_deref());
+            (it.name.as_deref().unwrap_or_default().to_owned(), result)
         });
-        let topics = by_topic(entries, |name, partitions| DeleteRecordsTopic {
-            name: name.into(),
-            partitions,
-        });
-        Box::new(DeleteRecordsRequest { topics, timeout_ms })
-    }
-
-    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
-        let response = body.decode(DeleteRecordsResponse::decode)?;
-        let mut entries = response.topics.iter().flat_map(|it| &it.partitions);
-        let is_partial = entries.any(|it| it.error_code == 0);
-        for topic in &response.topics {
-            for it in &topic.partitions {
-                check_partition(&topic.name, it.partition_index, it.error_code, None)
-                    .map_err(|error| error.unknown_if(is_partial))?;
-                output.push(PartitionOffset::new(
-                    &topic.name,
-                    it.partition_index,
-                    it.low_watermark,
-                ));
-            }
-        }
-        output.sort();
-        Ok(())
+        Ok(entries.collect())
     }
 }

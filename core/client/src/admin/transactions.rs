@@ -1,17 +1,21 @@
-//! Admin calls for transactions and producers (KIP-664).
+//! Admin calls for transactional ids (KIP-664).
 
 use ottla_machine::quoted;
-use ottla_protocol::messages::describe_producers_request::TopicRequest;
-use ottla_protocol::messages::write_txn_markers_request::{
-    WritableTxnMarker, WritableTxnMarkerTopic,
-};
+use ottla_protocol::messages::describe_transactions_response::TransactionState;
 use ottla_protocol::messages::*;
 use serde::{Deserialize, Serialize};
 
-use super::operation::{Operation, Route, check, only};
+use super::batch::{Batched, Entries, batched_calls};
+use super::destinations::Target;
+use super::operation::{Operation, Route, check, for_broker};
 use crate::cluster::{Body, Request, owned};
 use crate::error::Error;
 use crate::offsets::TopicPartition;
+
+batched_calls! {
+    ListBrokerTransactions: i32 => Vec<TransactionListing>,
+    DescribeTransactions: String => TransactionDescription,
+}
 
 /// A transactional id in a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -63,6 +67,42 @@ impl Operation for ListTransactions {
     }
 }
 
+/// Lists the transactions that each of some brokers coordinates. Unlike [`ListTransactions`], it
+/// returns what it can while a broker is unreachable.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListBrokerTransactions {
+    /// The brokers.
+    pub brokers: Vec<i32>,
+}
+
+impl Batched for ListBrokerTransactions {
+    type Key = i32;
+    type Value = Vec<TransactionListing>;
+
+    fn describe(&self, node: &i32) -> String {
+        format!("list the transactions of broker {node}")
+    }
+
+    fn keys(&self) -> Vec<i32> {
+        self.brokers.clone()
+    }
+
+    fn target(&self, node: &i32) -> Target {
+        Target::Broker(*node)
+    }
+
+    fn request(&self, _: &[i32], timeout_ms: i32) -> Box<dyn Request> {
+        ListTransactions {}.request(&[], timeout_ms)
+    }
+
+    fn read(&self, body: &Body, _: &[i32]) -> Result<Entries<Self>, Error> {
+        let mut all = Vec::new();
+        ListTransactions {}.read(body, &mut all)?;
+        for_broker(body, all)
+    }
+}
+
 /// The current or last transaction of a transactional id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TransactionDescription {
@@ -90,6 +130,14 @@ pub struct DescribeTransaction {
     pub transactional_id: String,
 }
 
+impl DescribeTransaction {
+    fn batch(&self) -> DescribeTransactions {
+        DescribeTransactions {
+            transactional_ids: vec![self.transactional_id.clone()],
+        }
+    }
+}
+
 impl Operation for DescribeTransaction {
     type Output = TransactionDescription;
 
@@ -104,32 +152,71 @@ impl Operation for DescribeTransaction {
         Route::Transaction(self.transactional_id.clone())
     }
 
-    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
-        Box::new(DescribeTransactionsRequest {
-            transactional_ids: vec![owned(&self.transactional_id)],
-        })
+    fn request(&self, _: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
+        self.batch().request_all(timeout_ms)
     }
 
     fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
-        let response = body.decode(DescribeTransactionsResponse::decode)?;
-        let it = only(body, &response.transaction_states)?;
-        check(it.error_code, None)?;
-        let partitions = it.topics.iter().flat_map(|topic| {
-            let indexes = topic.partitions.iter();
-            indexes.map(|index| TopicPartition::new(&*topic.topic, *index))
-        });
-        *output = TransactionDescription {
-            transactional_id: self.transactional_id.clone(),
-            state: it.transaction_state.to_string(),
-            producer_id: it.producer_id,
-            producer_epoch: it.producer_epoch,
-            timeout_ms: it.transaction_timeout_ms,
-            start_time_ms: Some(it.transaction_start_time_ms).filter(|ms| 0 <= *ms),
-            partitions: partitions.collect(),
-        };
-        output.partitions.sort();
+        *output = self.batch().read_one(body)?;
         Ok(())
     }
+}
+
+/// Describes many transactional ids.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DescribeTransactions {
+    /// The transactional ids.
+    pub transactional_ids: Vec<String>,
+}
+
+impl Batched for DescribeTransactions {
+    type Key = String;
+    type Value = TransactionDescription;
+
+    fn describe(&self, id: &String) -> String {
+        format!("describe transactional id {}", quoted(id))
+    }
+
+    fn keys(&self) -> Vec<String> {
+        self.transactional_ids.clone()
+    }
+
+    fn target(&self, id: &String) -> Target {
+        Target::Transaction(id.clone())
+    }
+
+    fn request(&self, keys: &[String], _: i32) -> Box<dyn Request> {
+        Box::new(DescribeTransactionsRequest {
+            transactional_ids: keys.iter().map(|it| owned(it)).collect(),
+        })
+    }
+
+    fn read(&self, body: &Body, _: &[String]) -> Result<Entries<Self>, Error> {
+        let response = body.decode(DescribeTransactionsResponse::decode)?;
+        let states = response.transaction_states.iter();
+        let entries = states.map(|it| (it.transactional_id.to_string(), description(it)));
+        Ok(entries.collect())
+    }
+}
+
+fn description(it: &TransactionState<'_>) -> Result<TransactionDescription, Error> {
+    check(it.error_code, None)?;
+    let partitions = it.topics.iter().flat_map(|topic| {
+        let indexes = topic.partitions.iter();
+        indexes.map(|index| TopicPartition::new(&*topic.topic, *index))
+    });
+    let mut partitions: Vec<_> = partitions.collect();
+    partitions.sort();
+    Ok(TransactionDescription {
+        transactional_id: it.transactional_id.to_string(),
+        state: it.transaction_state.to_string(),
+        producer_id: it.producer_id,
+        producer_epoch: it.producer_epoch,
+        timeout_ms: it.transaction_timeout_ms,
+        start_time_ms: Some(it.transaction_start_time_ms).filter(|ms| 0 <= *ms),
+        partitions,
+    })
 }
 
 /// Fences the producer of a transactional id, and aborts its open transaction.
@@ -165,144 +252,5 @@ impl Operation for FenceProducer {
             body.decode(InitProducerIdResponse::decode)?.error_code,
             None,
         )
-    }
-}
-
-/// What a partition's leader knows about a producer.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct ProducerDescription {
-    /// The producer id.
-    pub producer_id: i64,
-    /// The producer epoch.
-    pub producer_epoch: i32,
-    /// The sequence of its last record.
-    pub last_sequence: i32,
-    /// The timestamp of its last record.
-    pub last_timestamp: i64,
-    /// The epoch of the coordinator that wrote its last marker.
-    pub coordinator_epoch: i32,
-    /// The first offset of its open transaction.
-    pub transaction_start_offset: Option<i64>,
-}
-
-/// Lists the producers of a partition, sorted by id.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct DescribeProducers {
-    /// The topic's name.
-    pub topic: String,
-    /// The partition's index.
-    pub partition: i32,
-}
-
-impl Operation for DescribeProducers {
-    type Output = Vec<ProducerDescription>;
-
-    fn describe(&self) -> String {
-        format!(
-            "describe the producers of partition {} of topic {}",
-            self.partition,
-            quoted(&self.topic)
-        )
-    }
-
-    fn route(&self) -> Route {
-        Route::Leaders(vec![TopicPartition::new(
-            self.topic.as_str(),
-            self.partition,
-        )])
-    }
-
-    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
-        let topic = TopicRequest {
-            name: owned(&self.topic),
-            partition_indexes: vec![self.partition],
-        };
-        Box::new(DescribeProducersRequest {
-            topics: vec![topic],
-        })
-    }
-
-    fn read(&self, body: &Body, output: &mut Self::Output) -> Result<(), Error> {
-        let response = body.decode(DescribeProducersResponse::decode)?;
-        let partition = only(body, &only(body, &response.topics)?.partitions)?;
-        check(partition.error_code, partition.error_message.as_deref())?;
-        output.extend(
-            partition
-                .active_producers
-                .iter()
-                .map(|it| ProducerDescription {
-                    producer_id: it.producer_id,
-                    producer_epoch: it.producer_epoch,
-                    last_sequence: it.last_sequence,
-                    last_timestamp: it.last_timestamp,
-                    coordinator_epoch: it.coordinator_epoch,
-                    transaction_start_offset: Some(it.current_txn_start_offset)
-                        .filter(|at| 0 <= *at),
-                }),
-        );
-        output.sort();
-        Ok(())
-    }
-}
-
-/// Writes an abort marker for a hanging transaction that no coordinator knows. Take the fields from
-/// [`DescribeProducers`]. For any other transaction, use [`FenceProducer`].
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct AbortTransaction {
-    /// The topic's name.
-    pub topic: String,
-    /// The partition's index.
-    pub partition: i32,
-    /// The producer id.
-    pub producer_id: i64,
-    /// The producer epoch.
-    pub producer_epoch: i16,
-    /// The coordinator epoch.
-    pub coordinator_epoch: i32,
-}
-
-impl Operation for AbortTransaction {
-    type Output = ();
-    const WRITES: bool = true;
-
-    fn describe(&self) -> String {
-        format!(
-            "abort the transaction of producer {} in partition {} of topic {}",
-            self.producer_id,
-            self.partition,
-            quoted(&self.topic)
-        )
-    }
-
-    fn route(&self) -> Route {
-        Route::Leaders(vec![TopicPartition::new(
-            self.topic.as_str(),
-            self.partition,
-        )])
-    }
-
-    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
-        let marker = WritableTxnMarker {
-            producer_id: self.producer_id,
-            producer_epoch: self.producer_epoch,
-            transaction_result: false,
-            topics: vec![WritableTxnMarkerTopic {
-                name: owned(&self.topic),
-                partition_indexes: vec![self.partition],
-            }],
-            coordinator_epoch: self.coordinator_epoch,
-            ..WritableTxnMarker::default()
-        };
-        Box::new(WriteTxnMarkersRequest {
-            markers: vec![marker],
-        })
-    }
-
-    fn read(&self, body: &Body, (): &mut ()) -> Result<(), Error> {
-        let response = body.decode(WriteTxnMarkersResponse::decode)?;
-        let topic = only(body, &only(body, &response.markers)?.topics)?;
-        check(only(body, &topic.partitions)?.error_code, None)
     }
 }

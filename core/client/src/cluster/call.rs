@@ -22,6 +22,8 @@ pub(crate) enum Lane {
     /// All other requests to a coordinator.
     Coordinator,
     Admin,
+    /// Admin reads that the broker forwards to the controller.
+    Controller,
 }
 
 /// A request that owns its fields.
@@ -56,7 +58,7 @@ macro_rules! requests {
 
             fn throttle_position(&self) -> Option<usize> {
                 match Self::KEY {
-                    ApiKey::Produce | ApiKey::WriteTxnMarkers => None,
+                    ApiKey::ApiVersions | ApiKey::DescribeQuorum | ApiKey::Produce | ApiKey::WriteTxnMarkers => None,
                     ApiKey::OffsetDelete => Some(2),
                     _ => Some(0),
                 }
@@ -68,8 +70,13 @@ macro_rules! requests {
 requests! {
     AddOffsetsToTxnRequest<'static>: 2..=4,
     AddPartitionsToTxnRequest<'static>: 2..=3,
+    AddRaftVoterRequest<'static>: 0..=1,
+    AlterClientQuotasRequest<'static>: 0..=1,
     AlterPartitionReassignmentsRequest<'static>: 0..=0,
+    AlterReplicaLogDirsRequest<'static>: 1..=2,
     AlterShareGroupOffsetsRequest<'static>: 0..=0,
+    AlterUserScramCredentialsRequest<'static>: 0..=0,
+    ApiVersionsRequest<'static>: 3..=4,
     ConsumerGroupDescribeRequest<'static>: 0..=1,
     ConsumerGroupHeartbeatRequest<'static>: 1..=1,
     CreateAclsRequest<'static>: 1..=3,
@@ -81,11 +88,16 @@ requests! {
     DeleteShareGroupOffsetsRequest<'static>: 0..=0,
     DeleteTopicsRequest<'static>: 4..=5,
     DescribeAclsRequest<'static>: 1..=3,
+    DescribeClientQuotasRequest<'static>: 0..=1,
+    DescribeClusterRequest: 2..=2,
     DescribeConfigsRequest<'static>: 2..=4,
     DescribeGroupsRequest<'static>: 4..=5,
+    DescribeLogDirsRequest<'static>: 2..=5,
     DescribeProducersRequest<'static>: 0..=0,
+    DescribeQuorumRequest<'static>: 0..=2,
     DescribeShareGroupOffsetsRequest<'static>: 0..=1,
     DescribeTransactionsRequest<'static>: 0..=0,
+    DescribeUserScramCredentialsRequest<'static>: 0..=0,
     ElectLeadersRequest<'static>: 1..=2,
     EndTxnRequest<'static>: 2..=5,
     FetchRequest<'static>: 12..=16,
@@ -104,6 +116,7 @@ requests! {
     OffsetDeleteRequest<'static>: 0..=0,
     OffsetFetchRequest<'static>: 7..=7,
     ProduceRequest<'static>: 8..=12,
+    RemoveRaftVoterRequest<'static>: 0..=0,
     ShareAcknowledgeRequest<'static>: 1..=2,
     ShareFetchRequest<'static>: 1..=2,
     ShareGroupDescribeRequest<'static>: 1..=1,
@@ -111,6 +124,7 @@ requests! {
     StreamsGroupDescribeRequest<'static>: 0..=0,
     SyncGroupRequest<'static>: 3..=5,
     TxnOffsetCommitRequest<'static>: 3..=5,
+    UnregisterBrokerRequest: 0..=0,
     UpdateFeaturesRequest<'static>: 0..=2,
     WriteTxnMarkersRequest<'static>: 1..=1,
 }
