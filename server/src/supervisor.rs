@@ -7,7 +7,7 @@
 use std::fs;
 use std::future::poll_fn;
 use std::io;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
 use std::sync::Arc;
 use std::task::Poll;
 use std::thread::{self, JoinHandle};
@@ -148,18 +148,30 @@ impl Drop for Supervisor {
 
 fn bind_metrics((address, by): &(Address, String)) -> Result<(TcpListener, Address), String> {
     let listen = || {
-        let listener = TcpListener::bind(address.to_string())?;
+        let listener = open(address)?;
         listener.set_nonblocking(true)?;
-        let port = listener.local_addr()?.port();
-        Ok((
-            listener,
-            Address {
-                host: address.host.clone(),
-                port,
-            },
-        ))
+        let bound = listener.local_addr()?;
+        let host = match address.host.as_str() {
+            "" => bound.ip().to_string(),
+            host => host.to_owned(),
+        };
+        let port = bound.port();
+        Ok((listener, Address { host, port }))
     };
     listen().map_err(|error| binding::sentence(by, address, &error))
+}
+
+/// As for the node's listeners, an empty host means all interfaces, with IPv6 if it is available.
+fn open(address: &Address) -> io::Result<TcpListener> {
+    if !address.host.is_empty() {
+        return TcpListener::bind(address.to_string());
+    }
+    match TcpListener::bind((Ipv6Addr::UNSPECIFIED, address.port)) {
+        Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
+            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port))
+        }
+        bound => bound,
+    }
 }
 
 /// Whether the process ignores a signal. Always `false` without `/proc`.
