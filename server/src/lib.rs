@@ -5,7 +5,7 @@
 //! |---|---|
 //! | Collect the settings | [`command_line`], [`arguments`], [`environment`], [`settings`] |
 //! | Validate them and start a node | the crate [`ottla_runtime`] |
-//! | Run the node as a process | [`serve`], [`supervisor`], [`node_control`] |
+//! | Run the node as a process | [`serve`], [`supervisor`], [`node_control`], [`systemd`] |
 //! | Logs and metrics | [`logging`], [`metrics`], [`metrics_help`], [`metrics_endpoint`] |
 //! | Offline tools | [`check`], [`dump`], [`segment`], [`security_init`] |
 //! | Commands for a running cluster | the crate [`ottla_cli`] |
@@ -28,3 +28,4 @@ pub mod segment;
 pub mod serve;
 pub mod settings;
 pub mod supervisor;
+pub mod systemd;

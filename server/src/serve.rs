@@ -17,6 +17,7 @@ use crate::environment;
 use crate::logging;
 use crate::settings::{ConfigFile, gather};
 use crate::supervisor::SupervisorSetup;
+use crate::systemd;
 
 /// Runs the node until it stops.
 pub fn serve(flags: &Serve) -> Result<(), Failure> {
@@ -30,6 +31,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     raise_open_files();
     let setup =
         SupervisorSetup::prepare(configuration.metrics.as_ref()).map_err(Failure::Misuse)?;
+    systemd::starting();
     let metrics = setup.metrics.clone();
     let mut seed = [0; 32];
     getrandom::fill(&mut seed)
@@ -58,6 +60,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
                 .map(|told| format!("listening on {}", told.bound)),
         );
         print_lines(&lines);
+        systemd::ready();
     });
     drop(node);
     drop(supervisor);

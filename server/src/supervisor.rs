@@ -21,6 +21,7 @@ use tokio::task::LocalSet;
 
 use crate::metrics_endpoint;
 use crate::node_control::NodeControl;
+use crate::systemd;
 use ottla_runtime::address::Address;
 use ottla_runtime::binding;
 
@@ -219,6 +220,7 @@ async fn supervise(
             None => {
                 stop_requested = Some(Instant::now());
                 tracing::info!("{name}: stopping");
+                systemd::stopping();
                 node.stop();
             }
             Some(first) if is_interactive && first.elapsed() > REPEAT_WINDOW => {

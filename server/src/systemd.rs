@@ -1,0 +1,29 @@
+//! Reports the node's state to systemd, for units with `Type=notify`.
+//!
+//! The messages go to the socket that `NOTIFY_SOCKET` names. Without that variable, nothing is sent.
+
+use sd_notify::NotifyState;
+
+/// Reports that the node is starting. In a cluster, this lasts until the node reaches the quorum.
+pub fn starting() {
+    notify(&[NotifyState::Status(
+        "starting: recovering the logs and waiting for the controller quorum",
+    )]);
+}
+
+/// Reports that the node serves clients, which completes `systemctl start`.
+pub fn ready() {
+    notify(&[NotifyState::Ready, NotifyState::Status("serving")]);
+}
+
+/// Reports that a clean shutdown has started.
+pub fn stopping() {
+    notify(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
+}
+
+fn notify(states: &[NotifyState<'_>]) {
+    // The variable stays set for later messages.
+    if let Err(error) = sd_notify::notify(false, states) {
+        tracing::warn!("cannot notify systemd: {error}; check the variable NOTIFY_SOCKET");
+    }
+}
