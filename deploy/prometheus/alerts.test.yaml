@@ -1,0 +1,149 @@
+# Unit tests of the alert rules: promtool test rules alerts.test.yaml
+rule_files: [alerts.yaml]
+evaluation_interval: 1m
+
+tests:
+  - name: a short restart triggers nothing
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1 0 1x10'}
+      - {series: 'ottla_quorum_connected{job="ottla", instance="a"}', values: '1 1 0 1x10'}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="a"}', values: '1 1 0 1x10'}
+      - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="ottla", instance="a"}', values: '0 1 1 1 0x10'}
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="ottla", instance="a"}', values: '0 9x8 0x3'}
+    promql_expr_test:
+      - eval_time: 12m
+        expr: count_over_time(ALERTS{alertstate="firing"}[12m])
+        exp_samples: []
+
+  - name: a dead node triggers three warnings
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_quorum_connected{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'up{job="ottla", instance="b"}', values: '0x30'}
+      - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="ottla", instance="a"}', values: '9x30'}
+    promql_expr_test:
+      - eval_time: 3m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaNodeDown"}', value: 1}
+      - eval_time: 16m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaNodeDown"}', value: 1}
+          - {labels: '{alertname="OttlaBrokerFenced"}', value: 1}
+          - {labels: '{alertname="OttlaPartitionsUnderReplicated"}', value: 1}
+
+  - name: the stale state of a node without the quorum is ignored
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_quorum_connected{job="ottla", instance="a"}', values: '0x30'}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="a"}', values: '0x30'}
+      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="ottla", instance="a"}', values: '4x30'}
+      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="ottla", instance="a"}', values: '4x30'}
+      - {series: 'kafka_consumergroup_lag_sum{job="ottla", instance="a", consumergroup="g", topic="t"}', values: '20000x30'}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaQuorumLost"}', value: 1}
+          - {labels: '{alertname="OttlaNoActiveController"}', value: 1}
+
+  - name: unavailable partitions and disks are critical
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_quorum_connected{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="ottla", instance="a"}', values: '4x30'}
+      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="ottla", instance="a"}', values: '4x30'}
+      - {series: 'ottla_log_dirs_full{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_log_dirs_offline{job="ottla", instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - eval_time: 2m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaPartitionsOffline"}', value: 1}
+          - {labels: '{alertname="OttlaPartitionsUnderMinIsr"}', value: 1}
+          - {labels: '{alertname="OttlaDiskFull"}', value: 1}
+          - {labels: '{alertname="OttlaDiskFailed"}', value: 1}
+      - eval_time: 2m
+        expr: count by (severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{severity="critical"}', value: 4}
+
+  - name: the controller of one cluster does not hide the loss in another
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla-eu", instance="a"}', values: '0x30'}
+    promql_expr_test:
+      - eval_time: 2m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaNoActiveController", job="ottla-eu"}', value: 1}
+
+  - name: only a group with members and lag and no commits is stalled
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_quorum_connected{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'kafka_consumergroup_lag{job="ottla", instance="a", consumergroup="stalled", topic="t", partition="0"}', values: '50x30'}
+      - {series: 'kafka_consumergroup_current_offset{job="ottla", instance="a", consumergroup="stalled", topic="t", partition="0"}', values: '7x30'}
+      - {series: 'kafka_consumergroup_members{job="ottla", instance="a", consumergroup="stalled"}', values: '1x30'}
+      - {series: 'kafka_consumergroup_lag{job="ottla", instance="a", consumergroup="moving", topic="t", partition="0"}', values: '50x30'}
+      - {series: 'kafka_consumergroup_current_offset{job="ottla", instance="a", consumergroup="moving", topic="t", partition="0"}', values: '7+5x30'}
+      - {series: 'kafka_consumergroup_members{job="ottla", instance="a", consumergroup="moving"}', values: '1x30'}
+      - {series: 'kafka_consumergroup_lag{job="ottla", instance="a", consumergroup="stopped", topic="t", partition="0"}', values: '50x30'}
+      - {series: 'kafka_consumergroup_current_offset{job="ottla", instance="a", consumergroup="stopped", topic="t", partition="0"}', values: '7x30'}
+      - {series: 'kafka_consumergroup_members{job="ottla", instance="a", consumergroup="stopped"}', values: '0x30'}
+      - {series: 'kafka_consumergroup_lag{job="ottla", instance="a", consumergroup="marker", topic="t", partition="0"}', values: '1x30'}
+      - {series: 'kafka_consumergroup_current_offset{job="ottla", instance="a", consumergroup="marker", topic="t", partition="0"}', values: '7x30'}
+      - {series: 'kafka_consumergroup_members{job="ottla", instance="a", consumergroup="marker"}', values: '1x30'}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, consumergroup) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaGroupStalled", consumergroup="stalled"}', value: 1}
+
+  - name: large and unknown lag are reported
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_quorum_connected{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'kafka_consumergroup_lag_sum{job="ottla", instance="a", consumergroup="large", topic="t"}', values: '10001x30'}
+      - {series: 'kafka_consumergroup_lag_sum{job="ottla", instance="a", consumergroup="small", topic="t"}', values: '10000x30'}
+      - {series: 'ottla_consumergroup_stale_partitions{job="ottla", instance="a", consumergroup="small", topic="t"}', values: '1x30'}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, consumergroup) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaGroupLagging", consumergroup="large"}', value: 1}
+          - {labels: '{alertname="OttlaGroupLagUnknown", consumergroup="small"}', value: 1}
+
+  - name: certificates are reported two weeks before they expire
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_certificate_expiry_timestamp_seconds{job="ottla", instance="a", listener="13-days"}', values: '1123200x30'}
+      - {series: 'ottla_certificate_expiry_timestamp_seconds{job="ottla", instance="a", listener="15-days"}', values: '1296000x30'}
+      - {series: 'ottla_tls_reload_failed{job="ottla", instance="a", listener="15-days"}', values: '1x30'}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, listener) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaCertificateExpiring", listener="13-days"}', value: 1}
+          - {labels: '{alertname="OttlaTlsReloadFailed", listener="15-days"}', value: 1}
+
+  - name: a job with another name is reported
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kafka", instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - eval_time: 6m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaNotScraped"}', value: 1}

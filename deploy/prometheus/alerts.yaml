@@ -1,0 +1,122 @@
+# Alert rules for Ottla. Scrape each cluster as one job whose name starts with "ottla".
+#
+# A node that has lost the quorum keeps reporting its last state, so the rules on partitions and
+# groups use only connected nodes. A failover or a rolling restart triggers none of these alerts.
+groups:
+  - name: ottla-nodes
+    rules:
+      - alert: OttlaNotScraped
+        expr: absent(up{job=~"ottla.*"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus has no Ottla targets.
+          description: Check that the nodes exist and that the job's name starts with "ottla".
+      - alert: OttlaNodeDown
+        expr: up{job=~"ottla.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not respond to scrapes."
+          description: Check the node's process and its log.
+      - alert: OttlaQuorumLost
+        expr: ottla_quorum_connected == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach an active controller."
+          description: Check that a majority of the controllers is running and reachable.
+      - alert: OttlaNoActiveController
+        expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount{job=~"ottla.*"}) < 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No scraped node is the active controller.
+          description: Start a majority of the controllers, and scrape all of them.
+      - alert: OttlaBrokerFenced
+        expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount and on (job, instance) ottla_quorum_connected == 1) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Fenced brokers: {{ $value }}."
+          description: Run `ottla doctor`. Start the broker, or decommission it.
+      - alert: OttlaDiskFull
+        expr: ottla_log_dirs_full > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} rejects writes because a disk is full."
+          description: Add disk space, or lower the retention of large topics.
+      - alert: OttlaDiskFailed
+        expr: ottla_log_dirs_offline > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A log directory of {{ $labels.instance }} is offline."
+          description: The node's log names the directory. Replace the disk and restart the node.
+      - alert: OttlaCertificateExpiring
+        expr: ottla_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate in the {{ $labels.store }} of listener {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days."
+          description: Replace the file. The node reloads it without a restart.
+      - alert: OttlaTlsReloadFailed
+        expr: ottla_tls_reload_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Listener {{ $labels.listener }} on {{ $labels.instance }} cannot load its TLS stores."
+          description: Fix the files that the node's log names before the node restarts.
+
+  - name: ottla-partitions
+    rules:
+      - alert: OttlaPartitionsOffline
+        expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount and on (job, instance) ottla_quorum_connected == 1) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions without a leader: {{ $value }}."
+          description: Run `ottla doctor`, and start the brokers that it names.
+      - alert: OttlaPartitionsUnderMinIsr
+        expr: sum by (job) (kafka_server_replicamanager_underminisrpartitioncount and on (job, instance) ottla_quorum_connected == 1) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions that reject acks=all writes: {{ $value }}."
+          description: Run `ottla doctor`, and start the brokers that it names.
+      - alert: OttlaPartitionsUnderReplicated
+        expr: sum by (job) (kafka_server_replicamanager_underreplicatedpartitions and on (job, instance) ottla_quorum_connected == 1) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Under-replicated partitions: {{ $value }}."
+          description: Run `ottla doctor`, and do not restart other brokers.
+
+  - name: ottla-groups
+    rules:
+      - alert: OttlaGroupLagging
+        expr: max by (job, consumergroup, topic) (kafka_consumergroup_lag_sum and on (job, instance) ottla_quorum_connected == 1) > 10000
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} is {{ $value | humanize }} records behind in {{ $labels.topic }}."
+          description: Check the group with `ottla group describe`, or adapt this threshold to the topic.
+      - alert: OttlaGroupStalled
+        # A transaction marker at the end of a partition leaves a lag of 1.
+        expr: |
+          max by (job, consumergroup, topic, partition) (kafka_consumergroup_lag and on (job, instance) ottla_quorum_connected == 1) > 1
+          and max by (job, consumergroup, topic, partition) (changes(kafka_consumergroup_current_offset[5m])) == 0
+          and on (job, consumergroup) kafka_consumergroup_members > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} has stopped committing in {{ $labels.topic }}-{{ $labels.partition }}."
+          description: Run `ottla doctor` to find the member or the open transaction that blocks it.
+      - alert: OttlaGroupLagUnknown
+        expr: max by (job, consumergroup, topic) (ottla_consumergroup_stale_partitions and on (job, instance) ottla_quorum_connected == 1) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The lag of group {{ $labels.consumergroup }} in {{ $labels.topic }} may be too low."
+          description: The coordinator cannot reach the leaders of some partitions. Run `ottla doctor`.
