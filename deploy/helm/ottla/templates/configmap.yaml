@@ -1,0 +1,11 @@
+# The image has no shell to derive settings from the pod's name, so each pod has its own file.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "ottla.name" . }}
+  labels: {{- include "ottla.labels" . | nindent 4 }}
+data:
+  {{- range until (int .Values.replicas) }}
+  {{ include "ottla.name" $ }}-{{ . }}.properties: |
+    {{- include "ottla.settings" (list $ .) | trim | nindent 4 }}
+  {{- end }}

@@ -1,0 +1,17 @@
+{{- if .Values.networkPolicy.enabled -}}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "ottla.name" . }}
+  labels: {{- include "ottla.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "ottla.nodes" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 9092}, {port: 9100}]
+    - ports: [{port: 9093}, {port: 9094}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "ottla.release" . | nindent 14 }}
+{{- end }}

@@ -1,0 +1,27 @@
+# The bootstrap address for clients.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "ottla.name" . }}
+  labels: {{- include "ottla.labels" . | nindent 4 }}
+spec:
+  selector: {{- include "ottla.nodes" . | nindent 4 }}
+  ports:
+    - {name: client, port: 9092, targetPort: client}
+---
+# Gives each pod its DNS name.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "ottla.name" . }}-nodes
+  labels: {{- include "ottla.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  # No node is ready before the nodes have reached each other.
+  publishNotReadyAddresses: true
+  selector: {{- include "ottla.nodes" . | nindent 4 }}
+  ports:
+    - {name: client, port: 9092}
+    - {name: controller, port: 9093}
+    - {name: internal, port: 9094}
+    - {name: metrics, port: 9100}
