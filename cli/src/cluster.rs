@@ -1,27 +1,64 @@
 //! `ottla cluster`: the commands for the cluster as a whole.
 
 use clap::Subcommand;
+use ottla_client::admin::Resource;
 
 use crate::context::Context;
 use crate::error::Result;
-use crate::output::Table;
+use crate::{brokers, configs, feature};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show the cluster id and the brokers
+    /// Show the cluster id, the controller and the brokers
+    #[command(after_help = "Examples:\n  ottla cluster describe")]
     Describe,
+    /// Show the log directories of brokers
+    #[command(
+        after_help = "Examples:\n  ottla cluster disks\n  ottla cluster disks --broker 1 --replicas"
+    )]
+    Disks {
+        /// Only these brokers
+        #[arg(long, value_name = "ID,..", value_delimiter = ',')]
+        broker: Vec<i32>,
+        /// Show every replica
+        #[arg(long)]
+        replicas: bool,
+    },
+    /// Show or change the dynamic configs of all brokers, or the configs of one
+    #[command(after_help = "Examples:
+  ottla cluster config
+  ottla cluster config --broker 1 --all
+  ottla cluster config -c min.insync.replicas=2
+  ottla cluster config --broker 1 --unset log.cleaner.threads")]
+    Config {
+        /// The broker
+        #[arg(long, value_name = "ID", required_if_eq("all", "true"))]
+        broker: Option<i32>,
+        #[command(flatten)]
+        options: configs::Options,
+    },
+    /// Return partitions to their preferred leaders
+    Elect(brokers::Elect),
+    /// Show or change feature levels, such as metadata.version
+    #[command(
+        after_help = "Examples:\n  ottla cluster feature\n  ottla cluster feature upgrade share.version=2"
+    )]
+    Feature {
+        #[command(subcommand)]
+        command: Option<feature::Command>,
+    },
 }
 
 pub(crate) fn run(command: Command, cx: &Context) -> Result {
     match command {
-        Command::Describe => describe(cx),
+        Command::Describe => brokers::describe(cx),
+        Command::Disks { broker, replicas } => brokers::disks(broker, replicas, cx),
+        Command::Config { broker, options } => configs::run(
+            broker.map_or(Resource::Cluster, Resource::Broker),
+            &options,
+            cx,
+        ),
+        Command::Elect(arguments) => brokers::elect(&arguments, cx),
+        Command::Feature { command } => feature::run(command.unwrap_or(feature::Command::List), cx),
     }
-}
-
-fn describe(cx: &Context) -> Result {
-    let brokers = &cx.cluster()?.description.brokers;
-    cx.out
-        .table(&Table::of(brokers, ["BROKER", "ADDRESS"], |it| {
-            [it.id.to_string(), format!("{}:{}", it.host, it.port)]
-        }))
 }

@@ -2,10 +2,10 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cluster;
 use crate::context::{Context, run_with};
 use crate::error::Result;
 use crate::flags::Flags;
+use crate::{acl, cluster, group, profile, quota, token, topic, transaction, user};
 
 /// The commands that talk to a cluster.
 #[derive(Debug, Subcommand)]
@@ -16,12 +16,36 @@ use crate::flags::Flags;
 pub enum Command {
     /// Inspect and manage brokers, leaders and features
     Cluster(Nested<cluster::Command>),
+    /// Create, inspect, change and delete topics
+    Topic(Nested<topic::Command>),
+    /// Inspect groups and their lag, and reset offsets
+    Group(Nested<group::Command>),
+    /// Inspect and abort transactions
+    Transaction(Nested<transaction::Command>),
+    /// Allow and deny operations
+    Acl(Nested<acl::Command>),
+    /// Manage SCRAM users
+    User(Nested<user::Command>),
+    /// Manage delegation tokens
+    Token(Nested<token::Command>),
+    /// Limit the throughput of clients
+    Quota(Nested<quota::Command>),
+    /// Save connections under a name
+    Profile(Nested<profile::Command>),
 }
 
 /// Runs a command, reports its error and returns the exit code.
 pub fn run(command: Command) -> u8 {
     match command {
         Command::Cluster(it) => it.run(cluster::run),
+        Command::Topic(it) => it.run(topic::run),
+        Command::Group(it) => it.run(group::run),
+        Command::Transaction(it) => it.run(transaction::run),
+        Command::Acl(it) => it.run(acl::run),
+        Command::User(it) => it.run(user::run),
+        Command::Token(it) => it.run(token::run),
+        Command::Quota(it) => it.run(quota::run),
+        Command::Profile(it) => it.run(profile::run),
     }
 }
 

@@ -4,15 +4,17 @@
 //! - A [`Cluster`] has the id that its profile pins.
 //! - Every change passes [`Cluster::check_writable`], which enforces read-only profiles.
 
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::pin::pin;
 use std::sync::OnceLock;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use ottla_client::admin::{ClusterDescription, Operation};
-use ottla_client::{Admin, Blocking, ErrorKind, Recovery};
+use ottla_client::admin::{AdminCall, ClusterDescription, PartitionDescription};
+use ottla_client::{Admin, Blocking, ErrorKind, Recovery, TopicPartition};
 use ottla_operations::connection::{Connection, Probe};
+use ottla_operations::selection::{self, Selection};
 use ottla_operations::units;
 
 use crate::error::{Error, Result, exit_code};
@@ -20,13 +22,17 @@ use crate::escape::escape;
 use crate::flags::{Confirm, Flags};
 use crate::interrupt::Interrupt;
 use crate::output::{Output, Table};
-use crate::target::{Resolved, Target, add_password};
+use crate::target::{Resolved, Target};
 
 /// Without `--timeout`, how long to retry failed connections. It covers a node that is starting.
 const CONNECT_RETRY: Duration = Duration::from_secs(2);
 /// Without `--timeout`, how long to wait for a broker that neither responds nor fails.
 const CONNECT_WAIT: Duration = Duration::from_secs(15);
 const CONNECT_BACKOFF: Duration = Duration::from_millis(100);
+/// How long a command waits for the brokers to learn of its change.
+const PROPAGATION: Duration = Duration::from_secs(3);
+/// The most calls in flight, for operations without a batched form.
+const WINDOW: usize = 200;
 
 /// Runs a command with a new context, reports its error and returns the exit code.
 pub fn run_with(flags: Flags, command: impl FnOnce(&Context) -> Result) -> u8 {
@@ -60,7 +66,7 @@ impl Context {
     pub fn resolved(&self) -> Result<&Resolved> {
         once(&self.resolved, || {
             let mut resolved = Target::of(&self.flags)?.resolve(&self.out)?;
-            add_password(&mut resolved.connection)?;
+            resolved.add_password()?;
             Ok(resolved)
         })
     }
@@ -81,8 +87,53 @@ impl Context {
     }
 
     /// Runs an admin call and waits for its result.
-    pub fn run<O: Operation>(&self, operation: O) -> Result<O::Output> {
+    pub fn run<O: AdminCall>(&self, operation: O) -> Result<O::Output> {
         Ok(self.admin()?.run(operation).wait()?)
+    }
+
+    /// Runs many calls concurrently with a progress bar, and returns their results in order.
+    pub fn run_all<O: AdminCall>(
+        &self,
+        label: &str,
+        calls: impl IntoIterator<Item = O>,
+    ) -> Result<Vec<Result<O::Output>>> {
+        let (admin, mut results) = (self.admin()?, Vec::new());
+        let mut calls = calls.into_iter().collect::<Vec<_>>().into_iter();
+        let bar = self.out.progress(label, Some(calls.len() as u64));
+        while calls.len() > 0 {
+            let running: Vec<_> = calls
+                .by_ref()
+                .take(WINDOW)
+                .map(|it| admin.run(it))
+                .collect();
+            for call in running {
+                results.push(call.wait().map_err(Error::from));
+                bar.inc(1);
+            }
+        }
+        Ok(results)
+    }
+
+    /// Describes the selected partitions, which must exist.
+    pub fn partitions(
+        &self,
+        selections: &[Selection],
+    ) -> Result<BTreeMap<TopicPartition, PartitionDescription>> {
+        Ok(selection::resolve(self.admin()?, selections).wait()?)
+    }
+
+    /// Waits briefly until every broker knows of a change, so that a script's next command sees it.
+    /// The change has succeeded either way.
+    pub fn await_brokers(&self, knows: impl Fn(&Admin) -> bool) -> Result {
+        let (cluster, start) = (self.cluster()?, Instant::now());
+        for broker in &cluster.description.brokers {
+            while let Some(left) = PROPAGATION.checked_sub(start.elapsed())
+                && !knows(&cluster.admin.via(broker.id).with_timeout(left))
+            {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        }
+        Ok(())
     }
 
     /// Fails if the profile is read-only. A command that does not call [`Context::confirm`] calls

@@ -1,7 +1,9 @@
 //! The errors of commands, and their exit codes.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
+use ottla_client::admin::Results;
 use ottla_client::{ErrorKind, Outcome};
 
 use crate::escape::{escape, print_error};
@@ -95,4 +97,37 @@ pub fn exit_code(result: Result) -> u8 {
         .inspect_err(Error::report)
         .err()
         .map_or(0, |it| it.code)
+}
+
+/// Lets a command continue after some of its items have failed. Each failure is reported at once.
+#[derive(Debug, Default)]
+#[must_use = "`finish` turns the failures into the exit code"]
+pub struct Failures {
+    count: usize,
+}
+
+impl Failures {
+    /// Returns the value, or reports the error.
+    pub fn check<T>(&mut self, result: Result<T, impl Into<Error>>) -> Option<T> {
+        let result = result.map_err(Into::into).inspect_err(Error::report);
+        self.count += usize::from(result.is_err());
+        result.ok()
+    }
+
+    /// Returns the entries of a batched call that succeeded, and reports the others.
+    pub fn values<K: Ord, V>(&mut self, results: Results<K, V>) -> BTreeMap<K, V> {
+        let entries = results.into_iter();
+        entries
+            .filter_map(|(key, it)| Some((key, self.check(it)?)))
+            .collect()
+    }
+
+    /// Fails with exit code 1 if anything has failed.
+    pub fn finish(self) -> Result {
+        if self.count == 0 {
+            Ok(())
+        } else {
+            Err(Error::silent())
+        }
+    }
 }

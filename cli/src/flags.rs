@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use ottla_operations::units::parse_duration;
+use ottla_operations::records::Position;
+use ottla_operations::units::{now_ms, parse_duration};
 
 const HEADING: &str = "Connection and output";
 
@@ -62,6 +63,21 @@ pub struct Confirm {
     pub dry_run: bool,
 }
 
+impl Confirm {
+    /// For a harmless change, which has `--dry-run` but never asks.
+    pub fn only(dry_run: bool) -> Confirm {
+        Confirm { yes: true, dry_run }
+    }
+
+    /// Asks only if the change is risky.
+    pub fn ask_if(self, is_risky: bool) -> Confirm {
+        Confirm {
+            yes: self.yes || !is_risky,
+            ..self
+        }
+    }
+}
+
 /// Moves [`Flags`] from before the command's name to after it, so that an alias such as
 /// `ottla --profile prod` works. Clap would also offer global flags to `serve`.
 pub fn move_leading_flags(arguments: &mut [OsString]) {
@@ -90,6 +106,24 @@ pub(crate) fn parse_pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().into(), value.into())),
         _ => Err("expected KEY=VALUE".into()),
+    }
+}
+
+/// Parses a place in a partition for clap.
+pub(crate) fn parse_position(text: &str) -> Result<Position, String> {
+    Position::parse(text, now_ms())
+}
+
+/// Parses a principal for clap. A name without a type is a user.
+pub(crate) fn parse_principal(text: &str) -> Result<String, String> {
+    match text.split_once(':').unwrap_or(("User", text)) {
+        (kind, name) if kind.is_empty() || name.is_empty() => {
+            Err("expected NAME or TYPE:NAME".into())
+        }
+        (kind, _) if kind != "User" && kind.eq_ignore_ascii_case("user") => {
+            Err("this would never match: write User with a capital U".into())
+        }
+        (kind, name) => Ok(format!("{kind}:{name}")),
     }
 }
 

@@ -6,23 +6,36 @@
 //! standard error.
 #![forbid(unsafe_code)]
 
+mod acl;
+mod brokers;
 mod cluster;
 mod command;
+mod configs;
 mod context;
 pub mod encoding;
 mod error;
 mod escape;
+mod feature;
 mod flags;
+mod group;
+mod group_views;
 pub mod input;
 mod interrupt;
 mod output;
+mod profile;
 mod profile_file;
+mod quota;
 mod target;
+mod token;
 pub mod toml_file;
+mod topic;
+mod topic_views;
+mod transaction;
+mod user;
 
 pub use command::{Command, run};
 pub use context::{Cluster, Context, run_with};
-pub use error::{Error, Result, exit_code};
+pub use error::{Error, Failures, Result, exit_code};
 pub use escape::escape;
 pub use flags::{Confirm, Flags, move_leading_flags};
 pub use interrupt::Interrupt;

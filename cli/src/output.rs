@@ -97,6 +97,17 @@ impl Table {
     }
 }
 
+/// The cell for a value that may be missing.
+pub(crate) fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(String::new, |it| it.to_string())
+}
+
+/// The cell for a list, such as broker ids.
+pub(crate) fn joined(values: &[impl ToString]) -> String {
+    let values: Vec<String> = values.iter().map(ToString::to_string).collect();
+    values.join(",")
+}
+
 /// Whether a cell is a number or a size.
 fn is_number(cell: &str) -> bool {
     let (number, unit) = cell.split_once(' ').unwrap_or((cell, "B"));
@@ -220,6 +231,11 @@ impl Output {
             true => Ok(()),
             false => self.print(&format!("\n{}", table.text())),
         }
+    }
+
+    /// Prints a blank line before each description but the first, only without `--json`.
+    pub fn separate(&self, index: usize) -> Result {
+        if index == 0 { Ok(()) } else { self.line("") }
     }
 
     /// Prints a line to standard error.

@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::flags::{Flags, parse_pair};
 use crate::input;
 use crate::output::Output;
-use crate::profile_file::Store;
+use crate::profile_file::{Profile, Store};
 
 /// The environment variables of these commands. `ottla serve` must not take them for settings.
 pub const VARIABLES: [&str; 4] = [
@@ -105,18 +105,30 @@ impl Target {
 
     /// Reads the profile, its secrets and the file. It does not contact the cluster.
     pub fn resolve(&self, out: &Output) -> Result<Resolved> {
+        let Some(name) = &self.profile else {
+            return self.resolve_with(None, out);
+        };
+        let store = Store::open()?;
+        let profile = store.load(name)?;
+        if store.exposes_secret(name, &profile) {
+            let path = store.path(name)?.display().to_string();
+            out.warn(format!(
+                "other users can read a secret in {path}: set its mode to 600"
+            ));
+        }
+        self.resolve_with(Some((name, profile)), out)
+    }
+
+    /// Like [`Target::resolve`], with a profile that need not be saved.
+    pub(crate) fn resolve_with(
+        &self,
+        profile: Option<(&str, Profile)>,
+        out: &Output,
+    ) -> Result<Resolved> {
         let mut connection = Connection::new("");
         connection.set("default.api.timeout.ms", DEFAULT_TIMEOUT_MS)?;
         let (mut read_only, mut cluster_id) = (false, None);
-        if let Some(name) = &self.profile {
-            let store = Store::open()?;
-            let profile = store.load(name)?;
-            if store.exposes_secret(name, &profile) {
-                let path = store.path(name)?.display().to_string();
-                out.warn(format!(
-                    "other users can read a secret in {path}: set its mode to 600"
-                ));
-            }
+        if let Some((name, profile)) = profile {
             for (key, (source, text)) in profile.settings {
                 let within = |why: Error| why.within(format!("profile {name}: {key}"));
                 connection.set(key, source.read(&text).map_err(within)?)?;
@@ -177,13 +189,16 @@ impl Target {
     }
 }
 
-/// Adds the password from the environment for a user who has none.
-pub(crate) fn add_password(connection: &mut Connection) -> Result {
-    if connection.get("sasl.username").is_some() && connection.get("sasl.password").is_none() {
-        let password = variable(PASSWORD_VARIABLE);
-        return Ok(password.map_or(Ok(()), |it| connection.set("sasl.password", it))?);
+impl Resolved {
+    /// Adds the password from the environment for a user who has none.
+    pub(crate) fn add_password(&mut self) -> Result {
+        let is_set = |name| self.connection.get(name).is_some();
+        let needs_one = is_set("sasl.username") && !is_set("sasl.password");
+        if let Some(password) = variable(PASSWORD_VARIABLE).filter(|_| needs_one) {
+            self.connection.set("sasl.password", password)?;
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 /// Whether a properties file sets the bootstrap addresses. A pipe can be read only once, so it

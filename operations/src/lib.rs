@@ -3,5 +3,8 @@
 
 pub mod connection;
 pub mod records;
+pub mod reset;
+pub mod selection;
 pub mod shell;
+pub mod tokens;
 pub mod units;

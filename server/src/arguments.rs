@@ -47,7 +47,7 @@ const SECTIONS: [(&str, &str); 5] = [
     ("Read and write records", "produce consume mirror"),
     (
         "Manage a cluster",
-        "topic group transaction cluster acl user quota",
+        "topic group transaction cluster acl user token quota",
     ),
     ("Monitor a cluster", "doctor console ready"),
     ("Set up this command", "profile completion"),

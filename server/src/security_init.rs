@@ -316,19 +316,16 @@ impl Cluster<'_> {
             text += &format!("     ottla serve --config {file}   # on {host}\n");
         }
         let (kcat, java) = (path("admin.kcat.conf"), path("admin.properties"));
-        let tool = format!(
-            "--bootstrap-server {} --command-config {java}",
-            self.nodes[0].address(0)
-        );
         let user = self.users.get(1).map_or("alice", |user| user.0);
-        let grant = format!("--add --allow-principal User:{user} --producer --topic orders");
+        let grant = format!("--principal {user} --producer --topic orders");
         text += &format!(
             "\n2. Connect as the super user {ADMIN}:\n     \
-             kcat -F {kcat} -L\n     \
-             kafka-topics.sh {tool} --list\n\
+             export OTTLA_COMMAND_CONFIG={java}\n     \
+             ottla cluster describe\n     \
+             kcat -F {kcat} -L\n\
              \n3. Add users, and grant them access:\n     \
-             kafka-configs.sh {tool} --alter --user NAME --add-config '{MECHANISM}=[password=SECRET]'\n     \
-             kafka-acls.sh {tool} {grant}\n\
+             ottla user add NAME\n     \
+             ottla acl add {grant}\n\
              \n4. Move {} to a safe place. No node needs it, and it can issue a super user's certificate.\n",
             path("ca.key")
         );

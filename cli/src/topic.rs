@@ -1,0 +1,372 @@
+//! `ottla topic`: its arguments, and the commands that change topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::{Args, Subcommand};
+use ottla_client::admin::{
+    CreatePartitions, CreateTopic, CreateTopics, DeleteRecords, DeleteTopics, DescribeTopics,
+    PartitionOffset, Resource, TopicDescription,
+};
+use ottla_client::{Blocking, ErrorCode};
+use ottla_operations::records::Position;
+use ottla_operations::reset::locate;
+use ottla_operations::selection::Selection;
+use ottla_operations::units::count;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::configs::{self, Change, Edits};
+use crate::context::Context;
+use crate::error::{Error, Failures, Result};
+use crate::flags::{Confirm, parse_pair, parse_position};
+use crate::output::Table;
+use crate::topic_views;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// List the topics
+    #[command(after_help = "Examples:\n  ottla topic list\n  ottla topic list --under-replicated")]
+    List {
+        /// Include internal topics
+        #[arg(long)]
+        internal: bool,
+        /// Only topics, also internal ones, with a partition that is offline or under-replicated
+        #[arg(long)]
+        under_replicated: bool,
+    },
+    /// Show the partitions, offsets, sizes and configs of topics
+    #[command(
+        after_help = "Examples:\n  ottla topic describe orders\n  ottla topic describe orders --all-configs --json"
+    )]
+    Describe {
+        /// The topics
+        #[arg(value_name = "TOPIC", required = true)]
+        topics: Vec<String>,
+        /// Also show inherited and default configs
+        #[arg(long)]
+        all_configs: bool,
+    },
+    /// Create topics
+    Create(Create),
+    /// Change configs, or add partitions
+    Alter(Alter),
+    /// Delete topics with all their records
+    #[command(
+        after_help = "Examples:\n  ottla topic delete orders\n  ottla topic delete a b --if-exists --yes"
+    )]
+    Delete {
+        /// The topics
+        #[arg(value_name = "TOPIC", required = true)]
+        topics: Vec<String>,
+        /// Skip topics that do not exist
+        #[arg(long)]
+        if_exists: bool,
+        #[command(flatten)]
+        confirm: Confirm,
+    },
+    /// Delete the oldest records of a topic
+    Trim(Trim),
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  ottla topic create orders -p 6 -r 3
+  ottla topic create prices stock -c cleanup.policy=compact --if-not-exists
+  ottla topic create placed --assignment 1:2,2:3")]
+pub(crate) struct Create {
+    /// The topics
+    #[arg(value_name = "TOPIC", required = true)]
+    topics: Vec<String>,
+    /// The number of partitions [default: the cluster's]
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// The number of replicas [default: the cluster's]
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// The brokers of each partition, instead of -p and -r
+    #[arg(long, value_name = "ID:ID,..", value_delimiter = ',', value_parser = parse_replicas)]
+    #[arg(conflicts_with_all = ["partitions", "replication_factor"])]
+    assignment: Vec<Replicas>,
+    /// Set a config; repeatable
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = parse_pair)]
+    config: Vec<(String, String)>,
+    /// Leave topics that exist as they are
+    #[arg(long)]
+    if_not_exists: bool,
+    /// Only check that the topics can be created
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Replicas(Vec<i32>);
+
+fn parse_replicas(text: &str) -> Result<Replicas, &'static str> {
+    let ids: Result<_, _> = text.split(':').map(str::parse).collect();
+    ids.map(Replicas)
+        .map_err(|_| "expected broker ids such as 1:2,2:3")
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  ottla topic alter orders -c max.message.bytes=2000000 --unset segment.ms
+  ottla topic alter orders -c retention.ms=86400000 --yes
+  ottla topic alter orders -p 12
+
+Adding partitions, and changing retention or cleanup.policy, need confirmation.")]
+pub(crate) struct Alter {
+    /// The topics
+    #[arg(value_name = "TOPIC", required = true)]
+    topics: Vec<String>,
+    /// The new number of partitions; keys then map to other partitions
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    #[command(flatten)]
+    edits: Edits,
+    #[command(flatten)]
+    confirm: Confirm,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  ottla topic trim orders --before -7d
+  ottla topic trim orders --before 1500 -p 0
+  ottla topic trim orders --before end     # deletes all records")]
+pub(crate) struct Trim {
+    /// The topic
+    topic: String,
+    /// The first record to keep: an offset, -N (the last N), -7d, a time, or end
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse_position)]
+    before: Position,
+    /// Only these partitions
+    #[arg(short, long, value_name = "N,..", value_delimiter = ',')]
+    partition: Vec<i32>,
+    #[command(flatten)]
+    confirm: Confirm,
+}
+
+pub(crate) fn run(command: Command, cx: &Context) -> Result {
+    match command {
+        Command::List {
+            internal,
+            under_replicated,
+        } => topic_views::list(internal, under_replicated, cx),
+        Command::Describe {
+            topics,
+            all_configs,
+        } => topic_views::describe(topics, all_configs, cx),
+        Command::Create(arguments) => create(arguments, cx),
+        Command::Alter(arguments) => alter(arguments, cx),
+        Command::Delete {
+            topics,
+            if_exists,
+            confirm,
+        } => delete(topics, if_exists, confirm, cx),
+        Command::Trim(arguments) => trim(arguments, cx),
+    }
+}
+
+fn create(arguments: Create, cx: &Context) -> Result {
+    let configs = configs::unique(arguments.config)?;
+    let names: BTreeSet<String> = arguments.topics.into_iter().collect();
+    let topics = names.into_iter().map(|topic| CreateTopic {
+        topic,
+        partitions: arguments.partitions,
+        replication_factor: arguments.replication_factor,
+        assignment: arguments.assignment.iter().map(|it| it.0.clone()).collect(),
+        configs: configs.clone(),
+        validate_only: arguments.dry_run,
+    });
+    if !arguments.dry_run {
+        cx.check_writable()?;
+    }
+    let (mut failures, mut last) = (Failures::default(), None);
+    for (topic, result) in cx.run(CreateTopics {
+        topics: topics.collect(),
+    })? {
+        let exists = result
+            .as_ref()
+            .is_err_and(|it| it.is(ErrorCode::TopicAlreadyExists));
+        let (status, text) = match arguments.dry_run {
+            _ if exists && arguments.if_not_exists => ("exists", format!("Topic {topic} exists.")),
+            _ if failures.check(result).is_none() => continue,
+            true => ("valid", format!("Dry run: topic {topic} can be created.")),
+            false => ("created", format!("Created topic {topic}.")),
+        };
+        cx.out
+            .result(&json!({ "topic": topic, "status": status }), text)?;
+        last = (status == "created").then_some(topic).or(last);
+    }
+    if let Some(topic) = last {
+        cx.await_brokers(|admin| {
+            let found = admin
+                .run(DescribeTopics {
+                    topics: vec![topic.clone()],
+                })
+                .wait();
+            found.is_ok_and(|it| it.all().is_ok())
+        })?;
+    }
+    failures.finish()
+}
+
+fn alter(arguments: Alter, cx: &Context) -> Result {
+    let values = arguments.edits.values()?;
+    if values.is_empty() && arguments.partitions.is_none() {
+        return Err(Error::usage(
+            "nothing to change: add --config, --unset or --partitions",
+        ));
+    }
+    let topics = cx
+        .run(DescribeTopics {
+            topics: arguments.topics,
+        })?
+        .all()?;
+    let resources: Vec<_> = topics.keys().cloned().map(Resource::Topic).collect();
+    let (mut growths, mut calls) = (Vec::new(), Vec::new());
+    for (topic, description) in topics {
+        let old = description.partitions.len() as i32;
+        let partitions = arguments.partitions.unwrap_or(old);
+        if partitions < old {
+            let why =
+                format!("topic {topic} has {old} partitions, and partitions cannot be removed");
+            return Err(Error::usage(why));
+        } else if partitions > old {
+            growths.push(Change {
+                resource: Resource::Topic(topic.clone()),
+                config: "partitions".into(),
+                old: Some(old.to_string()),
+                new: Some(partitions.to_string()),
+            });
+            calls.push(CreatePartitions { topic, partitions });
+        }
+    }
+    let mut changes = configs::plan(&resources, &values, cx)?;
+    let confirm = arguments
+        .confirm
+        .ask_if(!calls.is_empty() || configs::affects_retention(&values));
+    let plan = configs::change_table(changes.iter().chain(&growths));
+    if !cx.confirm(
+        confirm,
+        &format!("change {}", count(resources.len(), "topic")),
+        &plan,
+    )? {
+        return Ok(());
+    }
+    let mut failures = Failures::default();
+    let changed = failures.values(cx.run(configs::call(&resources, &values, false))?);
+    changes.retain(|it| changed.contains_key(&it.resource));
+    for (change, result) in growths
+        .into_iter()
+        .zip(cx.run_all("Adding partitions", calls)?)
+    {
+        changes.extend(failures.check(result).map(|()| change));
+    }
+    cx.out
+        .list(&configs::change_table(&changes), "Nothing was changed.")?;
+    failures.finish()
+}
+
+fn delete(topics: Vec<String>, if_exists: bool, confirm: Confirm, cx: &Context) -> Result {
+    let mut found = cx.run(DescribeTopics { topics })?;
+    let is_missing = |it: &ottla_client::Error| it.is(ErrorCode::UnknownTopicOrPartition);
+    found
+        .0
+        .retain(|_, it| !(if_exists && it.as_ref().is_err_and(is_missing)));
+    let found: BTreeMap<String, TopicDescription> = found.all()?;
+    if let Some(topic) = found.values().find(|it| it.internal) {
+        let why = format!(
+            "topic {} is internal: the cluster keeps its own state there",
+            topic.name
+        );
+        return Err(Error::usage(why));
+    }
+    if found.is_empty() {
+        cx.out.note("No topics to delete.");
+        return Ok(());
+    }
+    let action = format!("delete {} with all records", count(found.len(), "topic"));
+    if !cx.confirm(confirm, &action, &topic_views::summary(found.values(), cx)?)? {
+        return Ok(());
+    }
+    let mut failures = Failures::default();
+    let deleted = failures.values(cx.run(DeleteTopics {
+        topics: found.into_keys().collect(),
+    })?);
+    for topic in deleted.keys() {
+        let object = json!({ "topic": topic, "status": "deleted" });
+        cx.out.result(&object, format!("Deleted topic {topic}."))?;
+    }
+    if let Some(topic) = deleted.keys().last() {
+        cx.await_brokers(|admin| {
+            let found = admin
+                .run(DescribeTopics {
+                    topics: vec![topic.clone()],
+                })
+                .wait();
+            found.is_ok_and(|it| it.all().is_err())
+        })?;
+    }
+    failures.finish()
+}
+
+#[derive(Serialize)]
+struct Trimmed<'a> {
+    topic: &'a str,
+    partition: i32,
+    old_start_offset: i64,
+    start_offset: i64,
+    end_offset: i64,
+}
+
+fn trim(arguments: Trim, cx: &Context) -> Result {
+    let topic = &arguments.topic;
+    let partitions = cx.partitions(&[Selection::new(topic, arguments.partition)])?;
+    let positions = partitions
+        .into_keys()
+        .map(|id| (id, arguments.before))
+        .collect();
+    let mut located = locate(cx.admin()?, &positions).wait()?;
+    // Unlike a reset, this cannot be undone, so a mistyped offset must not mean "everything".
+    let beyond = |end: i64| matches!(arguments.before, Position::Offset(offset) if offset > end);
+    if let Some((id, it)) = located.iter().find(|it| beyond(it.1.end)) {
+        let why = format!(
+            "{id} ends at offset {}: use --before end to delete all records",
+            it.end
+        );
+        return Err(Error::usage(why));
+    }
+    located.retain(|_, it| it.start < it.offset);
+    if located.is_empty() {
+        cx.out.note("No records to delete.");
+        return Ok(());
+    }
+    let rows = located.iter().map(|(id, it)| Trimmed {
+        topic,
+        partition: id.partition,
+        old_start_offset: it.start,
+        start_offset: it.offset,
+        end_offset: it.end,
+    });
+    let plan = Table::of(rows, ["PARTITION", "OLD-START", "NEW-START", "END"], |it| {
+        [
+            it.partition.into(),
+            it.old_start_offset,
+            it.start_offset,
+            it.end_offset,
+        ]
+        .map(|it| it.to_string())
+    });
+    let total: i64 = located.values().map(|it| it.offset - it.start).sum();
+    let action = format!("delete up to {} of topic {topic}", count(total, "record"));
+    if cx.confirm(arguments.confirm, &action, &plan)? {
+        let before = located
+            .iter()
+            .map(|(id, it)| PartitionOffset::new(topic, id.partition, it.offset));
+        cx.run(DeleteRecords {
+            before: before.collect(),
+        })?;
+        cx.out.table(&plan)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,177 @@
+//! `ottla user`: manages SCRAM credentials (KIP-554). A password never comes from an argument.
+
+use std::io::IsTerminal;
+
+use clap::{Args, Subcommand};
+use ottla_client::Blocking;
+use ottla_client::admin::{
+    DeleteScramCredential, ListScramCredentials, ScramCredentialListing, SetScramPassword,
+};
+use ottla_machine::quoted;
+use serde_json::json;
+
+use crate::context::Context;
+use crate::error::{Error, Result};
+use crate::flags::Confirm;
+use crate::output::Table;
+use crate::profile_file::Source;
+
+const MECHANISMS: [&str; 2] = ["SCRAM-SHA-256", "SCRAM-SHA-512"];
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// List the SCRAM users
+    #[command(after_help = "Examples:\n  ottla user list")]
+    List,
+    /// Create a SCRAM user, or replace a password
+    Add(Add),
+    /// Delete a SCRAM user; its ACLs and open sessions remain
+    #[command(after_help = "Examples:\n  ottla user remove alice")]
+    Remove {
+        /// The user
+        name: String,
+        /// Only the password for this mechanism
+        #[arg(long, value_parser = MECHANISMS, ignore_case = true)]
+        mechanism: Option<String>,
+        #[command(flatten)]
+        confirm: Confirm,
+    },
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  ottla user add alice                        # asks for the password
+  ottla user add alice --password-file alice.txt
+  pass show alice | ottla user add alice --yes
+
+Replacing a password needs confirmation.")]
+pub(crate) struct Add {
+    /// The user
+    name: String,
+    /// The mechanism with which the user logs in
+    #[arg(long, value_parser = MECHANISMS, ignore_case = true, default_value = MECHANISMS[1])]
+    mechanism: String,
+    /// Read the password from a file [default: a prompt, or standard input]
+    #[arg(long, value_name = "FILE", conflicts_with = "password_env")]
+    password_file: Option<String>,
+    /// Read the password from an environment variable
+    #[arg(long, value_name = "VARIABLE")]
+    password_env: Option<String>,
+    /// The number of hash iterations
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(4096..=16384))]
+    iterations: Option<u16>,
+    #[command(flatten)]
+    confirm: Confirm,
+}
+
+pub(crate) fn run(command: Command, cx: &Context) -> Result {
+    match command {
+        Command::List => cx
+            .out
+            .list(&table(&cx.run(ListScramCredentials {})?), "No users."),
+        Command::Add(arguments) => add(&arguments, cx),
+        Command::Remove {
+            name,
+            mechanism,
+            confirm,
+        } => remove(&name, mechanism.as_deref(), confirm, cx),
+    }
+}
+
+fn table(credentials: &[ScramCredentialListing]) -> Table {
+    Table::of(credentials, ["USER", "MECHANISM", "ITERATIONS"], |it| {
+        [
+            it.user.clone(),
+            it.mechanism.clone(),
+            it.iterations.to_string(),
+        ]
+    })
+}
+
+fn find(user: &str, mechanism: Option<&str>, cx: &Context) -> Result<Vec<ScramCredentialListing>> {
+    let mut all = cx.run(ListScramCredentials {})?;
+    all.retain(|it| {
+        it.user == user && mechanism.is_none_or(|name| name.eq_ignore_ascii_case(&it.mechanism))
+    });
+    Ok(all)
+}
+
+fn read_password(arguments: &Add) -> Result<String> {
+    let ask = |prompt| {
+        let typed = rpassword::prompt_password(prompt);
+        typed.map_err(|why| Error::failed(why).within("cannot read the password"))
+    };
+    let password = match (&arguments.password_file, &arguments.password_env) {
+        (Some(file), _) => Source::File.read(file)?,
+        (_, Some(variable)) => Source::Variable.read(variable)?,
+        _ if !std::io::stdin().is_terminal() => Source::File.read("-")?,
+        _ => match (ask("Password: ")?, ask("Again: ")?) {
+            (first, second) if first == second => first,
+            _ => return Err(Error::usage("the passwords differ")),
+        },
+    };
+    match password.is_empty() || password.contains('\n') {
+        true => Err(Error::usage(
+            "the password must be one line that is not empty",
+        )),
+        false => Ok(password),
+    }
+}
+
+fn add(arguments: &Add, cx: &Context) -> Result {
+    let (user, mechanism) = (&arguments.name, arguments.mechanism.to_ascii_uppercase());
+    let existing = find(user, Some(&mechanism), cx)?;
+    let is_new = existing.is_empty();
+    let verb = if is_new { "set" } else { "replace" };
+    let what = format!("the {mechanism} password of user {}", quoted(user));
+    if !cx.confirm(
+        arguments.confirm.ask_if(!is_new),
+        &format!("{verb} {what}"),
+        &table(&existing),
+    )? {
+        return Ok(());
+    }
+    cx.run(SetScramPassword {
+        user: user.clone(),
+        mechanism: mechanism.clone(),
+        password: read_password(arguments)?,
+        iterations: arguments.iterations.map(Into::into),
+    })?;
+    cx.await_brokers(|admin| {
+        let all = admin
+            .run(ListScramCredentials {})
+            .wait()
+            .unwrap_or_default();
+        all.iter()
+            .any(|it| it.user == *user && it.mechanism == mechanism)
+    })?;
+    let object = json!({ "user": user, "mechanism": mechanism, "created": is_new });
+    cx.out.result(&object, format!("Set {what}."))
+}
+
+fn remove(user: &str, mechanism: Option<&str>, confirm: Confirm, cx: &Context) -> Result {
+    let (credentials, name) = (find(user, mechanism, cx)?, quoted(user));
+    if credentials.is_empty() {
+        let mechanism = mechanism.unwrap_or("SCRAM");
+        return Err(Error::failed(format!(
+            "there is no {mechanism} user {name}"
+        )));
+    }
+    if cx.confirm(
+        confirm,
+        &format!("delete user {name}"),
+        &table(&credentials),
+    )? {
+        for it in &credentials {
+            cx.run(DeleteScramCredential {
+                user: it.user.clone(),
+                mechanism: it.mechanism.clone(),
+            })?;
+            cx.out.result(
+                it,
+                format!("Deleted the {} password of user {name}.", it.mechanism),
+            )?;
+        }
+    }
+    Ok(())
+}

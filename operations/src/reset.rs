@@ -1,0 +1,348 @@
+//! Plans and applies new offsets for a classic, consumer, share or streams group.
+//!
+//! Invariant: every planned offset is between the start and the end of its partition, so that
+//! `auto.offset.reset` does not override it.
+
+use std::collections::BTreeMap;
+
+use ottla_client::admin::{
+    AlterGroupOffsets, AlterShareGroupOffsets, DescribeGroup, GroupDescription, ListGroupOffsets,
+    ListPartitionOffsets, PartitionOffset,
+};
+use ottla_client::{Admin, Error, ErrorCode, ErrorKind, Start, TopicPartition};
+use ottla_machine::quoted;
+use serde::{Deserialize, Serialize};
+
+use crate::records::Position;
+use crate::selection::{self, Selection};
+use crate::units::count;
+
+/// An offset in each of some partitions.
+pub type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// Where a group should continue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// The same position in each partition.
+    To(Position),
+    /// This many offsets after the committed one, or before it if negative.
+    Shift(i64),
+    /// These offsets.
+    Offsets(Offsets),
+}
+
+/// What to reset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    /// The group id. The group need not exist.
+    pub group: String,
+    /// Whether a group that does not exist becomes a share group.
+    pub share: bool,
+    /// The partitions. If empty, those of [`Target::Offsets`], or else those with a commit.
+    pub topics: Vec<Selection>,
+    /// The new offsets.
+    pub target: Target,
+}
+
+/// The new offset of one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Change {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's index.
+    pub partition: i32,
+    /// The committed offset, if there is one.
+    pub old_offset: Option<i64>,
+    /// The new offset.
+    pub offset: i64,
+    /// The number of offsets from there to the end.
+    pub lag: i64,
+    /// Whether the requested offset was outside the log.
+    pub clamped: bool,
+}
+
+/// A reset that is ready to be reviewed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The group id.
+    pub group: String,
+    /// Whether the group exists.
+    pub exists: bool,
+    /// Whether it is a share group.
+    pub share: bool,
+    /// The number of its members, which must be 0 to apply the plan.
+    pub members: usize,
+    /// The changes, sorted by partition.
+    pub changes: Vec<Change>,
+}
+
+impl Plan {
+    /// Fails if the group has members.
+    pub fn check(&self) -> Result<(), Error> {
+        if self.members == 0 {
+            return Ok(());
+        }
+        let (group, members) = (quoted(&self.group), count(self.members, "member"));
+        let why = format!("group {group} has {members}: stop its consumers first");
+        Err(Error::new(ErrorKind::Kafka, why))
+    }
+
+    /// The old offsets as lines for [`parse_offsets`].
+    pub fn old_offsets(&self) -> Vec<String> {
+        let line = |it: &Change| Some(format!("{},{},{}", it.topic, it.partition, it.old_offset?));
+        self.changes.iter().filter_map(line).collect()
+    }
+}
+
+/// Describes a group and its offsets, or returns `None` if it does not exist.
+pub async fn current(
+    admin: &Admin,
+    group: &str,
+) -> Result<Option<(GroupDescription, Offsets)>, Error> {
+    let group = group.to_owned();
+    let description = match admin
+        .run(DescribeGroup {
+            group: group.clone(),
+        })
+        .await
+    {
+        Err(error) if error.is(ErrorCode::GroupIdNotFound) => return Ok(None),
+        result => result?,
+    };
+    let offsets = admin
+        .run(ListGroupOffsets {
+            group,
+            require_stable: false,
+        })
+        .await?;
+    let offsets = offsets
+        .into_iter()
+        .map(|it| (TopicPartition::new(it.topic, it.partition), it.offset));
+    Ok(Some((description, offsets.collect())))
+}
+
+/// Computes the new offsets without changing anything.
+pub async fn plan(admin: &Admin, request: &Request) -> Result<Plan, Error> {
+    let (description, old) = current(admin, &request.group).await?.unzip();
+    let old = old.unwrap_or_default();
+    let share = description
+        .as_ref()
+        .map_or(request.share, |it| it.group_type == "share");
+    let group = quoted(&request.group);
+    if request.share && !share {
+        return Err(Error::invalid(format!(
+            "group {group} exists and is not a share group"
+        )));
+    }
+    let selected = selection::resolve(admin, &request.topics).await?;
+    let is_selected =
+        |id: &&TopicPartition| request.topics.is_empty() || selected.contains_key(*id);
+    let partitions: Vec<TopicPartition> = match &request.target {
+        Target::Offsets(offsets) => offsets.keys().filter(is_selected).cloned().collect(),
+        Target::To(_) if !request.topics.is_empty() => selected.keys().cloned().collect(),
+        _ => old.keys().filter(is_selected).cloned().collect(),
+    };
+    if partitions.is_empty() {
+        return Err(Error::invalid(match request.target {
+            Target::Offsets(_) => "there are no offsets for the selected partitions".to_owned(),
+            Target::Shift(_) => format!("group {group} has no offsets to shift"),
+            Target::To(_) => format!("group {group} has no offsets: select a topic"),
+        }));
+    }
+    let position = |id: &TopicPartition| match &request.target {
+        Target::To(position) => *position,
+        Target::Shift(by) => Position::Offset(old[id].saturating_add(*by)),
+        Target::Offsets(offsets) => Position::Offset(offsets[id]),
+    };
+    let positions = partitions.into_iter().map(|id| (id.clone(), position(&id)));
+    let located = locate(admin, &positions.collect()).await?;
+    let changes = located.into_iter().map(|(id, it)| Change {
+        topic: id.topic.to_string(),
+        partition: id.partition,
+        old_offset: old.get(&id).copied(),
+        offset: it.offset,
+        lag: it.end - it.offset,
+        clamped: it.clamped,
+    });
+    Ok(Plan {
+        group: request.group.clone(),
+        exists: description.is_some(),
+        share,
+        members: description.map_or(0, |it| it.members.len()),
+        changes: changes.collect(),
+    })
+}
+
+/// Commits the new offsets.
+pub async fn apply(admin: &Admin, plan: &Plan) -> Result<(), Error> {
+    plan.check()?;
+    let offsets = plan
+        .changes
+        .iter()
+        .map(|it| PartitionOffset::new(&it.topic, it.partition, it.offset));
+    let (group, offsets) = (plan.group.clone(), offsets.collect());
+    match plan.share {
+        true => admin.run(AlterShareGroupOffsets { group, offsets }).await,
+        false => admin.run(AlterGroupOffsets { group, offsets }).await,
+    }
+}
+
+/// A position as an offset within the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Located {
+    /// The log start offset.
+    pub start: i64,
+    /// The offset of the position.
+    pub offset: i64,
+    /// The high watermark.
+    pub end: i64,
+    /// Whether the position was an offset outside the log.
+    pub clamped: bool,
+}
+
+impl Located {
+    /// `at_time` is the offset for a time, if the partition has a record that late.
+    fn new(position: Position, start: i64, end: i64, at_time: Option<i64>) -> Located {
+        let end = end.max(start);
+        let wanted = match position {
+            Position::Start => start,
+            Position::End => end,
+            Position::Offset(offset) => offset,
+            Position::Last(count) => end.saturating_sub_unsigned(count),
+            Position::Time(_) => at_time.filter(|it| *it >= 0).unwrap_or(end),
+        };
+        let offset = wanted.clamp(start, end);
+        let clamped = offset != wanted && matches!(position, Position::Offset(_));
+        Located {
+            start,
+            offset,
+            end,
+            clamped,
+        }
+    }
+}
+
+/// Looks up a position in each partition. It fails unless every leader responds.
+pub async fn locate(
+    admin: &Admin,
+    positions: &BTreeMap<TopicPartition, Position>,
+) -> Result<BTreeMap<TopicPartition, Located>, Error> {
+    let list = |at| admin.run(ListPartitionOffsets::new(positions.keys().cloned(), at));
+    let starts = list(Start::Earliest).await?.all()?;
+    // The ends come before the times: a record that arrives in between is then not skipped.
+    let ends = list(Start::Latest).await?.all()?;
+    let times = positions
+        .iter()
+        .filter_map(|(id, position)| match position {
+            Position::Time(ms) => Some((id.clone(), Start::Timestamp(*ms))),
+            _ => None,
+        });
+    let times = ListPartitionOffsets {
+        at: times.collect(),
+        read_committed: false,
+    };
+    let times = admin.run(times).await?.all()?;
+    let located = positions.iter().map(|(id, position)| {
+        let at_time = times.get(id).map(|it| it.offset);
+        (
+            id.clone(),
+            Located::new(*position, starts[id].offset, ends[id].offset, at_time),
+        )
+    });
+    Ok(located.collect())
+}
+
+/// Parses lines that are `TOPIC,PARTITION,OFFSET`, as Kafka's tool exports them, or JSON objects
+/// with those three fields. A header, blank lines and `#` comments are skipped. The error is a
+/// line number and a message.
+pub fn parse_offsets(text: &str) -> Result<Offsets, (usize, String)> {
+    let mut offsets = Offsets::new();
+    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+        let fields = line
+            .split([',', ';', '\t'])
+            .map(|it| it.trim().trim_matches('"'));
+        let fields: Vec<&str> = fields.collect();
+        let is_header = fields
+            .get(1)
+            .is_some_and(|it| it.eq_ignore_ascii_case("partition"));
+        if is_header || line.starts_with('#') || fields.iter().all(|it| it.is_empty()) {
+            continue;
+        }
+        let entry = match fields[..] {
+            _ if line.starts_with('{') => serde_json::from_str::<Entry>(line).ok(),
+            [topic, partition, offset] => Entry::of(topic, partition, offset),
+            _ => None,
+        };
+        let entry = entry.filter(|it| !it.topic.is_empty() && it.partition >= 0 && it.offset >= 0);
+        let expected = "expected TOPIC,PARTITION,OFFSET or a JSON object with these fields, and \
+                        no negative number";
+        let entry = entry.ok_or_else(|| (number, expected.to_owned()))?;
+        let id = TopicPartition::new(entry.topic, entry.partition);
+        if offsets
+            .insert(id.clone(), entry.offset)
+            .is_some_and(|it| it != entry.offset)
+        {
+            return Err((
+                number,
+                format!("{} has two offsets", quoted(&id.to_string())),
+            ));
+        }
+    }
+    Ok(offsets)
+}
+
+#[derive(Deserialize)]
+struct Entry {
+    topic: String,
+    partition: i32,
+    offset: i64,
+}
+
+impl Entry {
+    fn of(topic: &str, partition: &str, offset: &str) -> Option<Entry> {
+        Some(Entry {
+            topic: topic.into(),
+            partition: partition.parse().ok()?,
+            offset: offset.parse().ok()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn positions_stay_within_the_log() {
+        for (position, at_time, expected) in [
+            (Position::Start, None, (10, false)),
+            (Position::Offset(-3), None, (10, true)),
+            (Position::Offset(21), None, (20, true)),
+            (Position::Last(3), None, (17, false)),
+            (Position::Last(u64::MAX), None, (10, false)),
+            (Position::Time(0), Some(12), (12, false)),
+            (Position::Time(0), Some(-1), (20, false)),
+        ] {
+            let it = Located::new(position, 10, 20, at_time);
+            assert_eq!((it.offset, it.clamped), expected, "{position:?}");
+        }
+    }
+
+    #[test]
+    fn offsets_parse_from_csv_and_json() {
+        let text = "topic,partition,offset\n\n# a\n\"a\"; 0; 7\n,,\n\
+                    {\"topic\":\"b\",\"partition\":1,\"offset\":9,\"lag\":0}";
+        let expected = [
+            (TopicPartition::new("a", 0), 7),
+            (TopicPartition::new("b", 1), 9),
+        ];
+        assert_eq!(parse_offsets(text), Ok(expected.into()));
+        for line in ["a,0", "a,1,-1", "a,0,2", "g,a,0,1", "{}", "a,x,1"] {
+            assert_eq!(
+                parse_offsets(&format!("a,0,1\n{line}")).unwrap_err().0,
+                2,
+                "{line}"
+            );
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Selects partitions the way people name them: `TOPIC` or `TOPIC:0,1`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr;
+
+use ottla_client::admin::{DescribeTopics, PartitionDescription};
+use ottla_client::{Admin, Error, TopicPartition};
+
+/// Some or all partitions of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Selection {
+    /// The topic's name.
+    pub topic: String,
+    /// The partitions, or none for all.
+    pub partitions: Vec<i32>,
+}
+
+impl Selection {
+    /// Selects all partitions if `partitions` is empty.
+    pub fn new(topic: &str, partitions: Vec<i32>) -> Selection {
+        let topic = topic.to_owned();
+        Selection { topic, partitions }
+    }
+
+    /// Whether it includes a partition.
+    pub fn contains(&self, id: &TopicPartition) -> bool {
+        *self.topic == *id.topic
+            && (self.partitions.is_empty() || self.partitions.contains(&id.partition))
+    }
+}
+
+impl FromStr for Selection {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Selection, String> {
+        let Some((topic, list)) = text.split_once(':') else {
+            return Ok(Selection::new(text, Vec::new()));
+        };
+        let partitions = list
+            .split(',')
+            .map(|it| it.trim().parse().ok().filter(|it| *it >= 0));
+        let partitions: Option<Vec<i32>> = partitions.collect();
+        let partitions = partitions.ok_or("expected TOPIC, or TOPIC:0,1 for some partitions")?;
+        Ok(Selection::new(topic, partitions))
+    }
+}
+
+/// Describes the selected partitions. A topic or partition that does not exist is an error.
+pub async fn resolve(
+    admin: &Admin,
+    selections: &[Selection],
+) -> Result<BTreeMap<TopicPartition, PartitionDescription>, Error> {
+    let names: BTreeSet<_> = selections.iter().map(|it| it.topic.clone()).collect();
+    let topics = names.into_iter().collect();
+    let topics = admin.run(DescribeTopics { topics }).await?.all()?;
+    let mut found = BTreeMap::new();
+    for Selection { topic, partitions } in selections {
+        let all = &topics[topic].partitions;
+        let indexes = match partitions.is_empty() {
+            true => all.iter().map(|it| it.partition).collect(),
+            false => partitions.clone(),
+        };
+        for index in indexes {
+            let Ok(at) = all.binary_search_by_key(&index, |it| it.partition) else {
+                let last = all.len().saturating_sub(1);
+                let why = format!("topic {topic} has no partition {index}: its last one is {last}");
+                return Err(Error::invalid(why));
+            };
+            found.insert(TopicPartition::new(topic.as_str(), index), all[at].clone());
+        }
+    }
+    Ok(found)
+}
+
+/// Lists partitions compactly, such as `orders:0,1 refunds:3`.
+pub fn summarize(partitions: &[TopicPartition]) -> String {
+    let mut topics: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for id in partitions.iter().collect::<BTreeSet<_>>() {
+        topics
+            .entry(&id.topic)
+            .or_default()
+            .push(id.partition.to_string());
+    }
+    let topics = topics
+        .iter()
+        .map(|(name, all)| format!("{name}:{}", all.join(",")));
+    topics.collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn summary_parses_as_a_selection() {
+        let ids = [TopicPartition::new("a", 10), TopicPartition::new("a", 2)];
+        assert_eq!(
+            summarize(&ids).parse(),
+            Ok(Selection::new("a", vec![2, 10]))
+        );
+        for text in ["a:", "a:-1", "a:1,", "a:x", "a:99999999999"] {
+            assert!(text.parse::<Selection>().is_err(), "{text}");
+        }
+    }
+}
