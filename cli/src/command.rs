@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use crate::context::{Context, run_with};
 use crate::error::Result;
 use crate::flags::Flags;
-use crate::{acl, cluster, group, profile, quota, token, topic, transaction, user};
+use crate::{acl, cluster, doctor, group, profile, quota, ready, token, topic, transaction, user};
 
 /// The commands that talk to a cluster.
 #[derive(Debug, Subcommand)]
@@ -30,6 +30,10 @@ pub enum Command {
     Token(Nested<token::Command>),
     /// Limit the throughput of clients
     Quota(Nested<quota::Command>),
+    /// Find what is wrong with a cluster, and how to fix it
+    Doctor(Single<doctor::Arguments>),
+    /// Check that a node or the cluster is healthy, or wait until it is
+    Ready(Single<ready::Arguments>),
     /// Save connections under a name
     Profile(Nested<profile::Command>),
 }
@@ -45,6 +49,8 @@ pub fn run(command: Command) -> u8 {
         Command::User(it) => it.run(user::run),
         Command::Token(it) => it.run(token::run),
         Command::Quota(it) => it.run(quota::run),
+        Command::Doctor(it) => it.run(doctor::run),
+        Command::Ready(it) => it.run(ready::run),
         Command::Profile(it) => it.run(profile::run),
     }
 }

@@ -2,9 +2,12 @@
 #![forbid(unsafe_code)]
 
 pub mod connection;
+pub mod doctor;
+pub mod readiness;
 pub mod records;
 pub mod reset;
 pub mod selection;
 pub mod shell;
+pub mod snapshot;
 pub mod tokens;
 pub mod units;

@@ -1,0 +1,65 @@
+//! Diagnoses a cluster from two snapshots. `docs/troubleshooting.md` lists the findings.
+//!
+//! Invariant: a check whose data is incomplete is reported as not checked. It can still produce
+//! findings from the data that it has, unless missing data could make them wrong.
+
+mod brokers;
+mod finding;
+mod groups;
+mod replicas;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod transactions;
+
+pub use finding::{Finding, NotChecked, Reason, Report, Severity};
+
+use crate::snapshot::{Part, Snapshot};
+
+/// The parts of the earlier snapshot that [`diagnose`] uses.
+pub const EARLIER_PARTS: &[Part] = &[Part::Groups, Part::Producers];
+
+/// Each area of checks, with the parts that it needs.
+const CHECKS: &[(&str, &[Part])] = &[
+    ("quorum", &[Part::Quorum]),
+    ("disks", &[Part::LogDirs]),
+    ("settings", &[Part::Configs]),
+    ("reassignments", &[Part::Reassignments]),
+    ("groups", &[Part::Groups, Part::Offsets, Part::Expiry]),
+    (
+        "retention",
+        &[Part::Groups, Part::Offsets, Part::Configs, Part::Expiry],
+    ),
+    (
+        "transactions",
+        &[Part::Transactions, Part::Offsets, Part::Producers],
+    ),
+];
+
+/// Finds the problems in `later`. `earlier` shows which of them persist.
+pub fn diagnose(earlier: &Snapshot, later: &Snapshot) -> Report {
+    let mut findings = Vec::new();
+    brokers::check(later, &mut findings);
+    replicas::check(later, &mut findings);
+    transactions::check(earlier, later, &mut findings);
+    groups::check(earlier, later, &mut findings);
+    settings::check(later, &mut findings);
+    // The order of the checks puts causes before their effects.
+    findings.sort_by_key(|it| it.severity);
+    let not_checked = CHECKS.iter().filter_map(|(check, parts)| {
+        let error = parts.iter().find_map(|it| later.require(*it).err());
+        let mut compared = parts.iter().filter(|it| EARLIER_PARTS.contains(it));
+        let error = error.or_else(|| compared.find_map(|it| earlier.gaps.get(it).cloned()))?;
+        Some(NotChecked::new(check, &error))
+    });
+    Report {
+        findings,
+        not_checked: not_checked.collect(),
+    }
+}
+
+/// Whether the later snapshot must wait for consumers and transactions to make progress.
+pub fn needs_interval(earlier: &Snapshot) -> bool {
+    earlier.groups.values().any(groups::is_busy)
+        || earlier.producers.values().any(|it| !it.is_empty())
+}

@@ -1,0 +1,352 @@
+//! Takes a snapshot. The number of requests depends on the number of brokers, and hardly on the
+//! number of topics or groups.
+//!
+//! An admin call starts when it is made, so calls that are made before the first await run
+//! concurrently. Each broker is probed once, and gets no further requests if that fails.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use ottla_client::admin::*;
+use ottla_client::{Admin, Error, ErrorCode, ErrorKind, Start, TopicPartition};
+
+use super::state::{Broker, BrokerState, Group, Offsets, Part, STALL_MS, Snapshot};
+use crate::connection::Probe;
+use crate::units;
+
+const TOPIC_CONFIGS: &[&str] = &[
+    "cleanup.policy",
+    "follower.replication.throttled.replicas",
+    "leader.replication.throttled.replicas",
+    "min.insync.replicas",
+    "retention.bytes",
+    "retention.ms",
+    "unclean.leader.election.enable",
+];
+
+const BROKER_CONFIGS: &[&str] = &[
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "log.flush.on.ack",
+    "transaction.max.timeout.ms",
+];
+
+impl Snapshot {
+    /// Reads the brokers, the topics and `parts`. `timeout` applies to each of a few steps. It fails
+    /// only if no broker responds; other errors become [`Snapshot::gaps`].
+    pub async fn take(admin: &Admin, parts: &[Part], timeout: Duration) -> Result<Snapshot, Error> {
+        let mut snapshot = Snapshot {
+            taken_ms: units::now_ms(),
+            parts: with_dependencies(parts),
+            ..Snapshot::default()
+        };
+        let (entry, cluster) = enter(&admin.with_timeout(timeout)).await?;
+        let admin = snapshot.probe(&entry, cluster).await?;
+        // These wait for the whole timeout if the cluster has no controller.
+        let quorum = snapshot.start(Part::Quorum, &admin, DescribeQuorum {});
+        let moves = snapshot.start(Part::Reassignments, &admin, ListReassignments {});
+        snapshot.read_topics(&admin).await?;
+        for part in snapshot.parts.clone() {
+            let result = snapshot.read(part, &admin).await;
+            snapshot.accept(part, result);
+        }
+        if let Some(quorum) = quorum {
+            snapshot.quorum = snapshot.accept(Part::Quorum, quorum.await);
+        }
+        if let Some(moves) = moves {
+            let moves = snapshot.accept(Part::Reassignments, moves.await);
+            let entry = |it: Reassignment| (TopicPartition::new(&*it.topic, it.partition), it);
+            snapshot.reassignments = moves.into_iter().flatten().map(entry).collect();
+        }
+        Ok(snapshot)
+    }
+
+    fn start<O: AdminCall>(
+        &self,
+        part: Part,
+        admin: &Admin,
+        call: O,
+    ) -> Option<impl Future<Output = Result<O::Output, Error>> + use<O>> {
+        self.parts.contains(&part).then(|| admin.run(call))
+    }
+
+    /// Reads a part. The order of [`Part`] has each one after those that it depends on.
+    async fn read(&mut self, part: Part, admin: &Admin) -> Result<(), Error> {
+        match part {
+            Part::Offsets => self.read_offsets(admin).await,
+            Part::Configs => self.read_configs(admin).await,
+            Part::LogDirs => {
+                let brokers = self.reachable(part);
+                let dirs = admin.run(DescribeLogDirs { brokers }).await?;
+                self.log_dirs = self.values(part, dirs);
+                Ok(())
+            }
+            Part::Groups => self.read_groups(admin).await,
+            Part::Transactions => self.read_transactions(admin).await,
+            Part::Producers => self.read_producers(admin).await,
+            Part::Expiry => self.read_ages(admin).await,
+            Part::Reassignments | Part::Quorum => Ok(()),
+        }
+    }
+
+    fn accept<T>(&mut self, part: Part, result: Result<T, Error>) -> Option<T> {
+        let gap = |error| _ = self.gaps.entry(part).or_insert(error);
+        result.map_err(gap).ok()
+    }
+
+    /// The values of a batched call. An entry that was deleted meanwhile leaves no gap.
+    fn values<K: Ord, V>(&mut self, part: Part, results: Results<K, V>) -> BTreeMap<K, V> {
+        const DELETED: [ErrorCode; 3] = [
+            ErrorCode::UnknownTopicOrPartition,
+            ErrorCode::GroupIdNotFound,
+            ErrorCode::TransactionalIdNotFound,
+        ];
+        let (values, errors) = results.split();
+        let mut errors = errors.into_values();
+        if let Some(error) = errors.find(|it| !DELETED.iter().any(|code| it.is(*code))) {
+            self.gaps.entry(part).or_insert(error);
+        }
+        values
+    }
+
+    /// The brokers to query for a part, which is incomplete if others are running.
+    fn reachable(&mut self, part: Part) -> Vec<i32> {
+        for broker in self.brokers.values() {
+            if let BrokerState::Unreachable(error) = &broker.state {
+                self.gaps.entry(part).or_insert_with(|| error.clone());
+            }
+        }
+        let ids = self.brokers.keys().copied();
+        ids.filter(|id| self.is_up(*id)).collect()
+    }
+
+    /// Marks a part as incomplete if a partition of a matching topic has no reachable leader.
+    fn expect_leaders(&mut self, part: Part, matches: impl Fn(&str) -> bool) {
+        let lost = self.partitions().find_map(|(id, it)| match it.leader {
+            _ if !matches(&id.topic) => None,
+            Some(leader) if self.is_up(leader) => None,
+            Some(leader) => Some(format!("broker {leader}, which leads {id}, is unreachable")),
+            None => Some(format!("{id} has no leader")),
+        });
+        if let Some(why) = lost {
+            (self.gaps.entry(part)).or_insert(Error::new(ErrorKind::Network, why));
+        }
+    }
+
+    /// Probes the brokers, and returns a client that uses one that has responded.
+    async fn probe(&mut self, entry: &Admin, cluster: ClusterDescription) -> Result<Admin, Error> {
+        let brokers = cluster.brokers.iter().map(|it| it.id).collect();
+        let mut probes = entry.run(ProbeBrokers { brokers }).await?.0;
+        self.cluster_id = cluster.cluster_id;
+        for it in cluster.brokers {
+            let state = match probes.remove(&it.id) {
+                Some(Ok(found)) if found.cluster_id != self.cluster_id => {
+                    let (host, port, other) = (&it.host, it.port, found.cluster_id);
+                    let why = format!("{host}:{port} belongs to another cluster, {other}");
+                    BrokerState::Unreachable(Error::new(ErrorKind::Network, why))
+                }
+                Some(Err(error)) => BrokerState::Unreachable(error),
+                _ => BrokerState::Up,
+            };
+            self.brokers.insert(it.id, broker(it, state));
+        }
+        let up = self.brokers.keys().find(|id| self.is_up(**id));
+        Ok(up.map_or_else(|| entry.clone(), |id| entry.via(*id)))
+    }
+
+    async fn read_topics(&mut self, admin: &Admin) -> Result<(), Error> {
+        let fenced = admin.run(ListFencedBrokers {});
+        let topics = admin.run(ListTopics { internal: true }).await?;
+        self.topics = (topics.into_iter().map(|it| (it.name.clone(), it))).collect();
+        // Before Kafka 4.0, only their replicas reveal the brokers that are down.
+        for it in fenced.await.unwrap_or_default() {
+            self.brokers.insert(it.id, broker(it, BrokerState::Down));
+        }
+        let partitions = self.topics.values().flat_map(|it| &it.partitions);
+        for &id in partitions.flat_map(|it| &it.replicas) {
+            self.brokers.entry(id).or_insert_with(|| Broker {
+                id,
+                state: BrokerState::Down,
+                ..Broker::default()
+            });
+        }
+        Ok(())
+    }
+
+    async fn read_offsets(&mut self, admin: &Admin) -> Result<(), Error> {
+        self.expect_leaders(Part::Offsets, |_| true);
+        let ids = || {
+            let all = self.partitions();
+            all.filter_map(|(id, it)| self.is_up(it.leader?).then_some(id))
+        };
+        let starts = admin.run(ListPartitionOffsets::new(ids(), Start::Earliest));
+        let ends = admin.run(ListPartitionOffsets::new(ids(), Start::Latest));
+        let stable = admin.run(ListPartitionOffsets::new(ids(), Start::Latest).committed());
+        let starts = self.values(Part::Offsets, starts.await?);
+        let stable = self.values(Part::Offsets, stable.await?);
+        for (id, end) in self.values(Part::Offsets, ends.await?) {
+            if let (Some(start), Some(stable)) = (starts.get(&id), stable.get(&id)) {
+                let offsets = Offsets {
+                    start: start.offset.min(end.offset),
+                    end: end.offset,
+                    stable: stable.offset.min(end.offset),
+                };
+                self.offsets.insert(id, offsets);
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_configs(&mut self, admin: &Admin) -> Result<(), Error> {
+        let describe = |resources, names: &[&str]| {
+            let names = Some(names.iter().map(|it| it.to_string()).collect());
+            admin.run(DescribeResourceConfigs { resources, names })
+        };
+        let topics = self.topics.keys().cloned().map(Resource::Topic);
+        let topics = describe(topics.collect(), TOPIC_CONFIGS);
+        let brokers = self.reachable(Part::Configs).into_iter();
+        let brokers = describe(brokers.map(Resource::Broker).collect(), BROKER_CONFIGS);
+        for results in [topics.await?, brokers.await?] {
+            for (resource, entries) in self.values(Part::Configs, results) {
+                let configs = (entries.into_iter().map(|it| (it.name.clone(), it))).collect();
+                match resource {
+                    Resource::Topic(name) => _ = self.topic_configs.insert(name, configs),
+                    Resource::Broker(id) => _ = self.broker_configs.insert(id, configs),
+                    Resource::Cluster | Resource::Group(_) => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_groups(&mut self, admin: &Admin) -> Result<(), Error> {
+        let brokers = self.reachable(Part::Groups);
+        self.expect_leaders(Part::Groups, |topic| topic == "__consumer_offsets");
+        let listed = self.values(Part::Groups, admin.run(ListBrokerGroups { brokers }).await?);
+        let groups: Vec<_> = listed.into_values().flatten().map(|it| it.group).collect();
+        let offsets = admin.run(ListCommittedOffsets {
+            groups: groups.clone(),
+            require_stable: false,
+        });
+        let described = admin.run(DescribeGroups { groups }).await?;
+        let mut offsets = self.values(Part::Groups, offsets.await?);
+        for (name, description) in self.values(Part::Groups, described) {
+            let mut offsets = offsets.remove(&name).unwrap_or_default();
+            for it in &mut offsets {
+                let id = TopicPartition::new(it.topic.as_str(), it.partition);
+                let end = self.offsets.get(&id).map(|it| it.end);
+                it.lag = it.lag.or(end.map(|end| (end - it.offset).max(0)));
+            }
+            let group = Group {
+                description,
+                offsets,
+            };
+            self.groups.insert(name, group);
+        }
+        Ok(())
+    }
+
+    async fn read_transactions(&mut self, admin: &Admin) -> Result<(), Error> {
+        let brokers = self.reachable(Part::Transactions);
+        self.expect_leaders(Part::Transactions, |topic| topic == "__transaction_state");
+        let listed = admin.run(ListBrokerTransactions { brokers }).await?;
+        let listed = self.values(Part::Transactions, listed).into_values();
+        let transactional_ids = listed.flatten().map(|it| it.transactional_id).collect();
+        let described = admin.run(DescribeTransactions { transactional_ids });
+        self.transactions = self.values(Part::Transactions, described.await?);
+        Ok(())
+    }
+
+    async fn read_producers(&mut self, admin: &Admin) -> Result<(), Error> {
+        let open = self.offsets.iter().filter(|(_, it)| it.stable < it.end);
+        let partitions = open.map(|(id, _)| id.clone()).collect();
+        let described = admin.run(DescribePartitionProducers { partitions }).await?;
+        self.producers = self.values(Part::Producers, described);
+        for producers in self.producers.values_mut() {
+            producers.retain(|it| it.transaction_start_offset.is_some());
+        }
+        Ok(())
+    }
+
+    async fn read_ages(&mut self, admin: &Admin) -> Result<(), Error> {
+        let positions = self.groups.values().flat_map(Group::positions);
+        let lagging =
+            positions.filter(|(id, it)| Some(0) < it.lag && self.offsets.contains_key(id));
+        let lagging: BTreeSet<_> = lagging.map(|(id, _)| id).collect();
+        let since = |age_ms: i64| Start::Timestamp(self.taken_ms.saturating_sub(age_ms).max(0));
+        let expiring = lagging.iter().filter_map(|id| {
+            let retention_ms = self.retention(&id.topic, "retention.ms")?;
+            Some((id.clone(), since(retention_ms / 10 * 9)))
+        });
+        let expiring = admin.run(ListPartitionOffsets {
+            at: expiring.collect(),
+            read_committed: false,
+        });
+        let overdue = admin.run(ListPartitionOffsets::new(lagging, since(STALL_MS)));
+        self.expiring = self.boundaries(expiring.await?);
+        self.overdue = self.boundaries(overdue.await?);
+        Ok(())
+    }
+
+    /// The offsets of a lookup by timestamp, with the end for a partition that has no newer record.
+    fn boundaries(
+        &mut self,
+        found: Results<TopicPartition, FoundOffset>,
+    ) -> BTreeMap<TopicPartition, i64> {
+        let found = self.values(Part::Expiry, found).into_iter();
+        let boundary = |(id, it): (TopicPartition, FoundOffset)| match it.offset {
+            ..0 => Some((id.clone(), self.offsets.get(&id)?.end)),
+            offset => Some((id, offset)),
+        };
+        found.filter_map(boundary).collect()
+    }
+}
+
+fn with_dependencies(parts: &[Part]) -> BTreeSet<Part> {
+    let dependencies = parts.iter().flat_map(|part| match part {
+        Part::Expiry => &[Part::Groups, Part::Configs, Part::Offsets][..],
+        Part::Groups | Part::Producers => &[Part::Offsets],
+        _ => &[],
+    });
+    parts.iter().chain(dependencies).copied().collect()
+}
+
+fn broker(it: BrokerDescription, state: BrokerState) -> Broker {
+    Broker {
+        id: it.id,
+        host: it.host,
+        port: it.port,
+        rack: it.rack,
+        state,
+    }
+}
+
+/// Describes the cluster through the first bootstrap address and through any broker concurrently,
+/// because either can be unreachable. Returns the first result with a client that takes its route.
+async fn enter(admin: &Admin) -> Result<(Admin, ClusterDescription), Error> {
+    let pinned = admin.via(Options::BOOTSTRAP);
+    let mut direct = pin!(pinned.run(Probe));
+    let mut any = pin!(admin.run(DescribeCluster {}));
+    let (mut has_direct_failed, mut error) = (false, None);
+    poll_fn(|cx| {
+        if !has_direct_failed && let Poll::Ready(result) = direct.as_mut().poll(cx) {
+            match result {
+                Ok(cluster) => return Poll::Ready(Ok((pinned.clone(), cluster))),
+                Err(_) => has_direct_failed = true,
+            }
+        }
+        if error.is_none()
+            && let Poll::Ready(result) = any.as_mut().poll(cx)
+        {
+            match result {
+                Ok(cluster) => return Poll::Ready(Ok((admin.clone(), cluster))),
+                Err(why) => error = Some(why),
+            }
+        }
+        (error.take_if(|_| has_direct_failed)).map_or(Poll::Pending, |it| Poll::Ready(Err(it)))
+    })
+    .await
+}

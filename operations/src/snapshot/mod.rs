@@ -1,0 +1,6 @@
+//! The state of a cluster at one moment, which diagnosis, planning and the console work from.
+
+mod collect;
+mod state;
+
+pub use state::{Broker, BrokerState, Configs, Group, Offsets, Part, STALL_MS, Snapshot};

@@ -1,0 +1,202 @@
+//! The data in a snapshot.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::admin::{
+    ConfigEntry, GroupDescription, LogDirDescription, PartitionDescription, PartitionLag,
+    ProducerDescription, QuorumDescription, Reassignment, TopicDescription, TransactionDescription,
+};
+use ottla_client::{Error, TopicPartition};
+
+/// The age from which an uncommitted record is overdue. It is twice the commit interval of Kafka
+/// Connect, the longest among common consumers.
+pub const STALL_MS: i64 = 120_000;
+
+/// Something that a snapshot contains on request. Brokers and topics are always included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    /// [`Snapshot::offsets`].
+    Offsets,
+    /// [`Snapshot::topic_configs`] and [`Snapshot::broker_configs`].
+    Configs,
+    /// [`Snapshot::log_dirs`].
+    LogDirs,
+    /// [`Snapshot::reassignments`].
+    Reassignments,
+    /// [`Snapshot::quorum`].
+    Quorum,
+    /// [`Snapshot::groups`]. It includes `Offsets`.
+    Groups,
+    /// [`Snapshot::transactions`].
+    Transactions,
+    /// [`Snapshot::producers`]. It includes `Offsets`.
+    Producers,
+    /// [`Snapshot::expiring`] and [`Snapshot::overdue`]. It includes `Groups` and `Configs`.
+    Expiry,
+}
+
+impl Part {
+    /// All parts.
+    pub const ALL: &[Part] = &[
+        Part::Offsets,
+        Part::Configs,
+        Part::LogDirs,
+        Part::Reassignments,
+        Part::Quorum,
+        Part::Groups,
+        Part::Transactions,
+        Part::Producers,
+        Part::Expiry,
+    ];
+}
+
+/// Configs by name.
+pub type Configs = BTreeMap<String, ConfigEntry>;
+
+/// A cluster as one user sees it. Brokers leave out the topics, groups and transactional ids that
+/// the user may not describe.
+#[derive(Clone, Debug, Default)]
+pub struct Snapshot {
+    /// When it was started, in milliseconds since the epoch.
+    pub taken_ms: i64,
+    /// The cluster id.
+    pub cluster_id: String,
+    /// The brokers that are registered or have replicas.
+    pub brokers: BTreeMap<i32, Broker>,
+    /// All topics, including internal ones.
+    pub topics: BTreeMap<String, TopicDescription>,
+    /// The offsets of each partition.
+    pub offsets: BTreeMap<TopicPartition, Offsets>,
+    /// The configs of each topic that concern retention, durability and throttling.
+    pub topic_configs: BTreeMap<String, Configs>,
+    /// The configs of each broker that concern durability, throttling and transactions.
+    pub broker_configs: BTreeMap<i32, Configs>,
+    /// The log directories of each broker.
+    pub log_dirs: BTreeMap<i32, Vec<LogDirDescription>>,
+    /// The reassignments in progress.
+    pub reassignments: BTreeMap<TopicPartition, Reassignment>,
+    /// The metadata quorum.
+    pub quorum: Option<QuorumDescription>,
+    /// The groups of all types.
+    pub groups: BTreeMap<String, Group>,
+    /// The transactional ids. They are read before the producers.
+    pub transactions: BTreeMap<String, TransactionDescription>,
+    /// The producers that have an open transaction in each partition.
+    pub producers: BTreeMap<TopicPartition, Vec<ProducerDescription>>,
+    /// For partitions with lag, the offset before which records have used up 90% of `retention.ms`.
+    pub expiring: BTreeMap<TopicPartition, i64>,
+    /// For partitions with lag, the offset before which records are older than [`STALL_MS`].
+    pub overdue: BTreeMap<TopicPartition, i64>,
+    /// The parts that were requested.
+    pub parts: BTreeSet<Part>,
+    /// The first error of each incomplete part. The part has the entries that could be read.
+    pub gaps: BTreeMap<Part, Error>,
+}
+
+/// A broker and its advertised address.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Broker {
+    /// The node id.
+    pub id: i32,
+    /// The host. It is empty for a broker that is known only from its replicas.
+    pub host: String,
+    /// The port.
+    pub port: i32,
+    /// The rack, if it has one.
+    pub rack: Option<String>,
+    /// Whether it is running.
+    pub state: BrokerState,
+}
+
+/// Whether a broker is running.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum BrokerState {
+    /// It has responded at its advertised address.
+    #[default]
+    Up,
+    /// The cluster lists it as running, but its advertised address has failed.
+    Unreachable(Error),
+    /// It is fenced, or not registered.
+    Down,
+}
+
+/// The offsets of a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Offsets {
+    /// The log start offset.
+    pub start: i64,
+    /// The high watermark.
+    pub end: i64,
+    /// The last stable offset, at which `read_committed` consumers stop.
+    pub stable: i64,
+}
+
+/// A group with its offsets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    /// Its type, state and members.
+    pub description: GroupDescription,
+    /// Its offsets and their lag, sorted by partition.
+    pub offsets: Vec<PartitionLag>,
+}
+
+impl Group {
+    /// The sum of the known lags.
+    pub fn lag(&self) -> i64 {
+        let lags = self.offsets.iter().filter_map(|it| it.lag);
+        lags.fold(0, i64::saturating_add)
+    }
+
+    /// The offsets with their partitions.
+    pub fn positions(&self) -> impl Iterator<Item = (TopicPartition, &PartitionLag)> {
+        (self.offsets.iter()).map(|it| (TopicPartition::new(it.topic.as_str(), it.partition), it))
+    }
+}
+
+impl Snapshot {
+    /// Fails unless a part is complete.
+    pub fn require(&self, part: Part) -> Result<(), Error> {
+        match self.gaps.get(&part) {
+            Some(error) => Err(error.clone()),
+            None if self.parts.contains(&part) => Ok(()),
+            None => Err(Error::invalid(format!("{part:?} was not requested"))),
+        }
+    }
+
+    /// All partitions, sorted.
+    pub fn partitions(&self) -> impl Iterator<Item = (TopicPartition, &PartitionDescription)> {
+        self.topics.values().flat_map(|topic| {
+            let name = std::sync::Arc::<str>::from(topic.name.as_str());
+            let all = topic.partitions.iter();
+            all.map(move |it| (TopicPartition::new(name.clone(), it.partition), it))
+        })
+    }
+
+    /// The size of the largest replica of each partition, in bytes.
+    pub fn sizes(&self) -> BTreeMap<TopicPartition, i64> {
+        let mut sizes = BTreeMap::new();
+        for it in self.log_dirs.values().flatten().flat_map(|it| &it.replicas) {
+            let id = TopicPartition::new(it.topic.as_str(), it.partition);
+            let size = sizes.entry(id).or_insert(0);
+            *size = it.bytes.max(*size);
+        }
+        sizes
+    }
+
+    /// Whether a broker has responded.
+    pub fn is_up(&self, broker: i32) -> bool {
+        (self.brokers.get(&broker)).is_some_and(|it| it.state == BrokerState::Up)
+    }
+
+    /// The value of a topic's config, if the snapshot has it.
+    pub fn topic_config<T: std::str::FromStr>(&self, topic: &str, name: &str) -> Option<T> {
+        let entry = self.topic_configs.get(topic)?.get(name)?;
+        entry.value.as_ref()?.parse().ok()
+    }
+
+    /// A topic's `retention.ms` or `retention.bytes`, if that limit deletes records.
+    pub fn retention(&self, topic: &str, name: &str) -> Option<i64> {
+        let policy: String = self.topic_config(topic, "cleanup.policy")?;
+        (self.topic_config(topic, name)).filter(|limit| 0 <= *limit && policy.contains("delete"))
+    }
+}
