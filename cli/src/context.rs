@@ -258,6 +258,8 @@ impl std::fmt::Display for Cluster {
 fn probe(admin: &Admin, resolved: &Resolved) -> Result<ClusterDescription, ottla_client::Error> {
     let start = Instant::now();
     let limit = resolved.timeout.unwrap_or(CONNECT_WAIT);
+    // The loop's own timeout comes first, because its message names the address.
+    let admin = admin.with_timeout(limit + CONNECT_WAIT);
     // An unreachable broker in the metadata fails one attempt, and the next one avoids it.
     let mut attempts = 0;
     let mut last = None;

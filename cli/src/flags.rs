@@ -78,9 +78,10 @@ impl Confirm {
     }
 }
 
-/// Moves [`Flags`] from before the command's name to after it, so that an alias such as
-/// `ottla --profile prod` works. Clap would also offer global flags to `serve`.
-pub fn move_leading_flags(arguments: &mut [OsString]) {
+/// Moves [`Flags`] from before the names of the command and its subcommands to after them, so that
+/// an alias such as `ottla --profile prod` works. With global flags, clap would also offer them to
+/// `serve`, and would keep only the `-X` values of one level.
+pub fn move_leading_flags(definition: &clap::Command, arguments: &mut [OsString]) {
     let with_value = [
         "-b",
         "-X",
@@ -90,13 +91,18 @@ pub fn move_leading_flags(arguments: &mut [OsString]) {
         "--command-config",
         "--timeout",
     ];
-    let mut name = 1;
-    while let Some(word) = arguments.get(name).and_then(|it| it.to_str()) {
-        name += match word {
-            "--json" => 1,
+    let (mut command, mut names, mut at) = (definition, 1, 1);
+    while let Some(word) = arguments.get(at).and_then(|it| it.to_str()) {
+        at += match (word, command.find_subcommand(word)) {
+            (_, Some(subcommand)) => {
+                arguments[names..=at].rotate_right(1);
+                (command, names) = (subcommand, names + 1);
+                1
+            }
+            ("--json", _) => 1,
             _ if with_value.contains(&word) => 2,
             _ if with_value.iter().any(|flag| word.starts_with(flag)) => 1,
-            _ => return arguments[1..=name].rotate_right(1),
+            _ => return,
         };
     }
 }
@@ -133,17 +139,19 @@ mod tests {
 
     #[test]
     fn leading_flags_move_behind_the_command() {
+        let topic = clap::Command::new("topic").subcommand(clap::Command::new("list"));
+        let definition = clap::Command::new("o").subcommand(topic);
         for (given, moved) in [
             (
                 "o -b a --json --profile=p topic list",
-                "o topic -b a --json --profile=p list",
+                "o topic list -b a --json --profile=p",
             ),
-            ("o topic -b a", "o topic -b a"),
+            ("o topic -b list list x", "o topic list -b list x"),
             ("o --help", "o --help"),
             ("o -b", "o -b"),
         ] {
             let mut words: Vec<OsString> = given.split(' ').map(Into::into).collect();
-            move_leading_flags(&mut words);
+            move_leading_flags(&definition, &mut words);
             assert_eq!(words, moved.split(' ').collect::<Vec<_>>());
         }
     }

@@ -19,8 +19,9 @@ use crate::serve::serve;
 /// takes over the process's signal handlers and logger.
 pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> u8 {
     let mut arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
-    ottla_cli::move_leading_flags(&mut arguments);
-    let matches = definition().try_get_matches_from(arguments);
+    let command = definition();
+    ottla_cli::move_leading_flags(&command, &mut arguments);
+    let matches = command.try_get_matches_from(arguments);
     let arguments = match matches.and_then(|it| Arguments::from_arg_matches(&it)) {
         Ok(arguments) => arguments,
         Err(usage) => {
