@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use ottla_client::admin::{
     BrokerDescription, DescribeLogDirs, DescribeQuorum, ElectPartitionLeaders, ListTopics,
-    PartitionDescription,
+    LogDirDescription, PartitionDescription,
 };
 use ottla_client::{Blocking, TopicPartition};
 use ottla_operations::selection::Selection;
@@ -101,7 +101,11 @@ pub(crate) fn describe(cx: &Context) -> Result {
         under_replicated: count_if(&|it| it.leader.is_some() && it.isr.len() < it.replicas.len()),
         brokers: brokers.collect(),
     };
-    cx.out.object(&it)?;
+    print(&it, cx)
+}
+
+fn print(it: &Description<'_>, cx: &Context) -> Result {
+    cx.out.object(it)?;
     let (offline, under) = (it.offline, it.under_replicated);
     cx.out.fields(&[
         ("Cluster", it.cluster_id.into()),
@@ -156,69 +160,79 @@ pub(crate) fn disks(mut brokers: Vec<i32>, with_replicas: bool, cx: &Context) ->
             item,
         })
     });
-    let size = |it: i64| bytes(it.max(0) as u64);
-    let table = if with_replicas {
-        let replicas = dirs.flat_map(
-            |OnBroker {
-                 broker, item: dir, ..
-             }| {
-                dir.replicas.iter().map(move |item| OnBroker {
-                    broker,
-                    directory: Some(&dir.path),
-                    item,
-                })
-            },
-        );
-        Table::of(
-            replicas,
-            ["BROKER", "DIRECTORY", "TOPIC", "PARTITION", "SIZE", "STATE"],
-            |it| {
-                let (broker, replica) = (it.broker.to_string(), it.item);
-                let (partition, state) = (
-                    replica.partition.to_string(),
-                    cell(replica.future.then_some("moving here")),
-                );
-                [
-                    broker,
-                    cell(it.directory),
-                    replica.topic.clone(),
-                    partition,
-                    size(replica.bytes),
-                    state,
-                ]
-            },
-        )
-    } else {
-        let header = [
-            "BROKER",
-            "DIRECTORY",
-            "REPLICAS",
-            "USED",
-            "FREE",
-            "CAPACITY",
-            "STATE",
-        ];
-        Table::of(
-            dirs,
-            header,
-            |OnBroker {
-                 broker, item: dir, ..
-             }| {
-                [
-                    broker.to_string(),
-                    dir.path.clone(),
-                    dir.replicas.len().to_string(),
-                    size(dir.replicas.iter().map(|it| it.bytes).sum()),
-                    cell(dir.usable_bytes.map(size)),
-                    cell(dir.total_bytes.map(size)),
-                    cell(dir.error.as_deref().or(dir.cordoned.then_some("cordoned"))),
-                ]
-            },
-        )
+    let table = match with_replicas {
+        true => replica_table(dirs),
+        false => directory_table(dirs),
     };
     cx.out
         .list(&table.optional(&["STATE"]), "Nothing to show.")?;
     failures.finish()
+}
+
+fn size(count: i64) -> String {
+    bytes(count.max(0) as u64)
+}
+
+fn replica_table<'a>(dirs: impl Iterator<Item = OnBroker<'a, LogDirDescription>>) -> Table {
+    let replicas = dirs.flat_map(
+        |OnBroker {
+             broker, item: dir, ..
+         }| {
+            dir.replicas.iter().map(move |item| OnBroker {
+                broker,
+                directory: Some(&dir.path),
+                item,
+            })
+        },
+    );
+    Table::of(
+        replicas,
+        ["BROKER", "DIRECTORY", "TOPIC", "PARTITION", "SIZE", "STATE"],
+        |it| {
+            let (broker, replica) = (it.broker.to_string(), it.item);
+            let (partition, state) = (
+                replica.partition.to_string(),
+                cell(replica.future.then_some("moving here")),
+            );
+            [
+                broker,
+                cell(it.directory),
+                replica.topic.clone(),
+                partition,
+                size(replica.bytes),
+                state,
+            ]
+        },
+    )
+}
+
+fn directory_table<'a>(dirs: impl Iterator<Item = OnBroker<'a, LogDirDescription>>) -> Table {
+    let header = [
+        "BROKER",
+        "DIRECTORY",
+        "REPLICAS",
+        "USED",
+        "FREE",
+        "CAPACITY",
+        "STATE",
+    ];
+    Table::of(
+        dirs,
+        header,
+        |OnBroker {
+             broker, item: dir, ..
+         }| {
+            [
+                broker.to_string(),
+                dir.path.clone(),
+                dir.replicas.len().to_string(),
+                size(dir.replicas.iter().map(|it| it.bytes).sum()),
+                cell(dir.usable_bytes.map(size)),
+                cell(dir.total_bytes.map(size)),
+                cell(dir.error.as_deref().or(dir.cordoned.then_some("cordoned"))),
+            ]
+        },
+    )
 }
 
 #[derive(Args, Debug)]

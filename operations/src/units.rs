@@ -1,4 +1,4 @@
-//! Parses and formats durations, points in time, sizes and counts for people. The parsers fit
+//! Parses and formats durations and sizes, and formats times and counts. The parsers fit
 //! clap's `value_parser`.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -17,30 +17,6 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let parsed = humantime::parse_duration(text).ok();
     let parsed = parsed.filter(|it| i64::try_from(it.as_millis()).is_ok());
     parsed.ok_or_else(|| "expected a duration with a unit, such as 500ms, 30s, 1h30m or 7d".into())
-}
-
-/// Parses a point in time into milliseconds since the epoch: `now`, `-1h`, `@MILLISECONDS`, or an
-/// RFC 3339 time. The time of day, the seconds and the zone are optional; the default zone is UTC.
-pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
-    let ms = if text == "now" {
-        Some(now_ms)
-    } else if let Some(ago) = text.strip_prefix('-') {
-        let ago = parse_duration(ago).ok();
-        ago.map(|it| now_ms.saturating_sub(it.as_millis() as i64).max(0))
-    } else if let Some(ms) = text.strip_prefix('@') {
-        ms.parse().ok()
-    } else {
-        let text = text.replacen(' ', "T", 1);
-        ["", "Z", ":00Z", "T00:00:00Z"].iter().find_map(|rest| {
-            let time = OffsetDateTime::parse(&format!("{text}{rest}"), &Rfc3339).ok()?;
-            Some((time.unix_timestamp_nanos() / 1_000_000) as i64)
-        })
-    };
-    ms.filter(|ms| *ms >= 0).ok_or_else(|| {
-        "expected a time since 1970, such as -1h, 2026-01-31, 2026-01-31T08:00:00+01:00 or \
-         @1769842800000"
-            .into()
-    })
 }
 
 /// Parses a size such as `4096`, `50MB` or `1.5GiB`. `k`, `M`, `G` and `T` are powers of 1,000, and
@@ -114,26 +90,6 @@ pub fn count(number: impl ToString, noun: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn times_parse_in_every_form() {
-        for (text, ms) in [
-            ("now", 5000),
-            ("-2s", 3000),
-            ("-100y", 0),
-            ("@17", 17),
-            ("1970-01-02", 86_400_000),
-            ("1970-01-01 00:01", 60_000),
-            ("1970-01-01T00:00:01.5", 1500),
-            ("1970-01-01T02:00:00+01:00", 3_600_000),
-        ] {
-            assert_eq!(parse_time(text, 5000), Ok(ms), "{text}");
-            assert_eq!(parse_time(&time(ms), 0), Ok(ms));
-        }
-        for text in ["", "-", "-5", "17", "@-1", "1969-01-01", "2026-02-30"] {
-            assert!(parse_time(text, 5000).is_err(), "{text}");
-        }
-    }
 
     #[test]
     fn sizes_have_decimal_and_binary_units() {

@@ -14,6 +14,7 @@ mod directory;
 mod files;
 mod messages;
 mod node;
+mod offsets;
 mod pki;
 #[path = "../../../core/protocol/tests/protocol/recode.rs"]
 mod recode;
@@ -71,6 +72,11 @@ pub const TARGETS: &[Target] = &[
         name: "unpack",
         run: batches::decompressed,
         memory: |len| batches::MEMORY + 4 * len as u64,
+    },
+    Target {
+        name: "offsets",
+        run: offsets::file,
+        memory: |len| 65_536 + 256 * len as u64,
     },
     Target {
         name: "jks",
