@@ -1,0 +1,153 @@
+"""Installs each release artifact into an empty directory and uses it, without a compiler on the PATH.
+
+`scripts/release` calls the `test_` functions. The test of name resolution runs this file again in
+new user and network namespaces, where it can serve DNS on port 53.
+"""
+
+import fcntl
+import os
+import select
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+import tarfile
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+DEADLINE_SECONDS = 300
+
+PYTHON_PROGRAM = """
+import ottla
+with ottla.Broker(topics={"orders": 1}) as servers:
+    with ottla.Producer(servers, compression_type="zstd") as producer:
+        producer.send("orders", b"paid").result()
+    with ottla.Consumer(servers, group="billing", topics=["orders"]) as consumer:
+        for record in consumer:
+            print(record.value.decode())
+            consumer.stop()
+"""
+
+NODE_PROGRAM = """
+import { Broker, Consumer, Producer } from 'ottla'
+const kafka = await Broker.start({ topics: { orders: 1 } })
+const producer = new Producer(kafka.bootstrap, { compressionType: 'zstd' })
+await producer.send('orders', { value: 'paid' })
+await producer.close()
+const consumer = new Consumer(kafka.bootstrap, { group: 'billing', topics: ['orders'] })
+for await (const record of consumer) {
+  console.log(`${record.value}`)
+  consumer.stop()
+}
+await consumer.close()
+"""
+
+
+class Failed(Exception):
+    """An artifact cannot be built, or does not work."""
+
+
+class Machine:
+    """Runs commands in `home`, with only the named programs on the PATH."""
+
+    def __init__(self, home: Path, programs: Sequence[str] = (), **options: Any) -> None:
+        (home / "bin").mkdir()
+        for name in programs:
+            if not (path := shutil.which(name)):
+                raise Failed(f"cannot test the artifact because {name} is not installed")
+            (home / "bin" / name).symlink_to(path)
+        self.options = {"cwd": home, "env": {"HOME": str(home), "PATH": str(home / "bin")}, "text": True, **options}
+
+    def run(self, *command: object, expect: str | None = None) -> None:
+        words = [str(word) for word in command]
+        try:
+            done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, timeout=DEADLINE_SECONDS, **self.options)
+        except subprocess.TimeoutExpired as error:
+            raise Failed(str(error)) from None
+        if done.returncode != 0 or expect not in (None, done.stdout):
+            raise Failed(f"`{' '.join(words)}` exited with {done.returncode} and printed:\n{done.stdout}{done.stderr}")
+
+    @contextmanager
+    def serving(self, ottla: object) -> Iterator[int]:
+        """Runs `ottla serve`, and yields its port."""
+        with subprocess.Popen([str(ottla), "serve", "--listen", "127.0.0.1:0"], stdout=subprocess.PIPE, **self.options) as node:
+            try:
+                assert node.stdout
+                output = b""
+                while b"listening on" not in output or not output.endswith(b"\n"):
+                    if not select.select([node.stdout], [], [], DEADLINE_SECONDS)[0] or not (chunk := os.read(node.stdout.fileno(), 4096)):
+                        raise Failed(f"`{ottla} serve` did not start")
+                    output += chunk
+                yield int(output.rsplit(b":", 1)[1])
+                node.terminate()
+                if node.wait(DEADLINE_SECONDS) != 0:
+                    raise Failed(f"`{ottla} serve` exited with {node.returncode} after SIGTERM")
+            finally:
+                node.kill()
+
+    def test_command(self, ottla: object, produce_to: str = "127.0.0.1", consume_from: str = "127.0.0.1") -> None:
+        with self.serving(ottla) as port:
+            self.run(ottla, "produce", "orders", "--value", "paid", "--compression", "zstd", "--bootstrap", f"{produce_to}:{port}")
+            self.run(ottla, "consume", "orders", "--count", "1", "--bootstrap", f"{consume_from}:{port}", expect="paid\n")
+
+
+def test_binary(archive: Path, home: Path) -> None:
+    with tarfile.open(archive) as tar:
+        tar.extractall(home, filter="data")
+    Machine(home, ["unshare"]).run("unshare", "--map-root-user", "--net", sys.executable, "-B", __file__, home)
+
+
+def test_wheel(wheel: Path, home: Path) -> None:
+    machine = Machine(home)
+    machine.run(sys.executable, "-m", "venv", "venv")
+    machine.run("venv/bin/python", "-m", "pip", "install", "--no-index", wheel)
+    machine.run("venv/bin/python", "-c", PYTHON_PROGRAM, expect="paid\n")
+    machine.test_command("venv/bin/ottla")
+
+
+def test_npm(package: Path, home: Path) -> None:
+    machine = Machine(home, ["node", "npm"])
+    (home / "package.json").write_text("{}")
+    (home / "program.mjs").write_text(NODE_PROGRAM)
+    machine.run("npm", "install", "--offline", "--no-audit", "--no-fund", package)
+    machine.run("node", "program.mjs", expect="paid\n")
+    machine.test_command("node_modules/.bin/ottla")
+
+
+def test_in_empty_root(home: Path) -> None:
+    """Runs the binary in a root directory without libraries, with one name in /etc/hosts and one in DNS."""
+    root = home / "root"
+    (root / "etc").mkdir(parents=True)
+    shutil.copy(home / "ottla", root)
+    (root / "etc" / "hosts").write_text("127.0.0.1 in-hosts.test\n")
+    (root / "etc" / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+    # Every lookup would fail if the binary tried to load the host's modules.
+    (root / "etc" / "nsswitch.conf").write_text("hosts: resolve [UNAVAIL=return] files dns\n")
+    server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    set_flags, up = 0x8914, 1  # SIOCSIFFLAGS and IFF_UP
+    fcntl.ioctl(server, set_flags, struct.pack("16sH22x", b"lo", up))
+    server.bind(("127.0.0.1", 53))
+    threading.Thread(target=serve_dns, args=(server,), daemon=True).start()
+    Machine(root, preexec_fn=lambda: os.chroot(".")).test_command("/ottla", "in-hosts.test", "in-dns.test")
+
+
+def serve_dns(server: socket.socket) -> None:
+    """Resolves in-dns.test to 127.0.0.1, and nothing else."""
+    while True:
+        query, client = server.recvfrom(512)
+        question = query[12:query.index(0, 12) + 5]
+        found = question == b"\x06in-dns\x04test\x00\x00\x01\x00\x01"
+        header = query[:2] + struct.pack(">5H", 0x8180, 1, found, 0, 0)
+        record = struct.pack(">3HIH4B", 0xC00C, 1, 1, 0, 4, 127, 0, 0, 1)
+        server.sendto(header + question + record * found, client)
+
+
+if __name__ == "__main__":
+    try:
+        test_in_empty_root(Path(sys.argv[1]))
+    except Failed as failure:
+        sys.exit(str(failure))
