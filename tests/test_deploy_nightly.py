@@ -1,0 +1,303 @@
+"""Checks deploy/ with the real tools, and runs nodes from the rendered settings. `./test deploy` installs the tools."""
+
+import itertools
+import json
+import os
+import re
+import signal
+import subprocess
+import tarfile
+import threading
+import urllib.parse
+from contextlib import contextmanager
+
+import pytest
+from confluent_kafka import Producer
+
+from brokers import BINARY, ROOT, TARGET, Ottla, await_serving, free_port, wait_until
+from commands import Cli
+from deployments import CHART, DEPLOY, HELM, PROMETHEUS, PROMTOOL, VENV, Release, compose, get, parse_yaml, run, template
+
+pytestmark = [pytest.mark.ottla_only, pytest.mark.nightly]
+
+UNIT = DEPLOY / "systemd" / "ottla.service"
+
+
+def start(containers):
+    for container in containers:
+        container.launch()
+    await_serving(containers, pause=0.2)
+
+
+def secured_values():
+    """The example in the manual."""
+    return parse_yaml(re.search(r"```yaml secured.yaml\n(.*?)```", (ROOT / "docs" / "deployment.md").read_text(), re.S)[1])[0]
+
+
+def partitions_seen_by(node):
+    with node.connect() as connection:
+        metadata = connection.ask("Metadata", 12, topics=None, allow_auto_topic_creation=False)
+    return [partition for topic in metadata.topics for partition in topic.partitions]
+
+
+@contextmanager
+def load(address, topic):
+    """Produces continuously. Yields the list of acknowledged values, and fails if a write fails."""
+    acknowledged, errors, done = [], [], threading.Event()
+    producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "log_level": 0})
+
+    def write():
+        for number in itertools.takewhile(lambda _: not done.wait(0.002), itertools.count()):
+            producer.produce(topic, f"{number:01000}", str(number),
+                             on_delivery=lambda error, record: errors.append(error) if error else acknowledged.append(record.value().decode()))
+            producer.poll(0)
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield acknowledged
+    finally:
+        done.set()
+        thread.join()
+    assert producer.flush(120) == 0 and not errors
+
+
+def await_writes(acknowledged, count=300):
+    target = len(acknowledged) + count
+    wait_until(lambda: len(acknowledged) >= target, "more acknowledged writes", 120)
+
+
+# The image
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="buildah needs root for this isolation")
+def test_image_runs_unprivileged_with_its_defaults_and_passes_its_health_check(tmp_path):
+    (archive,) = (TARGET / "dist").glob(f"ottla-{run(BINARY, '--version').split()[1]}-linux-*.tar.gz")
+    with tarfile.open(archive) as tar:
+        tar.extractall(tmp_path / "binary", filter="data")
+    # This replaces the only base image that a build from a prebuilt binary pulls.
+    bundle = tmp_path / "certificates" / "etc" / "ssl" / "certs" / "ca-certificates.crt"
+    bundle.parent.mkdir(parents=True)
+    bundle.write_text("")
+    buildah = ["buildah", "--root", tmp_path / "root", "--runroot", tmp_path / "run", "--storage-driver", "vfs"]
+    run(*buildah, "build", "--isolation=chroot", "--pull-never", "--format=docker", "--file", DEPLOY / "Dockerfile", "--tag=ottla",
+        *(f"--build-context={name}={tmp_path / name}" for name in ("binary", "certificates")), ROOT)
+    config = json.loads(run(*buildah, "inspect", "--type=image", "ottla"))["Docker"]["config"]
+    inside = [*buildah, "run", "--isolation=chroot", run(*buildah, "from", "--pull-never", "ottla").strip(), "--"]
+
+    # The image's fixed ports are private to a new network namespace.
+    script = 'ip link set lo up && echo up && exec "$@"'
+    with subprocess.Popen(["unshare", "--net", "sh", "-c", script, "sh", *inside, *config["Entrypoint"], *config["Cmd"]],
+                          stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, start_new_session=True) as node:
+        try:
+            lines = list(itertools.takewhile(lambda line: not line.startswith("listening on"), node.stdout))
+            assert any(re.fullmatch(r"data in (/var/lib/ottla/|\./)?ottla-data\n", line) for line in lines), lines
+            enter = ["nsenter", "--net", f"--target={node.pid}"]
+            run(*enter, *inside, *config["Healthcheck"]["Test"][1:])
+            run(*enter, BINARY, "produce", "orders", "--value", "paid", "--bootstrap", "127.0.0.1:9092")
+            assert run(*enter, *inside, "ottla", "consume", "orders", "--count", "1", "--bootstrap", "127.0.0.1:9092") == "paid\n"
+            assert {path.stat().st_uid for path in (tmp_path / "root").glob("**/ottla-data/meta.properties")} == {10001}
+        finally:
+            os.killpg(node.pid, signal.SIGTERM)
+
+
+# Compose
+
+
+@pytest.mark.parametrize("file, replicas", [("compose.yaml", 1), ("compose.cluster.yaml", 3)])
+def test_compose_services_serve_the_host_and_the_console(own, tmp_path, file, replicas):
+    containers, published = compose(file, own)
+    console = containers.get("console") or containers["ottla"]
+    start(list(containers.values()))
+    cli = Cli(tmp_path, f"127.0.0.1:{published[9092]}")
+    cli("produce", "orders", "--value", "paid")
+    assert cli("consume", "orders", "--count", "1") == "paid\n"
+    console.port = published[9091 + replicas]
+    assert {len(it.replica_nodes) for it in wait_until(lambda: partitions_seen_by(console), "the topic")} == {replicas}
+    wait_until(lambda: f"http://localhost:{published[8080]}/#token=" in console.stdout(), "the console's URL")
+    assert "<html" in get(f"http://localhost:{published[8080]}/")
+    for container in containers.values():
+        assert "ignoring" not in container.stderr().lower()
+
+
+# systemd
+
+
+def test_unit_is_valid_and_hardened(tmp_path):
+    unit = tmp_path / UNIT.name
+    unit.write_text(UNIT.read_text().replace("/usr/local/bin/ottla", str(BINARY.absolute())))
+    verified = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True)
+    assert (verified.returncode, verified.stderr) == (0, "")
+    run("systemd-analyze", "security", "--offline=true", "--threshold=20", unit)
+
+
+def system_calls(group):
+    names = [line.strip() for line in run("systemd-analyze", "syscall-filter", group).splitlines()[1:] if "#" not in line]
+    return {call for name in names if name for call in (system_calls(name) if name.startswith("@") else [name])}
+
+
+def test_node_uses_only_the_system_calls_that_the_unit_allows(own, tmp_path):
+    settings, trace = tmp_path / "server.properties", tmp_path / "trace"
+    settings.write_text(re.sub(r":9\d+", ":0", (UNIT.parent / settings.name).read_text()).replace("/var/lib/ottla", str(tmp_path / "data")))
+    node = own(kind=Ottla, wrapper=["strace", "--follow-forks", "--daemonize", "--output", trace])
+    node.command = lambda: [BINARY.absolute(), "serve", "--config", settings, "--console", "127.0.0.1:0"]
+    cli = Cli(tmp_path, node.start().address)
+    cli("produce", "orders", stdin=f"{'x' * 1000}\n" * 5000)
+    cli("consume", "orders", "--group", "billing", "--count", "5000")
+    cli("topic", "delete", "orders", "--yes")
+    assert node.stop() == 0
+    allowed = set()
+    for denied, group in re.findall(r"^SystemCallFilter=(~?)(\S+)$", UNIT.read_text(), re.M):
+        allowed = allowed - system_calls(group) if denied else allowed | system_calls(group)
+    used = set(re.findall(r"^\d+ +(\w+)\(", trace.read_text(), re.M))
+    assert "fdatasync" in used and not used - allowed
+
+
+# Helm
+
+
+def test_chart_is_valid_for_the_oldest_and_newest_kubernetes(tmp_path):
+    everything = {**secured_values(), "replicas": 5, "antiAffinity": "preferred", "console": {"enabled": True},
+                  "storage": {"className": "fast"}, "imagePullSecrets": [{"name": "pull"}], "nodeSelector": {"disk": "ssd"},
+                  "tolerations": [{"operator": "Exists"}], "priorityClassName": "high", "podAnnotations": {"a": 1},
+                  "extraEnv": [{"name": "OTTLA_LOG", "value": "info"}]}
+    run(HELM, "lint", "--strict", CHART, "--set", "image.repository=example/ottla")
+    for values, version in itertools.product(({}, everything), ("1.25", "1.37")):
+        (tmp_path / "all.yaml").write_text(template(values))
+        assert "WARN" not in run(VENV / "kubernetes-validate", "--strict", "-k", version, tmp_path / "all.yaml")
+    assert "PodMonitor" in {it["kind"] for it in parse_yaml(template({"podMonitor": {"enabled": True, "labels": {"a": "b"}}}))}
+
+
+@pytest.mark.parametrize("values, release, message", [
+    ({"image": {"repository": ""}}, "ottla", "set image.repository"),
+    ({"replicas": 0}, "ottla", "replicas"),
+    ({"controllers": 2}, "ottla", "controllers"),
+    ({"replica": 3}, "ottla", "replica"),
+    ({"config": {"log": {"retention": 1}}}, "ottla", "config/log"),
+    ({"config": {"node.id": 1}}, "ottla", "cannot set node.id"),
+    ({}, "a" * 47, "choose a release name"),
+])
+def test_chart_rejects_bad_values(values, release, message):
+    assert message in template(values, release, code=1)
+
+
+def test_only_changed_settings_restart_the_pods():
+    def pod(**values):
+        return next(it["spec"]["template"] for it in parse_yaml(template(values)) if it["kind"] == "StatefulSet")
+    assert pod() == pod(replicas=4)
+    for values in ({"replicas": 1}, {"config": {"num.partitions": 2}}, {"nodeConfig": {"2": {"broker.rack": "c"}}}):
+        assert pod() != pod(**values), values
+
+
+def test_rollout_under_load_waits_for_the_isr_and_loses_nothing(own, tmp_path):
+    release = Release(own).apply({})
+    start(release.pods)
+    address = ",".join(pod.address_of("client") for pod in release.pods)
+    cli = Cli(tmp_path, address)
+    cli("topic", "create", "orders", "--partitions", 12)
+    with load(address, "orders") as acknowledged:
+        await_writes(acknowledged)
+        release.apply({"config": {"log.retention.ms": 604_800_000_000}, "console": {"enabled": True}})
+        assert release.upgrade_check().returncode == 0
+        for ordinal, pod in reversed(list(enumerate(release.pods))):
+            assert pod.stop() == 0
+            await_writes(acknowledged)
+            start([pod])
+            assert all(ordinal in it.isr_nodes for it in partitions_seen_by(pod))
+        await_writes(acknowledged)
+    assert sorted(cli("consume", "orders", "--until", "end").split()) == sorted(acknowledged)
+
+
+def test_pods_become_ready_after_an_outage_even_if_one_stays_down(own, tmp_path):
+    release = Release(own).apply({"upgradeCheck": {"timeoutSeconds": 2}})
+    start(release.pods)
+    cli = Cli(tmp_path, release.pods[0].address)
+    cli("topic", "create", "replicated", "--partitions", 6)
+    cli("topic", "create", "unreplicated", "--partitions", 3, "-r", 1)
+    cli("produce", "replicated", "--value", "paid")
+    for pod in release.pods:
+        pod.kill()
+    start(release.pods[:2])
+    assert release.upgrade_check().returncode == 1
+    start(release.pods[2:])
+    wait_until(lambda: release.upgrade_check().returncode == 0, "the upgrade check to pass", 120)
+    assert cli("consume", "replicated", "--count", "1") == "paid\n"
+
+
+def test_release_grows_from_one_node_to_four(own, tmp_path):
+    release = Release(own).apply({"replicas": 1})
+    start(release.pods)
+    cli = Cli(tmp_path, release.pods[0].address)
+    cli("produce", "orders", "--value", "paid")
+    first, *added = release.apply({"replicas": 4}).pods
+    start(added)
+    assert first.stop() == 0
+    start([first])
+    assert cli("consume", "orders", "--count", "1") == "paid\n"
+    cli("topic", "create", "wide", "-r", 4)
+
+
+# Prometheus and Grafana
+
+
+def test_alert_rules_pass_their_unit_tests():
+    run(PROMTOOL, "check", "rules", "--lint-fatal", DEPLOY / "prometheus" / "alerts.yaml")
+    run(PROMTOOL, "test", "rules", DEPLOY / "prometheus" / "alerts.test.yaml")
+
+
+@contextmanager
+def prometheus(directory, targets):
+    """Yields a function that returns the data of an API path, or None after an error."""
+    address = f"127.0.0.1:{free_port()}"
+    (directory / "prometheus.yaml").write_text(json.dumps({
+        "global": {"scrape_interval": "2s", "evaluation_interval": "2s"}, "rule_files": [str(DEPLOY / "prometheus" / "alerts.yaml")],
+        "scrape_configs": [{"job_name": "ottla", "static_configs": [{"targets": targets}]}]}))
+
+    def api(path, **parameters):
+        body = get(f"http://{address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}")
+        return body and json.loads(body)["data"]
+
+    with subprocess.Popen([PROMETHEUS, "--config.file=prometheus.yaml", "--storage.tsdb.path=tsdb", f"--web.listen-address={address}",
+                           "--log.level=error"], cwd=directory) as process:
+        try:
+            wait_until(lambda: api("rules"), "Prometheus", 120, 0.2)
+            yield api
+        finally:
+            process.terminate()
+
+
+def test_every_panel_and_rule_works_on_a_secured_release(own, tmp_path):
+    Cli(tmp_path, None)("security", "init", "--hosts", "localhost", "--out", "secure")
+    release = Release(own, mounts={"tls": tmp_path / "secure" / "node-1"}).apply(secured_values())
+    start(release.pods)
+    internal = Cli(tmp_path, release.pods[0].address)
+    internal("user", "add", "admin", "--password-file", "-", stdin="secret")
+    (tmp_path / "admin.properties").write_text(
+        f"security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.type=PEM\nssl.truststore.location={tmp_path}/secure/ca.crt\n"
+        'sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="secret";\n')
+    login = ("--bootstrap", release.pods[0].address_of("client"), "--command-config", "admin.properties")
+    wait_until(lambda: internal.run("topic", "create", "orders", "--if-not-exists", *login, code=None).returncode == 0, "the login", 60, 0.2)
+
+    dashboard = json.loads((DEPLOY / "grafana" / "ottla.json").read_text())
+    queries = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
+    queries += [re.sub(r"label_values\((.*), (\w+)\)", r'\1{\2!=""}', it["query"]).replace("}{", ",")
+                for it in dashboard["templating"]["list"] if it["type"] == "query"]
+    queries += re.findall(r"\b(?:kafka|ottla)_\w+", (DEPLOY / "prometheus" / "alerts.yaml").read_text())
+    with prometheus(tmp_path, [pod.address_of("metrics") for pod in release.pods]) as api, load(release.pods[0].address, "orders"):
+        internal("consume", "orders", "--group", "billing", "--count", 10)
+        internal("consume", "orders", "--share-group", "workers", "--count", 10)
+        for query in queries:
+            query = re.sub(r"\$\w+", lambda it: {"$job": "ottla", "$__rate_interval": "1m"}.get(it[0], ".*"), query)
+            wait_until(lambda: (api("query", query=query) or {}).get("result"), f"a result of {query}", 120, 0.5)
+
+        def rules():
+            return [rule for group in api("rules")["groups"] for rule in group["rules"]]
+
+        def alerts():
+            return {rule["name"] for rule in rules() if rule["alerts"]}
+
+        wait_until(lambda: {rule["health"] for rule in rules()} == {"ok"}, "all rules to be evaluated", 120, 0.5)
+        assert "OttlaBrokerFenced" not in alerts()
+        release.pods[2].kill()
+        expected = {"OttlaNodeDown", "OttlaBrokerFenced", "OttlaPartitionsUnderReplicated"}
+        wait_until(lambda: expected <= alerts(), "the alerts for a dead node", 120, 0.5)
