@@ -4,6 +4,7 @@
 pub mod connection;
 pub mod doctor;
 pub mod readiness;
+pub mod moves;
 pub mod records;
 pub mod reset;
 pub mod selection;

@@ -1,0 +1,247 @@
+//! Takes brokers out of a cluster. These functions block.
+//!
+//! Each run takes every step that is due, so the operator repeats one command:
+//!
+//! | The broker | Step |
+//! |---|---|
+//! | runs | is cordoned, if it supports that |
+//! | has replicas | loses them, in rounds, until no new ones have appeared |
+//! | is empty and a dynamic voter | is removed from the voters |
+//! | is empty and stopped | is unregistered |
+
+use std::collections::BTreeSet;
+
+use ottla_client::admin::{
+    AlterConfigs, DescribeConfigs, DescribeQuorum, ListFencedBrokers, Resource, UnregisterBroker,
+};
+use ottla_client::{Blocking, Error, ErrorCode, ErrorKind};
+use ottla_machine::quoted;
+use serde::Serialize;
+
+use super::apply::Options;
+use super::journal::Journal;
+use super::layout::{BrokerState, Layout, Move, broker_list, name};
+use super::planner::{Goal, plan};
+use super::polling::Session;
+use super::survey::{observe, survey};
+
+const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+
+/// Clients that keep creating topics on a broker could otherwise keep a run going forever.
+const MAX_ROUNDS: usize = 20;
+
+/// The checked plan to take brokers out of a cluster.
+#[derive(Clone, Debug)]
+pub struct Decommission {
+    goal: Goal,
+    /// The moves of the first round.
+    pub moves: Vec<Move>,
+    /// The brokers that will be removed from the voters.
+    pub dynamic_voters: BTreeSet<i32>,
+    /// The brokers that remain voters, because the voters are static.
+    pub static_voters: BTreeSet<i32>,
+}
+
+/// How far an empty broker has left the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Departure {
+    /// It still runs.
+    ReadyToStop,
+    /// This run has unregistered it.
+    Unregistered,
+    /// The cluster has no registration for it.
+    NotRegistered,
+}
+
+impl Session<'_> {
+    /// Plans to take the brokers in `goal.drain` out. Fails if the partitions or the quorum cannot
+    /// do without them.
+    pub fn plan_decommission(self, layout: &Layout, goal: Goal) -> Result<Decommission, Error> {
+        let voters: BTreeSet<i32> = match self.admin.run(DescribeQuorum {}).wait() {
+            Ok(quorum) => quorum.voters.iter().map(|it| it.id).collect(),
+            // The cluster uses ZooKeeper.
+            Err(error) if error.is(ErrorCode::UnsupportedVersion) => BTreeSet::new(),
+            Err(error) => return Err(error),
+        };
+        let mut known: BTreeSet<i32> = layout.brokers.keys().chain(&voters).copied().collect();
+        match self.admin.run(ListFencedBrokers {}).wait() {
+            Ok(fenced) => known.extend(fenced.iter().map(|it| it.id)),
+            Err(error) if error.is(ErrorCode::UnsupportedVersion) => known.extend(&goal.drain),
+            Err(error) => return Err(error),
+        }
+        if known.is_disjoint(&goal.drain) {
+            return Err(Error::invalid(format!(
+                "the cluster has no broker {}: its nodes are {}",
+                broker_list(&goal.drain),
+                broker_list(&known)
+            )));
+        }
+        if layout.running().all(|id| goal.drain.contains(&id)) {
+            return Err(Error::invalid(
+                "no broker would remain: start more brokers first",
+            ));
+        }
+        let moves = plan(layout, &goal)?;
+        let voters = &voters & &goal.drain;
+        let (dynamic_voters, static_voters) = if !voters.is_empty() && self.has_dynamic_voters()? {
+            self.plan_removal(&voters, goal.limits)?;
+            (voters, BTreeSet::new())
+        } else {
+            (BTreeSet::new(), voters)
+        };
+        Ok(Decommission {
+            goal,
+            moves,
+            dynamic_voters,
+            static_voters,
+        })
+    }
+
+    /// Takes all steps that are due, and returns the state of each broker.
+    pub fn decommission(
+        self,
+        journal: &mut Journal,
+        decommission: &Decommission,
+        throttle: Option<u64>,
+    ) -> Result<Vec<(i32, Departure)>, Error> {
+        let goal = &decommission.goal;
+        let layout = self.retry(|| observe(self.admin).wait())?;
+        for id in goal
+            .drain
+            .iter()
+            .filter(|id| layout.state(**id) == BrokerState::Up)
+        {
+            self.retry(|| self.cordon(*id))?;
+        }
+        self.drain(journal, goal, throttle)?;
+        if !decommission.dynamic_voters.is_empty() {
+            self.remove_voters(&decommission.dynamic_voters, goal.limits)?;
+        }
+        // Removing the voters takes long enough for a new topic to appear.
+        let layout = self.drain(journal, goal, throttle)?;
+        let mut departures = Vec::new();
+        for &id in &goal.drain {
+            departures.push((id, self.depart(&layout, id)?));
+            if layout.state(id) == BrokerState::Down {
+                journal.entries.brokers.remove(&id);
+            }
+        }
+        journal.save()?;
+        Ok(departures)
+    }
+
+    /// Keeps new topics off a broker (KIP-1066). Older brokers lack the config, and an older
+    /// `metadata.version` rejects it.
+    fn cordon(self, id: i32) -> Result<(), Error> {
+        let resource = Resource::Broker(id);
+        let describe = DescribeConfigs {
+            resource: resource.clone(),
+        };
+        let configs = self.admin.run(describe).wait()?;
+        if configs.iter().all(|it| it.name != CORDONED_LOG_DIRS) {
+            return Ok(());
+        }
+        let alter = AlterConfigs {
+            resource,
+            configs: [(CORDONED_LOG_DIRS.into(), Some("*".into()))].into(),
+            validate_only: false,
+        };
+        match self.admin.run(alter).wait() {
+            Err(it) if it.is(ErrorCode::InvalidConfig) || it.is(ErrorCode::InvalidRequest) => {
+                self.observer.on_warning(it.message());
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Moves replicas until a fresh layout has none on the brokers, and returns that layout.
+    fn drain(
+        self,
+        journal: &mut Journal,
+        goal: &Goal,
+        throttle: Option<u64>,
+    ) -> Result<Layout, Error> {
+        let is_drained = |id: &i32| goal.drain.contains(id);
+        let limits = goal.limits;
+        for _ in 0..MAX_ROUNDS {
+            let layout = self.retry(|| survey(self.admin).wait())?;
+            let flights = || layout.in_flight.values().map(|it| &it.change);
+            let arriving = flights().filter(|it| it.added().any(|id| is_drained(&id)));
+            let arriving: Vec<&Move> = arriving.collect();
+            if !arriving.is_empty() {
+                self.cancel(&layout, &arriving)?;
+                continue;
+            }
+            let moves = plan(&layout, goal)?;
+            let leaving = flights().filter(|it| it.from.iter().any(is_drained));
+            let leaving: Vec<_> = leaving.map(|it| it.id.clone()).collect();
+            if moves.is_empty() && leaving.is_empty() {
+                self.clean_up(journal)?;
+                if self.is_empty(&layout, &goal.drain)? {
+                    return Ok(layout);
+                }
+                continue;
+            }
+            journal.entries.partitions.extend(leaving);
+            self.apply(journal, &layout, &moves, Options { throttle, limits })?;
+        }
+        Err(failure(format!(
+            "broker {} keeps getting new replicas: pause the creation of topics, and run the \
+             command again",
+            broker_list(&goal.drain)
+        )))
+    }
+
+    /// Checks for replicas that no plan can move. Returns false if the layout was out of date.
+    fn is_empty(self, layout: &Layout, brokers: &BTreeSet<i32>) -> Result<bool, Error> {
+        for (id, partition) in &layout.partitions {
+            if let Some(broker) = partition.replicas.iter().find(|it| brokers.contains(it)) {
+                return Err(failure(format!(
+                    "partition {} has a replica on broker {broker} and no leader to copy from: \
+                     start one of the brokers [{}], or delete the topic",
+                    name(id),
+                    broker_list(&partition.replicas)
+                )));
+            }
+        }
+        let unlisted = |layout: &Layout| {
+            let mut found = layout.brokers.iter().filter(|it| brokers.contains(it.0));
+            found.find_map(|(id, it)| Some((*id, it.unlisted_topics.first()?.clone())))
+        };
+        let Some((broker, topic)) = unlisted(layout) else {
+            return Ok(true);
+        };
+        // A topic that has just been created or deleted is unlisted for a moment.
+        match self.settle(|| Ok(unlisted(&observe(self.admin).wait()?).is_none()))? {
+            true => Ok(false),
+            false => Err(failure(format!(
+                "broker {broker} still stores topic {}, which this user may not describe: run \
+                 the command as a user who may describe all topics",
+                quoted(&topic)
+            ))),
+        }
+    }
+
+    fn depart(self, layout: &Layout, id: i32) -> Result<Departure, Error> {
+        if layout.state(id) != BrokerState::Down {
+            return Ok(Departure::ReadyToStop);
+        }
+        self.retry(|| match self.admin.run(UnregisterBroker { id }).wait() {
+            Ok(()) => Ok(Departure::Unregistered),
+            // With ZooKeeper, a registration ends with the broker's session.
+            Err(it)
+                if it.is(ErrorCode::BrokerIdNotRegistered)
+                    || it.is(ErrorCode::UnsupportedVersion) =>
+            {
+                Ok(Departure::NotRegistered)
+            }
+            Err(error) => Err(error),
+        })
+    }
+}
+
+fn failure(message: String) -> Error {
+    Error::new(ErrorKind::Broken, message)
+}

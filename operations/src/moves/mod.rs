@@ -1,0 +1,31 @@
+//! Moves replicas between brokers, and removes brokers and voters from a cluster.
+//!
+//! [`survey`] reads a [`Layout`]. [`plan`] or [`read_plan`] turns it into moves, and a [`Session`]
+//! applies them.
+
+mod apply;
+mod decommission;
+mod journal;
+mod layout;
+mod log_dirs;
+mod plan_file;
+mod planner;
+mod polling;
+mod safety;
+mod schedule;
+mod survey;
+mod throttle;
+mod voters;
+
+pub use apply::Options;
+pub use decommission::{Decommission, Departure};
+pub use journal::Journal;
+pub use layout::{Broker, BrokerState, Disk, InFlight, Layout, Load, Move, Partition, broker_list};
+pub use plan_file::{read_plan, write_plan};
+pub use planner::{Goal, plan};
+pub use polling::{Observer, Session};
+pub use safety::Limits;
+pub use schedule::Progress;
+pub use survey::{observe, survey};
+pub use throttle::{Throttle, clear_throttles, list_throttles};
+pub use voters::leader_clock_ms;

@@ -1,0 +1,78 @@
+//! Plans moves, as a pure function of a [`Layout`] and a [`Goal`].
+//!
+//! The planner first makes the changes that the goal requires. It then improves the placement
+//! until no step helps, in this order of priority: rack spread, disks over their limit, replica
+//! counts, bytes, preferred leaders. Whether a step helps depends only on the placement, so a
+//! second plan after the first has been applied is empty.
+//!
+//! A partition with a lagging or stopped replica changes only if the goal requires it, because the
+//! broker may only be restarting. A partition without a leader cannot be copied, and is never moved.
+
+mod balance;
+mod placement;
+mod requirements;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use ottla_client::Error;
+use ottla_machine::quoted;
+
+use self::placement::{Placement, Scope};
+use super::layout::{Layout, Move};
+use super::safety::{self, Limits};
+
+/// What a plan should achieve.
+#[derive(Clone, Debug, Default)]
+pub struct Goal {
+    /// The topics to spread over the brokers. Empty means all, including the internal ones.
+    pub topics: BTreeSet<String>,
+    /// The number of replicas for each partition. A partition that has more keeps them, unless
+    /// the limits allow less durability.
+    pub replication_factor: Option<usize>,
+    /// The brokers to empty. If there are any, no replica moves off another broker.
+    pub drain: BTreeSet<i32>,
+    /// What the plan must not do.
+    pub limits: Limits,
+}
+
+impl Goal {
+    /// Whether the goal applies to a topic.
+    pub fn includes(&self, topic: &str) -> bool {
+        self.topics.is_empty() || self.topics.contains(topic)
+    }
+}
+
+/// The moves that reach `goal`, sorted by partition. Fails if they would break its limits.
+pub fn plan(layout: &Layout, goal: &Goal) -> Result<Vec<Move>, Error> {
+    let known: BTreeSet<&str> = layout.partitions.keys().map(|id| &*id.topic).collect();
+    if let Some(topic) = goal.topics.iter().find(|it| !known.contains(it.as_str())) {
+        return Err(Error::invalid(format!(
+            "topic {} does not exist: `ottla topic list` shows the topics",
+            quoted(topic)
+        )));
+    }
+    if goal.replication_factor == Some(0) {
+        return Err(Error::invalid("the replication factor must be at least 1"));
+    }
+    let mut placement = Placement::new(layout, goal);
+    requirements::meet(&mut placement, goal)?;
+    // A replica that has to be copied anyway can go elsewhere at no cost, so those are tried first.
+    improve(&mut placement, Scope::Changed);
+    if goal.drain.is_empty() {
+        improve(&mut placement, Scope::All);
+    }
+    let moves = placement.moves();
+    safety::check(layout, &moves, goal.limits)?;
+    Ok(moves)
+}
+
+fn improve(placement: &mut Placement<'_>, scope: Scope) {
+    while (scope == Scope::All && requirements::spread_over_racks(placement))
+        || balance::relieve_disks(placement, scope)
+        || balance::replica_counts(placement, scope)
+        || balance::bytes(placement, scope)
+    {}
+    while balance::leaders(placement, scope) {}
+}

@@ -1,0 +1,232 @@
+//! Properties of plans for clusters that are generated from a seed.
+
+use std::collections::BTreeSet;
+
+use ottla_client::TopicPartition;
+use ottla_machine::Rng;
+
+use super::balance::MIN_TOLERANCE_BYTES;
+use super::{Goal, plan};
+use crate::moves::layout::{Broker, BrokerState, Disk, Layout, Load, Move, Partition};
+
+const MIB: u64 = 1 << 20;
+
+fn rng(seed: u64) -> Rng {
+    Rng::new([7; 32]).child(seed)
+}
+
+/// Brokers `0..brokers` in `racks` racks, with partitions at random on the first `used` of them.
+fn cluster(rng: &mut Rng, [brokers, used, racks]: [u64; 3], count: u64, factor: u64) -> Layout {
+    let mut layout = Layout::default();
+    for id in 0..brokers {
+        let broker = Broker {
+            rack: (0 < racks).then(|| format!("rack-{}", id % racks)),
+            state: BrokerState::Up,
+            ..Broker::default()
+        };
+        layout.brokers.insert(id as i32, broker);
+    }
+    for index in 0..count {
+        let mut free: Vec<i32> = (0..used as i32).collect();
+        let pick = |_| free.swap_remove(rng.below(free.len() as u64) as usize);
+        let replicas: Vec<i32> = (0..factor.min(used)).map(pick).collect();
+        let scale = [1, 10 * MIB, 1000 * MIB][rng.below(3) as usize];
+        let partition = Partition {
+            isr: replicas.clone(),
+            replicas,
+            bytes: rng.below(scale),
+            ..Partition::default()
+        };
+        let id = TopicPartition::new(format!("topic-{}", index / 12), (index % 12) as i32);
+        layout.partitions.insert(id, partition);
+    }
+    layout
+}
+
+/// A cluster with stopped and cordoned brokers, small disks and lagging replicas, and a goal.
+fn troubled(rng: &mut Rng) -> (Layout, Goal) {
+    let brokers = 2 + rng.below(8);
+    let shape = [brokers, 1 + rng.below(brokers), rng.below(5)];
+    let (count, factor) = (1 + rng.below(80), 1 + rng.below(4));
+    let mut layout = cluster(rng, shape, count, factor);
+    let loads = layout.loads();
+    for (id, broker) in &mut layout.brokers {
+        broker.state = match rng.below(12) {
+            0 => BrokerState::Down,
+            1 => BrokerState::Cordoned,
+            _ => BrokerState::Up,
+        };
+        let free = rng.below(6000 * MIB);
+        let total = loads[id].bytes + free;
+        broker.disk = (rng.below(3) == 0).then_some(Disk { total, free });
+    }
+    for partition in layout.partitions.values_mut() {
+        let is_up = |id: &i32| layout.brokers[id].state != BrokerState::Down;
+        partition.isr.retain(|id| is_up(id) && 0 < rng.below(20));
+    }
+    let mut goal = Goal::default();
+    goal.limits.reduce_durability = rng.below(3) == 0;
+    match rng.below(4) {
+        0 => goal.drain = (0..2).map(|_| rng.below(brokers) as i32).collect(),
+        1 => goal.replication_factor = Some(1 + rng.below(4) as usize),
+        2 => goal.topics = ["topic-0".to_owned()].into(),
+        _ => {}
+    }
+    (layout, goal)
+}
+
+fn gap(layout: &Layout, of: impl Fn(&Load) -> u64) -> u64 {
+    let values: BTreeSet<u64> = layout.loads().values().map(of).collect();
+    values.last().unwrap() - values.first().unwrap()
+}
+
+fn copies(moves: &[Move]) -> usize {
+    moves.iter().map(|it| it.added().count()).sum()
+}
+
+fn assert_balanced(layout: &Layout, context: &str) {
+    let total: u64 = layout.loads().values().map(|it| it.bytes).sum();
+    let tolerance = (total / layout.brokers.len() as u64 / 10).max(MIN_TOLERANCE_BYTES as u64);
+    assert!(gap(layout, |it| it.replicas as u64) <= 1, "{context}");
+    assert!(gap(layout, |it| it.leaders as u64) <= 2, "{context}");
+    // Each rack is even in itself, but its replicas may be unable to leave it.
+    let racks = layout.racks(&[0, 1]) as u64;
+    assert!(gap(layout, |it| it.bytes) <= tolerance * racks, "{context}");
+}
+
+#[test]
+fn plans_for_troubled_clusters_are_safe_and_final() {
+    let mut planned = 0;
+    for seed in 0..600 {
+        let (layout, goal) = troubled(&mut rng(seed));
+        let moves = match plan(&layout, &goal) {
+            Ok(moves) => moves,
+            Err(error) => {
+                let is_required = goal.replication_factor.is_some() || !goal.drain.is_empty();
+                assert!(is_required, "seed {seed}: {error}");
+                continue;
+            }
+        };
+        planned += usize::from(!moves.is_empty());
+        let after = layout.after(&moves);
+        for it in &moves {
+            assert_eq!(BTreeSet::from_iter(&it.to).len(), it.to.len());
+            assert!(it.added().all(|id| layout.state(id) == BrokerState::Up));
+            assert!(goal.topics.is_empty() || goal.topics.contains(&*it.id.topic));
+            let keeps_racks = layout.racks(&it.from) <= layout.racks(&it.to);
+            assert!(keeps_racks || goal.limits.reduce_durability, "seed {seed}");
+            let only_drains = it.removed().all(|id| goal.drain.contains(&id));
+            assert!(only_drains || goal.drain.is_empty(), "seed {seed}");
+        }
+        for (id, old) in &layout.partitions {
+            let (new, had) = (&after.partitions[id], old.replicas.len());
+            let factor = match goal.replication_factor {
+                _ if old.isr.is_empty() => continue,
+                Some(factor) if goal.limits.reduce_durability => factor,
+                factor => factor.unwrap_or(had).max(had),
+            };
+            assert_eq!(new.replicas.len(), factor, "seed {seed}");
+            assert!(old.isr.len().min(factor) <= new.isr.len(), "seed {seed}");
+            assert!(new.replicas.iter().all(|id| !goal.drain.contains(id)));
+        }
+        for (id, broker) in &layout.brokers {
+            if let (Some(old), Some(new)) = (broker.disk, after.brokers[id].disk) {
+                assert!(old.headroom(90).min(0) <= new.headroom(90), "seed {seed}");
+            }
+        }
+        // A broker whose lagging replica was dropped becomes a possible target again.
+        if moves.iter().all(|it| it.from.len() <= it.to.len()) {
+            assert_eq!(plan(&after, &goal).unwrap(), [], "seed {seed}");
+        }
+    }
+    assert!(200 < planned, "only {planned} plans had moves");
+}
+
+#[test]
+fn plans_balance_replicas_bytes_and_leaders_over_all_racks() {
+    for seed in 0..40 {
+        let rng = &mut rng(seed);
+        let racks = rng.below(4);
+        let brokers = racks.max(2) * (2 + rng.below(3));
+        let (used, factor) = (3 + rng.below(brokers - 2), 2 + rng.below(2));
+        let layout = cluster(rng, [brokers, used, racks], 300, factor);
+        let after = layout.after(&plan(&layout, &Goal::default()).unwrap());
+        assert_balanced(&after, &format!("seed {seed}"));
+        for partition in after.partitions.values() {
+            let spread = after.racks(&partition.replicas) as u64;
+            assert_eq!(spread, factor.min(racks.max(1)), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn new_broker_gets_its_share_and_little_else_moves() {
+    for seed in 0..10 {
+        let rng = &mut rng(seed);
+        let old = 3 + rng.below(6);
+        let layout = cluster(rng, [old, old, 0], 600, 3);
+        let mut layout = layout.after(&plan(&layout, &Goal::default()).unwrap());
+        layout.brokers.insert(99, layout.brokers[&0].clone());
+        let moves = plan(&layout, &Goal::default()).unwrap();
+        let share = 1800 / (old as usize + 1);
+        assert!(copies(&moves) <= share * 11 / 10, "seed {seed}");
+        let total: u64 = layout.loads().values().map(|it| it.bytes).sum();
+        let copied: u64 = moves.iter().map(Move::bytes_to_copy).sum();
+        assert!(copied <= total / (old + 1) * 13 / 10, "seed {seed}");
+    }
+}
+
+#[test]
+fn growing_to_three_replicas_spreads_the_leaders_of_each_topic() {
+    let layout = cluster(&mut rng(0), [3, 1, 0], 120, 1);
+    let goal = Goal {
+        replication_factor: Some(3),
+        ..Goal::default()
+    };
+    let moves = plan(&layout, &goal).unwrap();
+    assert_eq!(copies(&moves), 240);
+    for topic in moves.chunk_by(|a, b| a.id.topic == b.id.topic) {
+        for broker in 0..3 {
+            assert_eq!(topic.iter().filter(|it| it.to[0] == broker).count(), 4);
+        }
+    }
+}
+
+#[test]
+fn full_disk_is_relieved() {
+    let layout = cluster(&mut rng(0), [4, 4, 0], 100, 2);
+    let mut layout = layout.after(&plan(&layout, &Goal::default()).unwrap());
+    let total = layout.loads()[&0].bytes;
+    layout.brokers.get_mut(&0).unwrap().disk = Some(Disk { total, free: 0 });
+    let after = layout.after(&plan(&layout, &Goal::default()).unwrap());
+    assert!(0 <= after.brokers[&0].disk.unwrap().headroom(90));
+}
+
+#[test]
+fn impossible_goals_are_rejected_with_the_reason() {
+    let rejection = |layout: &Layout, drain: &[i32], replication_factor| {
+        let goal = Goal {
+            drain: drain.iter().copied().collect(),
+            replication_factor,
+            ..Goal::default()
+        };
+        plan(layout, &goal).unwrap_err().to_string()
+    };
+    let mut layout = cluster(&mut rng(0), [3, 3, 0], 9, 3);
+    assert!(rejection(&layout, &[0], None).contains("start more brokers"));
+    assert!(rejection(&layout, &[], Some(usize::MAX)).contains("start more brokers"));
+    assert!(rejection(&layout, &[], Some(0)).contains("at least 1"));
+    layout = cluster(&mut rng(0), [4, 3, 3], 9, 3);
+    assert!(rejection(&layout, &[1], None).contains("fewer racks"));
+    layout.brokers.get_mut(&3).unwrap().disk = Some(Disk { total: 10, free: 0 });
+    assert!(rejection(&layout, &[0], None).contains("disk space"));
+}
+
+/// A planner that scans the partitions for each move would take minutes here.
+#[test]
+fn fifty_thousand_partitions_are_planned() {
+    let layout = cluster(&mut rng(0), [4, 3, 0], 50_000, 3);
+    let moves = plan(&layout, &Goal::default()).unwrap();
+    assert!(copies(&moves) < 38_000);
+    assert_balanced(&layout.after(&moves), "four brokers");
+}

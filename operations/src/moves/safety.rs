@@ -1,0 +1,105 @@
+//! The checks that every plan passes, whether the planner or a person wrote it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::Error;
+
+use super::layout::{BrokerState, Layout, Move, broker_list, name};
+
+/// What a plan must not do.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// A broker gets no replica that would fill its disks beyond this percentage.
+    pub max_disk_usage: u8,
+    /// Whether a partition may end up with fewer replicas or racks, and the quorum with fewer
+    /// than three working voters.
+    pub reduce_durability: bool,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits {
+            max_disk_usage: 90,
+            reduce_durability: false,
+        }
+    }
+}
+
+/// Rejects moves that cannot complete or that break the limits.
+pub(super) fn check(layout: &Layout, moves: &[Move], limits: Limits) -> Result<(), Error> {
+    let mut growth: BTreeMap<i32, i128> = BTreeMap::new();
+    for it in moves {
+        let problem = impossibility(layout, it).or_else(|| weakening(layout, it, limits));
+        if let Some(problem) = problem {
+            let (name, from, to) = (name(&it.id), broker_list(&it.from), broker_list(&it.to));
+            return Err(Error::invalid(format!(
+                "cannot move partition {name} from [{from}] to [{to}]: {problem}"
+            )));
+        }
+        for broker in it.added() {
+            *growth.entry(broker).or_default() += i128::from(it.bytes);
+        }
+        for broker in it.removed() {
+            *growth.entry(broker).or_default() -= i128::from(it.bytes);
+        }
+    }
+    for (id, bytes) in growth {
+        let disk = layout.brokers.get(&id).and_then(|it| it.disk);
+        if disk.is_some_and(|it| it.headroom(limits.max_disk_usage).max(0) < bytes) {
+            return Err(Error::invalid(format!(
+                "the plan would fill the disks of broker {id} beyond {}%: move less to it, or \
+                 raise --max-disk-usage",
+                limits.max_disk_usage
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn impossibility(layout: &Layout, it: &Move) -> Option<String> {
+    let partition = layout.partitions.get(&it.id)?;
+    let mut seen = BTreeSet::new();
+    if it.to.is_empty() {
+        return Some("list at least one replica".into());
+    }
+    if let Some(broker) = it.to.iter().find(|broker| !seen.insert(**broker)) {
+        return Some(format!("broker {broker} is listed twice"));
+    }
+    if partition.isr.is_empty() {
+        return Some("it has no leader to copy from; start its brokers first".into());
+    }
+    if it.to.len() < it.from.len().min(partition.min_isr) {
+        return Some(format!(
+            "its topic has min.insync.replicas={}; lower that first",
+            partition.min_isr
+        ));
+    }
+    for (broker, path) in &it.log_dirs {
+        let known = layout.brokers.get(broker).map(|it| &it.log_dirs);
+        if !known.is_some_and(|known| known.contains(path)) {
+            let known: Vec<_> = known.into_iter().flatten().collect();
+            return Some(format!(
+                "broker {broker} has no usable log directory {path:?}; it has {known:?}"
+            ));
+        }
+    }
+    it.added().find_map(|broker| match layout.state(broker) {
+        BrokerState::Up => None,
+        BrokerState::Cordoned => Some(format!("broker {broker} is cordoned; choose another")),
+        BrokerState::Down => Some(format!(
+            "broker {broker} is not running; start it or choose another"
+        )),
+    })
+}
+
+fn weakening(layout: &Layout, it: &Move, limits: Limits) -> Option<String> {
+    let loss = if it.to.len() < it.from.len() {
+        "have fewer replicas"
+    } else if layout.racks(&it.to) < layout.racks(&it.from) {
+        "be in fewer racks"
+    } else {
+        return None;
+    };
+    let problem = format!("it would {loss}; add --reduce-durability if you intend that");
+    (!limits.reduce_durability).then_some(problem)
+}
