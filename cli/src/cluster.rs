@@ -5,7 +5,7 @@ use ottla_client::admin::Resource;
 
 use crate::context::Context;
 use crate::error::Result;
-use crate::{brokers, configs, feature};
+use crate::{brokers, configs, feature, moves};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -47,6 +47,8 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: Option<feature::Command>,
     },
+    #[command(flatten)]
+    Moves(moves::Command),
 }
 
 pub(crate) fn run(command: Command, cx: &Context) -> Result {
@@ -60,5 +62,6 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
         ),
         Command::Elect(arguments) => brokers::elect(&arguments, cx),
         Command::Feature { command } => feature::run(command.unwrap_or(feature::Command::List), cx),
+        Command::Moves(command) => moves::run(command, cx),
     }
 }

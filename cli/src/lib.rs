@@ -22,6 +22,7 @@ mod group;
 mod group_views;
 pub mod input;
 mod interrupt;
+mod moves;
 mod output;
 mod profile;
 mod profile_file;

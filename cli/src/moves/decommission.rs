@@ -1,0 +1,93 @@
+//! `ottla cluster decommission`: empties brokers, and tells the operator the next step.
+
+use clap::Args;
+use ottla_client::Blocking;
+use ottla_operations::moves::{Departure, Goal, broker_list, survey};
+use serde::Serialize;
+
+use super::applying::{ApplyFlags, with_resumable_session, with_session};
+use super::plan_view::{show, warn_about_exclusions};
+use crate::context::Context;
+use crate::error::Result;
+
+#[derive(Args, Debug)]
+pub(crate) struct Arguments {
+    /// The ids of the brokers, running or not
+    #[arg(value_name = "BROKER", required = true, value_delimiter = ',')]
+    #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+    brokers: Vec<i32>,
+
+    #[command(flatten)]
+    flags: ApplyFlags,
+}
+
+#[derive(Serialize)]
+struct Outcome {
+    broker: i32,
+    state: Departure,
+    static_voter: bool,
+}
+
+pub(super) fn run(arguments: Arguments, cx: &Context) -> Result {
+    let (flags, options) = (&arguments.flags, arguments.flags.options());
+    let goal = Goal {
+        drain: arguments.brokers.iter().copied().collect(),
+        limits: options.limits,
+        ..Goal::default()
+    };
+    let action = format!("decommission broker {}", broker_list(&goal.drain));
+    let journal = flags.journal(cx)?;
+    let layout = survey(cx.admin()?).wait()?;
+    warn_about_exclusions(cx, &layout, &goal.drain)?;
+    let plan = with_session(cx, |it| it.plan_decommission(&layout, goal))?;
+    if journal.is_none() || !cx.out.is_json() {
+        show(cx, &layout, &plan.moves, options.throttle)?;
+    }
+    if !plan.dynamic_voters.is_empty() {
+        let voters = broker_list(&plan.dynamic_voters);
+        cx.out
+            .note(format!("The plan removes voter {voters} from the quorum."));
+    }
+    if !plan.static_voters.is_empty() {
+        let upgrade = ["cluster", "feature", "upgrade", "kraft.version=1"];
+        cx.out.warn(format!(
+            "voter {} is static and stays in the quorum; to make the voters removable: {}",
+            broker_list(&plan.static_voters),
+            cx.connection()?.command(upgrade)
+        ));
+    }
+    let Some(mut journal) = journal else {
+        cx.out
+            .note(format!("Nothing was changed. Add --apply to {action}."));
+        return Ok(());
+    };
+    flags.confirm(cx, &action)?;
+    let departures = with_resumable_session(cx, |it| {
+        it.decommission(&mut journal, &plan, options.throttle)
+    })?;
+    for (broker, state) in departures {
+        let outcome = Outcome {
+            broker,
+            state,
+            static_voter: plan.static_voters.contains(&broker),
+        };
+        cx.out.result(&outcome, describe(&outcome))?;
+    }
+    Ok(())
+}
+
+fn describe(outcome: &Outcome) -> String {
+    let text = match (outcome.state, outcome.static_voter) {
+        (Departure::ReadyToStop, false) => {
+            "is empty. Stop it, and run this command again to unregister it."
+        }
+        (Departure::ReadyToStop, true) => {
+            "is empty, but the quorum needs its vote. Restart it with process.roles=controller, \
+             and run this command again to unregister the broker."
+        }
+        (Departure::Unregistered, false) => "is unregistered. You can delete its data.",
+        (Departure::NotRegistered, false) => "is not part of the cluster.",
+        (_, true) => "is unregistered, but its node is still a voter. Keep it as a controller.",
+    };
+    format!("Broker {} {text}", outcome.broker)
+}

@@ -1,0 +1,49 @@
+//! The commands of `ottla cluster` that move replicas and change the quorum.
+
+mod applying;
+mod decommission;
+mod plan_view;
+mod quorum;
+mod reassignments;
+mod rebalance;
+
+use clap::Subcommand;
+
+use crate::context::Context;
+use crate::error::Result;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Spread replicas evenly over brokers and racks, or change the replication factor
+    #[command(after_help = "Examples:
+  ottla cluster rebalance                                  show the plan
+  ottla cluster rebalance --apply --throttle 100MB
+  ottla cluster rebalance --replication-factor 3 --apply   after growing to three nodes
+  ottla cluster rebalance --topic orders --save plan.json
+  ottla cluster rebalance --plan plan.json --apply")]
+    Rebalance(rebalance::Arguments),
+    /// Move all replicas off brokers, and take them out of the cluster
+    #[command(after_help = "Examples:
+  ottla cluster decommission 4            show the plan
+  ottla cluster decommission 4 --apply    run it again after you have stopped the broker")]
+    Decommission(decommission::Arguments),
+    /// List, await or cancel the reassignments in progress, and clear throttles
+    Moves {
+        #[command(subcommand)]
+        command: Option<reassignments::Command>,
+    },
+    /// Show the metadata quorum, and add or remove voters
+    Quorum {
+        #[command(subcommand)]
+        command: Option<quorum::Command>,
+    },
+}
+
+pub(crate) fn run(command: Command, cx: &Context) -> Result {
+    match command {
+        Command::Rebalance(arguments) => rebalance::run(arguments, cx),
+        Command::Decommission(arguments) => decommission::run(arguments, cx),
+        Command::Moves { command } => reassignments::run(command.unwrap_or_default(), cx),
+        Command::Quorum { command } => quorum::run(command.unwrap_or_default(), cx),
+    }
+}
