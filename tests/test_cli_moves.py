@@ -172,7 +172,8 @@ def test_one_node_grows_to_three_through_interruptions(cluster: Growing) -> None
     assert all(len(it) == (2 if topic == "bulk" else 3) for (topic, _), it in cluster.replicas().items())
 
 
-def test_decommission_keeps_racks_and_survives_a_controller_failover(cluster: Growing) -> None:
+@pytest.mark.parametrize("failover", [False, pytest.param(True, marks=pytest.mark.nightly)])
+def test_decommission_keeps_racks_and_finds_new_replicas(cluster: Growing, failover: bool) -> None:
     cli, racks = cluster.cli, {1: "a", 2: "b", 3: "c", 4: "a", 5: "b"}
     cluster.join({1: "a"})
     cluster.join({2: "b", 3: "c"})
@@ -191,9 +192,10 @@ def test_decommission_keeps_racks_and_survives_a_controller_failover(cluster: Gr
         with cluster.running("decommission", 2, "--json", *APPLY, *CRAWL) as process:
             # The topic lands on the broker after the first plan.
             cluster.create_topic("late", 5, 2)
-            [leader] = (it["node"] for it in cli.json("cluster", "quorum") if it["role"] == "leader")
-            cluster.nodes[leader].kill()
-            cluster.start(leader)
+            if failover:
+                [leader] = (it["node"] for it in cli.json("cluster", "quorum") if it["role"] == "leader")
+                cluster.nodes[leader].kill()
+                cluster.start(leader)
             for node in racks:
                 for side in ("leader", "follower"):
                     cluster.set_config(node, BROKER, str(node), f"{side}.replication.throttled.rate", "1000000000")
