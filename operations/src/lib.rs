@@ -3,8 +3,8 @@
 
 pub mod connection;
 pub mod doctor;
-pub mod readiness;
 pub mod moves;
+pub mod readiness;
 pub mod records;
 pub mod reset;
 pub mod selection;
