@@ -5,6 +5,7 @@ use clap::{Args, Subcommand};
 use crate::context::{Context, run_with};
 use crate::error::Result;
 use crate::flags::Flags;
+use crate::records::{consume, produce};
 use crate::{acl, cluster, doctor, group, profile, quota, ready, token, topic, transaction, user};
 
 /// The commands that talk to a cluster.
@@ -14,6 +15,10 @@ use crate::{acl, cluster, doctor, group, profile, quota, ready, token, topic, tr
     reason = "other crates only parse and run a command"
 )]
 pub enum Command {
+    /// Write records to a topic
+    Produce(Single<produce::Arguments>),
+    /// Print the records of a topic
+    Consume(Single<consume::Arguments>),
     /// Inspect and manage brokers, leaders and features
     Cluster(Nested<cluster::Command>),
     /// Create, inspect, change and delete topics
@@ -41,6 +46,8 @@ pub enum Command {
 /// Runs a command, reports its error and returns the exit code.
 pub fn run(command: Command) -> u8 {
     match command {
+        Command::Produce(it) => it.run(produce::run),
+        Command::Consume(it) => it.run(consume::run),
         Command::Cluster(it) => it.run(cluster::run),
         Command::Topic(it) => it.run(topic::run),
         Command::Group(it) => it.run(group::run),

@@ -28,6 +28,7 @@ mod profile;
 mod profile_file;
 mod quota;
 mod ready;
+pub mod records;
 mod target;
 mod token;
 pub mod toml_file;

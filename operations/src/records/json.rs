@@ -12,7 +12,8 @@ use serde::de::IgnoredAny;
 
 use super::json_text::{elements, members, string};
 use super::position::parse_time;
-use super::record::{Draft, Record, is_unprintable};
+use super::record::{Draft, Record};
+use crate::shell::is_control;
 
 type Header = (Vec<u8>, Option<Vec<u8>>);
 
@@ -62,7 +63,7 @@ fn write_string(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
     let mut written = 0;
     for (at, c) in text.char_indices() {
-        if matches!(c, '"' | '\\') || is_unprintable(c) {
+        if matches!(c, '"' | '\\') || is_control(c) {
             out.extend_from_slice(&text.as_bytes()[written..at]);
             written = at + c.len_utf8();
             match c {
@@ -227,7 +228,7 @@ mod tests {
             let mut out = Vec::new();
             write_json(&record, &mut out);
             let text = String::from_utf8(out).unwrap();
-            assert!(!text.contains(is_unprintable), "{text}");
+            assert!(!text.contains(is_control), "{text}");
             serde_json::from_str::<serde_json::Value>(&text).unwrap();
             assert_eq!(parse_json(&text).as_ref(), Ok(&draft), "{text}");
         }

@@ -10,10 +10,11 @@ mod record;
 mod scan;
 mod template;
 
+pub use crate::shell::is_control as is_unprintable;
 pub use ends::Ends;
 pub use filter::Filter;
 pub use json::{parse_json, write_json};
 pub use position::{Position, format_time, parse_time};
-pub use record::{Codec, Draft, Record, is_unprintable, write_printable};
+pub use record::{Codec, Draft, Record, write_printable};
 pub use scan::{Limits, Progress, Query, Scan, Stop};
 pub use template::Template;

@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 use ottla_client::{ConsumerRecord, Outgoing, RecordHeader};
 
+use crate::shell::is_control;
+
 /// A decoded record. Filters and output formats see only this.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record<'a> {
@@ -84,17 +86,12 @@ impl Codec {
     }
 }
 
-/// Whether a character can control a terminal, break a line or reorder the text around it.
-pub fn is_unprintable(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
 /// Appends bytes as one line of text, with escapes for unprintable characters and invalid UTF-8.
 pub fn write_printable(bytes: &[u8], out: &mut Vec<u8>) {
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
             match c {
-                _ if c == '\t' || !is_unprintable(c) => {
+                _ if c == '\t' || !is_control(c) => {
                     out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
                 }
                 _ if c.is_ascii() => out.extend((c as u8).escape_ascii()),

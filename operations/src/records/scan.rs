@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use ottla_client::admin::{DescribeTopic, ListOffsets};
+use ottla_client::admin::{DescribeTopic, ListPartitionOffsets};
 use ottla_client::{
     Admin, Batch, Builder, Consumer, ConsumerRecord, Error, Polled, Start, TopicPartition,
 };
@@ -94,18 +94,51 @@ pub struct Scan {
     admin: Admin,
     consumer: Consumer,
     query: Query,
+    /// The selected partitions that had a leader at the start, and the others.
+    online: Vec<TopicPartition>,
+    offline: Vec<i32>,
     positions: Offsets,
     ends: Option<Ends>,
     progress: Progress,
     started: Instant,
+    started_ms: i64,
     discovered: Instant,
 }
 
 impl Query {
-    /// Looks up `Start`, `End`, an offset or a time in each selected partition. `Last` counts
+    /// The selected partitions that have a leader, and the indexes of those that have none.
+    pub async fn partitions(
+        &self,
+        admin: &Admin,
+    ) -> Result<(Vec<TopicPartition>, Vec<i32>), Error> {
+        let topic = self.topic.clone();
+        let all = admin.run(DescribeTopic { topic }).await?.partitions;
+        let count = all.len() as i32;
+        if let Some(index) = self.partitions.iter().find(|it| !(0..count).contains(it)) {
+            let (topic, last) = (&self.topic, count - 1);
+            let why = format!("topic {topic} has no partition {index}: use 0 to {last}");
+            return Err(Error::invalid(why));
+        }
+        let (mut online, mut offline) = (Vec::new(), Vec::new());
+        for it in all {
+            match it.leader {
+                _ if !self.partitions.is_empty() && !self.partitions.contains(&it.partition) => {}
+                Some(_) => online.push(TopicPartition::new(self.topic.as_str(), it.partition)),
+                None => offline.push(it.partition),
+            }
+        }
+        Ok((online, offline))
+    }
+
+    /// Looks up `Start`, `End`, an offset or a time in each partition. `Last` counts
     /// offsets here, whereas a scan counts records.
-    pub async fn offsets(&self, admin: &Admin, position: Position) -> Result<Offsets, Error> {
-        let list = |at| self.list(admin, at);
+    pub async fn offsets(
+        &self,
+        admin: &Admin,
+        partitions: &[TopicPartition],
+        position: Position,
+    ) -> Result<Offsets, Error> {
+        let list = |at| self.list(admin, partitions, at);
         let mut offsets = match position {
             Position::Start => list(Start::Earliest).await?,
             _ => list(Start::Latest).await?,
@@ -125,26 +158,19 @@ impl Query {
                 _ => *end,
             };
         }
-        let count = offsets.len() as i32;
-        if let Some(index) = self.partitions.iter().find(|it| !(0..count).contains(it)) {
-            let (topic, last) = (&self.topic, count - 1);
-            let why = format!("topic {topic} has no partition {index}: use 0 to {last}");
-            return Err(Error::invalid(why));
-        }
-        offsets
-            .retain(|id, _| self.partitions.is_empty() || self.partitions.contains(&id.partition));
         Ok(offsets)
     }
 
-    async fn list(&self, admin: &Admin, at: Start) -> Result<Offsets, Error> {
-        let listed = admin.run(ListOffsets {
-            topic: self.topic.clone(),
-            at,
-            read_committed: !self.read_uncommitted,
-        });
-        let listed = listed.await?.into_iter();
-        let entries = listed.map(|it| (TopicPartition::new(it.topic, it.partition), it.offset));
-        Ok(entries.collect())
+    async fn list(
+        &self,
+        admin: &Admin,
+        partitions: &[TopicPartition],
+        at: Start,
+    ) -> Result<Offsets, Error> {
+        let mut call = ListPartitionOffsets::new(partitions.iter().cloned(), at);
+        call.read_committed = !self.read_uncommitted;
+        let found = admin.run(call).await?.all()?.into_iter();
+        Ok(found.map(|(id, it)| (id, it.offset)).collect())
     }
 
     /// The value of the consumer setting `isolation.level`.
@@ -163,6 +189,7 @@ impl Scan {
         consumer: Builder<Consumer>,
         query: Query,
     ) -> Result<Scan, Error> {
+        let (online, offline) = query.partitions(admin).await?;
         let consumer = consumer
             .set("enable.auto.commit", false)
             .set("auto.offset.reset", "earliest")
@@ -171,10 +198,13 @@ impl Scan {
             admin: admin.clone(),
             consumer: consumer.build()?,
             query,
+            online,
+            offline,
             positions: Offsets::new(),
             ends: None,
             progress: Progress::default(),
             started: Instant::now(),
+            started_ms: crate::units::now_ms(),
             discovered: Instant::now(),
         };
         scan.positions = scan.resolve(scan.query.from).await?;
@@ -243,6 +273,12 @@ impl Scan {
         positions.map(|(id, at)| (id.partition, *at)).collect()
     }
 
+    /// The partitions that are left out because they had no leader. A live tail adds each one when
+    /// it has a leader again.
+    pub fn offline(&self) -> &[i32] {
+        &self.offline
+    }
+
     /// The reason the scan cannot reach a broker that it needs, if it cannot.
     pub fn obstacle(&self) -> Option<Error> {
         self.consumer.check_idle(POLL_TIMEOUT).err()
@@ -281,44 +317,59 @@ impl Scan {
         self.consumer.assign(starts.iter().map(start))
     }
 
-    /// Adds the partitions that were created since the scan started.
+    /// Adds the partitions that have been created, or have got a leader, since the scan started.
     async fn discover(&mut self) -> Result<(), Error> {
-        let is_due = DISCOVERY_INTERVAL <= self.discovered.elapsed();
-        if !is_due || !self.query.partitions.is_empty() || self.obstacle().is_some() {
+        if self.discovered.elapsed() < DISCOVERY_INTERVAL || self.obstacle().is_some() {
             return Ok(());
         }
         self.discovered = Instant::now();
-        let topic = self.query.topic.clone();
-        let count = match self.admin.run(DescribeTopic { topic }).await {
-            Ok(description) => description.partitions.len(),
-            // The consumer reports the failures that persist.
-            Err(_) => return Ok(()),
+        // The consumer reports the failures that persist.
+        let admin = self.admin.with_timeout(DISCOVERY_INTERVAL);
+        let Ok((online, _)) = self.query.partitions(&admin).await else {
+            return Ok(());
         };
-        for index in self.positions.len()..count {
-            let id = TopicPartition::new(self.query.topic.as_str(), index as i32);
-            self.positions.insert(id, 0);
-        }
         // `Committed` keeps the position of a partition that is already assigned.
-        let assigned = self.consumer.assignment()?;
-        let start = |id: &TopicPartition| match assigned.binary_search(id) {
-            Ok(_) => (id.clone(), Start::Committed),
-            Err(_) => (id.clone(), Start::Earliest),
-        };
-        self.consumer.assign(self.positions.keys().map(start))
+        let keep = |id: &TopicPartition| (id.clone(), Start::Committed);
+        let mut starts: BTreeMap<_, _> = self.positions.keys().map(keep).collect();
+        for id in online {
+            let was_offline = self.offline.contains(&id.partition);
+            self.offline.retain(|it| *it != id.partition);
+            self.positions.entry(id.clone()).or_insert(0);
+            starts.entry(id).or_insert(match self.query.from {
+                Position::Time(ms) => Start::Timestamp(ms),
+                Position::Offset(offset) if was_offline => Start::Offset(offset),
+                // The partition may have taken records since it got its leader.
+                Position::End | Position::Last(_) if was_offline => {
+                    Start::Timestamp(self.started_ms)
+                }
+                _ => Start::Earliest,
+            });
+        }
+        self.consumer.assign(starts)
     }
 
     async fn resolve(&mut self, position: Position) -> Result<Offsets, Error> {
         match position {
             Position::Last(count) => self.find_last(count).await,
-            _ => self.query.offsets(&self.admin, position).await,
+            _ => {
+                self.query
+                    .offsets(&self.admin, &self.online, position)
+                    .await
+            }
         }
     }
 
     /// Finds the offset of the last `count` records. Markers and compaction leave offsets without
     /// records, so this reads ever larger windows backwards until it has seen enough.
     async fn find_last(&mut self, count: u64) -> Result<Offsets, Error> {
-        let starts = self.query.offsets(&self.admin, Position::Start).await?;
-        let mut found = self.query.offsets(&self.admin, Position::End).await?;
+        let starts = self
+            .query
+            .offsets(&self.admin, &self.online, Position::Start)
+            .await?;
+        let mut found = self
+            .query
+            .offsets(&self.admin, &self.online, Position::End)
+            .await?;
         let mut missing: BTreeMap<_, _> = found.keys().map(|id| (id.clone(), count)).collect();
         let (mut width, mut bytes) = (count.saturating_add(1), 0);
         loop {

@@ -1,0 +1,186 @@
+//! `ottla consume`: prints the records of a topic. Without a group it commits nothing.
+
+use std::time::Duration;
+
+use clap::Args;
+use indicatif::ProgressBar;
+use ottla_client::admin::DescribeTopic;
+use ottla_client::{Blocking, ErrorCode};
+use ottla_operations::records::{Filter, Limits, Position, Query, Scan, Template};
+use ottla_operations::units::now_ms;
+
+use super::group;
+use super::printer::Printer;
+use crate::context::Context;
+use crate::error::{Error, Result};
+
+/// How often to check whether a missing topic has been created.
+const TOPIC_CHECK: Duration = Duration::from_millis(250);
+
+#[derive(Args, Debug)]
+#[command(
+    after_help = r"Positions: start, end, 1500 (an offset), -10 (records), -1h, 2026-01-31T09:00:00Z
+Filters:   timeout, key=42, header.source~web, 'value.order.total>=100', value=null
+Format:    %s value, %k key, %h headers, %t topic, %p partition, %o offset, %T timestamp,
+           %d date and time, %S and %K lengths, %R binary length
+
+Examples:
+  ottla consume orders
+  ottla consume orders --from -1h --until end --filter value.status=failed
+  ottla consume orders --from -10 --format '%d %k: %s\n'"
+)]
+pub(crate) struct Arguments {
+    /// The topic
+    topic: String,
+    /// Where to start in each partition [default: start]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
+    from: Option<Position>,
+    /// Exit before this position in each partition, instead of waiting for new records
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
+    until: Option<Position>,
+    /// Exit after printing this many records
+    #[arg(short = 'n', long, value_name = "N")]
+    count: Option<u64>,
+    /// Read only these partitions
+    #[arg(short, long, value_name = "P,..", value_delimiter = ',')]
+    partition: Vec<i32>,
+    /// Print only the records that match; repeatable, and all must match
+    #[arg(long, allow_hyphen_values = true)]
+    filter: Vec<Filter>,
+    /// How to print each record [default: %s\n]
+    #[arg(short, long, allow_hyphen_values = true)]
+    format: Option<Template>,
+    /// Join this consumer group, and commit the records that were printed
+    #[arg(short, long, conflicts_with_all = ["partition", "filter"])]
+    group: Option<String>,
+    /// Join this share group, and accept the records that were printed
+    #[arg(long, value_name = "GROUP")]
+    #[arg(conflicts_with_all = ["group", "partition", "filter", "from", "until", "isolation"])]
+    share_group: Option<String>,
+    /// Whether to hide open and aborted transactions [default: read_committed]
+    #[arg(long, value_name = "LEVEL", value_parser = ["read_committed", "read_uncommitted"])]
+    isolation: Option<String>,
+}
+
+fn position(text: &str) -> Result<Position, String> {
+    Position::parse(text, now_ms())
+}
+
+pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
+    check(&arguments, cx)?;
+    let isolation = (arguments.isolation.as_deref()).or(cx.connection()?.get("isolation.level"));
+    let mut query = Query {
+        topic: arguments.topic,
+        partitions: arguments.partition,
+        from: arguments.from.unwrap_or_default(),
+        until: arguments.until,
+        filters: arguments.filter,
+        read_uncommitted: isolation == Some("read_uncommitted"),
+        limits: Limits {
+            matches: arguments.count,
+            ..Limits::default()
+        },
+        ..Query::default()
+    };
+    let template = arguments.format.map_or_else(|| r"%s\n".parse(), Ok);
+    let printer = &mut Printer::new(cx, template.map_err(Error::usage)?, arguments.count);
+    if !await_topic(&mut query, printer, cx)? {
+        return Ok(());
+    }
+    match (&arguments.group, &arguments.share_group) {
+        (Some(group), _) => group::consume(group, &query, printer, cx),
+        (_, Some(group)) => group::share(group, &query.topic, printer, cx),
+        _ => scan(query, printer, cx),
+    }
+}
+
+fn check(arguments: &Arguments, cx: &Context) -> Result {
+    if cx.flags.json && arguments.format.is_some() {
+        return Err(Error::usage("--format cannot be used with --json"));
+    }
+    if arguments.group.is_some() {
+        if !matches!(arguments.from, None | Some(Position::Start | Position::End)) {
+            let why = "a group continues at its committed offsets, so --from must be start or end";
+            return Err(Error::usage(why).hint("`ottla group reset` moves a group's offsets."));
+        }
+        if matches!(arguments.until, Some(Position::Last(_))) {
+            let why = "with --group, --until must be end, an offset or a time";
+            return Err(Error::usage(why));
+        }
+    }
+    match arguments.group.is_some() || arguments.share_group.is_some() {
+        true => cx.check_writable(),
+        false => Ok(()),
+    }
+}
+
+/// Waits for a missing topic, unless the query has an end. Returns whether the topic exists.
+fn await_topic(query: &mut Query, printer: &Printer, cx: &Context) -> Result<bool> {
+    let mut is_waiting = false;
+    while printer.wants_more() {
+        let topic = query.topic.clone();
+        match cx.admin()?.run(DescribeTopic { topic }).wait() {
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {}
+            result => return Ok(result.map(|_| true)?),
+        }
+        let missing = format!("topic {} does not exist", query.topic);
+        if query.until.is_some() {
+            let command = cx.connection()?.command(["topic", "list"]);
+            return Err(Error::failed(missing).hint(format!("List the topics with: {command}")));
+        }
+        if !std::mem::replace(&mut is_waiting, true) {
+            cx.out.warn(format!("{missing}; waiting for it"));
+        }
+        // All records of the topic will be new.
+        if matches!(query.from, Position::End | Position::Last(_)) {
+            query.from = Position::Start;
+        }
+        std::thread::sleep(TOPIC_CHECK);
+    }
+    Ok(false)
+}
+
+fn scan(query: Query, printer: &mut Printer, cx: &Context) -> Result {
+    let (topic, follows) = (query.topic.clone(), query.until.is_none());
+    let started = Scan::start(cx.admin()?, cx.connection()?.consumer(), query);
+    let Some(mut scan) = cx.interrupt().until(started).transpose()? else {
+        return Ok(());
+    };
+    let offline: Vec<_> = scan.offline().iter().map(i32::to_string).collect();
+    let offline = (!offline.is_empty()).then(|| {
+        format!(
+            "these partitions of {topic} have no leader: {}",
+            offline.join(", ")
+        )
+    });
+    if let Some(offline) = offline.as_ref().filter(|_| follows) {
+        cx.out.warn(format!("{offline}; waiting for them"));
+    }
+    // A bar would overwrite the records on a terminal, also those that a pipe passes on.
+    let bar = match scan.progress().total {
+        total @ Some(_) if is_redirected_to_file() => cx.out.progress(&topic, total),
+        _ => ProgressBar::hidden(),
+    };
+    while printer.wants_more()
+        && let Some(records) = scan.next().wait()?
+    {
+        printer.print(&records)?;
+        bar.set_position(scan.progress().done);
+        if follows || scan.obstacle().is_some() {
+            printer.explain_silence(|| scan.obstacle());
+        }
+    }
+    match offline.filter(|_| !follows) {
+        Some(offline) => Err(Error::failed(format!(
+            "the output is incomplete: {offline}"
+        ))),
+        None if !follows && scan.progress().stop.is_none() && cx.interrupt().is_set() => {
+            Err(Error::failed("interrupted: the output is incomplete"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn is_redirected_to_file() -> bool {
+    std::fs::metadata("/dev/stdout").is_ok_and(|it| it.is_file())
+}

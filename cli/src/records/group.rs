@@ -1,0 +1,118 @@
+//! Consumes as a member of a consumer group or a share group.
+//!
+//! Invariant: a record is committed or accepted only after it has been flushed to the output.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client::{Blocking, Consumer, ConsumerRecord, ErrorKind, Polled, ShareConsumer};
+use ottla_operations::records::{Ends, Position, Query};
+
+use super::printer::Printer;
+use crate::context::Context;
+use crate::error::{Error, Result};
+
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Each batch waits for its commit, so large batches are faster.
+const GROUP_BATCH: u64 = 10_000;
+/// The locks of a batch run while the output is blocked.
+const SHARE_BATCH: u64 = 500;
+
+pub(super) fn consume(group: &str, query: &Query, printer: &mut Printer, cx: &Context) -> Result {
+    let mut ends = match query.until {
+        Some(until) => {
+            let (partitions, offline) = query.partitions(cx.admin()?).wait()?;
+            if let Some(index) = offline.first() {
+                return Err(Error::failed(format!(
+                    "{}-{index} has no leader",
+                    query.topic
+                )));
+            }
+            Some(Ends::new(
+                query.offsets(cx.admin()?, &partitions, until).wait()?,
+            ))
+        }
+        None => None,
+    };
+    let reset = if query.from == Position::End {
+        "latest"
+    } else {
+        "earliest"
+    };
+    let consumer = (cx.connection()?.consumer())
+        .group(group)
+        .topics([&query.topic])
+        .set("enable.auto.commit", false)
+        .set("auto.offset.reset", reset)
+        .set("isolation.level", query.isolation_level())
+        .build()?;
+    while printer.wants_more() {
+        let most = printer.left.min(GROUP_BATCH) as usize;
+        if let Some(Polled::Records(batch)) = consumer.poll(most, POLL_TIMEOUT).wait()? {
+            let is_wanted =
+                |it: &ConsumerRecord| ends.as_ref().is_none_or(|ends| ends.includes(it));
+            let records: Vec<_> = batch.iter().filter(is_wanted).collect();
+            if printer.print(&records)? {
+                commit(&consumer, &records, cx)?;
+            }
+        }
+        printer.explain_silence(|| consumer.check_idle(POLL_TIMEOUT).err());
+        if let Some(ends) = &mut ends
+            && is_ready(&consumer)?
+            && ends.remaining(&consumer)? == 0
+        {
+            break;
+        }
+    }
+    Ok(consumer.close(CLOSE_TIMEOUT).wait()?)
+}
+
+/// Whether the group is stable, so that an empty assignment means that there is nothing to read.
+fn is_ready(consumer: &Consumer) -> Result<bool> {
+    match consumer.ready(Duration::ZERO).wait() {
+        Err(error) if error.kind() == ErrorKind::TimedOut => Ok(false),
+        result => Ok(result.map(|()| true)?),
+    }
+}
+
+fn commit(consumer: &Consumer, records: &[ConsumerRecord], cx: &Context) -> Result {
+    let next = records
+        .iter()
+        .map(|it| (it.topic_partition(), it.next_offset()));
+    let offsets: BTreeMap<_, _> = next.collect();
+    if offsets.is_empty() {
+        return Ok(());
+    }
+    let offsets = offsets.into_iter().map(|(id, at)| (id.clone(), at));
+    match consumer.commit_offsets(offsets.collect()).wait() {
+        Err(error) if error.is_rebalance() => {
+            cx.out
+                .warn(format!("the group will read some records again: {error}"));
+            Ok(())
+        }
+        result => result
+            .map_err(|why| Error::failed(why).hint("The group may read the last records again.")),
+    }
+}
+
+pub(super) fn share(group: &str, topic: &str, printer: &mut Printer, cx: &Context) -> Result {
+    let consumer: ShareConsumer = (cx.connection()?.share_consumer())
+        .group(group)
+        .topics([topic])
+        .set("share.acknowledgement.mode", "explicit")
+        .build()?;
+    while printer.wants_more() {
+        let most = printer.left.min(SHARE_BATCH) as usize;
+        let batch = consumer
+            .poll(most, POLL_TIMEOUT)
+            .wait()?
+            .unwrap_or_default();
+        let records: Vec<_> = batch.iter().collect();
+        if printer.print(&records)? {
+            records.iter().try_for_each(|it| consumer.accept(it))?;
+        }
+        printer.explain_silence(|| consumer.check_idle(POLL_TIMEOUT).err());
+    }
+    Ok(consumer.close(CLOSE_TIMEOUT).wait()?)
+}

@@ -1,0 +1,7 @@
+//! `ottla produce` and `ottla consume`. `docs/records.md` is their manual.
+
+pub(crate) mod consume;
+mod group;
+pub mod lines;
+mod printer;
+pub(crate) mod produce;

@@ -1,0 +1,134 @@
+"""`ottla produce` and `ottla consume` against a real node, checked with librdkafka."""
+
+import json
+import signal
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+from brokers import wait_until
+from commands import Cli
+from confluent_kafka import Producer
+from stored_records import committed, stored
+
+SETTINGS = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1"}
+
+
+@pytest.fixture
+def cli(tmp_path: Path, broker: Any) -> Cli:
+    return Cli(tmp_path, broker.address)
+
+
+def numbers(count: int) -> str:
+    return "".join(f"{number}\n" for number in range(count))
+
+
+def test_consumer_waits_for_the_topic_that_produce_creates(cli: Cli, name: str) -> None:
+    assert "does not exist" in cli.error("consume", name, "--until", "end")
+    with cli.start("consume", name, "--from", "end", "--count", 1) as consumer:
+        assert b"waiting for it" in consumer.stderr.readline()
+        done = cli.run("produce", name, stdin="hello\n")
+        assert consumer.communicate(timeout=120)[0] == b"hello\n"
+    assert (done.stdout, done.stderr) == (f"Wrote 1 record to {name} (partition 0, offset 0).\n", f"Created topic {name}.\n")
+
+
+def test_json_round_trip_is_lossless(cli: Cli, broker: Any, name: str) -> None:
+    for topic in (name, f"{name}-copy"):
+        cli("topic", "create", topic, "-p", 2)
+    producer = Producer({"bootstrap.servers": broker.address})
+    headers = [("h", b"1"), ("h", None), ("", b""), ("b", b"\xff")]
+    for index, (key, value) in enumerate([(None, b""), (b"", None), (b"\xff\0", b"\x80\n"), (b"null", "\x1b\x9b😀\r\n".encode())]):
+        producer.produce(name, value, key, partition=index % 2, timestamp=1_700_000_000_000 + index, headers=headers[:index + 1])
+    assert producer.flush(120) == 0
+    dump = cli("consume", name, "--until", "end", "--json")
+    cli("produce", f"{name}-copy", "--json", "-z", "zstd", stdin=dump)
+    assert stored(broker, f"{name}-copy") == stored(broker, name)
+    assert "--repartition" in cli.error("produce", f"{name}-one", "--json", stdin=dump, code=2)
+    assert cli.json("produce", f"{name}-one", "--repartition", stdin=dump)[0]["records"] == 4
+
+
+def test_files_work_as_people_save_them(cli: Cli, name: str) -> None:
+    text = "k\tä\r\n\r\n  \r\nl\tb\tc"
+    files = [cli.home / encoding for encoding in ("utf-8-sig", "utf-16", "utf-16-be")]
+    for file in files:
+        file.write_bytes(text.encode(file.name))
+    cli("produce", name, *files, "-K", r"\t", "-H", "a=b")
+    cli("produce", name, "--raw", files[0])
+    cli("produce", name, "--tombstone", "--key", "k")
+    printed = cli("consume", name, "--until", "end", "--format", r"%k|%S|%h|%s\n")
+    assert printed == "k|2|a=b|ä\nl|3|a=b|b\tc\n" * 3 + f"|{files[0].stat().st_size}||\ufeff{text}\nk|-1||\n"
+
+
+def test_errors_name_the_line_and_what_was_written(cli: Cli, broker: Any, name: str) -> None:
+    cli("topic", "create", name, "-c", "max.message.bytes=1000")
+    assert "missing.txt" in cli.error("produce", name, "-", "missing.txt", stdin="a\n", code=2)
+    error = cli.error("produce", name, "--json", stdin='{"value":"a"}\n\n{"vaule":"b"}\n{"value":"c"}\n', code=2)
+    assert "standard input line 3" in error and "vaule" in error and "the 1 record before" in error
+    error = cli.error("produce", name, stdin="b\n" + "x" * 2000 + "\nc\n")
+    assert "line 2" in error and "MESSAGE_TOO_LARGE" in error and "the 1 record before that point, and 1 after" in error
+    assert [it.value for it in stored(broker, name)[0]] == [b"a", b"b", b"c"]
+
+
+def test_ranges_end_on_markers_and_count_records(cli: Cli, broker: Any, name: str) -> None:
+    cli("topic", "create", name, "-p", 3)
+    producer = Producer({"bootstrap.servers": broker.address, "transactional.id": name})
+    producer.init_transactions(120)
+    for number in range(8):
+        producer.begin_transaction()
+        producer.produce(name, json.dumps({"n": number}), str(number), partition=0, timestamp=1_700_000_000_000 + number)
+        producer.flush(120)
+        (producer.commit_transaction if number in (0, 1, 3) else producer.abort_transaction)(120)
+
+    def keys(*flags: object) -> str:
+        return cli("consume", name, "--format", "%k", *flags, *(() if "--until" in flags else ("--until", "end")))
+
+    assert keys() == keys("--from", -100) == "013"
+    assert keys("--isolation", "read_uncommitted") == "01234567"
+    assert keys("--from", -2) == keys("--from", 1) == keys("--from", "@1700000000001") == "13"
+    assert keys("--until", -1) == keys("--count", 2) == "01"
+    assert keys("--until", "2023-11-14T22:13:20.001Z") == "0"
+    assert keys("--from", "2200-01-01") == keys("--partition", "1,2") == keys("--from", 99) == ""
+    assert keys("--filter", "value.n>0", "--filter", "key!=3") == "1"
+    assert "no partition 3" in cli.error("consume", name, "--partition", 3, code=2)
+
+
+def test_group_commits_only_what_was_printed(cli: Cli, broker: Any, name: str) -> None:
+    cli("produce", name, stdin=numbers(10))
+    assert cli("consume", name, "--group", name, "--count", 3) == numbers(3)
+    with Path("/dev/full").open("wb") as full, cli.start("consume", name, "--group", name, stdout=full) as consumer:
+        assert b"cannot write the output" in consumer.communicate(timeout=120)[1]
+    assert cli("consume", name, "--group", name, "--until", 5) == "3\n4\n"
+    assert committed(broker, name, name) == {0: 5}
+    assert cli("consume", name, "--group", name, "--until", "end") == "5\n6\n7\n8\n9\n"
+    assert cli("consume", name, "--group", name, "--until", "end") == ""
+
+
+def test_share_group_accepts_what_was_printed(cli: Cli, name: str) -> None:
+    cli("produce", name, stdin=numbers(4))
+    cli("group", "config", name, "-c", "share.auto.offset.reset=earliest", "--yes")
+    printed = [cli("consume", name, "--share-group", name, "--count", 2) for _ in range(2)]
+    assert sorted("".join(printed).split()) == ["0", "1", "2", "3"]
+
+
+def test_terminal_gets_no_control_characters(cli: Cli, name: str) -> None:
+    cli("produce", name, "--raw", stdin=b"\x1b]0;title\x07\xff")
+    assert cli.on_terminal("consume", name, "--count", 1) == (0, "\\x1b]0;title\\x07\\xff\r\n")
+
+
+def test_signals_and_closed_pipes_end_cleanly(cli: Cli, name: str) -> None:
+    cli("topic", "create", name)
+    with cli.start("produce", name, stdin=subprocess.PIPE) as producer, cli.start("consume", name) as closed, cli.start("consume", name) as signalled:
+        try:
+            producer.stdin.write(b"a\nunfinished")
+            producer.stdin.flush()
+            assert closed.stdout.readline() == signalled.stdout.readline() == b"a\n"
+            closed.stdout.close()
+            producer.send_signal(signal.SIGINT)
+            signalled.send_signal(signal.SIGINT)
+            wait_until(lambda: None not in (producer.poll(), closed.poll(), signalled.poll()), "the commands to exit", 120)
+        finally:
+            for process in (producer, closed, signalled):
+                process.kill()
+        assert (producer.returncode, closed.returncode, signalled.returncode) == (1, 0, 0)
+        assert b"the 1 record before" in producer.stderr.read()
