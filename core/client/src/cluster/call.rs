@@ -100,21 +100,20 @@ requests! {
     DescribeUserScramCredentialsRequest<'static>: 0..=0,
     ElectLeadersRequest<'static>: 1..=2,
     EndTxnRequest<'static>: 2..=5,
-    FetchRequest<'static>: 12..=16,
     FindCoordinatorRequest<'static>: 2..=3,
     HeartbeatRequest<'static>: 3..=4,
     IncrementalAlterConfigsRequest<'static>: 0..=1,
     InitProducerIdRequest<'static>: 3..=5,
     JoinGroupRequest<'static>: 5..=9,
     LeaveGroupRequest<'static>: 3..=5,
-    ListGroupsRequest<'static>: 4..=5,
+    ListGroupsRequest<'static>: 3..=5,
     ListOffsetsRequest<'static>: 4..=7,
     ListPartitionReassignmentsRequest<'static>: 0..=0,
     ListTransactionsRequest<'static>: 0..=0,
     MetadataRequest<'static>: 9..=12,
     OffsetCommitRequest<'static>: 7..=8,
     OffsetDeleteRequest<'static>: 0..=0,
-    OffsetFetchRequest<'static>: 7..=7,
+    OffsetFetchRequest<'static>: 6..=7,
     ProduceRequest<'static>: 8..=12,
     RemoveRaftVoterRequest<'static>: 0..=0,
     ShareAcknowledgeRequest<'static>: 1..=2,
@@ -127,6 +126,34 @@ requests! {
     UnregisterBrokerRequest: 0..=0,
     UpdateFeaturesRequest<'static>: 0..=2,
     WriteTxnMarkersRequest<'static>: 1..=1,
+}
+
+impl Request for FetchRequest<'static> {
+    fn key(&self) -> ApiKey {
+        Self::KEY
+    }
+
+    /// Version 11 lets a mirror read from Kafka 2.4 to 2.6.
+    fn versions(&self) -> RangeInclusive<i16> {
+        11..=16
+    }
+
+    fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        if 12 <= version {
+            return FetchRequest::encode(self, w, version);
+        }
+        // These brokers cannot detect a truncated log from the epoch of the last record.
+        let mut request = self.clone();
+        for topic in &mut request.topics {
+            let partitions = topic.partitions.to_mut().iter_mut();
+            partitions.for_each(|it| it.last_fetched_epoch = -1);
+        }
+        FetchRequest::encode(&request, w, version)
+    }
+
+    fn throttle_position(&self) -> Option<usize> {
+        Some(0)
+    }
 }
 
 /// Copies a string into a request.
