@@ -2,6 +2,6 @@
 
 pub(crate) mod consume;
 mod group;
-pub mod lines;
+mod lines;
 mod printer;
 pub(crate) mod produce;

@@ -18,6 +18,7 @@ mod offsets;
 mod pki;
 #[path = "../../../core/protocol/tests/protocol/recode.rs"]
 mod recode;
+mod record_input;
 mod regexes;
 mod requests;
 mod sasl;
@@ -76,6 +77,11 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "offsets",
         run: offsets::file,
+        memory: |len| 65_536 + 256 * len as u64,
+    },
+    Target {
+        name: "record-input",
+        run: record_input::text,
         memory: |len| 65_536 + 256 * len as u64,
     },
     Target {

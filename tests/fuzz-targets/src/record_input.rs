@@ -1,0 +1,30 @@
+//! Fuzzes what people type into `produce` and `consume`: JSON records, filters, formats, positions.
+
+use ottla_operations::records::{Filter, Position, Record, Template, parse_json, write_json};
+
+/// The first line is the text to parse, and the rest is the value of a record.
+pub(crate) fn text(bytes: &[u8]) {
+    let mut parts = bytes.splitn(2, |it| *it == b'\n');
+    let text = String::from_utf8_lossy(parts.next().unwrap_or_default());
+    let record = Record {
+        value: parts.next().map(Into::into),
+        ..Record::default()
+    };
+    let mut json = Vec::new();
+    write_json(&record, &mut json);
+    let parsed = parse_json(str::from_utf8(&json).unwrap()).unwrap();
+    assert_eq!(parsed.value.as_deref(), record.value.as_deref());
+
+    if let Ok(draft) = parse_json(&text) {
+        assert!(draft.timestamp.unwrap_or(0) >= 0 && draft.partition.unwrap_or(0) >= 0);
+    }
+    if let Ok(filter) = text.parse::<Filter>() {
+        filter.matches(&record);
+    }
+    if let Ok(template) = text.parse::<Template>() {
+        template.write(&Record::default(), true, &mut Vec::new());
+    }
+    if let Ok(Position::Offset(it) | Position::Time(it)) = Position::parse(&text, 1 << 40) {
+        assert!(it >= 0);
+    }
+}
