@@ -6,7 +6,9 @@ use crate::context::{Context, run_with};
 use crate::error::Result;
 use crate::flags::Flags;
 use crate::records::{consume, produce};
-use crate::{acl, cluster, doctor, group, profile, quota, ready, token, topic, transaction, user};
+use crate::{
+    acl, cluster, doctor, group, mirror, profile, quota, ready, token, topic, transaction, user,
+};
 
 /// The commands that talk to a cluster.
 #[derive(Debug, Subcommand)]
@@ -39,6 +41,8 @@ pub enum Command {
     Doctor(Single<doctor::Arguments>),
     /// Check that a node or the cluster is healthy, or wait until it is
     Ready(Single<ready::Arguments>),
+    /// Copy topics and group offsets to another cluster
+    Mirror(Single<mirror::Arguments>),
     /// Save connections under a name
     Profile(Nested<profile::Command>),
 }
@@ -58,6 +62,7 @@ pub fn run(command: Command) -> u8 {
         Command::Quota(it) => it.run(quota::run),
         Command::Doctor(it) => it.run(doctor::run),
         Command::Ready(it) => it.run(ready::run),
+        Command::Mirror(it) => it.run(mirror::run),
         Command::Profile(it) => it.run(profile::run),
     }
 }

@@ -3,6 +3,7 @@
 
 pub mod connection;
 pub mod doctor;
+pub mod mirror;
 pub mod moves;
 pub mod readiness;
 pub mod records;

@@ -16,5 +16,6 @@ pub use filter::Filter;
 pub use json::{parse_json, write_json};
 pub use position::{Position, format_time, parse_time};
 pub use record::{Codec, Draft, Record, write_printable};
+pub(crate) use scan::size;
 pub use scan::{Limits, Progress, Query, Scan, Stop};
 pub use template::Template;

@@ -427,7 +427,8 @@ impl Scan {
     }
 }
 
-fn size(record: &ConsumerRecord) -> u64 {
+/// The bytes of a record's key, value and headers.
+pub(crate) fn size(record: &ConsumerRecord) -> u64 {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let headers = record.headers().map(|it| it.key.len() + length(it.value));
     (length(record.key()) + length(record.value()) + headers.sum::<usize>()) as u64

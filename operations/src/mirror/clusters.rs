@@ -1,0 +1,109 @@
+//! The calls that a mirror makes to either cluster. Each error names its cluster.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use ottla_client::admin::{AdminCall, ListPartitionOffsets, Results};
+use ottla_client::{Admin, Consumer, ConsumerRecord, Error, Polled, Start, TopicPartition};
+
+use super::failure::{Failure, Result};
+use crate::connection::Connection;
+use crate::records::Ends;
+
+pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
+pub(super) type Ranges = BTreeMap<TopicPartition, Range<i64>>;
+
+pub(super) const POLL_RECORDS: usize = 10_000;
+const POLL_TIMEOUT: Duration = Duration::from_millis(20);
+
+pub(super) struct Side {
+    /// `source` or `target`.
+    pub(super) role: &'static str,
+    pub(super) connection: Connection,
+    pub(super) admin: Admin,
+}
+
+impl Side {
+    pub(super) fn check<T>(&self, result: std::result::Result<T, Error>) -> Result<T> {
+        result.map_err(|error| Failure::of(self.role, &error))
+    }
+
+    pub(super) async fn run<C: AdminCall>(&self, call: C) -> Result<C::Output> {
+        self.check(self.admin.run(call).await)
+    }
+
+    /// Runs a batched call in which every entry has to succeed.
+    pub(super) async fn all<K: Ord, V>(
+        &self,
+        call: impl AdminCall<Output = Results<K, V>>,
+    ) -> Result<BTreeMap<K, V>> {
+        self.check(self.run(call).await?.all())
+    }
+
+    /// `Latest` is the high watermark, so it includes open transactions.
+    pub(super) async fn offsets(
+        &self,
+        partitions: impl IntoIterator<Item = &TopicPartition>,
+        at: Start,
+    ) -> Result<Offsets> {
+        let call = ListPartitionOffsets::new(partitions.into_iter().cloned(), at);
+        let found = self.all(call).await?.into_iter();
+        Ok(found.map(|(id, it)| (id, it.offset)).collect())
+    }
+
+    /// The log start offset and the high watermark of each partition.
+    pub(super) async fn ranges(
+        &self,
+        partitions: impl IntoIterator<Item = &TopicPartition> + Clone,
+    ) -> Result<Ranges> {
+        let starts = self.offsets(partitions.clone(), Start::Earliest).await?;
+        let ends = self.offsets(partitions, Start::Latest).await?;
+        let range = |(id, end): (TopicPartition, i64)| (id.clone(), starts[&id]..end);
+        Ok(ends.into_iter().map(range).collect())
+    }
+
+    /// A consumer that sees only committed records and never skips any, whatever the profile says.
+    pub(super) fn consumer(&self) -> Result<Consumer> {
+        let builder = (self.connection.consumer().log(|_, _| {}))
+            .set("enable.auto.commit", false)
+            .set("auto.offset.reset", "none")
+            .set("allow.auto.create.topics", false)
+            .set("check.crcs", true)
+            .set("isolation.level", "read_committed");
+        self.check(builder.build())
+    }
+
+    /// Visits the committed records in ranges, in order within each partition. `progress` receives
+    /// the number of offsets that remain.
+    pub(super) async fn read(
+        &self,
+        mut ranges: Ranges,
+        mut visit: impl FnMut(&ConsumerRecord) -> Result,
+        mut progress: impl FnMut(u64),
+    ) -> Result {
+        ranges.retain(|_, range| !range.is_empty());
+        if ranges.is_empty() {
+            return Ok(());
+        }
+        let consumer = self.consumer()?;
+        let starts = (ranges.iter()).map(|(id, it)| (id.clone(), Start::Offset(it.start)));
+        self.check(consumer.assign(starts))?;
+        let mut ends = Ends::new(ranges.into_iter().map(|(id, it)| (id, it.end)).collect());
+        while let remaining @ 1.. = self.check(ends.remaining(&consumer))? {
+            progress(remaining);
+            let polled = self.check(consumer.poll(POLL_RECORDS, POLL_TIMEOUT).await)?;
+            if let Some(Polled::Records(batch)) = polled {
+                let mut records = batch.iter().filter(|it| ends.includes(it));
+                records.try_for_each(|it| visit(&it))?;
+                // Records may always be ready, and the caller can cancel only while this waits.
+                self.sleep(Duration::from_millis(1)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn sleep(&self, duration: Duration) -> Result {
+        self.check(self.admin.sleep(duration).await)
+    }
+}

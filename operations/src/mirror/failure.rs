@@ -1,0 +1,70 @@
+//! Separates the failures that stop a mirror from those after which it resumes.
+
+use std::fmt;
+
+use ottla_client::{Error, ErrorCode, ErrorKind};
+
+pub(super) type Result<T = ()> = std::result::Result<T, Failure>;
+
+/// The reason a mirror has stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// What went wrong.
+    pub message: String,
+    /// What the operator can do, if the message does not say.
+    pub advice: Option<String>,
+    pub(super) is_transient: bool,
+}
+
+impl Failure {
+    pub(super) fn stop(message: impl Into<String>, advice: impl Into<String>) -> Failure {
+        Failure {
+            message: message.into(),
+            advice: Some(advice.into()),
+            is_transient: false,
+        }
+    }
+
+    pub(super) fn retry(message: impl Into<String>) -> Failure {
+        Failure {
+            message: message.into(),
+            advice: None,
+            is_transient: true,
+        }
+    }
+
+    /// Classifies an error of the `source` or the `target`. A fenced producer counts as transient,
+    /// because a transaction timeout also fences it; the saved owner tells the two apart.
+    pub(super) fn of(side: &str, error: &Error) -> Failure {
+        const PERMANENT: [ErrorCode; 12] = [
+            ErrorCode::CorruptMessage,
+            ErrorCode::InvalidConfig,
+            ErrorCode::InvalidPartitions,
+            ErrorCode::InvalidRecord,
+            ErrorCode::InvalidReplicationFactor,
+            ErrorCode::InvalidTimestamp,
+            ErrorCode::InvalidTopicException,
+            ErrorCode::InvalidTransactionTimeout,
+            ErrorCode::MessageTooLarge,
+            ErrorCode::PolicyViolation,
+            ErrorCode::RecordListTooLarge,
+            ErrorCode::UnsupportedVersion,
+        ];
+        let is_permanent = matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Broken)
+            || error.is_denial()
+            || PERMANENT.iter().any(|code| error.is(*code));
+        Failure {
+            message: format!("{side}: {error}"),
+            advice: None,
+            is_transient: !is_permanent,
+        }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Failure {}

@@ -1,0 +1,254 @@
+//! Translates the offsets of consumer groups, and commits them on the target.
+//!
+//! Invariants:
+//! - The mirror changes only groups that have no members on the target, and whose offsets there
+//!   are its own. A group that has moved is therefore safe even while its consumers restart.
+//! - A translated offset is never beyond the copied records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::admin::{
+    AlterGroupOffsets, ListCommittedOffsets, ListGroupOffsets, ListGroups, PartitionLag,
+    PartitionOffset,
+};
+use ottla_client::{Start, TopicPartition};
+use serde::Serialize;
+
+use super::clusters::{Offsets, Side};
+use super::failure::Result;
+use super::session::Session;
+use super::state::{Commits, Entry, Key, State};
+
+/// The most calls at a time, for the APIs that take one group.
+const CONCURRENT_CALLS: usize = 100;
+
+pub(super) type GroupOffsets = BTreeMap<String, Offsets>;
+/// Exact target offsets that a comparison has found, by partition and source offset.
+pub(super) type Refined = BTreeMap<(TopicPartition, i64), i64>;
+
+/// The result of translating a group's offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GroupStatus {
+    /// The group continues on the target with the same records.
+    Exact,
+    /// The group will read some records again.
+    Early,
+    /// The group has members on the target, and was not changed.
+    ActiveOnTarget,
+    /// Someone else has committed offsets for the group on the target, and it was not changed.
+    UsedOnTarget,
+    /// It is a share group, whose state cannot be copied.
+    ShareGroup,
+}
+
+impl GroupStatus {
+    /// Completes a sentence that starts with the group's name.
+    pub fn describe(self) -> &'static str {
+        match self {
+            GroupStatus::Exact => "continues with the same records",
+            GroupStatus::Early => "is far behind, and will read some records again",
+            GroupStatus::ActiveOnTarget => "has members on the target, and is left unchanged",
+            GroupStatus::UsedOnTarget => "has its own offsets on the target, and is left unchanged",
+            GroupStatus::ShareGroup => "is a share group, whose offsets are not copied",
+        }
+    }
+}
+
+/// What happened to one group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct GroupReport {
+    /// The group id.
+    pub group: String,
+    /// The result.
+    pub status: GroupStatus,
+}
+
+/// The selected groups of the source that have offsets in the copied partitions.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct SourceGroups {
+    pub(super) offsets: GroupOffsets,
+    share_groups: BTreeSet<String>,
+}
+
+async fn committed(side: &Side, groups: Vec<String>) -> Result<GroupOffsets> {
+    let call = ListCommittedOffsets {
+        groups,
+        require_stable: false,
+    };
+    let entry = |it: PartitionLag| (TopicPartition::new(it.topic, it.partition), it.offset);
+    let all = side.all(call).await?.into_iter();
+    Ok(all
+        .map(|(group, it)| (group, it.into_iter().map(entry).collect()))
+        .collect())
+}
+
+pub(super) async fn read_source(session: &Session<'_>) -> Result<SourceGroups> {
+    let source = &session.setup.source;
+    let mut listed = source.run(ListGroups::default()).await?;
+    listed.retain(|it| session.setup.options.selects_group(&it.group));
+    let mut offsets = committed(source, listed.iter().map(|it| it.group.clone()).collect()).await?;
+    // Before Kafka 3.0, a request takes only one group, and the batched call finds nothing.
+    let empty = offsets
+        .iter()
+        .filter(|it| it.1.is_empty())
+        .map(|it| it.0.clone());
+    for groups in empty.collect::<Vec<_>>().chunks(CONCURRENT_CALLS) {
+        let call = |group: &String| {
+            let group = group.clone();
+            source.admin.run(ListGroupOffsets {
+                group,
+                require_stable: false,
+            })
+        };
+        for (group, call) in groups
+            .iter()
+            .zip(groups.iter().map(call).collect::<Vec<_>>())
+        {
+            let found = source.check(call.await)?.into_iter();
+            let found = found.map(|it| (TopicPartition::new(it.topic, it.partition), it.offset));
+            offsets.insert(group.clone(), found.collect());
+        }
+    }
+    let copied: BTreeSet<_> = session.partitions().collect();
+    offsets.retain(|_, offsets| {
+        offsets.retain(|id, _| copied.contains(id));
+        !offsets.is_empty()
+    });
+    let shared = listed
+        .into_iter()
+        .filter(|it| it.group_type == "share")
+        .map(|it| it.group);
+    let share_groups = shared.filter(|it| offsets.remove(it).is_some()).collect();
+    Ok(SourceGroups {
+        offsets,
+        share_groups,
+    })
+}
+
+/// The offsets to commit on the target, and what has to be saved first.
+#[derive(Default)]
+pub(super) struct Changes {
+    pub(super) entries: Vec<Entry>,
+    commits: Vec<AlterGroupOffsets>,
+    statuses: BTreeMap<String, GroupStatus>,
+}
+
+/// Decides on the changes, and applies them to the session's state.
+pub(super) async fn plan(
+    session: &mut Session<'_>,
+    groups: &SourceGroups,
+    refined: &Refined,
+) -> Result<Changes> {
+    let target = &session.setup.target;
+    let listed = target.run(ListGroups::default()).await?.into_iter();
+    let is_idle: BTreeMap<_, _> = listed
+        .map(|it| {
+            (
+                it.group,
+                matches!(&*it.state, "Empty" | "Dead") && it.group_type != "share",
+            )
+        })
+        .collect();
+    let current = committed(target, groups.offsets.keys().cloned().collect()).await?;
+    let used: BTreeSet<_> = groups.offsets.values().flat_map(Offsets::keys).collect();
+    let starts = target.offsets(used, Start::Earliest).await?;
+    let (state, mut changes) = (&mut session.state, Changes::default());
+    for (group, offsets) in &groups.offsets {
+        let mut status = GroupStatus::Exact;
+        let translate = |(id, offset): (&TopicPartition, &i64)| {
+            let found = refined.get(&(id.clone(), *offset)).map(|it| (*it, true));
+            let (at, is_exact) =
+                found.unwrap_or_else(|| state.partitions[id].map.translate(*offset));
+            status = if is_exact { status } else { GroupStatus::Early };
+            (id.clone(), at.max(starts[id]))
+        };
+        let wanted: Offsets = offsets.iter().map(translate).collect();
+        if is_idle.get(group) == Some(&false) {
+            status = GroupStatus::ActiveOnTarget;
+        } else if !changes.add(state, group, &current[group], wanted) {
+            status = GroupStatus::UsedOnTarget;
+        }
+        changes.statuses.insert(group.clone(), status);
+    }
+    let is_obsolete =
+        |group: &String| !groups.offsets.contains_key(group) && !is_idle.contains_key(group);
+    for ((group, topic), _) in state.groups.extract_if(.., |key, _| is_obsolete(&key.0)) {
+        changes
+            .entries
+            .push(Key::Group(group, topic).entry(None::<&Commits>));
+    }
+    let shared = groups
+        .share_groups
+        .iter()
+        .map(|it| (it.clone(), GroupStatus::ShareGroup));
+    changes.statuses.extend(shared);
+    Ok(changes)
+}
+
+impl Changes {
+    /// Returns false, and adds nothing, if one of the `current` offsets is not the mirror's.
+    fn add(
+        &mut self,
+        state: &mut State,
+        group: &str,
+        current: &Offsets,
+        mut wanted: Offsets,
+    ) -> bool {
+        let key = |id: &TopicPartition| (group.to_owned(), id.topic.to_string());
+        wanted.retain(|id, offset| current.get(id) != Some(offset));
+        let is_foreign = |id: &TopicPartition| {
+            let ours = state
+                .groups
+                .get(&key(id))
+                .and_then(|it| it.get(&id.partition));
+            (current.get(id)).is_some_and(|it| ours.is_none_or(|ours| !ours.contains(it)))
+        };
+        if wanted.keys().any(is_foreign) {
+            return false;
+        }
+        let mut offsets = Vec::new();
+        for (id, offset) in &wanted {
+            let pair = [current.get(id).copied().unwrap_or(-1), *offset];
+            state
+                .groups
+                .entry(key(id))
+                .or_default()
+                .insert(id.partition, pair);
+            offsets.push(PartitionOffset::new(&id.topic, id.partition, *offset));
+        }
+        for key in wanted.keys().map(key).collect::<BTreeSet<_>>() {
+            let commits = state.groups.get(&key);
+            self.entries.push(Key::Group(key.0, key.1).entry(commits));
+        }
+        if !offsets.is_empty() {
+            let group = group.to_owned();
+            self.commits.push(AlterGroupOffsets { group, offsets });
+        }
+        true
+    }
+
+    /// Commits the offsets. The entries have to be saved first.
+    pub(super) async fn commit(mut self, target: &Side) -> Result<Vec<GroupReport>> {
+        for commits in self.commits.chunks(CONCURRENT_CALLS) {
+            let calls: Vec<_> = commits
+                .iter()
+                .map(|it| target.admin.run(it.clone()))
+                .collect();
+            for (commit, call) in commits.iter().zip(calls) {
+                match call.await {
+                    // The coordinator rejects the commit if a member has joined in the meantime.
+                    Err(error) if error.is_rebalance() => {
+                        (self.statuses).insert(commit.group.clone(), GroupStatus::ActiveOnTarget);
+                    }
+                    result => target.check(result)?,
+                }
+            }
+        }
+        let reports = self
+            .statuses
+            .into_iter()
+            .map(|(group, status)| GroupReport { group, status });
+        Ok(reports.collect())
+    }
+}

@@ -1,0 +1,88 @@
+//! What a mirror copies, and what it reports while it runs.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use regex_lite::Regex;
+
+/// A regular expression that has to match a whole name.
+#[derive(Clone, Debug)]
+pub struct Pattern(Regex);
+
+impl FromStr for Pattern {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Pattern, String> {
+        // The first check rejects a parenthesis that would escape the anchors.
+        let anchored = Regex::new(text).and_then(|_| Regex::new(&format!("(?s)^(?:{text})$")));
+        let invalid = |why| format!("invalid regular expression ({why}); .* matches any text");
+        anchored.map(Pattern).map_err(invalid)
+    }
+}
+
+/// The settings of a mirror.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// Identifies the mirror's saved progress. The default is the source's cluster id.
+    pub name: Option<String>,
+    /// Topics that must exist.
+    pub topics: Vec<String>,
+    /// Selects more topics, except those whose names start with two underscores.
+    pub patterns: Vec<Pattern>,
+    /// Removes topics from those that `patterns` select.
+    pub excluded: Vec<Pattern>,
+    /// The groups whose offsets to translate, or none for all.
+    pub groups: Vec<Pattern>,
+    /// Removes groups.
+    pub excluded_groups: Vec<Pattern>,
+    /// The replication factor of new topics.
+    pub replication_factor: Option<i16>,
+    /// Configs of new topics, which replace those of the source.
+    pub configs: BTreeMap<String, String>,
+    /// Whether to continue after retention has deleted records that were not copied.
+    pub skip_lost: bool,
+    /// Topics to copy from their start if one of the clusters has recreated them.
+    pub recopy: Vec<String>,
+}
+
+fn any(patterns: &[Pattern], name: &str) -> bool {
+    patterns.iter().any(|it| it.0.is_match(name))
+}
+
+impl Options {
+    pub(super) fn selects_topic(&self, name: &str) -> bool {
+        let is_matched = any(&self.patterns, name) && !any(&self.excluded, name);
+        is_matched && !name.starts_with("__") || self.topics.iter().any(|it| it == name)
+    }
+
+    pub(super) fn selects_group(&self, name: &str) -> bool {
+        (self.groups.is_empty() || any(&self.groups, name)) && !any(&self.excluded_groups, name)
+    }
+}
+
+/// News from a running mirror.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// A normal change, such as a new topic.
+    Note(String),
+    /// A problem that does not stop the mirror.
+    Warning(String),
+    /// The state of the copy.
+    Copying {
+        /// The records that this process has committed.
+        records: u64,
+        /// The size of their keys, values and headers.
+        bytes: u64,
+        /// The number of source offsets that remain.
+        lag: u64,
+    },
+    /// The state of a cutover's comparison, in offsets of both clusters.
+    Verifying {
+        /// The offsets that have been read.
+        done: u64,
+        /// All offsets.
+        total: u64,
+    },
+}
+
+pub(super) type Observer<'a> = &'a mut dyn FnMut(Event);

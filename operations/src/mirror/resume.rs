@@ -1,0 +1,140 @@
+//! Finds where the copy of each partition continues, and checks that continuing is safe.
+//!
+//! Invariant: a target partition has no committed records but those that the saved progress lists.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_client::{ConsumerRecord, TopicPartition};
+
+use super::clusters::{Ranges, Side};
+use super::failure::{Failure, Result};
+use super::options::Options;
+use super::state::{Copied, State};
+use super::topics::TopicPlan;
+
+/// The id of every topic before Kafka 2.8.
+const NO_TOPIC_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
+
+/// Whether a topic with the id `saved` has since been deleted, or replaced by one with `current`.
+pub(super) fn is_replaced(saved: &str, current: &str) -> bool {
+    saved != current && saved != NO_TOPIC_ID
+}
+
+/// Returns the progress of each partition, and the offset that its next record will get on the
+/// target. It changes only `plans`. A `dry_run` may run beside a mirror, whose new records it would
+/// take for another writer's.
+pub(super) async fn inspect(
+    [source, target]: [&Side; 2],
+    plans: &mut [TopicPlan],
+    state: &State,
+    options: &Options,
+    dry_run: bool,
+) -> Result<BTreeMap<TopicPartition, (Copied, i64)>> {
+    let all: Vec<_> = plans.iter().flat_map(TopicPlan::ids).collect();
+    let existing = plans
+        .iter()
+        .flat_map(|it| it.ids().take(it.target_partitions));
+    let existing: Vec<_> = existing.collect();
+    let (sources, targets) = (source.ranges(&all).await?, target.ranges(&existing).await?);
+    let (mut found, mut unaccounted) = (BTreeMap::new(), Ranges::new());
+    for plan in plans {
+        for id in plan.ids().collect::<Vec<_>>() {
+            let (ours, theirs) = (&sources[&id], targets.get(&id).cloned().unwrap_or(0..0));
+            let (copied, known_end) = match saved(&id, plan, state, options)? {
+                Some(mut copied) => {
+                    check(&id, &mut copied, [ours, &theirs], plan, options)?;
+                    let end = if dry_run {
+                        theirs.end
+                    } else {
+                        copied.map.end().1
+                    };
+                    (copied, end)
+                }
+                None => (
+                    Copied::new(plan.topic_ids.clone(), ours.start, theirs.end),
+                    0,
+                ),
+            };
+            plan.lag += ours.end.abs_diff(copied.next);
+            unaccounted.insert(id.clone(), known_end.max(theirs.start)..theirs.end);
+            found.insert(id, (copied, theirs.end));
+        }
+    }
+    // These offsets may hold markers and aborted records, which a committed read does not see.
+    let reject = |record: &ConsumerRecord| {
+        let (id, offset) = (record.topic_partition(), record.offset());
+        Err(Failure::stop(
+            format!(
+                "{id} on the target has a record at offset {offset} that this mirror did not write"
+            ),
+            format!(
+                "Stop the other writer. Then leave the topic out, or delete it on the target and \
+                 add --recopy {}.",
+                id.topic
+            ),
+        ))
+    };
+    target.read(unaccounted, reject, drop).await?;
+    Ok(found)
+}
+
+/// The saved progress of a partition, if it belongs to the current topics.
+fn saved(
+    id: &TopicPartition,
+    plan: &TopicPlan,
+    state: &State,
+    options: &Options,
+) -> Result<Option<Copied>> {
+    let Some(copied) = state.partitions.get(id) else {
+        return Ok(None);
+    };
+    let changed = (0..2).find(|it| is_replaced(&copied.topic_ids[*it], &plan.topic_ids[*it]));
+    let topic = &plan.topic;
+    match changed {
+        None => Ok(Some(copied.clone())),
+        Some(_) if options.recopy.contains(topic) => Ok(None),
+        Some(side) => Err(Failure::stop(
+            format!(
+                "topic {topic} has been deleted or recreated on the {} since it was mirrored",
+                ["source", "target"][side]
+            ),
+            format!("To copy it from its start, delete it on the target and add --recopy {topic}."),
+        )),
+    }
+}
+
+fn check(
+    id: &TopicPartition,
+    copied: &mut Copied,
+    [source, target]: [&Range<i64>; 2],
+    plan: &mut TopicPlan,
+    options: &Options,
+) -> Result {
+    let ends = [
+        ("source", source.end, copied.next),
+        ("target", target.end, copied.map.end().1),
+    ];
+    if let Some((side, end, known)) = ends.into_iter().find(|it| it.1 < it.2) {
+        return Err(Failure::stop(
+            format!("the {side} has lost records: {id} ends at offset {end} instead of {known}"),
+            format!(
+                "Delete the topic on the target and add --recopy {}.",
+                id.topic
+            ),
+        ));
+    }
+    if copied.next < source.start {
+        let (first, last) = (copied.next, source.start - 1);
+        let why =
+            format!("the source deleted offsets {first} to {last} of {id} before they were copied");
+        if !options.skip_lost {
+            let advice =
+                "Raise the source's retention. --skip-lost continues without those records.";
+            return Err(Failure::stop(why, advice));
+        }
+        plan.warnings.push(why);
+        copied.next = source.start;
+    }
+    Ok(())
+}

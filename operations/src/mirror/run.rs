@@ -1,0 +1,329 @@
+//! Runs a mirror: one session after another until it is dropped, fails or has cut over.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ottla_client::admin::{DescribeCluster, DescribeGroups};
+use ottla_client::{Admin, Start};
+use ottla_machine::quoted;
+use serde::Serialize;
+
+use super::clusters::{Offsets, Side};
+use super::failure::{Failure, Result};
+use super::groups::{self, GroupReport, GroupStatus, Refined, SourceGroups};
+use super::options::{Event, Observer, Options};
+use super::resume::inspect;
+use super::session::{Session, Setup};
+use super::state::{Owner, State};
+use super::topics::{self, TopicPlan};
+use super::verify::verify;
+use crate::connection::Connection;
+use crate::units;
+
+/// How often the mirror looks for new topics and translates the groups' offsets.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
+/// The first delay after a failed session. It doubles up to the second.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(16));
+/// A cutover gives up after this many sessions in a row have failed without copying anything.
+const CUTOVER_ATTEMPTS: u32 = 6;
+/// Longer than the default transaction timeout, after which the source aborts an open transaction.
+const DRAIN_STALL: Duration = Duration::from_secs(90);
+
+/// The result of a cutover that found the copy to be right.
+#[derive(Clone, Debug, Serialize)]
+pub struct Cutover {
+    /// The number of topics.
+    pub topics: usize,
+    /// The number of source records that were compared.
+    pub records: u64,
+    /// Those of them that the target's retention has already deleted.
+    pub expired: u64,
+    /// The groups that have offsets in the topics.
+    pub groups: Vec<GroupReport>,
+}
+
+/// Copies from a source to a target. Dropping one of its futures stops it safely.
+pub struct Mirror(Setup);
+
+/// What a process remembers from one session to the next.
+#[derive(Default)]
+struct Memory {
+    was_owner: bool,
+    records: u64,
+    bytes: u64,
+    failures: u32,
+    statuses: BTreeMap<String, GroupStatus>,
+}
+
+impl Mirror {
+    /// Takes the connection and an admin client of each cluster. Fails if they are the same.
+    pub async fn new(
+        source: (Connection, Admin),
+        target: (Connection, Admin),
+        options: Options,
+    ) -> Result<Mirror> {
+        let side = |role, (connection, admin)| Side {
+            role,
+            connection,
+            admin,
+        };
+        let (source, target) = (side("source", source), side("target", target));
+        let id = source.run(DescribeCluster::default()).await?.cluster_id;
+        if id == target.run(DescribeCluster::default()).await?.cluster_id {
+            let why = format!("the source and the target are the same cluster, {id}");
+            return Err(Failure::stop(
+                why,
+                "Two clusters need different cluster ids.",
+            ));
+        }
+        let name = options.name.as_ref().unwrap_or(&id);
+        let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+        if !(1..=200).contains(&name.len()) || !name.chars().all(is_legal) {
+            let advice =
+                "Set --name to at most 200 letters, digits, dots, underscores and hyphens.";
+            return Err(Failure::stop(
+                format!("{} cannot name a mirror", quoted(name)),
+                advice,
+            ));
+        }
+        // The random part tells apart two containers that start together with the same process id.
+        let random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0);
+        let (pid, time) = (std::process::id(), units::time(units::now_ms()));
+        Ok(Mirror(Setup {
+            state_topic: format!("__ottla_mirror_{name}"),
+            owner: Owner {
+                process: format!("process {pid}, started {time}, id {random:x}"),
+                source: id,
+            },
+            source,
+            target,
+            options,
+        }))
+    }
+
+    /// Checks what a run would check first, and returns what it would do. It changes nothing.
+    pub async fn plan(&self) -> Result<Vec<TopicPlan>> {
+        let setup = &self.0;
+        let selected = topics::select(&setup.source, &setup.options).await?;
+        let state = match topics::list(&setup.target)
+            .await?
+            .contains_key(&setup.state_topic)
+        {
+            true => setup.load(false, false).await?,
+            false => State::default(),
+        };
+        let mut plans = topics::plan(setup.sides(), &selected, &setup.options).await?;
+        inspect(setup.sides(), &mut plans, &state, &setup.options, true).await?;
+        Ok(plans)
+    }
+
+    /// Copies until a failure that waiting cannot fix.
+    pub async fn run(&self, observer: &mut dyn FnMut(Event)) -> Failure {
+        match self.repeat(false, observer).await {
+            Err(failure) => failure,
+            Ok(_) => unreachable!("only a cutover ends without a failure"),
+        }
+    }
+
+    /// Copies the rest, compares the clusters and translates the groups' final offsets. It fails
+    /// if clients still use the topics on the source.
+    pub async fn cut_over(&self, observer: &mut dyn FnMut(Event)) -> Result<Cutover> {
+        self.repeat(true, observer).await
+    }
+
+    async fn repeat(&self, cuts_over: bool, observer: Observer<'_>) -> Result<Cutover> {
+        // A command with a mistake should fail before it fences a mirror that works.
+        let selected = topics::select(&self.0.source, &self.0.options).await?;
+        if selected.is_empty() {
+            let why = "no topic of the source matches";
+            if cuts_over {
+                return Err(Failure::stop(why, "A pattern has to match the whole name."));
+            }
+            observer(Event::Warning(format!("{why} yet")));
+        }
+        let memory = &mut Memory::default();
+        loop {
+            let failure = match self.attempt(cuts_over, memory, observer).await {
+                Err(failure) if failure.is_transient => failure,
+                result => return result,
+            };
+            memory.failures += 1;
+            if cuts_over && CUTOVER_ATTEMPTS <= memory.failures {
+                return Err(failure);
+            }
+            observer(Event::Warning(format!(
+                "{failure}; resuming from the last commit"
+            )));
+            let backoff = BACKOFF.0 * (1 << memory.failures.min(10));
+            self.0.target.sleep(backoff.min(BACKOFF.1)).await?;
+        }
+    }
+
+    async fn attempt(
+        &self,
+        cuts_over: bool,
+        memory: &mut Memory,
+        observer: Observer<'_>,
+    ) -> Result<Cutover> {
+        let session = &mut Session::open(&self.0, &mut memory.was_owner).await?;
+        if cuts_over {
+            return cut_over(session, memory, observer).await;
+        }
+        loop {
+            session.follow_topics(observer).await?;
+            follow_groups(session, memory, observer).await?;
+            let refreshed = Instant::now();
+            while refreshed.elapsed() < REFRESH_INTERVAL {
+                copy(session, memory, observer).await?;
+            }
+            memory.failures = 0;
+        }
+    }
+}
+
+async fn copy(session: &mut Session<'_>, memory: &mut Memory, observer: Observer<'_>) -> Result {
+    let [records, bytes, lag] = session.copy().await?;
+    if 0 < records {
+        memory.failures = 0;
+    }
+    (memory.records, memory.bytes) = (memory.records + records, memory.bytes + bytes);
+    let (records, bytes) = (memory.records, memory.bytes);
+    observer(Event::Copying {
+        records,
+        bytes,
+        lag,
+    });
+    Ok(())
+}
+
+/// Reads the source's groups, and keeps their translations exact from now on.
+async fn pin_groups(session: &mut Session<'_>) -> Result<SourceGroups> {
+    let groups = groups::read_source(session).await?;
+    session.pinned.clear();
+    for (id, offset) in groups.offsets.values().flatten() {
+        session.pinned.entry(id.clone()).or_default().push(*offset);
+    }
+    Ok(groups)
+}
+
+/// An unavailable coordinator delays only the groups, not the records.
+async fn follow_groups(
+    session: &mut Session<'_>,
+    memory: &mut Memory,
+    observer: Observer<'_>,
+) -> Result {
+    let planned = match pin_groups(session).await {
+        Ok(groups) => groups::plan(session, &groups, &Refined::new()).await,
+        Err(failure) => Err(failure),
+    };
+    let committed = match planned {
+        Ok(mut changes) => {
+            session.save(std::mem::take(&mut changes.entries)).await?;
+            changes.commit(&session.setup.target).await
+        }
+        Err(failure) => Err(failure),
+    };
+    let reports = match committed {
+        Err(failure) if failure.is_transient => {
+            observer(Event::Warning(format!(
+                "group offsets are delayed: {failure}"
+            )));
+            return Ok(());
+        }
+        reports => reports?,
+    };
+    for it in &reports {
+        if it.status != GroupStatus::Exact && memory.statuses.get(&it.group) != Some(&it.status) {
+            observer(Event::Warning(format!(
+                "group {} {}",
+                quoted(&it.group),
+                it.status.describe()
+            )));
+        }
+    }
+    memory.statuses = reports
+        .into_iter()
+        .map(|it| (it.group, it.status))
+        .collect();
+    Ok(())
+}
+
+async fn cut_over(
+    session: &mut Session<'_>,
+    memory: &mut Memory,
+    observer: Observer<'_>,
+) -> Result<Cutover> {
+    let source = &session.setup.source;
+    session.follow_topics(observer).await?;
+    let groups = pin_groups(session).await?;
+    check_groups_stopped(source, &groups).await?;
+    let ends = source.offsets(session.partitions(), Start::Latest).await?;
+    let (mut left, mut progressed) = (i64::MAX, Instant::now());
+    loop {
+        let behind = ends
+            .iter()
+            .map(|(id, end)| (id, end - session.state.partitions[id].next));
+        let behind: Vec<_> = behind.filter(|it| 0 < it.1).collect();
+        let Some((id, _)) = behind.first() else { break };
+        let sum = behind.iter().map(|it| it.1).sum();
+        if std::mem::replace(&mut left, sum) != sum {
+            progressed = Instant::now();
+        } else if DRAIN_STALL < progressed.elapsed() {
+            let advice = "A transaction may be open on the source. `ottla doctor` finds it.";
+            return Err(Failure::stop(
+                format!("cannot read {id} to its end"),
+                advice,
+            ));
+        }
+        copy(session, memory, observer).await?;
+    }
+    check_ends(session, &ends).await?;
+    let verified = verify(session, &groups.offsets, observer).await?;
+    check_ends(session, &ends).await?;
+    check_groups_stopped(source, &groups).await?;
+    if session.follow_topics(observer).await? || groups::read_source(session).await? != groups {
+        let why = "the source's topics or groups changed during the cutover";
+        return Err(Failure::stop(
+            why,
+            "Stop the source's clients, and run the cutover again.",
+        ));
+    }
+    let mut changes = groups::plan(session, &groups, &verified.refined).await?;
+    session.save(std::mem::take(&mut changes.entries)).await?;
+    Ok(Cutover {
+        groups: changes.commit(&session.setup.target).await?,
+        topics: session.topics.len(),
+        records: verified.records,
+        expired: verified.expired,
+    })
+}
+
+async fn check_ends(session: &Session<'_>, ends: &Offsets) -> Result {
+    let current = session
+        .setup
+        .source
+        .offsets(ends.keys(), Start::Latest)
+        .await?;
+    match ends.iter().find(|(id, end)| current[*id] != **end) {
+        Some((id, _)) => Err(Failure::stop(
+            format!("{id} is still being written on the source"),
+            "Stop its producers, and run the cutover again.",
+        )),
+        None => Ok(()),
+    }
+}
+
+async fn check_groups_stopped(source: &Side, groups: &SourceGroups) -> Result {
+    let groups = groups.offsets.keys().cloned().collect();
+    let described = source.all(DescribeGroups { groups }).await?;
+    match described.values().find(|it| !it.members.is_empty()) {
+        Some(it) => Err(Failure::stop(
+            format!(
+                "group {} still has members on the source",
+                quoted(&it.group)
+            ),
+            "Stop its consumers or leave it out with --exclude-groups, and run the cutover again.",
+        )),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,437 @@
+//! Copies records with one producer epoch. After any error, the caller drops the session, because
+//! its memory may be ahead of what was committed.
+//!
+//! Invariants:
+//! - A transaction has records together with the progress that covers them.
+//! - It commits only if every record got the predicted target offset, so the offset map is exact
+//!   and another writer cannot go unnoticed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use ottla_client::admin::DescribeTopics;
+use ottla_client::{
+    Batch, Consumer, ConsumerRecord, Delivery, Error, ErrorCode, Outgoing, Polled, Producer, Start,
+    TopicPartition, Transaction,
+};
+
+use super::clusters::{Offsets, POLL_RECORDS, Side};
+use super::failure::{Failure, Result};
+use super::options::{Event, Observer, Options};
+use super::resume::{inspect, is_replaced};
+use super::state::{Entry, Key, Owner, State};
+use super::topics::{self, Action, TopicPlan};
+
+/// A transaction ends after this many bytes, or this long after it began to collect records.
+const TRANSACTION_BYTES: usize = 16 << 20;
+const TRANSACTION_TIME: Duration = Duration::from_millis(200);
+/// Below the brokers' default limit for a request, so that the topic's limit decides.
+const MAX_RECORD_BYTES: usize = 96 << 20;
+/// All partitions share this many runs of 32 bytes, within the bounds for one partition.
+const TOTAL_RUNS: usize = 2_000_000;
+const PARTITION_RUNS: (usize, usize) = (128, 8192);
+
+/// What stays the same for all sessions of a process.
+pub(super) struct Setup {
+    pub(super) source: Side,
+    pub(super) target: Side,
+    pub(super) options: Options,
+    /// The topic for the progress, which is also the transactional id.
+    pub(super) state_topic: String,
+    pub(super) owner: Owner,
+}
+
+impl Setup {
+    pub(super) fn sides(&self) -> [&Side; 2] {
+        [&self.source, &self.target]
+    }
+
+    /// Loads the progress. Fails if it is another source's, or if this process has lost it.
+    pub(super) async fn load(&self, is_fenced: bool, was_owner: bool) -> Result<State> {
+        let state = State::load(&self.target, &self.state_topic, is_fenced).await?;
+        match &state.owner {
+            Some(owner) if owner.source != self.owner.source => Err(Failure::stop(
+                format!("this name belongs to a mirror of cluster {}", owner.source),
+                "Check the source's address, or choose another --name.",
+            )),
+            Some(owner) if was_owner && *owner != self.owner => Err(Failure::stop(
+                format!("another mirror ({}) has taken over", owner.process),
+                "It continues the copy. Mirrors of different topics need different values of --name.",
+            )),
+            _ => Ok(state),
+        }
+    }
+}
+
+/// The records of one partition in the open transaction.
+struct Sent {
+    last: Delivery,
+    /// The size and source offset of the largest record.
+    largest: (usize, i64),
+}
+
+pub(super) struct Session<'a> {
+    pub(super) setup: &'a Setup,
+    pub(super) state: State,
+    /// The topics that are being copied.
+    pub(super) topics: BTreeMap<String, TopicPlan>,
+    /// The source offsets of groups, whose translations have to stay exact.
+    pub(super) pinned: BTreeMap<TopicPartition, Vec<i64>>,
+    /// For each partition that is being copied, the target offset of its next record.
+    expected: Offsets,
+    /// The last lag. It is an estimate until every partition has been fetched.
+    lag: u64,
+    producer: Producer,
+    consumer: Consumer,
+}
+
+impl<'a> Session<'a> {
+    /// Fences all earlier producers of this mirror, loads the progress and claims it.
+    pub(super) async fn open(setup: &'a Setup, was_owner: &mut bool) -> Result<Session<'a>> {
+        let target = &setup.target;
+        topics::ensure_state_topic(target, &setup.state_topic, &setup.options).await?;
+        // A process that has been replaced should not disturb its successor.
+        setup.load(false, *was_owner).await?;
+        let builder = (target.connection.producer().log(|_, _| {}))
+            .set("transactional.id", &setup.state_topic)
+            .set("acks", "all")
+            .set("enable.idempotence", true)
+            .set("allow.auto.create.topics", false)
+            .set("max.request.size", MAX_RECORD_BYTES)
+            .set("buffer.memory", MAX_RECORD_BYTES);
+        let producer = target.check(builder.build())?;
+        let transaction = target.check(producer.begin().await)?;
+        let session = Session {
+            setup,
+            state: setup.load(true, *was_owner).await?,
+            topics: BTreeMap::new(),
+            pinned: BTreeMap::new(),
+            expected: Offsets::new(),
+            lag: 0,
+            producer,
+            consumer: setup.source.consumer()?,
+        };
+        // Loading may have taken longer than a transaction may, but this one is still empty.
+        session
+            .write(vec![Key::Owner.entry(Some(&setup.owner))])
+            .await?;
+        target.check(transaction.commit().await)?;
+        *was_owner = true;
+        Ok(session)
+    }
+
+    /// The partitions that are being copied.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> + Clone {
+        self.expected.keys()
+    }
+
+    /// Starts to copy new topics and partitions, and stops copying deleted ones. Returns whether
+    /// there were any.
+    pub(super) async fn follow_topics(&mut self, observer: Observer<'_>) -> Result<bool> {
+        let setup = self.setup;
+        let mut selected = topics::select(&setup.source, &setup.options).await?;
+        let existing = topics::list(&setup.target).await?;
+        let deleted = self
+            .topics
+            .extract_if(.., |name, _| !selected.contains_key(name));
+        let deleted: Vec<_> = deleted.map(|it| it.0).collect();
+        for name in &deleted {
+            observer(Event::Warning(format!(
+                "topic {name} was deleted on the source; the target keeps it"
+            )));
+            self.expected.retain(|id, _| *id.topic != **name);
+        }
+        selected.retain(|name, it| {
+            let ids = [&*it.id, existing.get(name).map_or("", |it| &it.id)];
+            let known = self.topics.get(name);
+            known.is_none_or(|known| {
+                known.partitions < it.partitions.len() || known.topic_ids != ids
+            })
+        });
+        if selected.is_empty() && deleted.is_empty() {
+            return Ok(false);
+        }
+        let mut plans = topics::plan(setup.sides(), &selected, &setup.options).await?;
+        let found = inspect(
+            setup.sides(),
+            &mut plans,
+            &self.state,
+            &setup.options,
+            false,
+        )
+        .await?;
+        topics::apply(&setup.target, &mut plans).await?;
+        for plan in plans {
+            announce(&plan, observer);
+            self.lag += plan.lag;
+            self.topics.insert(plan.topic.clone(), plan);
+        }
+        let mut changed = BTreeSet::new();
+        for (id, (mut copied, expected)) in found.clone() {
+            copied.topic_ids = self.topics[&*id.topic].topic_ids.clone();
+            if self.state.partitions.insert(id.clone(), copied.clone()) != Some(copied) {
+                changed.insert(id.clone());
+                self.expected.remove(&id);
+            }
+            // The high watermark may not include the marker of the last commit yet.
+            self.expected.entry(id).or_insert(expected);
+        }
+        let entries = self.entries(changed);
+        self.save(entries).await?;
+        let start = |id: &TopicPartition| match found.get(id) {
+            Some((copied, _)) => (id.clone(), Start::Offset(copied.next)),
+            None => (id.clone(), Start::Committed),
+        };
+        (setup.source).check(self.consumer.assign(self.partitions().map(start)))?;
+        Ok(true)
+    }
+
+    /// Commits changes of the state. This fails if another process has taken over.
+    pub(super) async fn save(&self, mut entries: Vec<Entry>) -> Result {
+        let target = &self.setup.target;
+        let transaction = target.check(self.producer.begin().await)?;
+        entries.push(Key::Owner.entry(Some(&self.setup.owner)));
+        self.write(entries).await?;
+        target.check(transaction.commit().await).map(drop)
+    }
+
+    async fn write(&self, entries: Vec<Entry>) -> Result {
+        for (key, value) in entries {
+            let record = Outgoing {
+                key: Some(&key),
+                value: value.as_deref(),
+                timestamp: Producer::now_ms(),
+                partition: Some(0),
+                ..Outgoing::default()
+            };
+            let sent = self
+                .producer
+                .send_outgoing(&self.setup.state_topic, &record);
+            self.setup.target.check(sent.await)?;
+        }
+        Ok(())
+    }
+
+    fn entries(&mut self, changed: BTreeSet<TopicPartition>) -> Vec<Entry> {
+        let share = TOTAL_RUNS / self.state.partitions.len().max(1);
+        let (limit, mut entries) = (share.clamp(PARTITION_RUNS.0, PARTITION_RUNS.1), Vec::new());
+        for id in changed {
+            let pinned = self.pinned.get(&id).map_or(&[][..], Vec::as_slice);
+            let copied = self
+                .state
+                .partitions
+                .get_mut(&id)
+                .expect("it is being copied");
+            copied.save(&id, limit, pinned, &mut entries);
+        }
+        entries
+    }
+
+    /// Copies the records that arrive within a moment. Returns their number and size, and the lag.
+    pub(super) async fn copy(&mut self) -> Result<[u64; 3]> {
+        let source = &self.setup.source;
+        let (batch, error) = self.collect().await;
+        let (mut positions, mut lag) = (Offsets::new(), Some(0));
+        for it in source.check(self.consumer.status())?.partitions {
+            let id = TopicPartition::new(it.topic, it.partition);
+            lag = lag.zip(it.lag).map(|(sum, lag)| sum + lag as u64);
+            // The consumer starts again if it finds that the topic was recreated.
+            let next = self.state.partitions[&id].next;
+            match it.position.filter(|it| next <= *it) {
+                Some(position) => positions.extend((next < position).then_some((id, position))),
+                None => return Err(Failure::retry(format!("source: {id} has started again"))),
+            }
+        }
+        let (records, mut bytes) = (batch.len() as u64, 0);
+        if !positions.is_empty() {
+            bytes = self.commit(&batch, positions).await?;
+        }
+        self.lag = lag.unwrap_or(self.lag.saturating_sub(records));
+        match error {
+            Some(error) if error.message().contains("was truncated") => Err(Failure::stop(
+                format!("the source has lost records that were copied: {error}"),
+                "The copy now differs from the source. Delete the topic on the target and use --recopy.",
+            )),
+            Some(error) => Err(Failure::of(source.role, &error)),
+            None => Ok([records, bytes, self.lag]),
+        }
+    }
+
+    /// The records before an error are still copied, because the source may be about to lose them.
+    async fn collect(&self) -> (Batch, Option<Error>) {
+        let (started, mut batches, mut bytes) = (Instant::now(), Vec::new(), 0);
+        let mut error = None;
+        while bytes < TRANSACTION_BYTES && error.is_none() {
+            let Some(left) = TRANSACTION_TIME.checked_sub(started.elapsed()) else {
+                break;
+            };
+            match self.consumer.poll(POLL_RECORDS, left).await {
+                Ok(Some(Polled::Records(batch))) => {
+                    bytes += batch.iter().map(|it| size(&it) + 64).sum::<usize>();
+                    batches.push(batch);
+                }
+                Ok(_) => break,
+                Err(why) => error = Some(why),
+            }
+        }
+        (batches.into_iter().collect(), error)
+    }
+
+    async fn commit(&mut self, batch: &Batch, positions: Offsets) -> Result<u64> {
+        self.check_source_ids(&positions).await?;
+        let target = &self.setup.target;
+        let transaction = target.check(self.producer.begin().await)?;
+        let (mut sent, mut bytes) = (BTreeMap::new(), 0);
+        for record in batch {
+            if let Err(error) = self.send(&record, &mut sent).await? {
+                return Err(self.explain(error, &sent, Some(&record)));
+            }
+            bytes += size(&record) as u64;
+        }
+        for (id, position) in &positions {
+            self.state
+                .partitions
+                .get_mut(id)
+                .expect("it is being copied")
+                .next = *position;
+        }
+        let entries = self.entries(positions.into_keys().collect());
+        self.write(entries).await?;
+        self.finish(transaction, sent).await?;
+        Ok(bytes)
+    }
+
+    /// The records must not come from a topic that has replaced the one that is being copied.
+    async fn check_source_ids(&self, positions: &Offsets) -> Result {
+        let names: BTreeSet<_> = positions.keys().map(|id| id.topic.to_string()).collect();
+        let topics = names.into_iter().collect();
+        for (name, it) in self.setup.source.all(DescribeTopics { topics }).await? {
+            if is_replaced(&self.topics[&name].topic_ids[0], &it.id) {
+                return Err(Failure::retry(format!("source: topic {name} has a new id")));
+            }
+        }
+        Ok(())
+    }
+
+    /// The inner error is the producer's.
+    async fn send(
+        &mut self,
+        record: &ConsumerRecord,
+        sent: &mut BTreeMap<TopicPartition, Sent>,
+    ) -> Result<std::result::Result<(), Error>> {
+        let (id, offset) = (record.topic_partition(), record.offset());
+        let copied = self
+            .state
+            .partitions
+            .get_mut(id)
+            .expect("it is being copied");
+        if offset < copied.next {
+            return Err(Failure::retry(format!("source: {id} has started again")));
+        }
+        let expected = self.expected.get_mut(id).expect("it is being copied");
+        copied.map.push(offset, *expected);
+        (copied.next, *expected) = (offset + 1, *expected + 1);
+        let headers: Vec<_> = record.headers().collect();
+        let outgoing = Outgoing {
+            key: record.key(),
+            value: record.value(),
+            headers: &headers,
+            timestamp: Some(record.timestamp())
+                .filter(|it| 0 <= *it)
+                .unwrap_or_else(Producer::now_ms),
+            partition: Some(id.partition),
+        };
+        let delivery = self.producer.send_outgoing(&id.topic, &outgoing).await;
+        Ok(delivery.map(|last| {
+            let largest = (size(record), offset);
+            match sent.get_mut(id) {
+                Some(it) => (it.last, it.largest) = (last, it.largest.max(largest)),
+                None => _ = sent.insert(id.clone(), Sent { last, largest }),
+            }
+        }))
+    }
+
+    async fn finish(
+        &mut self,
+        transaction: Transaction,
+        sent: BTreeMap<TopicPartition, Sent>,
+    ) -> Result {
+        if let Err(error) = self.producer.flush(self.producer.max_block()).await {
+            return Err(self.explain(error, &sent, None));
+        }
+        for (id, it) in &sent {
+            let expected = self.expected.get_mut(id).expect("it is being copied");
+            let stored = it.last.result().and_then(|it| it.ok());
+            // A repeated marker also causes this. The next session finds out which it was.
+            if stored.is_none_or(|it| it.offset + 1 != *expected) {
+                return Err(Failure::retry(format!(
+                    "target: {id} has unexpected offsets"
+                )));
+            }
+            // The commit marker takes an offset.
+            *expected += 1;
+        }
+        self.setup
+            .target
+            .check(transaction.commit().await)
+            .map(drop)
+    }
+
+    /// Adds the record and the remedy to an error for which the target's topic is to blame.
+    fn explain(
+        &self,
+        error: Error,
+        sent: &BTreeMap<TopicPartition, Sent>,
+        record: Option<&ConsumerRecord>,
+    ) -> Failure {
+        let mut failure = Failure::of(self.setup.target.role, &error);
+        let is_named = |id: &TopicPartition| {
+            let mut words = error.message().split([' ', ':']);
+            words.any(|it| it == id.to_string())
+        };
+        let culprit = sent
+            .iter()
+            .find(|it| is_named(it.0))
+            .map(|(id, it)| (id, it.largest));
+        let culprit = culprit.or(record.map(|it| (it.topic_partition(), (size(it), it.offset()))));
+        let is_large = error.is(ErrorCode::MessageTooLarge)
+            || error.is(ErrorCode::RecordListTooLarge)
+            || error.message().contains("max.request.size");
+        failure.advice = match culprit {
+            Some((id, (size, offset))) if is_large => Some(format!(
+                "The record at offset {offset} of {id} has {size} bytes. Raise max.message.bytes \
+                 on the target's topic or try --compression zstd, and start the mirror again."
+            )),
+            _ if error.is(ErrorCode::InvalidTimestamp) => Some(
+                "Raise message.timestamp.before.max.ms or message.timestamp.after.max.ms on the \
+                 target's topic, and start the mirror again."
+                    .into(),
+            ),
+            _ => None,
+        };
+        failure
+    }
+}
+
+fn size(record: &ConsumerRecord) -> usize {
+    crate::records::size(record) as usize
+}
+
+fn announce(plan: &TopicPlan, observer: Observer<'_>) {
+    let partitions = crate::units::count(plan.partitions, "partition");
+    let (topic, factor) = (&plan.topic, plan.replication_factor);
+    match plan.action {
+        Action::Create => observer(Event::Note(format!(
+            "Created topic {topic} with {partitions} and replication factor {factor}."
+        ))),
+        Action::AddPartitions => {
+            observer(Event::Note(format!("Topic {topic} now has {partitions}.")))
+        }
+        Action::Keep => {}
+    }
+    plan.warnings
+        .iter()
+        .cloned()
+        .map(Event::Warning)
+        .for_each(observer);
+}

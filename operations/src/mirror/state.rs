@@ -1,0 +1,215 @@
+//! A mirror's saved progress: JSON records in a compacted topic of the target.
+//!
+//! | key | value | written |
+//! |---|---|---|
+//! | `owner` | the process that runs the mirror, and the source's id | every few seconds |
+//! | `partition` | topic ids, the next source offset, and the newest runs | with each change |
+//! | `history` | the older runs | after [`HEAD_RUNS`] new ones |
+//! | `group` | the offsets that the mirror has committed for a group | before it commits them |
+
+use std::collections::BTreeMap;
+
+use ottla_client::admin::ListPartitionOffsets;
+use ottla_client::{ConsumerRecord, Start, TopicPartition};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::clusters::Side;
+use super::failure::{Failure, Result};
+use super::offset_map::{OffsetMap, Stored};
+
+/// The most runs that each transaction writes again.
+const HEAD_RUNS: usize = 64;
+
+/// An encoded key and value. A null value deletes the key.
+pub(super) type Entry = (Vec<u8>, Option<Vec<u8>>);
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Key {
+    Owner,
+    Partition(TopicPartition),
+    History(TopicPartition),
+    /// A group and a topic.
+    Group(String, String),
+}
+
+impl Key {
+    pub(super) fn entry(&self, value: Option<&impl Serialize>) -> Entry {
+        fn json(it: &impl Serialize) -> Vec<u8> {
+            serde_json::to_vec(it).expect("maps have only integers as keys")
+        }
+        (json(self), value.map(json))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Owner {
+    pub(super) process: String,
+    pub(super) source: String,
+}
+
+/// By partition, a group's target offset before and after the mirror's last commit. Any other
+/// offset was committed by someone else.
+pub(super) type Commits = BTreeMap<i32, [i64; 2]>;
+
+#[derive(Serialize, Deserialize)]
+struct Head {
+    topic_ids: [String; 2],
+    next: i64,
+    history: usize,
+    runs: Vec<Stored>,
+}
+
+/// The progress of one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Copied {
+    /// The ids of the source topic and of the target topic.
+    pub(super) topic_ids: [String; 2],
+    /// All committed records before this source offset are on the target.
+    pub(super) next: i64,
+    pub(super) map: OffsetMap,
+    /// The number of runs in the `history` record. It never has the last run, which can grow.
+    history: usize,
+}
+
+impl Copied {
+    pub(super) fn new(topic_ids: [String; 2], source: i64, target: i64) -> Copied {
+        Copied {
+            topic_ids,
+            next: source,
+            map: OffsetMap::new(source, target),
+            history: 0,
+        }
+    }
+
+    /// Appends the records that save this. `limit` and `pinned` are for [`OffsetMap::thin`].
+    pub(super) fn save(
+        &mut self,
+        id: &TopicPartition,
+        limit: usize,
+        pinned: &[i64],
+        to: &mut Vec<Entry>,
+    ) {
+        if HEAD_RUNS < self.map.len() - self.history {
+            self.map.thin(limit, pinned);
+            self.history = self.map.len() - 1;
+            let runs = &self.map.store(0)[..self.history];
+            to.push(Key::History(id.clone()).entry(Some(&runs)));
+        }
+        to.push(Key::Partition(id.clone()).entry(Some(&Head {
+            topic_ids: self.topic_ids.clone(),
+            next: self.next,
+            history: self.history,
+            runs: self.map.store(self.history),
+        })));
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) owner: Option<Owner>,
+    pub(super) partitions: BTreeMap<TopicPartition, Copied>,
+    /// By group and topic.
+    pub(super) groups: BTreeMap<(String, String), Commits>,
+}
+
+impl State {
+    /// Reads the whole topic. An open transaction of an earlier process hides the later records,
+    /// so the result is final only if `is_fenced`.
+    pub(super) async fn load(target: &Side, topic: &str, is_fenced: bool) -> Result<State> {
+        let id = TopicPartition::new(topic, 0);
+        let mut ranges = target.ranges([&id]).await?;
+        if !is_fenced {
+            let call = ListPartitionOffsets::new([id.clone()], Start::Latest);
+            let stable = target.all(call.committed()).await?[&id].offset;
+            ranges.values_mut().for_each(|it| it.end = stable);
+        }
+        let corrupt = |why: String| {
+            let advice = "Only the mirror may write to that topic. Delete it and the copied topics, \
+                          and mirror again.";
+            Failure::stop(
+                format!("the mirror's progress in topic {topic} is corrupt: {why}"),
+                advice,
+            )
+        };
+        let mut values = BTreeMap::new();
+        let visit = |record: &ConsumerRecord| {
+            let unknown = |_| {
+                corrupt(format!(
+                    "the record at offset {} is unknown",
+                    record.offset()
+                ))
+            };
+            let key = serde_json::from_slice(record.key().unwrap_or_default()).map_err(unknown)?;
+            match record.value() {
+                Some(value) => values.insert(key, value.to_vec()),
+                None => values.remove(&key),
+            };
+            Ok(())
+        };
+        target.read(ranges, visit, drop).await?;
+        // Compaction beside a running mirror can make an unfenced read inconsistent.
+        State::decode(&values).map_err(|why| Failure {
+            is_transient: !is_fenced,
+            ..corrupt(why)
+        })
+    }
+
+    fn decode(values: &BTreeMap<Key, Vec<u8>>) -> std::result::Result<State, String> {
+        fn parse<T: DeserializeOwned>(value: &[u8]) -> std::result::Result<T, String> {
+            serde_json::from_slice(value).map_err(|why| why.to_string())
+        }
+        let mut state = State::default();
+        for (key, value) in values {
+            match key.clone() {
+                Key::Owner => state.owner = Some(parse(value)?),
+                Key::Group(group, topic) => _ = state.groups.insert((group, topic), parse(value)?),
+                Key::History(_) => {}
+                Key::Partition(id) => {
+                    let head: Head = parse(value)?;
+                    // A topic that was copied again leaves a history that it does not use.
+                    let history = values
+                        .get(&Key::History(id.clone()))
+                        .filter(|_| 0 < head.history);
+                    let history: Vec<Stored> = history.map_or(Ok(Vec::new()), |it| parse(it))?;
+                    let is_complete = history.len() == head.history && !head.runs.is_empty();
+                    let map = OffsetMap::load(history.into_iter().chain(head.runs));
+                    let map = map.filter(|it| is_complete && it.end().0 <= head.next);
+                    let copied = Copied {
+                        map: map.ok_or_else(|| format!("the offsets of {id} are inconsistent"))?,
+                        topic_ids: head.topic_ids,
+                        next: head.next,
+                        history: head.history,
+                    };
+                    state.partitions.insert(id, copied);
+                }
+            }
+        }
+        Ok(state)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn saved_progress_loads_again_and_stays_bounded() {
+        let id = TopicPartition::new("orders", 1);
+        let (mut copied, mut values) = (Copied::new(Default::default(), 0, 0), BTreeMap::new());
+        for step in 0..1000 {
+            copied.map.push(step * 2, step * 3);
+            copied.next = step * 2 + 1;
+            let mut entries = Vec::new();
+            copied.save(&id, 100, &[], &mut entries);
+            for (key, value) in entries {
+                values.insert(serde_json::from_slice(&key).unwrap(), value.unwrap());
+            }
+            assert_eq!(State::decode(&values).unwrap().partitions[&id], copied);
+            assert!(copied.map.len() <= 100 + HEAD_RUNS);
+        }
+        values.remove(&Key::History(id));
+        assert!(State::decode(&values).is_err());
+    }
+}

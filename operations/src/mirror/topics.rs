@@ -1,0 +1,332 @@
+//! Decides which topics to copy, and creates them on the target.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ottla_client::TopicPartition;
+use ottla_client::admin::{
+    ConfigEntry, CreatePartitions, CreateTopic, CreateTopics, DescribeCluster,
+    DescribeResourceConfigs, ListTopics, Resource, TopicDescription,
+};
+use serde::Serialize;
+
+use super::clusters::Side;
+use super::failure::{Failure, Result};
+use super::options::Options;
+
+/// These decide which records a topic keeps, so they are copied even if they are broker defaults.
+const ALWAYS_COPIED: [&str; 6] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "max.message.bytes",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+/// These are copied if the topic sets them. The rest depend on the cluster or would change records.
+const COPIED_IF_SET: [&str; 8] = [
+    "compression.type",
+    "file.delete.delay.ms",
+    "index.interval.bytes",
+    "max.compaction.lag.ms",
+    "min.cleanable.dirty.ratio",
+    "segment.bytes",
+    "segment.jitter.ms",
+    "segment.ms",
+];
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) type Topics = BTreeMap<String, TopicDescription>;
+
+/// What the target needs for a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Action {
+    /// The topic is missing.
+    Create,
+    /// The topic has too few partitions.
+    AddPartitions,
+    /// Nothing.
+    Keep,
+}
+
+/// A topic to copy.
+#[derive(Clone, Debug, Serialize)]
+pub struct TopicPlan {
+    /// Its name in both clusters.
+    pub topic: String,
+    /// The change on the target.
+    pub action: Action,
+    /// The source's partition count.
+    pub partitions: usize,
+    /// The replication factor on the target.
+    pub replication_factor: usize,
+    /// The configs on the target that the mirror sets or depends on.
+    pub configs: BTreeMap<String, String>,
+    /// The number of source offsets that remain to be copied.
+    pub lag: u64,
+    /// Differences between the two topics.
+    pub warnings: Vec<String>,
+    #[serde(skip)]
+    pub(super) topic_ids: [String; 2],
+    #[serde(skip)]
+    pub(super) target_partitions: usize,
+    #[serde(skip)]
+    pub(super) is_compacted: bool,
+}
+
+impl TopicPlan {
+    pub(super) fn ids(&self) -> impl Iterator<Item = TopicPartition> {
+        (0..self.partitions as i32).map(|index| TopicPartition::new(self.topic.as_str(), index))
+    }
+
+    /// Whether the target's retention may have deleted a record with this timestamp.
+    pub(super) fn may_expire(&self, timestamp: i64, now_ms: i64) -> bool {
+        let limit = |name| {
+            self.configs
+                .get(name)?
+                .parse::<i64>()
+                .ok()
+                .filter(|it| 0 <= *it)
+        };
+        let is_old = limit("retention.ms").is_some_and(|ms| timestamp.saturating_add(ms) < now_ms);
+        let deletes = (self.configs.get("cleanup.policy")).is_some_and(|it| it.contains("delete"));
+        deletes && (is_old || limit("retention.bytes").is_some())
+    }
+}
+
+pub(super) async fn list(side: &Side) -> Result<Topics> {
+    let all = side.run(ListTopics::default()).await?.into_iter();
+    Ok(all.map(|it| (it.name.clone(), it)).collect())
+}
+
+/// The source's topics that the options select.
+pub(super) async fn select(source: &Side, options: &Options) -> Result<Topics> {
+    let mut topics = list(source).await?;
+    if let Some(name) = options.topics.iter().find(|it| !topics.contains_key(*it)) {
+        let why = format!("the source has no topic {name}, or it is internal");
+        let advice =
+            "Check the name and this user's ACLs. --pattern selects by regular expression.";
+        return Err(Failure::stop(why, advice));
+    }
+    topics.retain(|name, _| options.selects_topic(name));
+    Ok(topics)
+}
+
+async fn configs(
+    side: &Side,
+    names: impl Iterator<Item = &String>,
+) -> Result<BTreeMap<Resource, Vec<ConfigEntry>>> {
+    side.all(DescribeResourceConfigs {
+        resources: names.cloned().map(Resource::Topic).collect(),
+        names: None,
+    })
+    .await
+}
+
+/// Compares source topics with the target. It changes nothing.
+pub(super) async fn plan(
+    [source, target]: [&Side; 2],
+    topics: &Topics,
+    options: &Options,
+) -> Result<Vec<TopicPlan>> {
+    let existing = list(target).await?;
+    let brokers = target.run(DescribeCluster::default()).await?.brokers.len();
+    let ours = configs(source, topics.keys()).await?;
+    let theirs = configs(
+        target,
+        topics.keys().filter(|it| existing.contains_key(*it)),
+    )
+    .await?;
+    let plan = |topic: &TopicDescription| {
+        let resource = Resource::Topic(topic.name.clone());
+        let plan = new_topic(topic, &ours[&resource], brokers, options);
+        match existing.get(&topic.name) {
+            Some(existing) => existing_topic(plan, existing, &theirs[&resource]),
+            None => check_timestamps(plan),
+        }
+    };
+    topics.values().map(plan).collect()
+}
+
+fn replicas(topic: &TopicDescription) -> usize {
+    let counts = topic.partitions.iter().map(|it| it.replicas.len());
+    counts.min().unwrap_or(1)
+}
+
+fn compacts(configs: &BTreeMap<String, String>) -> bool {
+    (configs.get("cleanup.policy")).is_some_and(|it| it.contains("compact"))
+}
+
+fn new_topic(
+    topic: &TopicDescription,
+    entries: &[ConfigEntry],
+    brokers: usize,
+    options: &Options,
+) -> TopicPlan {
+    let (mut configs, mut skipped) = (BTreeMap::new(), Vec::new());
+    for it in entries {
+        let (name, is_set) = (it.name.as_str(), it.source == "topic");
+        match &it.value {
+            Some(value)
+                if ALWAYS_COPIED.contains(&name) || is_set && COPIED_IF_SET.contains(&name) =>
+            {
+                configs.insert(name.to_owned(), value.clone());
+            }
+            Some(value) if name == TIMESTAMP_TYPE && value == "CreateTime" => {}
+            _ if is_set && !options.configs.contains_key(name) => skipped.push(name),
+            _ => {}
+        }
+    }
+    let is_compacted = compacts(&configs);
+    configs.insert(TIMESTAMP_TYPE.into(), "CreateTime".into());
+    configs.extend(options.configs.clone());
+    let warning = format!(
+        "topic {}: these configs are not copied: {}",
+        topic.name,
+        skipped.join(", ")
+    );
+    let default_factor = replicas(topic).max(3).min(brokers);
+    TopicPlan {
+        topic: topic.name.clone(),
+        action: Action::Create,
+        partitions: topic.partitions.len(),
+        replication_factor: options
+            .replication_factor
+            .map_or(default_factor, |it| it as usize),
+        is_compacted: is_compacted || compacts(&configs),
+        configs,
+        lag: 0,
+        warnings: Vec::from_iter((!skipped.is_empty()).then_some(warning)),
+        topic_ids: [topic.id.clone(), String::new()],
+        target_partitions: 0,
+    }
+}
+
+fn existing_topic(
+    mut plan: TopicPlan,
+    existing: &TopicDescription,
+    entries: &[ConfigEntry],
+) -> Result<TopicPlan> {
+    let (name, ours, theirs) = (&plan.topic, plan.partitions, existing.partitions.len());
+    if ours < theirs {
+        let why =
+            format!("topic {name} has {theirs} partitions on the target and {ours} on the source");
+        let advice =
+            "Keys would map to other partitions. Delete the target's topic, or leave it out.";
+        return Err(Failure::stop(why, advice));
+    }
+    plan.warnings.clear();
+    let wanted = std::mem::take(&mut plan.configs);
+    for it in entries.iter().filter(|it| wanted.contains_key(&it.name)) {
+        let (config, value) = (&it.name, it.value.clone().unwrap_or_default());
+        if value != wanted[config] && ALWAYS_COPIED.contains(&config.as_str()) {
+            let wanted = &wanted[config];
+            (plan.warnings).push(format!(
+                "topic {name} has {config}={value} on the target instead of {wanted}"
+            ));
+        }
+        plan.configs.insert(config.clone(), value);
+    }
+    plan.action = if theirs < ours {
+        Action::AddPartitions
+    } else {
+        Action::Keep
+    };
+    plan.is_compacted |= compacts(&plan.configs);
+    (plan.replication_factor, plan.target_partitions) = (replicas(existing), theirs);
+    plan.topic_ids[1] = existing.id.clone();
+    check_timestamps(plan)
+}
+
+fn check_timestamps(plan: TopicPlan) -> Result<TopicPlan> {
+    if plan
+        .configs
+        .get(TIMESTAMP_TYPE)
+        .is_some_and(|it| it == "CreateTime")
+    {
+        return Ok(plan);
+    }
+    let why = format!(
+        "topic {} would replace the records' timestamps on the target",
+        plan.topic
+    );
+    Err(Failure::stop(
+        why,
+        "Use message.timestamp.type=CreateTime until the cutover.",
+    ))
+}
+
+/// Creates the missing topics and partitions, and notes the ids of the new topics.
+pub(super) async fn apply(target: &Side, plans: &mut [TopicPlan]) -> Result {
+    let new = plans.iter().filter(|it| it.action == Action::Create);
+    let topics = new.map(|it| CreateTopic {
+        replication_factor: Some(it.replication_factor as i16),
+        configs: it.configs.clone(),
+        ..CreateTopic::new(&it.topic, it.partitions as i32)
+    });
+    target
+        .all(CreateTopics {
+            topics: topics.collect(),
+        })
+        .await?;
+    for it in plans.iter().filter(|it| it.action == Action::AddPartitions) {
+        let (topic, partitions) = (it.topic.clone(), it.partitions as i32);
+        target.run(CreatePartitions { topic, partitions }).await?;
+    }
+    let started = Instant::now();
+    loop {
+        let existing = list(target).await?;
+        let mut is_known = true;
+        for plan in plans.iter_mut().filter(|it| it.action == Action::Create) {
+            match existing.get(&plan.topic) {
+                Some(topic) => plan.topic_ids[1] = topic.id.clone(),
+                None => is_known = false,
+            }
+        }
+        if is_known {
+            return Ok(());
+        }
+        if PROPAGATION_TIMEOUT < started.elapsed() {
+            return Err(Failure::retry(
+                "the target does not list the new topics yet",
+            ));
+        }
+        target.sleep(Duration::from_millis(100)).await?;
+    }
+}
+
+/// Creates the topic for the mirror's progress, or checks that it still keeps every key.
+pub(super) async fn ensure_state_topic(target: &Side, name: &str, options: &Options) -> Result {
+    if !list(target).await?.contains_key(name) {
+        let brokers = target.run(DescribeCluster::default()).await?.brokers.len();
+        let configs = [
+            ("cleanup.policy", "compact"),
+            ("max.message.bytes", "8388608"),
+            ("segment.bytes", "16777216"),
+            ("unclean.leader.election.enable", "false"),
+        ];
+        let call = CreateTopic {
+            replication_factor: options.replication_factor.or(Some(brokers.min(3) as i16)),
+            configs: configs
+                .map(|(name, value)| (name.into(), value.into()))
+                .into(),
+            ..CreateTopic::new(name, 1)
+        };
+        return target.run(call).await;
+    }
+    let entries = configs(target, [name.to_owned()].iter()).await?;
+    let policy = entries
+        .values()
+        .flatten()
+        .find(|it| it.name == "cleanup.policy");
+    if policy.is_some_and(|it| it.value.as_deref() == Some("compact")) {
+        return Ok(());
+    }
+    let why = format!("retention could delete the mirror's progress in topic {name}");
+    Err(Failure::stop(
+        why,
+        "Set cleanup.policy=compact on that topic.",
+    ))
+}

@@ -1,0 +1,227 @@
+"""`ottla mirror` between two real clusters, checked with librdkafka."""
+
+import random
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import jvm
+import pytest
+from brokers import Apache, wait_until
+from commands import Cli
+from confluent_kafka import Consumer, Producer
+from stored_records import SECONDS, commit, committed, stored
+
+SETTINGS = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
+
+
+class Pair:
+    """Two clusters, and the mirrors of one topic between them."""
+
+    def __init__(self, home: Path, source: Any, target: Any, topic: str) -> None:
+        self.source, self.target, self.topic = source, target, topic
+        self.old, self.new = Cli(home, source.address), Cli(home, target.address)
+        self.command = ["mirror", "--pattern", f"{topic}(-new)?", "--to", target.address, "--name", topic]
+        self.logs: dict[subprocess.Popen[bytes], Path] = {}
+
+    def start(self) -> subprocess.Popen[bytes]:
+        path = self.old.home / f"mirror-{len(self.logs)}.log"
+        with path.open("wb") as log:
+            process = self.old.start(*self.command, stdout=log, stderr=log)
+        self.logs[process] = path
+        return process
+
+    def failure(self, process: subprocess.Popen[bytes]) -> str:
+        assert process.wait(SECONDS) == 1
+        return self.logs[process].read_text()
+
+    def cut_over(self, *flags: object, code: int = 0) -> str:
+        done = self.old.run(*self.command, "--cutover", *flags, code=code)
+        return done.stdout + done.stderr
+
+    def await_value(self, value: str, topic: str | None = None) -> None:
+        self.new("consume", topic or self.topic, "--filter", f"value={value}", "--count", 1)
+
+    def check_group(self, group: str) -> None:
+        """The group has the same records ahead of it in both clusters."""
+        ahead = [stored(it, self.topic, committed(it, group, self.topic)) for it in (self.source, self.target)]
+        assert ahead[0] == ahead[1] and committed(self.target, group, self.topic)
+
+
+@pytest.fixture(scope="module")
+def target(shared: Callable[..., Any]) -> Any:
+    return shared("target", settings={**SETTINGS, "log.cleaner.enable": "false"}).start()
+
+
+@pytest.fixture
+def pair(tmp_path: Path, broker: Any, target: Any, name: str) -> Iterator[Pair]:
+    made = Pair(tmp_path, broker, target, name)
+    yield made
+    for process, log in made.logs.items():
+        process.kill()
+        process.wait()
+        print(log.read_text())
+
+
+def eventually(condition: Callable[[], object], what: str) -> None:
+    wait_until(condition, what, SECONDS, 0.2)
+
+
+def write_transactions(pair: Pair, count: int) -> None:
+    """Writes to two partitions, and aborts every third transaction."""
+    producer = Producer({"bootstrap.servers": pair.source.address, "transactional.id": pair.topic, "linger.ms": 0, "retry.backoff.ms": 5})
+    producer.init_transactions(SECONDS)
+    producer.list_topics(pair.topic, SECONDS)
+    for number in range(count):
+        producer.begin_transaction()
+        for index in range(4):
+            producer.produce(pair.topic, None if index == 3 else b"\xff%d" % number, b"%d" % index, partition=index % 2, headers=[("h", None), ("h", b"")])
+        producer.flush(SECONDS)
+        (producer.abort_transaction if number % 3 == 1 else producer.commit_transaction)(SECONDS)
+
+
+def check_cutover_of_transactions(pair: Pair) -> None:
+    pair.old("topic", "create", pair.topic, "-p", 3, "-c", "retention.ms=-1")
+    write_transactions(pair, 6)
+    groups = {f"{pair.topic}-{offset}": offset for offset in (0, 1, 2, 4, 7, 18)}
+    for group, offset in groups.items():
+        commit(pair.source, group, pair.topic, {0: offset, 1: 18 - offset, 2: 0})
+    plan, = pair.old.json(*pair.command, "--dry-run")
+    assert (plan["action"], plan["configs"]["retention.ms"]) == ("create", "-1")
+    assert pair.topic not in pair.new("topic", "list", "--internal")
+    assert "Verified 16 records in 1 topic" in pair.cut_over()
+    assert stored(pair.target, pair.topic) == stored(pair.source, pair.topic)
+    assert "retention.ms" in pair.new("topic", "describe", pair.topic)
+    for group in groups:
+        pair.check_group(group)
+
+
+def test_cutover_copies_committed_records_and_translates_offsets(pair: Pair) -> None:
+    check_cutover_of_transactions(pair)
+
+
+@pytest.mark.nightly
+def test_cutover_from_apache_kafka_3(tmp_path: Path, own: Callable[..., Any], target: Any, name: str) -> None:
+    kafka = own(kind=type("Release", (Apache,), {"jars": jvm.OLDEST_JARS}), settings=SETTINGS).start()
+    check_cutover_of_transactions(Pair(tmp_path, kafka, target, name))
+
+
+def test_kills_under_load_neither_lose_nor_duplicate(pair: Pair) -> None:
+    pair.old("topic", "create", pair.topic, "-p", 3)
+    producer = Producer({"bootstrap.servers": pair.source.address, "enable.idempotence": True})
+    rng, sent = random.Random(1), 0
+
+    def load() -> None:
+        nonlocal sent
+        for number in range(sent, sent + 200):
+            producer.produce(pair.topic, b"%d" % number, partition=number % 3)
+        sent += 200
+        producer.flush(SECONDS)
+
+    def target_end() -> int:
+        return len(pair.new("consume", pair.topic, "--until", "end", "--isolation", "read_uncommitted", code=None))
+
+    for victim in ("mirror", "target", "mirror", "both"):
+        mirror = pair.start()
+        for step in range(2 if victim == "target" else 1):
+            before = target_end()
+            wait_until(lambda before=before: load() or before < target_end(), "new records on the target", SECONDS)
+            for _ in range(rng.randrange(20)):
+                load()
+            if victim != "mirror" and step == 0:
+                pair.target.kill().start()
+        assert mirror.poll() is None
+        mirror.kill()
+    commit(pair.source, pair.topic, pair.topic, {0: sent // 6, 1: 1, 2: sent // 4})
+    assert f"Verified {sent} records" in pair.cut_over()
+    assert stored(pair.target, pair.topic) == stored(pair.source, pair.topic)
+    pair.check_group(pair.topic)
+
+
+def test_second_mirror_takes_over_and_follows_new_partitions_and_topics(pair: Pair) -> None:
+    pair.old("produce", pair.topic, "-v", "a")
+    first = pair.start()
+    pair.await_value("a")
+    second = pair.start()
+    pair.old("produce", pair.topic, "-v", "b")
+    assert "has taken over" in pair.failure(first)
+    pair.old("topic", "alter", pair.topic, "-p", 2, "--yes")
+    pair.old("produce", pair.topic, "-p", 1, "-v", "c")
+    pair.old("produce", f"{pair.topic}-new", "-v", "d")
+    pair.await_value("d", f"{pair.topic}-new")
+    eventually(lambda: stored(pair.target, pair.topic) == stored(pair.source, pair.topic), "the new partition")
+    pair.new("produce", pair.topic, "-p", 0, "-v", "foreign")
+    pair.old("produce", pair.topic, "-p", 0, "-v", "e")
+    assert "that this mirror did not write" in pair.failure(second)
+    assert [it.value for it in stored(pair.target, pair.topic)[0]] == [b"a", b"b", b"foreign"]
+
+
+def test_groups_in_use_are_not_moved(pair: Pair) -> None:
+    topic = group = pair.topic
+    pair.old("produce", topic, stdin="a\nb\nc\nd\n")
+    for offset, translated in ((99, 4), (1, 1)):
+        commit(pair.source, group, topic, {0: offset})
+        pair.cut_over()
+        assert committed(pair.target, group, topic) == {0: translated}
+    commit(pair.source, group, topic, {0: 2})
+    for side, expected in ((pair.source, "still has members on the source"), (pair.target, "has members on the target")):
+        member = Consumer({"bootstrap.servers": side.address, "group.id": group, "enable.auto.commit": False})
+        try:
+            member.subscribe([topic])
+            assert member.poll(SECONDS).error() is None
+            assert expected in pair.cut_over(code=1)
+        finally:
+            member.close()
+    commit(pair.target, group, topic, {0: 3})
+    assert "has its own offsets on the target" in pair.cut_over(code=1)
+    pair.cut_over("--exclude-groups", group)
+    assert committed(pair.target, group, topic) == {0: 3}
+
+
+def test_unsafe_situations_stop_the_mirror(pair: Pair) -> None:
+    topic, old, new = pair.topic, pair.old, pair.new
+    assert "the same cluster" in old.error("mirror", "t", "--to", pair.source.address)
+    old("produce", topic, stdin="a\n" + "x" * 2000 + "\nb\n")
+    assert f"offset 1 of {topic}-0 has 2000 bytes" in pair.cut_over("-c", "max.message.bytes=1000", "-z", "none", code=1)
+    new("topic", "alter", topic, "-c", "max.message.bytes=5000", "--yes")
+    assert "Verified 3 records" in pair.cut_over()
+
+    old("produce", topic, stdin="c\nd\ne\n")
+    old("topic", "trim", topic, "--before", 5, "--yes")
+    assert f"deleted offsets 3 to 4 of {topic}-0" in pair.cut_over(code=1)
+    assert "Verified 1 record" in pair.cut_over("--skip-lost")
+    new("topic", "trim", topic, "--before", "end", "--yes")
+    assert "offset 5 on the source is missing on the target" in pair.cut_over(code=1)
+
+    old("topic", "delete", topic, "--yes")
+    old("produce", topic, stdin="z\n" * 9)
+    assert "recreated on the source" in pair.cut_over(code=1)
+    new("topic", "delete", topic, "--yes")
+    assert "Verified 9 records" in pair.cut_over("--recopy", topic)
+    new("produce", f"__ottla_mirror_{topic}", "-k", "k", "-v", "v")
+    assert "is corrupt" in pair.cut_over(code=1)
+
+
+def test_compacted_source_is_translated_exactly(pair: Pair, own: Callable[..., Any], tmp_path: Path) -> None:
+    source = own(settings={**SETTINGS, "log.cleaner.backoff.ms": "50"}).start()
+    pair = Pair(tmp_path, source, pair.target, pair.topic)
+    topic, group = pair.topic, pair.topic
+    pair.old("topic", "create", topic, "-c", "cleanup.policy=compact", "-c", "segment.ms=1", "-c", "min.cleanable.dirty.ratio=0")
+
+    def compact(lines: str, survivors: int) -> None:
+        pair.old("produce", topic, "-K", "=", stdin=lines)
+
+        def is_compacted() -> bool:
+            pair.old("produce", topic, "-k", "roll", "-v", "")
+            return len(pair.old("consume", topic, "--until", "end", "--filter", "key!=roll").split()) == survivors
+        eventually(is_compacted, "compaction")
+
+    # Every second offset disappears, which makes more runs than the mirror keeps.
+    compact("".join(f"{number}=v\nsame={number}\n" for number in range(10_000)), 10_001)
+    commit(source, group, topic, {0: 1001})
+    assert "continues with the same records" in pair.cut_over()
+    ahead = [[it for it in stored(side, topic, committed(side, group, topic))[0] if it.key != b"roll"] for side in (source, pair.target)]
+    assert ahead[0] == ahead[1] and ahead[0][0].key == b"501"
+    compact("0=new\n", 10_001)
+    pair.cut_over()
