@@ -69,16 +69,8 @@ fn unreachable(now: &Snapshot, broker: &Broker, error: &Error) -> Finding {
     let title = format!("Broker {id} is unreachable at its advertised address {address}");
     let partitions = now.partitions();
     let led = partitions.filter(|(_, it)| it.leader == Some(id)).count();
-    let advice = match now.quorum {
-        Some(_) => {
-            "Unless it has just stopped, the broker is running. Set its --advertise or \
-             advertised.listeners to an address that clients can reach, or open the firewall."
-        }
-        None => {
-            "Start the broker if it has stopped. Otherwise set its --advertise or \
-             advertised.listeners to an address that clients can reach."
-        }
-    };
+    let advice = "Start the broker if it has stopped. Otherwise open the firewall, or set its \
+                  --advertise or advertised.listeners to an address that clients can reach.";
     let led = (0 < led).then(|| {
         let led = count(led, "partition");
         format!("Clients on this host cannot use the {led} that it leads.")
@@ -191,7 +183,7 @@ fn disk(now: &Snapshot, broker: i32, dir: &LogDirDescription) -> Option<Finding>
     let mut topics = Vec::from_iter(topics);
     topics.sort_by_key(|(_, size)| std::cmp::Reverse(*size));
     let sizes = (topics.iter()).map(|(name, size)| format!("{name} ({})", bytes(*size)));
-    let title = format!("The disk of broker {broker} is {}% full", 100 - percent);
+    let title = format!("The disk of broker {broker} has only {percent}% free space");
     let (free, total) = (bytes(free as u64), bytes(total as u64));
     let finding = Finding::new(severity, "disk-full", title)
         .because(format!("{path} has {free} free of {total}."))

@@ -1,1 +1,229 @@
-//! Tests of the diagnosis.
+//! Tests of the cases in which a finding would be wrong. `tests/test_cli_doctor.py` causes the
+//! findings on real processes.
+
+use ottla_client::admin::*;
+use ottla_client::{Error, ErrorCode, TopicPartition};
+
+use super::*;
+use crate::snapshot::{Broker, BrokerState, Group, Offsets};
+
+const NOW_MS: i64 = 1_800_000_000_000;
+
+fn id() -> TopicPartition {
+    TopicPartition::new("t", 0)
+}
+
+/// Three brokers, and topic `t` with one partition of 100 records.
+fn healthy() -> Snapshot {
+    let broker = |id| Broker {
+        id,
+        host: "host".into(),
+        port: id,
+        ..Broker::default()
+    };
+    let topic = TopicDescription {
+        name: "t".into(),
+        partitions: vec![PartitionDescription {
+            leader: Some(1),
+            replicas: vec![1, 2, 3],
+            isr: vec![1, 2, 3],
+            ..PartitionDescription::default()
+        }],
+        ..TopicDescription::default()
+    };
+    let (start, end, stable) = (0, 100, 100);
+    Snapshot {
+        taken_ms: NOW_MS,
+        brokers: (1..=3).map(|id| (id, broker(id))).collect(),
+        topics: [("t".into(), topic)].into(),
+        offsets: [(id(), Offsets { start, end, stable })].into(),
+        parts: Part::ALL.iter().copied().collect(),
+        ..Snapshot::default()
+    }
+}
+
+fn partition(now: &mut Snapshot) -> &mut PartitionDescription {
+    &mut now.topics.get_mut("t").unwrap().partitions[0]
+}
+
+fn configure(now: &mut Snapshot, name: &str, value: &str) {
+    let entry = ConfigEntry {
+        name: name.into(),
+        value: Some(value.into()),
+        source: "topic".into(),
+        ..ConfigEntry::default()
+    };
+    (now.topic_configs.entry("t".into()).or_default()).insert(name.into(), entry);
+}
+
+fn with_group(offset: i64) -> Snapshot {
+    let mut now = healthy();
+    let member = MemberDescription {
+        partitions: vec![id()],
+        ..MemberDescription::default()
+    };
+    let description = GroupDescription {
+        group: "-g".into(),
+        state: "Stable".into(),
+        members: vec![member],
+        ..GroupDescription::default()
+    };
+    let offsets = vec![PartitionLag {
+        topic: "t".into(),
+        partition: 0,
+        offset,
+        lag: Some(100 - offset),
+    }];
+    let group = Group {
+        description,
+        offsets,
+    };
+    now.groups.insert("-g".into(), group);
+    now.overdue.insert(id(), 100);
+    now
+}
+
+fn with_open_transaction(idle_ms: i64) -> Snapshot {
+    let mut now = healthy();
+    let producer = ProducerDescription {
+        producer_id: 7,
+        last_timestamp: NOW_MS - idle_ms,
+        transaction_start_offset: Some(40),
+        ..ProducerDescription::default()
+    };
+    now.producers.insert(id(), vec![producer]);
+    now
+}
+
+fn names(earlier: &Snapshot, later: &Snapshot) -> Vec<&'static str> {
+    (diagnose(earlier, later).findings.iter().map(|it| it.name)).collect()
+}
+
+#[test]
+fn healthy_cluster_has_no_findings_and_needs_no_interval() {
+    assert_eq!(diagnose(&healthy(), &healthy()), Report::default());
+    assert!(!needs_interval(&with_group(100)));
+    assert!(needs_interval(&with_group(10)));
+}
+
+#[test]
+fn cause_comes_before_its_effect() {
+    let mut now = healthy();
+    now.brokers.get_mut(&3).unwrap().state = BrokerState::Down;
+    partition(&mut now).isr = vec![1, 2];
+    assert_eq!(names(&now, &now), ["broker-down", "under-replicated"]);
+    // Two brokers cannot take three replicas.
+    assert_eq!(
+        diagnose(&now, &now).findings[0].fix.as_ref().unwrap()[0],
+        "ready"
+    );
+}
+
+#[test]
+fn replica_that_is_being_added_is_not_under_replicated() {
+    let mut now = healthy();
+    partition(&mut now).isr = vec![1, 2];
+    let adding = Reassignment {
+        adding: vec![3],
+        ..Reassignment::default()
+    };
+    now.reassignments.insert(id(), adding);
+    configure(&mut now, "leader.replication.throttled.replicas", "*");
+    assert!(names(&now, &now).is_empty());
+}
+
+#[test]
+fn group_is_stuck_only_with_unmoving_offsets_and_overdue_records() {
+    let stuck = with_group(10);
+    let fix = diagnose(&stuck, &stuck).findings.remove(0).fix.unwrap();
+    assert_eq!(fix, ["group", "describe", "--", "-g"]);
+    assert!(names(&with_group(9), &stuck).is_empty());
+    assert!(names(&with_group(99), &with_group(99)).is_empty());
+    let mut recent = with_group(10);
+    recent.overdue.insert(id(), 10);
+    assert!(names(&recent, &recent).is_empty());
+}
+
+#[test]
+fn size_limit_endangers_only_a_group_near_the_start_of_a_deleting_topic() {
+    for (offset, policy, expected) in [(5, "delete", 1), (50, "delete", 0), (5, "compact", 0)] {
+        let mut now = with_group(offset);
+        configure(&mut now, "cleanup.policy", policy);
+        configure(&mut now, "retention.bytes", "1000");
+        let replicas = vec![ReplicaDescription {
+            topic: "t".into(),
+            bytes: 1000,
+            ..ReplicaDescription::default()
+        }];
+        let dir = LogDirDescription {
+            replicas,
+            ..LogDirDescription::default()
+        };
+        now.log_dirs.insert(1, vec![dir]);
+        assert_eq!(names(&healthy(), &now), vec!["records-expiring"; expected]);
+    }
+}
+
+#[test]
+fn transaction_hangs_only_if_no_coordinator_can_own_it() {
+    let old = with_open_transaction(1_000_000);
+    assert_eq!(names(&old, &old), ["hanging-transaction"]);
+    assert!(names(&old, &with_open_transaction(1_000)).is_empty());
+
+    let mut before_it_began = healthy();
+    before_it_began.offsets.get_mut(&id()).unwrap().end = 40;
+    assert!(names(&before_it_began, &old).is_empty());
+
+    let mut owned = old.clone();
+    let transaction = TransactionDescription {
+        producer_id: 7,
+        partitions: vec![id()],
+        ..TransactionDescription::default()
+    };
+    owned.transactions.insert("id".into(), transaction);
+    assert!(names(&old, &owned).is_empty());
+
+    let mut incomplete = old.clone();
+    let error = Error::kafka("", ErrorCode::UnsupportedVersion.code(), None);
+    incomplete.gaps.insert(Part::Transactions, error);
+    let report = diagnose(&old, &incomplete);
+    assert!(report.findings.is_empty());
+    assert_eq!(report.not_checked[0].reason, Reason::Unsupported);
+}
+
+#[test]
+fn disk_thresholds() {
+    let critical = Some(Severity::Critical);
+    let cases = [
+        (100, 10, None),
+        (100, 9, Some(Severity::Warning)),
+        (100, 1, critical),
+        (0, 0, None),
+    ];
+    for (total, free, expected) in cases {
+        let mut now = healthy();
+        let dir = LogDirDescription {
+            total_bytes: Some(total),
+            usable_bytes: Some(free),
+            ..LogDirDescription::default()
+        };
+        now.log_dirs.insert(1, vec![dir]);
+        let report = diagnose(&now, &now);
+        assert_eq!(report.findings.first().map(|it| it.severity), expected);
+    }
+}
+
+#[test]
+fn offline_log_directory_is_critical() {
+    let mut now = healthy();
+    let dir = LogDirDescription {
+        error: Some("KAFKA_STORAGE_ERROR".into()),
+        ..LogDirDescription::default()
+    };
+    now.log_dirs.insert(1, vec![dir]);
+    assert_eq!(names(&now, &now), ["log-dir-offline"]);
+    assert_eq!(
+        diagnose(&now, &now).findings[0].severity,
+        Severity::Critical
+    );
+}

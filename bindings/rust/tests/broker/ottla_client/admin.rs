@@ -198,3 +198,27 @@ fn raw_request_returns_the_response_body() -> Outcome {
     );
     Ok(())
 }
+
+#[test]
+fn batched_call_has_a_result_for_each_entry() -> Outcome {
+    let kafka = Broker::builder().topic("t", 2).start()?;
+    kafka.produce("t", "one")?;
+    let admin = Admin::builder(kafka.bootstrap()).build()?;
+    let ids = [("t", 0), ("t", 1), ("t", 2), ("missing", 0), ("t", 0)];
+    let ids = ids.map(|(topic, index)| TopicPartition::new(topic, index));
+    let latest = ListPartitionOffsets::new(ids, ottla::client::Start::Latest);
+    let (ends, errors) = admin.run(latest).wait()?.split();
+    assert_eq!(ends.values().map(|it| it.offset).sum::<i64>(), 1);
+    let codes = Vec::from_iter(errors.values().map(|it| it.code()));
+    assert_eq!(codes, [Some("UNKNOWN_TOPIC_OR_PARTITION"); 2]);
+
+    let running = admin.run(DescribeCluster {}).wait()?.brokers[0].id;
+    let brokers = vec![running, 99];
+    let dirs = admin.run(DescribeLogDirs { brokers }).wait()?;
+    assert!(dirs[&running].is_ok() && dirs[&99].is_err());
+
+    let json = admin.run_json("describe_topics", r#"{"topics": ["missing"]}"#)?;
+    let expected = r#"[{"key":"missing","error":{"code":"UNKNOWN_TOPIC_OR_PARTITION","#;
+    assert!(json.wait()?.starts_with(expected));
+    Ok(())
+}

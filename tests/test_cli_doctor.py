@@ -1,0 +1,324 @@
+"""`ottla doctor` and `ottla ready`. The tests cause findings on real processes, and run the printed fixes."""
+
+import shlex
+import shutil
+import signal
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from brokers import Apache, Broker, Ottla, free_port, wait_until
+from commands import Cli
+from confluent_kafka import Consumer, Producer
+from launcher import Cluster
+from secured import secure
+from test_server import small_disk  # noqa: F401
+from wire import Record, batch, now_ms
+
+HOUR_MS = 3_600_000
+SETTINGS = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
+Finding = dict[str, Any]
+
+
+def doctor(cli: Cli, *flags: str) -> list[Finding]:
+    return cli.json("doctor", "--interval", "100ms", *flags, code=None)
+
+
+def problems(cli: Cli, *flags: str) -> set[str]:
+    """The names of the warnings and worse. The disk of the test machine may really be full."""
+    return {it["name"] for it in doctor(cli, *flags) if it.get("severity") != "info"} - {"disk-full"}
+
+
+def find(cli: Cli, name: str, about: str = "", *flags: str) -> Finding:
+    """Waits for a finding that mentions `about`."""
+    matching = lambda: [it for it in doctor(cli, *flags) if it["name"] == name and about in str(it)]  # noqa: E731
+    return wait_until(matching, f"the finding {name}", seconds=120, pause=0.1)[0]
+
+
+def fix(cli: Cli, finding: Finding, about: str = "") -> None:
+    """Runs the printed command, and waits until the finding has disappeared."""
+    program, *words = shlex.split(finding["fix"])
+    assert program == "ottla"
+    end = words.index("--") if "--" in words else len(words)
+    cli(*words[:end], *([] if words[0] == "ready" else ["--yes"]), *words[end:])
+    gone = lambda: not any(it["name"] == finding["name"] and about in str(it) for it in doctor(cli))  # noqa: E731
+    wait_until(gone, f"the end of {finding['name']}", seconds=120, pause=0.1)
+
+
+def produce_old(node: Broker, topic: str, count: int, age_ms: int) -> None:
+    with node.connect() as raw:
+        raw.await_topic(topic)
+        assert raw.produce(topic, batch([Record(timestamp=now_ms() - age_ms)] * count)).error_code == 0
+
+
+def join(node: Broker, group: str, topic: str, **settings: object) -> Consumer:
+    """A member that has its partitions, and never commits."""
+    consumer = Consumer({"bootstrap.servers": node.address, "group.id": group, "client.id": "worker", "enable.auto.commit": False, **settings})
+    consumer.subscribe([topic])
+    wait_until(lambda: (consumer.poll(0.05), consumer.assignment())[1], "an assignment", seconds=120)
+    return consumer
+
+
+def open_transaction(node: Broker, topic: str, transactional_id: str) -> Producer:
+    producer = Producer({"bootstrap.servers": node.address, "transactional.id": transactional_id, "transaction.timeout.ms": 600_000, "log_level": 0})
+    producer.init_transactions(120)
+    producer.begin_transaction()
+    for _ in range(3):
+        producer.produce(topic, b"v", timestamp=now_ms() - HOUR_MS)
+    assert producer.flush(120) == 0
+    return producer
+
+
+def assign(cluster: Cluster, topic: str, replicas: list[int], **configs: str) -> None:
+    with cluster.nodes[1].connect() as raw:
+        created = raw.ask("CreateTopics", 7, timeout_ms=60_000, validate_only=False, topics=[{
+            "name": topic, "num_partitions": -1, "replication_factor": -1, "assignments": [{"partition_index": 0, "broker_ids": replicas}],
+            "configs": [{"name": name.replace("_", "."), "value": value} for name, value in configs.items()]}])
+    assert created.topics[0].error_code == 0
+
+
+@pytest.fixture
+def cli(tmp_path: Path, broker: Broker) -> Cli:
+    return Cli(tmp_path, broker.address)
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    nodes = Cluster.static(tmp_path, settings=SETTINGS)
+    yield nodes
+    nodes.kill()
+
+
+def test_new_node_is_healthy_and_doctor_changes_nothing(own: Any, tmp_path: Path) -> None:
+    metrics = f"127.0.0.1:{free_port()}"
+    node = own(arguments=["--metrics", metrics])
+    node.start()
+    cli = Cli(tmp_path, node.address)
+    assert "is in sync" in cli("ready", "--in-sync", "--wait", "1m")
+    assert cli.json("ready", "--http", metrics, "--wait", "1m")[0]["ready"]
+    assert "not ready: broker 7 is down" in cli("ready", "--broker", 7, code=1)
+    wait_until(lambda: not problems(cli), "a healthy node")
+    result = cli.run("doctor", code=None)
+    assert "[disk-full]" in result.stdout or (result.returncode, result.stdout.splitlines()[-1]) == (0, "No problems found.")
+    assert cli.json("topic", "list", "--internal") == []
+    assert "HOST:PORT" in cli.error("ready", "--http", "http://nowhere/", code=2)
+    node.stop()
+    assert "refused" in cli("ready", code=1)
+    assert "refused" in cli("ready", "--http", metrics, "--wait", "300ms", code=1)
+
+
+def test_wrong_advertised_address(own: Any, tmp_path: Path) -> None:
+    wrong = f"127.0.0.1:{free_port()}"
+    node = own(arguments=["--advertise", wrong], settings={"log.flush.on.ack": "false"})
+    node.start()
+    cli = Cli(tmp_path, node.address)
+    assert "--advertise" in find(cli, "unreachable-broker", wrong)["advice"]
+    assert "NOT CHECKED" in cli("doctor", code=1)
+    assert "is in sync" in cli("ready", "--in-sync", "--wait", "1m")
+    assert wrong in cli("ready", "--cluster", code=1)
+    node.stop()
+    node.arguments = []
+    node.start()
+    assert find(cli, "unsynced-writes")["severity"] == "info"
+
+
+def test_retention_overtakes_a_group(cli: Cli, broker: Broker) -> None:
+    group = "-it's $(late)"
+    cli("topic", "create", "aging", "-c", f"retention.ms={100 * HOUR_MS}")
+    produce_old(broker, "aging", 10, 95 * HOUR_MS)
+    cli("group", "reset", "--topic", "aging", "--to", "earliest", "--yes", "--", group)
+    fix(cli, find(cli, "records-expiring", "10 unread records"), "aging")
+    cli("topic", "trim", "aging", "--before", 4, "--yes")
+    finding = find(cli, "records-missed", "4 deleted records", "-b", broker.address)
+    assert broker.address in finding["fix"]
+    fix(cli, finding, "aging")
+
+
+def test_stuck_group_names_the_member_and_the_transaction(cli: Cli, broker: Broker) -> None:
+    cli("topic", "create", "blocked")
+    cli("group", "reset", "stuck", "--topic", "blocked", "--to", "earliest", "--yes")
+    producer = open_transaction(broker, "blocked", "slow writer")
+    consumer = join(broker, "stuck", "blocked")
+    finding = find(cli, "stuck-group", "slow writer")
+    assert '"worker" on 127.0.0.1' in finding["evidence"][0]
+    assert "hanging-transaction" not in problems(cli)
+    fix(cli, finding, "slow writer")
+    assert "worker" in cli(*shlex.split(find(cli, "stuck-group")["fix"])[1:])
+    consumer.close()
+    del producer
+    wait_until(lambda: "stuck-group" not in problems(cli), "an empty group")
+
+
+def test_rebalance_that_waits_for_a_member(cli: Cli, broker: Broker) -> None:
+    request = {"group_id": "waiting", "session_timeout_ms": 600_000, "rebalance_timeout_ms": 600_000, "member_id": "",
+               "protocol_type": "test", "protocols": [{"name": "any", "metadata": b""}]}
+    with broker.connect() as raw:
+        raw.ask("FindCoordinator", 3, key="waiting", key_type=0)
+        # The leader of this generation never sends its assignment.
+        wait_until(lambda: raw.ask("JoinGroup", 3, client="silent", **request).error_code == 0, "the join")
+        assert "silent" in str(find(cli, "rebalancing-group", "waiting")["evidence"])
+
+
+def test_hanging_transaction(own: Any, tmp_path: Path) -> None:
+    node = own(settings=SETTINGS)
+    node.start()
+    cli = Cli(tmp_path, node.address)
+    cli("topic", "create", "payments")
+    producer = open_transaction(node, "payments", "forgotten")
+    del producer
+    # The broker verifies transactional writes, so the coordinator has to lose its state instead.
+    node.stop()
+    shutil.rmtree(node.data / "__transaction_state-0")
+    node.start()
+    fix(cli, find(cli, "hanging-transaction", "payments-0 at offset 0"))
+    with node.connect() as raw:
+        assert raw.list_offset("payments", -1, isolation=1).offset == 4
+
+
+def test_denied_checks_are_not_checked(own: Any, tmp_path: Path, authority: Any) -> None:
+    node = secure(own(), authority, OPEN="PLAINTEXT")
+    node.start()
+    cli = Cli(tmp_path, node.address_of("OPEN"))
+    denied = lambda: {it["check"] for it in doctor(cli) if it.get("reason") == "denied"}  # noqa: E731
+    wait_until(lambda: denied() == {"quorum", "disks", "settings", "reassignments", "retention"}, "the denied checks")
+    assert cli("doctor", "--timeout", "1m").endswith("No problems found in what could be checked.\n")
+    cli("ready", "--cluster", "--wait", "1m")
+
+
+def test_nodes_fail_one_after_another(cluster: Cluster, tmp_path: Path) -> None:
+    cluster.start()
+    cli = Cli(tmp_path, cluster.address)
+    cli("ready", "--cluster", "--wait", "2m")
+    assign(cluster, "safe", [3, 1, 2])
+    assign(cluster, "single", [3])
+    wait_until(lambda: not problems(cli), "a healthy cluster", seconds=120)
+    assert find(cli, "single-replica")["severity"] == "info"
+    fix(cli, find(cli, "min-isr-one", "safe"))
+    assign(cluster, "strict", [1, 2, 3], min_insync_replicas="3")
+    assign(cluster, "unclean", [1, 2], unclean_leader_election_enable="true")
+    fix(cli, find(cli, "unclean-election"))
+
+    cluster.nodes[3].kill()
+    assert "Broker 3" in find(cli, "broker-down", "cannot lose another")["title"]
+    assert find(cli, "offline-partitions", "single-0")["advice"] == "Start broker 3."
+    assert "broker 3" in find(cli, "under-min-isr", "strict-0")["title"]
+    recovery = find(cli, "under-replicated", "safe-0")
+    assert "not ready" in cli("ready", "--cluster", code=1)
+    cli("ready", "--in-sync", "--broker", 3, code=1)
+    cli("ready", "--in-sync", "--wait", "1m")
+    fix(cli, find(cli, "min-isr-too-high", "strict"))
+
+    # A paused process accepts connections, but never responds.
+    cluster.nodes[2].process.send_signal(signal.SIGSTOP)
+    find(cli, "no-controller", "brokers 2, 3", "--timeout", "1s")
+    cluster.nodes[2].process.send_signal(signal.SIGCONT)
+    cluster.start(3)
+    fix(cli, recovery)
+    find(cli, "leader-imbalance", "safe-0")
+    cli("cluster", "elect", "--yes")
+
+
+@pytest.mark.nightly
+def test_placement_findings(cluster: Cluster, tmp_path: Path) -> None:
+    for node_id, rack in {1: "a", 2: "a", 3: "b"}.items():
+        cluster.nodes[node_id].settings["broker.rack"] = rack
+    cluster.start()
+    cli = Cli(tmp_path, cluster.address)
+    cli("ready", "--cluster", "--wait", "2m")
+    assign(cluster, "near", [1, 2], leader_replication_throttled_replicas="*")
+    fix(cli, find(cli, "leftover-throttle", "near"))
+    fix(cli, find(cli, "single-rack", "near-0"))
+    assign(cluster, "single", [1])
+    fix(cli, find(cli, "single-replica", "single"))
+    assign(cluster, "moving", [1])
+    cluster.nodes[3].kill()
+    find(cli, "broker-down")
+    with cluster.nodes[1].connect() as raw:
+        move = [{"name": "moving", "partitions": [{"partition_index": 0, "replicas": [3]}]}]
+        wait_until(lambda: raw.ask("AlterPartitionReassignments", 0, timeout_ms=10_000, topics=move).error_code == 0, "the move")
+    finding = find(cli, "stalled-reassignment", "moving-0")
+    assert "moving" not in str(find(cli, "under-replicated"))
+    fix(cli, finding)
+
+
+@pytest.mark.nightly
+def test_lost_controller_and_unclean_election(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path)
+    for node_id, roles in {1: "", 2: "", 3: "controller", 4: "broker", 5: "broker"}.items():
+        cluster.add(node_id, roles, SETTINGS)
+    cluster.configure({"controller.quorum.voters": cluster.static_voters})
+    cli = Cli(tmp_path, cluster.nodes[1].address)
+    try:
+        cluster.start()
+        assign(cluster, "lossy", [4, 5])
+        cluster.nodes[3].kill()
+        assert "2 of 3 voters" in str(find(cli, "lagging-voter", "Controller 3")["evidence"])
+        cluster.nodes[5].kill()
+        find(cli, "under-replicated", "lossy-0")
+        cluster.nodes[4].kill()
+        find(cli, "offline-partitions", "lossy-0")
+        cluster.start(5)
+        fix(cli, find(cli, "offline-partitions", "--unclean"))
+        fix(cli, find(cli, "broker-down", "decommission 4"))
+    finally:
+        cluster.kill()
+
+
+@pytest.mark.nightly
+def test_duplicate_address(cluster: Cluster, tmp_path: Path) -> None:
+    cluster.nodes[3].settings["advertised.listeners"] = f"PLAINTEXT://{cluster.nodes[1].address}"
+    for node in cluster.nodes.values():
+        node.launch()
+    find(Cli(tmp_path, cluster.nodes[1].address), "duplicate-address", "Brokers 1, 3")
+
+
+@pytest.mark.nightly
+def test_full_disk(small_disk: Path, own: Any, tmp_path: Path) -> None:  # noqa: F811
+    node = own(settings={"log.dirs": str(small_disk / "data")})
+    node.start()
+    cli = Cli(tmp_path, node.address)
+    (small_disk / "filler").write_bytes(bytes(shutil.disk_usage(small_disk).free - 5_000_000))
+    assert find(cli, "disk-full", str(small_disk))["severity"] == "warning"
+    node.kill()
+
+
+@pytest.mark.nightly
+def test_five_thousand_topics(own: Any, tmp_path: Path) -> None:
+    node = own(kind=Ottla)
+    node.start()
+    cli = Cli(tmp_path, node.address)
+    cli("topic", "create", "--timeout", "5m", *(f"topic-{index}" for index in range(5000)))
+    wait_until(lambda: not problems(cli), "a complete check", seconds=300)
+    start = time.monotonic()
+    assert "5000 topics" in cli("doctor", code=None)
+    print(f"doctor took {time.monotonic() - start:.2f} s")
+
+
+@pytest.mark.nightly
+def test_apache_kafka(own: Any, tmp_path: Path) -> None:
+    node = own(kind=Apache, settings=SETTINGS)
+    node.start()
+    cli = Cli(tmp_path, node.address)
+    assert "is in sync" in Cli(tmp_path, f"localhost:{node.port}")("ready", "--in-sync", "--wait", "1m")
+    wait_until(lambda: not problems(cli), "a healthy node", seconds=120)
+    test_retention_overtakes_a_group(cli, node)
+    test_stuck_group_names_the_member_and_the_transaction(cli, node)
+    consumer = join(node, "modern", "aging", **{"group.protocol": "consumer"})
+    assert {it["group"] for it in cli.json("group", "list")} >= {"modern", "stuck"}
+    wait_until(lambda: not problems(cli), "no problems with a consumer group", seconds=120)
+    consumer.close()
+    cli("topic", "alter", "aging", "-c", "leader.replication.throttled.replicas=*", "--yes")
+    find(cli, "leftover-throttle", "aging")
+    (tmp_path / "password").write_text("secret")
+    cli("user", "add", "alice", "--password-file", "password")
+    wait_until(lambda: "alice" in cli("user", "list"), "the user")
+    cli("user", "remove", "alice", "--yes")
+    cli("quota", "set", "--user", "bob", "producer_byte_rate=1000")
+    wait_until(lambda: "bob" in cli("quota", "list"), "the quota")
+    assert "metadata.version" in cli("cluster", "feature", "list")
+    cli("cluster", "feature", "downgrade", "group.version=0", "--yes")
+    assert str(node.data) in cli("cluster", "disks")
+    cli("cluster", "elect", "--yes")
+    cli("topic", "delete", "aging", "blocked", "--yes")
