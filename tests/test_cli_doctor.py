@@ -79,6 +79,14 @@ def assign(cluster: Cluster, topic: str, replicas: list[int], **configs: str) ->
     assert created.topics[0].error_code == 0
 
 
+def await_unlisted(cluster: Cluster, node_id: int) -> None:
+    """A fenced broker stays in Metadata responses for some seconds."""
+    def is_unlisted(node: Broker) -> bool:
+        with node.connect() as raw:
+            return all(it.node_id != node_id for it in raw.ask("Metadata", 12, topics=[], allow_auto_topic_creation=False).brokers)
+    wait_until(lambda: all(is_unlisted(it) for it in cluster.nodes.values() if it.alive()), f"broker {node_id} to leave", pause=0.1)
+
+
 @pytest.fixture
 def cli(tmp_path: Path, broker: Broker) -> Cli:
     return Cli(tmp_path, broker.address)
@@ -206,6 +214,7 @@ def test_nodes_fail_one_after_another(cluster: Cluster, tmp_path: Path) -> None:
     assert "broker 3" in find(cli, "under-min-isr", "strict-0")["title"]
     recovery = find(cli, "under-replicated", "safe-0")
     assert "not ready" in cli("ready", "--cluster", code=1)
+    wait_until(lambda: "broker 3 is down" in cli("ready", "--broker", 3, code=None), "the fencing to arrive")
     cli("ready", "--in-sync", "--broker", 3, code=1)
     cli("ready", "--in-sync", "--wait", "1m")
     fix(cli, find(cli, "min-isr-too-high", "strict"))
@@ -240,6 +249,7 @@ def test_placement_findings(cluster: Cluster, tmp_path: Path) -> None:
         wait_until(lambda: raw.ask("AlterPartitionReassignments", 0, timeout_ms=10_000, topics=move).error_code == 0, "the move")
     finding = find(cli, "stalled-reassignment", "moving-0")
     assert "moving" not in str(find(cli, "under-replicated"))
+    await_unlisted(cluster, 3)
     fix(cli, finding)
 
 
@@ -261,6 +271,7 @@ def test_lost_controller_and_unclean_election(tmp_path: Path) -> None:
         find(cli, "offline-partitions", "lossy-0")
         cluster.start(5)
         fix(cli, find(cli, "offline-partitions", "--unclean"))
+        await_unlisted(cluster, 4)
         fix(cli, find(cli, "broker-down", "decommission 4"))
     finally:
         cluster.kill()

@@ -65,7 +65,13 @@ pub async fn broker(
     timeout: Duration,
 ) -> Result<Readiness, Error> {
     let admin = admin.with_timeout(timeout).via(Options::BOOTSTRAP);
-    let cluster = admin.run(Probe).await?;
+    let mut cluster = admin.run(Probe).await?;
+    // Ottla lists a broker for some seconds after fencing it. Kafka before 4.0 lacks this call.
+    let fenced = match admin.run(ListFencedBrokers {}).await {
+        Err(error) if error.is(ErrorCode::UnsupportedVersion) => Vec::new(),
+        result => result?,
+    };
+    (cluster.brokers).retain(|it| fenced.iter().all(|other| other.id != it.id));
     let found = match check.broker {
         Some(id) => Ok(cluster.brokers.iter().any(|it| it.id == id).then_some(id)),
         None => identify(&admin, check.address, &cluster).await,
