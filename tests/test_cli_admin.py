@@ -107,6 +107,7 @@ def test_trim_deletes_only_the_selected_records(cli: Cli, filled: str) -> None:
         return column(cli.json("topic", "describe", filled)[0]["partitions"], "start_offset")
 
     assert "ends at offset 10" in cli.error("topic", "trim", filled, "--before", 11, "--yes", code=2)
+    assert "in the future" in cli.error("topic", "trim", filled, "--before", "2262-01-01T00:00:00Z", "--yes", code=2)
     assert "no partition 2" in cli.error("topic", "trim", filled, "--before", 1, "-p", 2, "--yes", code=2)
     cli("topic", "trim", filled, "--before", "end", "--dry-run")
     cli("topic", "trim", filled, "--before", "@3000", "-p", 1, "--yes")

@@ -61,6 +61,8 @@ def test_profile_can_be_read_only_and_pinned(broker: Broker, own: Callable[..., 
                     "group reset g --to 0 --topic kept -y", "acl add --principal a --cluster --operation all", "user add a", "token create",
                     "cluster config -c message.max.bytes=1", "cluster feature downgrade share.version=0 -y"):
         assert "read-only" in cli.error(*command.split(), code=2), command
+    (tmp_path / "client.properties").write_text("client.id=x\n")
+    assert "OTTLA_PROFILE is set" in cli.error("topic", "create", "new", "-b", broker.address, "--command-config", "client.properties", code=2)
     cli("topic", "delete", "kept", "--dry-run")
     assert "is pinned to" in cli.error("topic", "list", "-b", other.address)
 

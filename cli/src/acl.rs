@@ -68,7 +68,7 @@ pub(crate) struct Selection {
     #[arg(long, value_name = "ID")]
     token: Vec<String>,
     /// The delegation tokens of this principal
-    #[arg(long, value_name = "PRINCIPAL")]
+    #[arg(long, value_name = "PRINCIPAL", value_parser = parse_principal)]
     token_owner: Vec<String>,
     /// The names of the resources are prefixes
     #[arg(long)]

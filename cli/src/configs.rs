@@ -144,10 +144,14 @@ pub(crate) fn plan(resources: &[Resource], values: &Values, cx: &Context) -> Res
 }
 
 /// Whether a change can make brokers delete records.
-pub(crate) fn affects_retention(values: &Values) -> bool {
-    values
-        .keys()
-        .any(|it| it.contains("retention.") || it.ends_with("cleanup.policy"))
+pub(crate) fn can_delete_records(values: &Values) -> bool {
+    let parts = [
+        "retention.",
+        "cleanup.policy",
+        "unclean.leader.election.enable",
+    ];
+    let mut keys = values.keys();
+    keys.any(|key| parts.iter().any(|part| key.contains(part)))
 }
 
 /// The configs with their sources. Unless `all`, it leaves out the defaults.
@@ -191,7 +195,7 @@ pub(crate) fn run(resource: Resource, options: &Options, cx: &Context) -> Result
     let resources = [resource];
     let changes = change_table(&plan(&resources, &values, cx)?);
     if cx.confirm(
-        options.confirm.ask_if(affects_retention(&values)),
+        options.confirm.ask_if(can_delete_records(&values)),
         &action,
         &changes,
     )? {

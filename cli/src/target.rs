@@ -88,6 +88,12 @@ impl Target {
             return Ok(target);
         }
         match &target.command_config {
+            // Ignoring the profile would drop its guards, and using it could leak its credentials.
+            Some(_) if variable(PROFILE_VARIABLE).is_some() => {
+                let why =
+                    format!("--command-config is ambiguous, because {PROFILE_VARIABLE} is set");
+                return Err(Error::usage(why).hint("Add --profile NAME, or unset the variable."));
+            }
             Some(file) if names_brokers(file)? => return Ok(target),
             Some(_) => {}
             None => {

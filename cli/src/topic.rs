@@ -11,7 +11,7 @@ use ottla_client::{Blocking, ErrorCode};
 use ottla_operations::records::Position;
 use ottla_operations::reset::locate;
 use ottla_operations::selection::Selection;
-use ottla_operations::units::count;
+use ottla_operations::units::{count, now_ms};
 use serde::Serialize;
 use serde_json::json;
 
@@ -231,6 +231,11 @@ fn alter(arguments: Alter, cx: &Context) -> Result {
             let why =
                 format!("topic {topic} has {old} partitions, and partitions cannot be removed");
             return Err(Error::usage(why));
+        } else if partitions > old && description.internal {
+            let why = format!(
+                "topic {topic} is internal: with more partitions, coordinators would lose their state"
+            );
+            return Err(Error::usage(why));
         } else if partitions > old {
             growths.push(Change {
                 resource: Resource::Topic(topic.clone()),
@@ -244,7 +249,7 @@ fn alter(arguments: Alter, cx: &Context) -> Result {
     let mut changes = configs::plan(&resources, &values, cx)?;
     let confirm = arguments
         .confirm
-        .ask_if(!calls.is_empty() || configs::affects_retention(&values));
+        .ask_if(!calls.is_empty() || configs::can_delete_records(&values));
     let plan = configs::change_table(changes.iter().chain(&growths));
     if !cx.confirm(
         confirm,
@@ -327,7 +332,11 @@ fn trim(arguments: Trim, cx: &Context) -> Result {
         .map(|id| (id, arguments.before))
         .collect();
     let mut located = locate(cx.admin()?, &positions).wait()?;
-    // Unlike a reset, this cannot be undone, so a mistyped offset must not mean "everything".
+    // Unlike a reset, this cannot be undone, so a mistyped position must not mean "everything".
+    if matches!(arguments.before, Position::Time(ms) if now_ms() < ms) {
+        let why = "--before is in the future: use --before end to delete all records";
+        return Err(Error::usage(why));
+    }
     let beyond = |end: i64| matches!(arguments.before, Position::Offset(offset) if offset > end);
     if let Some((id, it)) = located.iter().find(|it| beyond(it.1.end)) {
         let why = format!(

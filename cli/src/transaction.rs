@@ -253,6 +253,10 @@ fn find_hanging(id: &TopicPartition, offset: i64, cx: &Context) -> Result<Produc
 fn abort_hanging(id: &TopicPartition, offset: i64, confirm: Confirm, cx: &Context) -> Result {
     let plan = producer_table(&[find_hanging(id, offset, cx)?]);
     let what = format!("the hanging transaction at offset {offset} of {id}");
+    cx.out.warn(
+        "only the transactional ids that this user may describe were checked: if another one owns \
+         the transaction, the abort breaks its atomicity",
+    );
     if !cx.confirm(confirm, &format!("abort {what}"), &plan)? {
         return Ok(());
     }

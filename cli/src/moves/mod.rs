@@ -28,11 +28,13 @@ pub(crate) enum Command {
   ottla cluster decommission 4 --apply    run it again after you have stopped the broker")]
     Decommission(decommission::Arguments),
     /// List, await or cancel the reassignments in progress, and clear throttles
+    #[command(after_help = "Examples:\n  ottla cluster moves\n  ottla cluster moves wait")]
     Moves {
         #[command(subcommand)]
         command: Option<reassignments::Command>,
     },
     /// Show the metadata quorum, and add or remove voters
+    #[command(after_help = "Examples:\n  ottla cluster quorum\n  ottla cluster quorum remove 4")]
     Quorum {
         #[command(subcommand)]
         command: Option<quorum::Command>,
