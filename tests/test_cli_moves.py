@@ -25,7 +25,7 @@ APPLY = ("--apply", "--yes", *ROOMY)
 CRAWL = ("--throttle", "1kB")
 
 
-def eventually(condition: Callable[[], Any]) -> Any:
+def eventually(condition: Callable[..., Any]) -> Any:
     return wait_until(condition, f"the condition in line {condition.__code__.co_firstlineno}", seconds=120, pause=0.1)
 
 
@@ -62,6 +62,13 @@ class Growing(Cluster):
 
     def voters(self) -> set[int]:
         return {it["node"] for it in self.cli.json("cluster", "quorum") if it["role"] != "observer"}
+
+    def unregister(self, stopped: int, *nodes: int) -> dict[int, str]:
+        """Decommissions `nodes` until the cluster has noticed that one has stopped, and returns their states."""
+        def attempt() -> Any:
+            states = {it["broker"]: it["state"] for it in self.cli.json("cluster", "decommission", *nodes, *APPLY, code=None)}
+            return states.get(stopped) == "unregistered" and states
+        return dict(eventually(attempt))
 
     def fill(self, topic: str, replicas: int) -> None:
         """Creates a topic with 3 MB in each partition."""
@@ -183,7 +190,8 @@ def test_decommission_keeps_racks_and_finds_new_replicas(cluster: Growing, failo
     with cluster.producing(3):
         cluster.join({4: "a", 5: "b"}, {"controller.quorum.auto.join.enable": "false"})
         for node in (4, 5):
-            eventually(lambda: cli.run("cluster", "quorum", "add", node, "--endpoint", cluster.controllers[node], "--yes", code=None).returncode == 0)
+            add = ("cluster", "quorum", "add", node, "--endpoint", cluster.controllers[node], "--yes")
+            eventually(lambda add=add: cli.run(*add, code=None).returncode == 0)
         assert cluster.voters() == {1, 2, 3, 4, 5}
         cluster.replicas()
         assert "no broker 9" in cli.error("cluster", "decommission", 9, code=2)
@@ -202,21 +210,36 @@ def test_decommission_keeps_racks_and_finds_new_replicas(cluster: Growing, failo
             output, errors = process.communicate(timeout=300)
         assert process.returncode == 0, errors
         assert json.loads(output) == {"broker": 2, "state": "ready_to_stop", "static_voter": False}
-        assert cluster.voters() == {1, 3, 4, 5}
         for replicas in cluster.replicas().values():
             assert 2 not in replicas and len({racks[it] for it in replicas}) == len(replicas)
 
         assert cluster.nodes[2].stop() == 0
-        eventually(lambda: all(len(cluster.metadata(node).brokers) == 4 for node in (1, 3, 4, 5)))
-        assert "Broker 2 is unregistered" in cli("cluster", "decommission", 2, *APPLY)
+        cluster.unregister(2, 2)
+        assert cluster.voters() == {1, 3, 4, 5}
         eventually(lambda: "no broker 2" in cli.run("cluster", "decommission", 2, code=None).stderr)
 
         # The other broker of its rack takes over for a broker that is lost.
         cluster.nodes[1].kill()
-        eventually(lambda: all(len(cluster.metadata(node).brokers) == 3 for node in (3, 4, 5)))
-        assert "Broker 1 is unregistered" in cli("cluster", "decommission", 1, *APPLY)
+        cluster.unregister(1, 1)
         assert cluster.voters() == {3, 4, 5}
         assert sorted(cluster.replicas()["bulk", 0]) == [3, 4, 5]
+
+
+@pytest.mark.nightly
+def test_all_nodes_are_replaced_and_the_voters_stop_one_at_a_time(cluster: Growing) -> None:
+    cluster.join({1: "a"})
+    cluster.join({2: "b", 3: "c"})
+    cluster.fill("bulk", 3)
+    cluster.join({4: "a", 5: "b", 6: "c"})
+    eventually(lambda: cluster.voters() == {1, 2, 3, 4, 5, 6})
+    with cluster.producing(3):
+        states = {it["broker"]: it["state"] for it in cluster.cli.json("cluster", "decommission", 1, 2, 3, *APPLY)}
+        for _ in range(3):
+            [node] = (node for node, state in states.items() if state == "ready_to_stop")
+            assert cluster.nodes[node].stop() == 0
+            states = cluster.unregister(node, 1, 2, 3)
+        assert cluster.voters() == {4, 5, 6}
+        assert all(sorted(it) == [4, 5, 6] for it in cluster.replicas().values())
 
 
 def test_plans_are_saved_checked_applied_and_cancelled(cluster: Growing, tmp_path: Path) -> None:

@@ -85,6 +85,9 @@ fn describe(outcome: &Outcome) -> String {
             "is empty, but the quorum needs its vote. Restart it with process.roles=controller, \
              and run this command again to unregister the broker."
         }
+        (Departure::KeepRunning, _) => {
+            "is empty, but keep it running: voters must stop one at a time."
+        }
         (Departure::Unregistered, false) => "is unregistered. You can delete its data.",
         (Departure::NotRegistered, false) => "is not part of the cluster.",
         (_, true) => "is unregistered, but its node is still a voter. Keep it as a controller.",

@@ -6,8 +6,10 @@
 //! |---|---|
 //! | runs | is cordoned, if it supports that |
 //! | has replicas | loses them, in rounds, until no new ones have appeared |
-//! | is empty and a dynamic voter | is removed from the voters |
-//! | is empty and stopped | is unregistered |
+//! | is empty and stopped | is removed from the dynamic voters, and unregistered |
+//!
+//! Voters stop one at a time, and keep their vote until then. Without it, they could not find the
+//! active controller once none of their bootstrap controllers votes, and could not stop cleanly.
 
 use std::collections::BTreeSet;
 
@@ -46,8 +48,10 @@ pub struct Decommission {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Departure {
-    /// It still runs.
+    /// It still runs, and can be stopped.
     ReadyToStop,
+    /// It is a voter, and must run until another voter has left.
+    KeepRunning,
     /// This run has unregistered it.
     Unregistered,
     /// The cluster has no registration for it.
@@ -114,21 +118,40 @@ impl Session<'_> {
         {
             self.retry(|| self.cordon(*id))?;
         }
-        self.drain(journal, goal, throttle)?;
-        if !decommission.dynamic_voters.is_empty() {
-            self.remove_voters(&decommission.dynamic_voters, goal.limits)?;
-        }
-        // Removing the voters takes long enough for a new topic to appear.
+        let layout = self.drain(journal, goal, throttle)?;
+        let waiting = self.retire_voters(&layout, decommission)?;
+        // Checking the voters takes long enough for a new topic to appear.
         let layout = self.drain(journal, goal, throttle)?;
         let mut departures = Vec::new();
         for &id in &goal.drain {
-            departures.push((id, self.depart(&layout, id)?));
+            let departure = match waiting.contains(&id) {
+                true => Departure::KeepRunning,
+                false => self.depart(&layout, id)?,
+            };
+            departures.push((id, departure));
             if layout.state(id) == BrokerState::Down {
                 journal.entries.brokers.remove(&id);
             }
         }
         journal.save()?;
         Ok(departures)
+    }
+
+    /// Removes the stopped voters, and returns the running ones that may not stop yet.
+    fn retire_voters(self, layout: &Layout, plan: &Decommission) -> Result<BTreeSet<i32>, Error> {
+        let is_down = |id: &i32| layout.state(*id) == BrokerState::Down;
+        let voters = plan.dynamic_voters.iter().copied();
+        let (stopped, mut running): (BTreeSet<i32>, BTreeSet<i32>) = voters.partition(is_down);
+        if !stopped.is_empty() {
+            self.remove_voters(&stopped, plan.goal.limits)?;
+        }
+        if let Some((next, is_dispensable)) = self.next_to_stop(&running)? {
+            if !is_dispensable {
+                self.remove_voters(&[next].into(), plan.goal.limits)?;
+            }
+            running.remove(&next);
+        }
+        Ok(running)
     }
 
     /// Keeps new topics off a broker (KIP-1066). Older brokers lack the config, and an older

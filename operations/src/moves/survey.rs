@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::admin::{
-    DescribeCluster, DescribeLogDirs, DescribeResourceConfigs, ListReassignments, ListTopics,
-    LogDirDescription, Reassignment, Resource,
+    DescribeCluster, DescribeLogDirs, DescribeResourceConfigs, ListFencedBrokers,
+    ListReassignments, ListTopics, LogDirDescription, Reassignment, Resource,
 };
 use ottla_client::{Admin, Error, ErrorCode, TopicPartition};
 
@@ -41,7 +41,14 @@ pub async fn survey(admin: &Admin) -> Result<Layout, Error> {
 pub async fn observe(admin: &Admin) -> Result<Layout, Error> {
     // This comes first: the metadata then shows the result of a reassignment that it omits.
     let reassignments = admin.run(ListReassignments {}).await?;
-    let cluster = admin.run(DescribeCluster {}).await?;
+    let mut cluster = admin.run(DescribeCluster {}).await?;
+    // Ottla lists a broker in its metadata for a few seconds after it has been fenced.
+    let fenced = match admin.run(ListFencedBrokers {}).await {
+        Err(error) if error.is(ErrorCode::UnsupportedVersion) => Vec::new(),
+        result => result?,
+    };
+    let is_fenced = |id: i32| fenced.iter().any(|it| it.id == id);
+    cluster.brokers.retain(|it| !is_fenced(it.id));
     let brokers = cluster.brokers.iter().map(|it| it.id).collect();
     let log_dirs = admin
         .run(DescribeLogDirs { brokers })

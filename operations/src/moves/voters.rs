@@ -49,6 +49,27 @@ impl Session<'_> {
         if !self.has_dynamic_voters()? {
             return Err(Error::invalid(STATIC_VOTERS));
         }
+        let (quorum, working) = self.working_voters(nodes)?;
+        removals(&quorum, &working, nodes, limits)
+    }
+
+    /// The voter among `nodes` to stop next, the leader last, and whether the others would still
+    /// be a majority.
+    pub(super) fn next_to_stop(self, nodes: &BTreeSet<i32>) -> Result<Option<(i32, bool)>, Error> {
+        if nodes.is_empty() {
+            return Ok(None);
+        }
+        let (quorum, mut working) = self.working_voters(&BTreeSet::new())?;
+        let next = nodes.iter().copied().min_by_key(|id| *id == quorum.leader);
+        working.retain(|id| Some(*id) != next);
+        Ok(next.map(|id| (id, quorum.voters.len() < 2 * working.len())))
+    }
+
+    /// The voters that fetch. It need not wait for those in `nodes` if enough others do.
+    fn working_voters(
+        self,
+        nodes: &BTreeSet<i32>,
+    ) -> Result<(QuorumDescription, BTreeSet<i32>), Error> {
         let mut since = None;
         self.poll(|elapsed| {
             let quorum = self.admin.run(DescribeQuorum {}).wait()?;
@@ -62,8 +83,7 @@ impl Session<'_> {
                 || FETCH_WAIT <= elapsed
                 || TOLERANT_VOTERS <= remaining.clone().count()
                     && remaining.clone().all(|it| working.contains(&it.id));
-            let removals = is_certain.then(|| removals(&quorum, &working, nodes, limits));
-            removals.transpose()
+            Ok(is_certain.then_some((quorum, working)))
         })
     }
 
