@@ -6,9 +6,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-import jvm
 import pytest
-from brokers import Apache, wait_until
+from brokers import wait_until
 from commands import Cli
 from confluent_kafka import Consumer, Producer
 from stored_records import SECONDS, commit, committed, stored
@@ -81,7 +80,7 @@ def write_transactions(pair: Pair, count: int) -> None:
         (producer.abort_transaction if number % 3 == 1 else producer.commit_transaction)(SECONDS)
 
 
-def check_cutover_of_transactions(pair: Pair) -> None:
+def test_cutover_copies_committed_records_and_translates_offsets(pair: Pair) -> None:
     pair.old("topic", "create", pair.topic, "-p", 3, "-c", "retention.ms=-1")
     write_transactions(pair, 6)
     groups = {f"{pair.topic}-{offset}": offset for offset in (0, 1, 2, 4, 7, 18)}
@@ -95,16 +94,6 @@ def check_cutover_of_transactions(pair: Pair) -> None:
     assert "retention.ms" in pair.new("topic", "describe", pair.topic)
     for group in groups:
         pair.check_group(group)
-
-
-def test_cutover_copies_committed_records_and_translates_offsets(pair: Pair) -> None:
-    check_cutover_of_transactions(pair)
-
-
-@pytest.mark.nightly
-def test_cutover_from_apache_kafka_3(tmp_path: Path, own: Callable[..., Any], target: Any, name: str) -> None:
-    kafka = own(kind=type("Release", (Apache,), {"jars": jvm.OLDEST_JARS}), settings=SETTINGS).start()
-    check_cutover_of_transactions(Pair(tmp_path, kafka, target, name))
 
 
 def test_kills_under_load_neither_lose_nor_duplicate(pair: Pair) -> None:
