@@ -12,6 +12,7 @@ use ottla_metadata::config::{
 };
 
 use crate::address::Address;
+use crate::console::ConsoleSettings;
 use crate::listeners::{self, Listeners};
 use crate::quorum::{self, Quorum};
 use crate::security::{self, Inputs, Security};
@@ -54,6 +55,8 @@ pub struct Configuration {
     pub threads: Threads,
     /// The metrics address, and the setting that it came from.
     pub metrics: Option<(Address, String)>,
+    /// The web console, if it is on.
+    pub console: Option<ConsoleSettings>,
     /// The log level, not yet parsed.
     pub log: Option<Setting>,
     /// Kafka's settings.
@@ -102,6 +105,7 @@ impl Configuration {
             listeners,
             threads: Threads::read(settings)?,
             metrics: metrics(settings)?,
+            console: ConsoleSettings::read(settings, &mut warnings)?,
             log: settings.find("log").cloned(),
             statics,
             security: Security::default(),

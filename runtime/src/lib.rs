@@ -4,7 +4,7 @@
 //! | Step | Modules |
 //! |---|---|
 //! | Collect raw settings | [`settings`], [`providers`] |
-//! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`] |
+//! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`], [`console`] |
 //! | Acquire resources | [`binding`], [`directory`] |
 //! | Start and stop the broker | [`node`] |
 //!
@@ -14,6 +14,7 @@
 pub mod address;
 pub mod binding;
 pub mod configuration;
+pub mod console;
 pub mod directory;
 pub mod listeners;
 pub mod node;

@@ -12,12 +12,15 @@ use std::sync::Arc;
 use ottla_metadata::config::{SHIPPED, Scope, displayed};
 
 /// The keys of Ottla's own flags, as written in a file.
-pub const OWN: [&str; 6] = [
+pub const OWN: [&str; 9] = [
     "data-dir",
     "listen",
     "advertise",
     "in-memory",
     "metrics",
+    "console",
+    "console-url",
+    "console-keystore",
     "log",
 ];
 

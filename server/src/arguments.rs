@@ -34,6 +34,8 @@ pub enum Command {
     /// Set up TLS, passwords and ACLs
     #[command(subcommand)]
     Security(Security),
+    /// Serve the web console for any Kafka cluster
+    Console(Box<crate::console::Arguments>),
     /// Print a completion script for a shell
     Completion(Completion),
     /// The commands for a running cluster.
@@ -237,6 +239,18 @@ pub struct Serve {
     /// Serve metrics (Prometheus), /healthz and /readyz here
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics: Option<String>,
+
+    /// Serve the web console here, for example on 127.0.0.1:8080
+    #[arg(long, value_name = "HOST:PORT")]
+    pub console: Option<String>,
+
+    /// The URL at which browsers reach the console through a proxy or a forwarded port
+    #[arg(long, value_name = "URL")]
+    pub console_url: Option<String>,
+
+    /// Serve the console over HTTPS, with the key and the certificates in this PEM file
+    #[arg(long, value_name = "FILE")]
+    pub console_keystore: Option<String>,
 
     /// The log level on standard error: off, error, warn, info, debug, trace, or TARGET=LEVEL,.. [default: warn]
     #[arg(long, value_name = "LEVEL")]

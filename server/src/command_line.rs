@@ -48,6 +48,7 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
             let out = ottla_cli::Output::new(false);
             return ottla_cli::exit_code(out.write(&script).and_then(|()| out.flush()));
         }
+        Command::Console(arguments) => return crate::console::run(*arguments),
         Command::Client(command) => return ottla_cli::run(*command),
     };
     let (message, code) = match result {

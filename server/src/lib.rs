@@ -7,6 +7,7 @@
 //! | Validate them and start a node | the crate [`ottla_runtime`] |
 //! | Run the node as a process | [`serve`], [`supervisor`], [`node_control`], [`systemd`] |
 //! | Logs and metrics | [`logging`], [`metrics`], [`metrics_help`], [`metrics_endpoint`] |
+//! | The web console | [`console`] |
 //! | Offline tools | [`check`], [`dump`], [`segment`], [`security_init`] |
 //! | Commands for a running cluster | the crate [`ottla_cli`] |
 //!
@@ -16,6 +17,7 @@
 pub mod arguments;
 pub mod check;
 pub mod command_line;
+pub mod console;
 pub mod dump;
 pub mod environment;
 pub mod logging;

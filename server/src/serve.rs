@@ -13,6 +13,7 @@ use ottla_runtime::settings::Misuse;
 use ottla_runtime::threads::Threads;
 
 use crate::arguments::Serve;
+use crate::console::NodeConsole;
 use crate::environment;
 use crate::logging;
 use crate::settings::{ConfigFile, gather};
@@ -31,6 +32,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     raise_open_files();
     let setup =
         SupervisorSetup::prepare(configuration.metrics.as_ref()).map_err(Failure::Misuse)?;
+    let console = NodeConsole::prepare(&configuration)?;
     systemd::starting();
     let metrics = setup.metrics.clone();
     let mut seed = [0; 32];
@@ -40,6 +42,12 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     let supervisor = setup.start(Arc::new(node.handle()));
     let supervisor = supervisor
         .map_err(|error| Failure::Broken(format!("cannot start the signal thread: {error}")))?;
+    // The node has started, and does not need its console.
+    let console = console.and_then(|it| {
+        it.start(&node.told)
+            .inspect_err(|why| tracing::error!("{why}"))
+            .ok()
+    });
     let ended = node.wait(|node| {
         let mut lines = Vec::new();
         let dirs = node
@@ -50,6 +58,11 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
         let location = if dirs.is_empty() { "memory" } else { &dirs };
         lines.push(format!("data in {location}"));
         lines.extend(metrics.map(|at| format!("metrics on http://{at}/metrics")));
+        lines.extend(
+            console
+                .as_ref()
+                .map(|it| format!("console on {}", it.url())),
+        );
         let advertised = node.told.iter().filter(|told| told.address != told.bound);
         lines.extend(
             advertised.map(|told| format!("clients of {} are sent to {}", told.name, told.address)),
@@ -62,6 +75,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
         print_lines(&lines);
         systemd::ready();
     });
+    drop(console);
     drop(node);
     drop(supervisor);
     if ended? == Stopped::Unclean {

@@ -114,6 +114,13 @@ fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
             flags.in_memory.then(|| "true".to_owned()),
         ),
         ("metrics", "--metrics", flags.metrics.clone()),
+        ("console", "--console", flags.console.clone()),
+        ("console-url", "--console-url", flags.console_url.clone()),
+        (
+            "console-keystore",
+            "--console-keystore",
+            flags.console_keystore.clone(),
+        ),
         ("log", "--log", flags.log.clone()),
     ];
     for (key, flag, value) in by_flag {

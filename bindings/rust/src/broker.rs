@@ -1,14 +1,16 @@
 //! The embedded broker and its lifecycle: start, stop, crash, power cut and close.
 //! `embedded_node.rs` has the state of each node.
 
-use std::sync::Mutex;
 use std::sync::atomic::AtomicU32;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use ottla_broker::{BrokerCommand, FAULT_EXEMPT_CLIENT_ID};
+use ottla_console::Console;
 use ottla_io::{NetworkFaults, Port};
 
 use crate::baseline::{Baseline, Inventory};
+use crate::console;
 use crate::embedded_node::EmbeddedNode;
 use crate::error::{Error, stopped_error};
 use crate::log::Log;
@@ -41,6 +43,9 @@ pub struct Broker {
     pub(crate) secured: Option<Secured>,
     bootstrap: String,
     log: Log,
+    /// Locked only to take the console out when the broker closes.
+    console: Mutex<Option<Console>>,
+    console_url: Option<String>,
     /// Held while the wall clock is shifted.
     pub(crate) clock: Mutex<()>,
     /// The state that a reset restores.
@@ -66,6 +71,8 @@ impl Broker {
             secured,
             bootstrap: String::new(),
             log,
+            console: Mutex::new(None),
+            console_url: None,
             clock: Mutex::new(()),
             baseline: Mutex::default(),
             round_robin: AtomicU32::new(0),
@@ -81,12 +88,22 @@ impl Broker {
         broker.create_missing(&topics)?;
         let at_start = Inventory::of(&broker.latest_image()?);
         broker.baseline = Mutex::new(Baseline::new(topics, at_start));
+        let authority = broker.ca_certificate();
+        let console = console::start(&broker.members[0].configuration, own, &addresses, authority)?;
+        broker.console_url = console.as_ref().map(|it| it.url().to_owned());
+        broker.console = Mutex::new(console);
         Ok(broker)
     }
 
     /// The value for a client's `bootstrap.servers`.
     pub fn bootstrap(&self) -> &str {
         &self.bootstrap
+    }
+
+    /// The URL of the web console, with its access token, if the broker was started with
+    /// [`Builder::console`](crate::Builder::console). The console runs until the broker is closed.
+    pub fn console_url(&self) -> Option<&str> {
+        self.console_url.as_deref()
     }
 
     /// Whether any node is running.
@@ -157,6 +174,12 @@ impl Broker {
         let Ok(members) = self.all() else {
             return Ok(());
         };
+        drop(
+            self.console
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .take(),
+        );
         self.clear_machine_faults();
         let mut stopped = Ok(());
         // Data in memory ends with the broker, so only a directory needs a clean shutdown.
@@ -344,6 +367,7 @@ impl Drop for Broker {
     fn drop(&mut self) {
         if self.members.iter().any(EmbeddedNode::is_inherited) {
             // Dropping the nodes would wait for threads that do not exist in this process.
+            std::mem::forget(std::mem::take(&mut self.console));
             return std::mem::forget(std::mem::take(&mut self.members));
         }
         // After an unclean stop, the next start recovers the logs.

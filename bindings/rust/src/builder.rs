@@ -125,6 +125,14 @@ impl Builder {
         self.set("listen", addresses)
     }
 
+    /// Serves the web console on a free port of 127.0.0.1; see [`Broker::console_url`]. The setting
+    /// `console` chooses another address.
+    pub fn console(mut self) -> Builder {
+        self.settings
+            .insert(0, ("console".into(), "127.0.0.1:0".into()));
+        self
+    }
+
     /// Encrypts the clients' connections with a generated certificate.
     /// [`Broker::client_settings`] makes a client trust it.
     pub fn tls(mut self) -> Builder {

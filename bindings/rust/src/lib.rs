@@ -27,6 +27,7 @@ mod builder;
 mod client_settings;
 mod cluster;
 mod connection_pool;
+mod console;
 mod embedded_node;
 mod error;
 mod faults;

@@ -29,7 +29,7 @@ pub use keys::{AUTHORIZER, asked, asks, is_given_up, listener_key, resembles};
 use oauth::OAuthSource;
 pub(crate) use refresher::{Refresher, RefresherThread};
 use tls::TlsEntry;
-pub(crate) use tls::TlsListeners;
+pub(crate) use tls::{TlsListeners, setting as tls_setting};
 
 /// A node's validated security settings, with its keys. The default is PLAINTEXT everywhere.
 #[derive(Clone, Debug, Default)]

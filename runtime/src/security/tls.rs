@@ -75,7 +75,7 @@ impl TlsEntry {
 }
 
 /// The value of a listener's `ssl.*` setting, unless it is Kafka's default.
-pub(super) fn setting(
+pub(crate) fn setting(
     statics: &StaticConfig,
     listener: &str,
     protocol: SecurityProtocol,

@@ -2,6 +2,7 @@
 
 mod client;
 mod cluster;
+mod console;
 mod faults;
 mod fixtures;
 mod groups;

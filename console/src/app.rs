@@ -1,0 +1,50 @@
+//! The state of a running console. Only its own thread uses it.
+
+use std::sync::Arc;
+
+use ottla_client::Runtime;
+use tokio::sync::Semaphore;
+
+use crate::limits;
+use crate::session::{LoginLimiter, Sessions};
+use crate::site::Site;
+use crate::target::Target;
+
+pub struct App {
+    pub site: Site,
+    pub target: Target,
+    /// The access token, unless users log in with SASL.
+    pub token: Option<String>,
+    /// The name of the session cookie. Cookies ignore ports, so each console needs its own.
+    pub cookie: String,
+    pub sessions: Sessions,
+    pub logins: LoginLimiter,
+    /// Permits for the searches and live tails of all sessions.
+    pub scans: Arc<Semaphore>,
+    /// Permits for the requests that can hold megabytes.
+    pub record_requests: Arc<Semaphore>,
+    /// Runs the Kafka clients of all sessions.
+    pub clients: Runtime,
+}
+
+impl App {
+    pub fn new(
+        site: Site,
+        target: Target,
+        token: Option<String>,
+        cookie: String,
+        clients: Runtime,
+    ) -> App {
+        App {
+            site,
+            target,
+            token,
+            cookie,
+            sessions: Sessions::default(),
+            logins: LoginLimiter::default(),
+            scans: Arc::new(Semaphore::new(limits::SCANS)),
+            record_requests: Arc::new(Semaphore::new(limits::RECORD_REQUESTS)),
+            clients,
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The bounds on what browsers can make the console hold or do. `docs/console.md` lists them.
+
+use std::time::Duration;
+
+/// Open connections. A browser keeps up to six.
+pub const CONNECTIONS: usize = 256;
+/// The size of a request's line and headers. A search URL can hold an offset for each partition.
+pub const HEADER_BYTES: usize = 64 << 10;
+/// The time for a TLS handshake, for a request's headers, and for its body.
+pub const READ_TIMEOUT: Duration = Duration::from_secs(15);
+/// A connection is closed after this long without a request or a part of a response.
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The size of the produce form: a record of Kafka's default maximum size, with every byte escaped.
+pub const PRODUCE_FORM_BYTES: usize = 4 << 20;
+/// The size of any other form. An OAuth token has a few kilobytes.
+pub const FORM_BYTES: usize = 32 << 10;
+/// Requests that produce or return a complete record, until their responses have been written.
+pub const RECORD_REQUESTS: usize = 4;
+/// The size of a record that is copied into the produce form.
+pub const EDITED_BYTES: usize = 1 << 20;
+/// The size of a downloaded record.
+pub const DOWNLOADED_BYTES: usize = 16 << 20;
+/// The fields of a query string or a form.
+pub const FIELDS: usize = 64;
+
+/// Sessions of all users. With SASL, each has its own connections and samples.
+pub const SESSIONS: usize = 64;
+/// Sessions of one user. A further login ends the least recently used one.
+pub const SESSIONS_PER_USER: usize = 8;
+/// A session ends after this long without a request.
+pub const SESSION_IDLE: Duration = Duration::from_secs(3600);
+/// A session ends this long after its login.
+pub const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
+/// Failed logins of one user from one address within [`LOGIN_WINDOW`].
+pub const LOGIN_FAILURES: usize = 10;
+/// How long a failed login counts.
+pub const LOGIN_WINDOW: Duration = Duration::from_secs(60);
+/// Failed logins from all addresses within [`LOGIN_WINDOW`].
+pub const ALL_LOGIN_FAILURES: usize = 200;
+
+/// The time for an action, such as creating a topic, and for a login.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for a call that a page waits for. An unreachable broker delays a page by this much.
+pub const READ_CALL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Searches and live tails of all sessions.
+pub const SCANS: usize = 16;
+/// Searches and live tails of one session. Each takes one of the browser's six connections.
+pub const SCANS_PER_SESSION: usize = 4;
+/// A search stops after reading this much, and offers to continue.
+pub const SCAN_BYTES: u64 = 256 << 20;
+/// A search stops after this long, and offers to continue.
+pub const SCAN_TIME: Duration = Duration::from_secs(20);
+/// A live tail stops after this long.
+pub const TAIL_TIME: Duration = Duration::from_secs(30 * 60);
+/// The records of one form.
+pub const PRODUCED_RECORDS: usize = 1_000;
+/// The rows of a table, and the records of a search, on one page.
+pub const PAGE_ROWS: usize = 50;
+/// How much of a key, value or header a page shows. A download has all of it.
+pub const SHOWN_BYTES: usize = 16 << 10;

@@ -1,0 +1,63 @@
+//! The values that several pages show in the same way.
+
+use maud::{Markup, html};
+use ottla_client::admin::ConfigEntry;
+use ottla_operations::snapshot::{Part, Snapshot};
+
+use crate::sample::Totals;
+use crate::series::Series;
+use crate::view::format::{UNKNOWN, compact, number, or_unknown, printable};
+use crate::view::widgets::{Tone, badge, notice};
+
+/// The state of the partitions of a topic or of the cluster.
+pub fn replication(totals: &Totals) -> (Tone, String) {
+    match (totals.offline, totals.under_replicated) {
+        (0, 0) => (Tone::Good, "In sync".into()),
+        (0, behind) => (Tone::Warn, format!("{} under-replicated", number(behind))),
+        (offline, _) => (Tone::Bad, format!("{} offline", number(offline))),
+    }
+}
+
+pub fn group_state(state: &str) -> Markup {
+    match state {
+        "" => badge(Tone::Neutral, "Unknown"),
+        "Stable" => badge(Tone::Good, state),
+        "Empty" | "Dead" => badge(Tone::Neutral, state),
+        _ => badge(Tone::Warn, state),
+    }
+}
+
+/// The latest value of a series.
+pub fn latest(series: Option<&Series>) -> String {
+    or_unknown(series.and_then(Series::last), compact)
+}
+
+/// A bar that shows a value's share of `most`, beside the value.
+pub fn bar(value: i64, most: i64) -> Markup {
+    html! { meter value=(value) max=(most.max(1)) aria-hidden="true" {} }
+}
+
+/// Says that a part of the snapshot is incomplete, and why.
+pub fn gap(snapshot: &Snapshot, part: Part, missing: &str) -> Markup {
+    html! {
+        @if let Some(error) = snapshot.gaps.get(&part) {
+            @let tone = if error.is_denial() { Tone::Neutral } else { Tone::Warn };
+            (notice(tone, html! { p { (missing) " " span.muted { (error.to_string()) } } }))
+        }
+    }
+}
+
+/// The cells of a config: name, value and source.
+pub fn config(entry: &ConfigEntry) -> Markup {
+    html! {
+        td.name.mono { (entry.name) }
+        td.name.mono {
+            @match &entry.value {
+                Some(value) => { (printable(value)) }
+                None if entry.sensitive => { em.muted { "hidden" } }
+                None => { (UNKNOWN) }
+            }
+        }
+        td { @if entry.source == "default" { span.muted { "default" } } @else { (badge(Tone::Neutral, &entry.source)) } }
+    }
+}

@@ -1,0 +1,135 @@
+//! Resets the offsets of a group, after a preview, and deletes a group.
+
+use maud::{Markup, html};
+use ottla_client::admin::DeleteGroup;
+use ottla_operations::records::Position;
+use ottla_operations::reset::{self, Plan, Request, Target};
+use ottla_operations::units::now_ms;
+
+use crate::fields::link;
+use crate::limits::PAGE_ROWS;
+use crate::problem::Problem;
+use crate::response::Response;
+use crate::view::action::Action;
+use crate::view::form;
+use crate::view::format::{count, number, or_unknown, printable};
+use crate::view::widgets::{Tone, notice, table};
+use crate::visit::Visit;
+
+pub async fn reset(visit: &Visit) -> Result<Response, Problem> {
+    let (fields, id) = (&visit.fields, visit.fields.required("id")?);
+    let mut flags = vec![format!("--to={}", fields.text_or("to", "earliest"))];
+    flags.extend(
+        fields
+            .text("topics")
+            .split_whitespace()
+            .map(|it| format!("--topic={it}")),
+    );
+    let plan = plan(visit, id).await;
+    let action = Action {
+        title: "Reset offsets",
+        parent: (id, &link("/group", &[("id", id)])),
+        identity: &["id"],
+        form: html! {
+            .pair {
+                (form::input(fields, "To", "to", "earliest", "earliest, latest, an offset, -1h, or 2026-01-31T09:00:00Z"))
+                (form::input(fields, "Topics", "topics", "All that have offsets", "orders, or orders:0,1 for some partitions"))
+            }
+        },
+        preview: match &plan {
+            Ok(plan) => preview(plan),
+            // After the button, the action reports it.
+            Err(_) if visit.is_confirmed() => Markup::default(),
+            Err(problem) => notice(Tone::Warn, &problem.message),
+        },
+        command: visit.command_on(&["group", "reset"], id, &flags),
+        is_destructive: true,
+        ..Action::default()
+    };
+    let perform = async || {
+        let plan = plan?;
+        plan.check()?;
+        reset::apply(&visit.monitor().admin, &plan).await?;
+        Ok(format!(
+            "Reset the offsets of {}.",
+            count(plan.changes.len(), "partition")
+        ))
+    };
+    action.respond(visit, perform).await
+}
+
+async fn plan(visit: &Visit, id: &str) -> Result<Plan, Problem> {
+    let to = Position::parse(visit.fields.text_or("to", "earliest"), now_ms());
+    let topics = visit
+        .fields
+        .text("topics")
+        .split_whitespace()
+        .map(str::parse);
+    let request = Request {
+        group: id.to_owned(),
+        share: false,
+        topics: topics
+            .collect::<Result<_, String>>()
+            .map_err(Problem::invalid)?,
+        target: Target::To(to.map_err(Problem::invalid)?),
+    };
+    Ok(reset::plan(&visit.monitor().reader(), &request).await?)
+}
+
+fn preview(plan: &Plan) -> Markup {
+    let moves = plan
+        .changes
+        .iter()
+        .filter_map(|it| Some(i128::from(it.offset) - i128::from(it.old_offset?)));
+    let skipped: i128 = moves.clone().filter(|it| *it > 0).sum();
+    let repeated: i128 = -moves.filter(|it| *it < 0).sum::<i128>();
+    let rows = html! {
+        @for change in plan.changes.iter().take(PAGE_ROWS) {
+            tr {
+                td.name { (change.topic) }
+                td.number { (change.partition) }
+                td.number { (or_unknown(change.old_offset, number)) }
+                td.number { strong { (number(change.offset)) } @if change.clamped { span.muted { " (nearest)" } } }
+                td.number { (number(change.lag)) }
+            }
+        }
+    };
+    html! {
+        @if 0 < plan.members {
+            (notice(Tone::Warn, format!("The group has {}. Stop its consumers before the reset.", count(plan.members, "member"))))
+        }
+        p { "The group will read " strong { (count(repeated, "record")) } " again, and skip " strong { (count(skipped, "record")) } "." }
+        .card {
+            (table("New offsets", &["Topic", "#Partition", "#Offset", "#New offset", "#New lag"], rows))
+            @if plan.changes.len() > PAGE_ROWS { footer { "The first " (PAGE_ROWS) " of " (number(plan.changes.len())) " partitions" } }
+        }
+    }
+}
+
+pub async fn delete(visit: &Visit) -> Result<Response, Problem> {
+    let id = visit.fields.required("id")?;
+    let action = Action {
+        title: "Delete group",
+        parent: (id, &link("/group", &[("id", id)])),
+        next: Some("/groups"),
+        identity: &["id"],
+        form: notice(
+            Tone::Bad,
+            html! {
+                p { "This deletes " strong { (printable(id)) } " and its offsets. Consumers that join it later will skip or repeat records." }
+            },
+        ),
+        command: visit.command_on(&["group", "delete"], id, &[]),
+        is_destructive: true,
+        ..Action::default()
+    };
+    let perform = async || {
+        visit
+            .monitor()
+            .admin
+            .run(DeleteGroup { group: id.into() })
+            .await?;
+        Ok(format!("Deleted group {}.", printable(id)))
+    };
+    action.respond(visit, perform).await
+}

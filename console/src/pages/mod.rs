@@ -1,0 +1,64 @@
+//! The pages of a logged-in user, one module for each.
+
+mod acls;
+mod brokers;
+mod cells;
+mod group;
+mod group_actions;
+mod groups;
+mod overview;
+mod produce;
+mod record_row;
+mod records;
+mod scan;
+mod topic;
+mod topic_actions;
+mod topics;
+mod transactions;
+mod users;
+
+use maud::Markup;
+
+use crate::problem::Problem;
+use crate::response::Response;
+use crate::view::layout::Frame;
+use crate::visit::Visit;
+
+pub async fn respond(visit: &Visit) -> Result<Response, Problem> {
+    let sample = visit.monitor().sample().await;
+    if visit.path == "/status" {
+        return Frame::new("Status").respond(visit, Markup::default());
+    }
+    // Without a sample, the cluster may not be the one to which the profile is pinned.
+    let sample = &*sample?;
+    match &*visit.path {
+        "/" => overview::page(visit, sample),
+        "/brokers" => brokers::list(visit, sample),
+        "/broker" => brokers::page(visit).await,
+        "/topics" => topics::page(visit, sample),
+        "/topic" => topic::page(visit, sample),
+        "/topic/settings" => topic::settings(visit).await,
+        "/topic/create" => topic_actions::create(visit).await,
+        "/topic/configure" => topic_actions::configure(visit).await,
+        "/topic/delete" => topic_actions::delete(visit, sample).await,
+        "/topic/records" => records::page(visit),
+        "/topic/scan" => Ok(scan::stream(visit)),
+        "/topic/download" => records::download(visit).await,
+        "/topic/produce" => produce::page(visit).await,
+        "/groups" => groups::page(visit, sample),
+        "/group" => group::page(visit, sample),
+        "/group/reset" => group_actions::reset(visit).await,
+        "/group/delete" => group_actions::delete(visit).await,
+        "/transactions" => transactions::page(visit, sample),
+        "/transaction/abort" => transactions::abort(visit, sample).await,
+        "/acls" => acls::page(visit).await,
+        "/acl/add" => acls::add(visit).await,
+        "/acl/remove" => acls::remove(visit).await,
+        "/users" => users::page(visit).await,
+        "/user/add" => users::add(visit).await,
+        "/user/remove" => users::remove(visit).await,
+        _ => Err(Problem::not_found(
+            "The console has no page at this address.",
+        )),
+    }
+}

@@ -1,0 +1,141 @@
+//! The first page: key figures, the findings of `ottla doctor`, charts and recent events.
+
+use maud::{Markup, html};
+use ottla_operations::doctor::{Finding, Report, Severity};
+
+use super::cells::{latest, replication};
+use crate::activity::{Activity, Kind};
+use crate::history::History;
+use crate::problem::Problem;
+use crate::response::Response;
+use crate::sample::Sample;
+use crate::view::chart::chart;
+use crate::view::format::{ago, brokers, count, number, printable, size};
+use crate::view::layout::{Frame, live};
+use crate::view::widgets::{Tone, card, command, empty, stat};
+use crate::visit::Visit;
+
+const SHOWN_FINDINGS: usize = 20;
+const SHOWN_EVENTS: usize = 12;
+
+pub fn page(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
+    let state = visit.monitor().state();
+    let (history, marks) = (&state.history, state.activity.marks());
+    let health = match &state.report {
+        _ if state.error.is_some() => {
+            empty("Unknown", "The checks need a cluster that responds.", "")
+        }
+        Some(report) => findings(visit, report),
+        None => empty("Checking the cluster…", "", ""),
+    };
+    let content = html! {
+        (figures(sample, history))
+        @if sample.snapshot.topics.is_empty() && visit.can_change() {
+            .card {
+                (empty("Start with a topic", "There is no topic that you can see. Create one, produce a record, and watch it arrive.",
+                    html! { a.button.primary href="/topic/create" { "Create topic" } }))
+            }
+        }
+        .columns {
+            (card("Throughput", "records per second", chart(Some(&history.throughput), "records/s", &marks)))
+            (card("Consumer lag", "records, all groups", chart(Some(&history.lag), "records", &marks)))
+        }
+        .columns {
+            (card("Health", html! { code { "ottla doctor" } }, health))
+            (card("Activity", "while you are logged in", timeline(&state.activity)))
+        }
+    };
+    Frame::new("Overview").respond(visit, live(content))
+}
+
+fn figures(sample: &Sample, history: &History) -> Markup {
+    let (snapshot, down) = (&sample.snapshot, sample.down_brokers());
+    let up = format!(
+        "{} of {}",
+        snapshot.brokers.len() - down.len(),
+        snapshot.brokers.len()
+    );
+    let brokers = match down.is_empty() {
+        true => (Tone::Good, "All up".to_owned()),
+        false => (Tone::Bad, format!("Down: {}", brokers(down))),
+    };
+    let topics = snapshot.topics.values().filter(|it| !it.internal).count();
+    let stored = sample
+        .cluster
+        .bytes
+        .map(|it| format!("{} before replication", size(it)));
+    let groups = format!("records, in {}", count(snapshot.groups.len(), "group"));
+    html! {
+        dl.stats {
+            (stat("Brokers", up, brokers))
+            (stat("Partitions", number(sample.cluster.partitions), replication(&sample.cluster)))
+            (stat("Topics", number(topics), (Tone::Neutral, stored.unwrap_or_default())))
+            (stat("Throughput", latest(Some(&history.throughput)), (Tone::Neutral, "records per second")))
+            (stat("Lag", latest(Some(&history.lag)), (Tone::Neutral, groups)))
+        }
+    }
+}
+
+fn findings(visit: &Visit, report: &Report) -> Markup {
+    html! {
+        @if !report.has_problems() {
+            .finding.good {
+                (Tone::Good.icon())
+                div { h3 { "No problems found" @if !report.not_checked.is_empty() { " in the checks that ran" } } }
+            }
+        }
+        @for it in report.findings.iter().take(SHOWN_FINDINGS) { (finding(visit, it)) }
+        @if report.findings.len() > SHOWN_FINDINGS {
+            .finding { div { p { "The command lists all " (report.findings.len()) " findings:" } (command(&visit.command(&["doctor"]))) } }
+        }
+        @if !report.not_checked.is_empty() {
+            @let names: Vec<&str> = report.not_checked.iter().map(|it| it.check).collect();
+            details.finding {
+                summary { "Not checked: " (names.join(", ")) }
+                ul { @for it in &report.not_checked { li { (it.check) ": " (it.message) } } }
+            }
+        }
+    }
+}
+
+fn finding(visit: &Visit, finding: &Finding) -> Markup {
+    let tone = match finding.severity {
+        Severity::Critical => Tone::Bad,
+        Severity::Warning => Tone::Warn,
+        Severity::Info => Tone::Neutral,
+    };
+    html! {
+        .finding.(tone.class()) {
+            (tone.icon())
+            div {
+                h3 { span.unseen { (finding.severity.name()) ": " } (printable(&finding.title)) }
+                ul { @for line in &finding.evidence { li { (printable(line)) } } }
+                p { (finding.advice) }
+                @if let Some(fix) = &finding.fix { (command(&visit.app.target.connection.command(fix))) }
+            }
+        }
+    }
+}
+
+fn timeline(activity: &Activity) -> Markup {
+    if activity.0.is_empty() {
+        return empty(
+            "Nothing has changed yet",
+            "Broker failures, leader elections and recoveries appear here as they happen.",
+            "",
+        );
+    }
+    html! {
+        ol.timeline {
+            @for event in activity.0.iter().take(SHOWN_EVENTS) {
+                @let tone = match event.kind {
+                    Kind::Change => Tone::Neutral,
+                    Kind::Recovery => Tone::Good,
+                    Kind::Degradation => Tone::Warn,
+                    Kind::Failure => Tone::Bad,
+                };
+                li.(tone.class()) { span { (event.text) } span { (ago(event.at_ms)) } }
+            }
+        }
+    }
+}

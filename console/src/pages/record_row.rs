@@ -1,0 +1,109 @@
+//! Renders one record: a line in the list, which opens to show all of it.
+
+use maud::{Markup, html};
+use ottla_operations::records::Record;
+use ottla_operations::shell;
+use ottla_operations::units;
+
+use crate::fields::link;
+use crate::limits::SHOWN_BYTES;
+use crate::view::format::{UNKNOWN, count, indent_json, printable, size};
+
+/// More than a line of the list can display.
+const LINE_BYTES: usize = 240;
+const SHOWN_HEADERS: usize = 50;
+
+pub fn row(record: &Record<'_>, can_produce: bool) -> Markup {
+    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    let place = format!("{}:{}", record.partition, record.offset);
+    let link = |path| link(path, &[("name", record.topic), ("record", &place)]);
+    let (second, ms) = (record.timestamp / 1000, record.timestamp % 1000);
+    let time = units::time(second * 1000).replace('T', " ");
+    let time = format!("{}.{ms:03}", time.trim_end_matches('Z'));
+    html! {
+        details.record {
+            summary {
+                span.muted { @if record.timestamp < 0 { (UNKNOWN) } @else { (time) } }
+                span { span.unseen { "partition " } (record.partition) }
+                span { span.unseen { "offset " } (record.offset) }
+                span.mono { (line(key)) }
+                span.mono { (line(value)) }
+            }
+            .stack {
+                dl {
+                    (part("Key", key))
+                    (part("Value", value))
+                    @if !record.headers.is_empty() {
+                        dt { "Headers" }
+                        dd { pre {
+                            @for header in record.headers.iter().take(SHOWN_HEADERS) {
+                                strong { (line(Some(header.key))) } ": " (line(header.value)) "\n"
+                            }
+                            @if record.headers.len() > SHOWN_HEADERS {
+                                "… " (count(record.headers.len(), "header")) " in all"
+                            }
+                        } }
+                    }
+                }
+                .row {
+                    @if can_produce { a.button.small href=(link("/topic/produce")) { "Edit and resend" } }
+                    a.button.small href=(link("/topic/download")) { "Download as JSON" }
+                    span.muted { "Partition " (record.partition) ", offset " (record.offset) }
+                }
+            }
+        }
+    }
+}
+
+/// The start of some bytes. It does not end inside a UTF-8 character.
+fn start(bytes: &[u8], limit: usize) -> &[u8] {
+    let is_boundary = |at: &usize| bytes.get(*at).is_none_or(|byte| byte & 0xc0 != 0x80);
+    let end = (limit - 3..=limit).rev().find(is_boundary).unwrap_or(limit);
+    &bytes[..end.min(bytes.len())]
+}
+
+fn line(bytes: Option<&[u8]>) -> Markup {
+    html! {
+        @match bytes {
+            None => { em.muted { "null" } }
+            Some([]) => { em.muted { "empty" } }
+            Some(bytes) => { (printable(start(bytes, LINE_BYTES))) @if bytes.len() > LINE_BYTES { "…" } }
+        }
+    }
+}
+
+fn part(name: &str, bytes: Option<&[u8]>) -> Markup {
+    let Some(bytes @ [_, ..]) = bytes else {
+        return html! { dt { (name) } dd { (line(bytes)) } };
+    };
+    let shown = start(bytes, SHOWN_BYTES);
+    let (kind, text) = match str::from_utf8(shown).map(|text| (indent_json(text), text)) {
+        Ok((Some(json), _)) => ("JSON", escape_lines(&json)),
+        Ok((None, text)) => ("text", escape_lines(text)),
+        Err(_) => ("binary", hex(shown)),
+    };
+    html! {
+        dt {
+            (name) " · " (kind) ", " (size(bytes.len() as i64))
+            @if shown.len() < bytes.len() { ", of which the first " (size(shown.len() as i64)) " are shown" }
+        }
+        dd { pre { "\n" (text) } }
+    }
+}
+
+/// Escapes the unprintable characters, except for line feeds and tabs.
+fn escape_lines(text: &str) -> String {
+    let mut escaped = String::new();
+    for c in text.chars() {
+        match shell::is_control(c) && !matches!(c, '\n' | '\t') {
+            true => escaped.extend(c.escape_default()),
+            false => escaped.push(c),
+        }
+    }
+    escaped
+}
+
+fn hex(bytes: &[u8]) -> String {
+    let pairs: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    pairs.join(" ")
+}

@@ -1,0 +1,257 @@
+//! Runs a search or a live tail, and streams its records and progress as server-sent events.
+//!
+//! | Event | Content |
+//! |---|---|
+//! | `append`, `prepend` | rows for the end or the start of the list |
+//! | `progress` | the status line |
+//! | `done` | the final status; the script then closes the stream |
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use maud::{Markup, html};
+use ottla_client::{ConsumerRecord, Error};
+use ottla_operations::records::{Codec, Limits, Position, Query, Scan, Stop};
+use ottla_operations::units::now_ms;
+use tokio::task::{spawn_local, yield_now};
+
+use super::record_row::row;
+use crate::fields::Fields;
+use crate::limits::{self, PAGE_ROWS};
+use crate::problem::Problem;
+use crate::response::{Events, Response};
+use crate::view::format::{count, number, size, span};
+use crate::view::widgets::{Tone, empty, notice};
+use crate::visit::Visit;
+
+/// The time between two updates of the page.
+const TICK: Duration = Duration::from_millis(250);
+/// How many of the newest records of each partition a search without a start reads.
+const SEARCHED_RECORDS: u64 = 10_000;
+
+/// The query in the fields of the record browser.
+pub fn query(fields: &Fields) -> Result<Query, Problem> {
+    let filter = Some(fields.text("filter")).filter(|it| !it.is_empty());
+    let filter = filter
+        .map(str::parse)
+        .transpose()
+        .map_err(Problem::invalid)?;
+    let mut query = Query {
+        topic: fields.required("name")?.to_owned(),
+        partitions: fields.integer("partition", 0)?.into_iter().collect(),
+        filters: filter.into_iter().collect(),
+        ..Query::default()
+    };
+    if fields.has("tail") {
+        (query.from, query.limits.time) = (Position::End, Some(limits::TAIL_TIME));
+        return Ok(query);
+    }
+    (query.until, query.limits) = (Some(Position::End), bounded(None));
+    query.from = match fields.text("from") {
+        "" if query.filters.is_empty() => Position::Last(PAGE_ROWS as u64),
+        "" => Position::Last(SEARCHED_RECORDS),
+        from => {
+            query.limits.matches = Some(PAGE_ROWS as u64);
+            Position::parse(from, now_ms()).map_err(Problem::invalid)?
+        }
+    };
+    for pair in fields.text("resume").split_terminator('_') {
+        query.resume.extend([place(pair)?]);
+    }
+    Ok(query)
+}
+
+fn bounded(matches: Option<u64>) -> Limits {
+    Limits {
+        matches,
+        bytes: Some(limits::SCAN_BYTES),
+        time: Some(limits::SCAN_TIME),
+    }
+}
+
+fn place(text: &str) -> Result<(i32, i64), Problem> {
+    let parts = text.split_once(':');
+    let place = parts.and_then(|it| Some((it.0.parse().ok()?, it.1.parse().ok()?)));
+    let place = place.filter(|(partition, offset)| 0 <= *partition && 0 <= *offset);
+    place.ok_or_else(|| Problem::invalid(format!("\"{text}\" is not PARTITION:OFFSET.")))
+}
+
+async fn start(visit: &Visit, query: Query) -> Result<Scan, Error> {
+    let monitor = visit.monitor();
+    Scan::start(&monitor.admin, monitor.consumer(), query).await
+}
+
+/// Reads the record that the fields `name` and `record` identify, if it has at most `most_bytes`.
+pub async fn fetch_one(visit: &Visit, most_bytes: usize) -> Result<ConsumerRecord, Problem> {
+    let _permits = visit.reserve_scan()?;
+    let (partition, offset) = place(visit.fields.required("record")?)?;
+    let query = Query {
+        topic: visit.fields.required("name")?.to_owned(),
+        partitions: vec![partition],
+        from: Position::Offset(offset),
+        until: Some(Position::Offset(offset.saturating_add(1))),
+        limits: bounded(Some(1)),
+        ..Query::default()
+    };
+    let mut scan = start(visit, query).await?;
+    while let Some(records) = scan.next().await? {
+        if let Some(record) = records.into_iter().find(|it| it.offset() == offset) {
+            // Even an empty header takes memory when it is decoded.
+            if scan.progress().bytes as usize + 32 * record.headers().count() > most_bytes {
+                let why = format!(
+                    "The record is larger than {} MiB: use `ottla consume`.",
+                    most_bytes >> 20
+                );
+                return Err(Problem::invalid(why));
+            }
+            return Ok(record);
+        }
+    }
+    Err(match scan.obstacle() {
+        Some(error) => error.into(),
+        None => Problem::not_found(format!(
+            "Partition {partition} has no readable record at offset {offset}."
+        )),
+    })
+}
+
+pub fn stream(visit: &Visit) -> Response {
+    let ((events, response), visit) = (Events::open(), visit.clone());
+    spawn_local(async move {
+        let result = tokio::select! {
+            result = run(&visit, &events) => result,
+            () = events.closed() => return,
+        };
+        let status = result.unwrap_or_else(|problem| notice(Tone::Bad, problem.message));
+        events.send("done", status).await;
+    });
+    response
+}
+
+/// The newest rows that have not been sent. Rows are kept as markup, because a record would keep
+/// its whole fetch response in memory.
+#[derive(Default)]
+struct Newest(BTreeMap<(i64, i32, i64), Markup>);
+
+impl Newest {
+    fn add(
+        &mut self,
+        mut records: Vec<ConsumerRecord>,
+        render: impl Fn(&ConsumerRecord) -> Markup,
+    ) {
+        let age = |it: &ConsumerRecord| (it.timestamp(), it.partition(), it.offset());
+        records.sort_by_key(age);
+        let newest = records.iter().rev().take(PAGE_ROWS);
+        self.0.extend(newest.map(|it| (age(it), render(it))));
+        while self.0.len() > PAGE_ROWS {
+            self.0.pop_first();
+        }
+    }
+
+    fn take(&mut self) -> Markup {
+        html! { @for row in std::mem::take(&mut self.0).values().rev() { (row) } }
+    }
+}
+
+/// Sends the rows, and returns the final status.
+async fn run(visit: &Visit, events: &Events) -> Result<Markup, Problem> {
+    let _permits = visit.reserve_scan()?;
+    let query = query(&visit.fields)?;
+    let (is_tail, is_forward) = (query.until.is_none(), query.limits.matches.is_some());
+    let render = |it: &ConsumerRecord| row(&Codec::default().decode(it), visit.can_change());
+    let mut scan = start(visit, query).await?;
+    let (mut newest, mut updated, mut shown) = (Newest::default(), Instant::now(), 0);
+    while let Some(records) = scan.next().await? {
+        if visit.session.scans.is_closed() {
+            return Err(Problem::forbidden("The session has ended."));
+        }
+        if !is_forward {
+            newest.add(records, render);
+        } else if !records.is_empty() {
+            events
+                .send("append", html! { @for it in &records { (render(it)) } })
+                .await;
+        }
+        if TICK <= updated.elapsed() {
+            if is_tail && !newest.0.is_empty() {
+                shown += newest.0.len() as u64;
+                events.send("prepend", newest.take()).await;
+            }
+            events
+                .send("progress", progress(&scan, is_tail.then_some(shown)))
+                .await;
+            updated = Instant::now();
+        }
+        // A scan whose records have all arrived would never let other requests run.
+        yield_now().await;
+    }
+    events.send("prepend", newest.take()).await;
+    Ok(match is_tail {
+        true => {
+            html! { "A live tail stops after " (span(limits::TAIL_TIME.as_millis() as i64)) ". Reload the page to continue." }
+        }
+        false => summary(visit, &scan, is_forward),
+    })
+}
+
+fn progress(scan: &Scan, shown: Option<u64>) -> Markup {
+    let progress = scan.progress();
+    html! {
+        span {
+            @if let Some(shown) = shown {
+                span.pulse {} "Live. "
+                @if progress.matches == 0 { "Waiting for new records…" } @else { (count(progress.matches, "new record")) "." }
+                @if shown < progress.matches { " They arrive too fast to list: " (number(progress.matches - shown)) " were skipped." }
+            } @else {
+                "Searching: " (number(progress.done)) " of " (count(progress.total.unwrap_or(0), "record"))
+                ", " (number(progress.matches)) " found…"
+            }
+        }
+        (obstacles(scan))
+    }
+}
+
+fn obstacles(scan: &Scan) -> Markup {
+    let offline: Vec<String> = scan.offline().iter().map(i32::to_string).collect();
+    html! {
+        @if let Some(error) = scan.obstacle() { (notice(Tone::Warn, error.to_string())) }
+        @if !offline.is_empty() {
+            (notice(Tone::Warn, format!("Partitions without a leader cannot be read: {}.", offline.join(", "))))
+        }
+    }
+}
+
+fn summary(visit: &Visit, scan: &Scan, is_forward: bool) -> Markup {
+    let (progress, fields) = (scan.progress(), &visit.fields);
+    let is_complete = progress.stop == Some(Stop::End) || Some(progress.done) == progress.total;
+    let positions = scan.positions().into_iter();
+    let resume: Vec<String> = positions
+        .map(|(index, at)| format!("{index}:{at}"))
+        .collect();
+    let link = |change| fields.link("/topic/records", &[change]);
+    html! {
+        @if progress.matches == 0 && is_complete {
+            @if fields.has("filter") || fields.has("from") {
+                (empty("No records found", "Try another filter or an earlier start.", ""))
+            } @else {
+                (empty("No records yet", "Produce one, or start the live tail and watch them arrive.", ""))
+            }
+        }
+        span {
+            "Read " (count(progress.records, "record")) " (" (size(progress.bytes as i64)) ")"
+            @if fields.has("filter") && !is_forward { ", at most the last " (number(SEARCHED_RECORDS)) " of each partition" }
+            @if fields.has("filter") { ", and found " (number(progress.matches)) }
+            "."
+            @if !is_forward && progress.matches > PAGE_ROWS as u64 { " Showing the newest " (PAGE_ROWS) "." }
+            @if !is_complete && progress.stop != Some(Stop::Matches) {
+                strong { " The search reached its limit of time or bytes before the end of the topic." }
+            }
+        }
+        @if is_forward && !is_complete {
+            a.button.small href=(link(("resume", &resume.join("_")))) { "Continue" }
+        } @else if !is_forward && 0 < progress.records {
+            a.button.small href=(link(("from", "start"))) { "Read from the start" }
+        }
+        (obstacles(scan))
+    }
+}

@@ -1,0 +1,143 @@
+//! Creates, configures and deletes topics.
+
+use std::collections::BTreeMap;
+
+use maud::html;
+use ottla_client::admin::{AlterConfigs, CreateTopic, DeleteTopic, Resource};
+
+use super::topic;
+use crate::fields::link;
+use crate::problem::Problem;
+use crate::response::Response;
+use crate::sample::Sample;
+use crate::view::action::Action;
+use crate::view::form;
+use crate::view::format::{count, printable};
+use crate::view::widgets::{Tone, notice};
+use crate::visit::Visit;
+
+pub async fn create(visit: &Visit) -> Result<Response, Problem> {
+    let (fields, name) = (&visit.fields, visit.fields.text("name"));
+    let lines = fields.raw("settings").lines().map(str::trim);
+    let lines: Vec<&str> = lines.filter(|it| !it.is_empty()).collect();
+    let mut flags = Vec::new();
+    for (flag, field) in [("-p", "partitions"), ("-r", "replicas")] {
+        if !fields.text(field).is_empty() {
+            flags.extend([flag.to_owned(), fields.text(field).to_owned()]);
+        }
+    }
+    flags.extend(
+        lines
+            .iter()
+            .flat_map(|it| ["-c".to_owned(), it.to_string()]),
+    );
+    let action = Action {
+        title: "Create topic",
+        parent: ("Topics", "/topics"),
+        next: Some(&link("/topic", &[("name", name)])),
+        form: html! {
+            (form::input(fields, "Name", "name", "", "Letters, digits, dots, underscores and hyphens."))
+            .pair {
+                (form::input(fields, "Partitions", "partitions", "The cluster's default", "Each is read by one consumer of a group."))
+                (form::input(fields, "Replicas", "replicas", "The cluster's default", "With three, a broker can fail."))
+            }
+            (form::text_area(fields, "Settings", "settings", 3, "One NAME=VALUE per line, such as cleanup.policy=compact."))
+        },
+        command: visit.command_on(&["topic", "create"], fields.text_or("name", "NAME"), &flags),
+        ..Action::default()
+    };
+    let perform = async || {
+        let mut topic = CreateTopic::new(name, 1);
+        topic.partitions = fields.integer("partitions", 1)?;
+        topic.replication_factor = fields.integer("replicas", 1)?;
+        for line in &lines {
+            let invalid = || Problem::invalid(format!("The setting \"{line}\" is not NAME=VALUE."));
+            let (key, value) = line.split_once('=').ok_or_else(invalid)?;
+            if topic
+                .configs
+                .insert(key.trim().into(), value.trim().into())
+                .is_some()
+            {
+                return Err(Problem::invalid(format!(
+                    "The setting {key} appears twice."
+                )));
+            }
+        }
+        visit.monitor().admin.run(topic).await?;
+        Ok(format!("Created topic {name}."))
+    };
+    action.respond(visit, perform).await
+}
+
+pub async fn configure(visit: &Visit) -> Result<Response, Problem> {
+    let fields = &visit.fields;
+    let (name, setting) = (fields.required("name")?, fields.required("setting")?);
+    let value = (!fields.has("unset")).then(|| fields.text("value").to_owned());
+    let flags = match &value {
+        Some(value) => ["-c".to_owned(), format!("{setting}={value}")],
+        None => ["--unset".to_owned(), setting.to_owned()],
+    };
+    let can_delete = setting.contains("retention") || setting == "cleanup.policy";
+    let action = Action {
+        title: "Change setting",
+        parent: (name, &link("/topic/settings", &[("name", name)])),
+        identity: &["name", "setting"],
+        form: html! {
+            (form::input(fields, &printable(setting), "value", "", ""))
+            (form::checkbox(fields, "Use the cluster's default instead", "unset"))
+            @if can_delete { (notice(Tone::Warn, "A change of this setting can delete records immediately.")) }
+        },
+        command: visit.command_on(&["topic", "alter"], name, &flags),
+        is_destructive: can_delete,
+        ..Action::default()
+    };
+    let perform = async || {
+        let change = AlterConfigs {
+            resource: Resource::Topic(name.to_owned()),
+            configs: BTreeMap::from([(setting.to_owned(), value)]),
+            validate_only: false,
+        };
+        visit.monitor().admin.run(change).await?;
+        Ok(format!("Changed {setting}."))
+    };
+    action.respond(visit, perform).await
+}
+
+pub async fn delete(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
+    let name = visit.fields.required("name")?;
+    if topic::find(sample, name)?.internal {
+        let why = format!("Topic {name} cannot be deleted: the cluster keeps its own state there.");
+        return Err(Problem::invalid(why));
+    }
+    let records = sample.topics[name].records;
+    let records = records.map_or("records".to_owned(), |it| count(it, "record"));
+    let action = Action {
+        title: "Delete topic",
+        parent: (name, &link("/topic", &[("name", name)])),
+        next: Some("/topics"),
+        identity: &["name"],
+        form: html! {
+            (notice(Tone::Bad, html! { p { "This deletes " strong { (name) } " and its " (records) ". It cannot be undone." } }))
+            (form::field("Type the topic's name to confirm", "", html! {
+                input name="typed" required autocomplete="off" autocapitalize="off";
+            }))
+        },
+        command: visit.command_on(&["topic", "delete"], name, &[]),
+        is_destructive: true,
+        ..Action::default()
+    };
+    let perform = async || {
+        if visit.fields.text("typed") != name {
+            return Err(Problem::invalid(format!(
+                "Type {name} to delete the topic."
+            )));
+        }
+        visit
+            .monitor()
+            .admin
+            .run(DeleteTopic { topic: name.into() })
+            .await?;
+        Ok(format!("Deleted topic {name}."))
+    };
+    action.respond(visit, perform).await
+}

@@ -1,0 +1,47 @@
+//! A request that failed, with the status and the message for the user.
+
+use hyper::StatusCode;
+use ottla_client::{Error, ErrorKind};
+
+/// Why a request failed.
+#[derive(Clone, Debug)]
+pub struct Problem {
+    pub status: StatusCode,
+    pub message: String,
+}
+
+impl Problem {
+    pub fn new(status: StatusCode, message: impl Into<String>) -> Problem {
+        let message = message.into();
+        Problem { status, message }
+    }
+
+    /// The user's input is invalid.
+    pub fn invalid(message: impl Into<String>) -> Problem {
+        Problem::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub fn not_found(message: impl Into<String>) -> Problem {
+        Problem::new(StatusCode::NOT_FOUND, message)
+    }
+
+    pub fn forbidden(message: impl Into<String>) -> Problem {
+        Problem::new(StatusCode::FORBIDDEN, message)
+    }
+
+    pub fn unavailable(message: impl Into<String>) -> Problem {
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Problem {
+        let status = match error.kind() {
+            _ if error.is_denial() => StatusCode::FORBIDDEN,
+            ErrorKind::Authentication => StatusCode::FORBIDDEN,
+            ErrorKind::Invalid | ErrorKind::Kafka => StatusCode::BAD_REQUEST,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Problem::new(status, error.to_string())
+    }
+}

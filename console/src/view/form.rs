@@ -1,0 +1,56 @@
+//! Labelled form controls that show the values that the user has submitted.
+
+use maud::{Markup, html};
+
+use crate::fields::Fields;
+
+pub fn field(label: &str, hint: &str, control: Markup) -> Markup {
+    html! { label.field { span { (label) } (control) @if !hint.is_empty() { small { (hint) } } } }
+}
+
+pub fn input(fields: &Fields, label: &str, name: &str, placeholder: &str, hint: &str) -> Markup {
+    field(
+        label,
+        hint,
+        html! {
+            input name=(name) value=(fields.raw(name)) placeholder=(placeholder)
+                autocomplete="off" autocapitalize="off" spellcheck="false";
+        },
+    )
+}
+
+/// A password, which is never sent back to the browser.
+pub fn secret(label: &str, name: &str, autocomplete: &str) -> Markup {
+    field(
+        label,
+        "",
+        html! { input type="password" name=(name) autocomplete=(autocomplete) required; },
+    )
+}
+
+pub fn text_area(fields: &Fields, label: &str, name: &str, rows: u8, hint: &str) -> Markup {
+    // Browsers drop the first line break, so a value that starts with one needs another.
+    field(
+        label,
+        hint,
+        html! {
+            textarea name=(name) rows=(rows) spellcheck="false" { "\n" (fields.lines(name)) }
+        },
+    )
+}
+
+pub fn select(fields: &Fields, label: &str, name: &str, options: &[&str]) -> Markup {
+    field(
+        label,
+        "",
+        html! {
+            select name=(name) {
+                @for option in options { option selected[fields.raw(name) == *option] { (option) } }
+            }
+        },
+    )
+}
+
+pub fn checkbox(fields: &Fields, label: &str, name: &str) -> Markup {
+    html! { label.check { input type="checkbox" name=(name) checked[fields.has(name)]; (label) } }
+}

@@ -1,0 +1,101 @@
+//! Small parts of pages: badges, notices, cards, tables and commands.
+
+use maud::{Markup, Render, html};
+
+use super::format::printable;
+use crate::fields::link;
+
+/// How good a state is. It selects a color, and never stands without a text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tone {
+    Neutral,
+    Good,
+    Warn,
+    Bad,
+}
+
+impl Tone {
+    pub fn class(self) -> &'static str {
+        match self {
+            Tone::Neutral => "neutral",
+            Tone::Good => "good",
+            Tone::Warn => "warn",
+            Tone::Bad => "bad",
+        }
+    }
+
+    pub fn icon(self) -> Markup {
+        icon(match self {
+            Tone::Neutral => "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18zM12 11v5M12 8h.01",
+            Tone::Good => "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18zM8.5 12l2.5 2.5 4.5-5",
+            Tone::Warn => "M12 4 2.5 20h19zM12 10v4M12 17h.01",
+            Tone::Bad => "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18zM12 8v5M12 16h.01",
+        })
+    }
+}
+
+pub fn icon(path: &str) -> Markup {
+    html! { svg.icon viewBox="0 0 24 24" aria-hidden="true" { path d=(path) {} } }
+}
+
+pub fn badge(tone: Tone, text: impl Render) -> Markup {
+    html! { span.badge.(tone.class()) { (text) } }
+}
+
+pub fn notice(tone: Tone, content: impl Render) -> Markup {
+    html! { .notice.(tone.class()) { (tone.icon()) div { (content) } } }
+}
+
+/// A command line, with a button that copies it.
+pub fn command(line: &str) -> Markup {
+    html! { .command { code { (line) } button.small type="button" data-copy { "Copy" } } }
+}
+
+pub fn card(title: &str, aside: impl Render, content: Markup) -> Markup {
+    html! { section.card { header { h2 { (title) } span { (aside) } } (content) } }
+}
+
+/// A figure in a `dl.stats`.
+pub fn stat(label: &str, value: impl Render, (tone, note): (Tone, impl Render)) -> Markup {
+    html! { .card { dt { (label) } dd.value { (value) } dd.note.(tone.class()) { (note) } } }
+}
+
+/// Explains why a list is empty, and what to do next.
+pub fn empty(title: &str, explanation: &str, next: impl Render) -> Markup {
+    html! { .empty { strong { (title) } p { (explanation) } (next) } }
+}
+
+/// A table that scrolls sideways on a narrow screen.
+pub fn table_with(label: &str, headings: Markup, rows: Markup) -> Markup {
+    html! {
+        .scroll tabindex="0" role="group" aria-label=(label) {
+            table { thead { tr { (headings) } } tbody { (rows) } }
+        }
+    }
+}
+
+/// A table without sorting. `#` before a heading marks numbers, and an empty heading marks buttons.
+pub fn table(label: &str, headings: &[&str], rows: Markup) -> Markup {
+    let headings = html! {
+        @for heading in headings {
+            th.number[heading.starts_with('#')] {
+                @if heading.is_empty() { span.unseen { "Actions" } }
+                (heading.trim_start_matches('#'))
+            }
+        }
+    };
+    table_with(label, headings, rows)
+}
+
+pub fn topic_link(name: &str) -> Markup {
+    html! { a href=(link("/topic", &[("name", name)])) { (name) } }
+}
+
+pub fn group_link(id: &str) -> Markup {
+    let name = if id.is_empty() {
+        "(empty id)".into()
+    } else {
+        printable(id)
+    };
+    html! { a href=(link("/group", &[("id", id)])) { (name) } }
+}

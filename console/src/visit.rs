@@ -1,0 +1,78 @@
+//! A request that has passed all guards, as the pages see it.
+
+use std::rc::Rc;
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::app::App;
+use crate::fields::Fields;
+use crate::limits;
+use crate::monitor::Monitor;
+use crate::problem::Problem;
+use crate::session::Session;
+
+#[derive(Clone)]
+pub struct Visit {
+    pub app: Rc<App>,
+    pub session: Rc<Session>,
+    pub path: String,
+    /// The fields of the query string, then those of the form.
+    pub fields: Fields,
+    /// Whether this is a POST, which has the right `Origin` and CSRF token.
+    pub is_post: bool,
+    /// Whether the script sent it, to update parts of a page.
+    pub is_refresh: bool,
+}
+
+impl Visit {
+    pub fn monitor(&self) -> &Monitor {
+        &self.session.monitor
+    }
+
+    pub fn can_change(&self) -> bool {
+        !self.app.target.read_only
+    }
+
+    /// Whether the user has pressed the button that performs an action.
+    pub fn is_confirmed(&self) -> bool {
+        self.is_post && !self.is_refresh && self.fields.has("confirm")
+    }
+
+    /// The command `ottla WORDS..` for this cluster.
+    pub fn command(&self, words: &[&str]) -> String {
+        self.app.target.connection.command(words)
+    }
+
+    /// The command `ottla WORDS.. NAME FLAGS..`, with flags such as `--key=7`.
+    pub fn command_on(&self, words: &[&str], name: &str, flags: &[String]) -> String {
+        let flags: Vec<&str> = flags.iter().flat_map(|it| split(it)).collect();
+        match name.starts_with('-') {
+            true => self.command(&[words, &flags, &["--", name]].concat()),
+            false => self.command(&[words, &[name], &flags].concat()),
+        }
+    }
+
+    /// Reserves one of the session's and one of the console's scans.
+    pub fn reserve_scan(&self) -> Result<[OwnedSemaphorePermit; 2], Problem> {
+        let permits = [&self.session.scans, &self.app.scans];
+        match permits.map(|it| it.clone().try_acquire_owned()) {
+            [Ok(own), Ok(shared)] => Ok([own, shared]),
+            _ => Err(Problem::unavailable(format!(
+                "Too many searches and live tails are running: the limits are {} per session and \
+                 {} in all. Close one and reload this page.",
+                limits::SCANS_PER_SESSION,
+                limits::SCANS
+            ))),
+        }
+    }
+}
+
+/// `--flag value` is easier to read than `--flag=value`, unless the value looks like a flag.
+fn split(flag: &str) -> Vec<&str> {
+    match flag.split_once('=') {
+        Some((name, value)) if name.starts_with("--") && !value.starts_with('-') => {
+            vec![name, value]
+        }
+        _ => vec![flag],
+    }
+}

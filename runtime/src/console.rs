@@ -1,0 +1,132 @@
+//! The settings of a node's web console, and the listener through which it reaches the cluster.
+//!
+//! The console is an ordinary client. It gets the listener's trusted certificates, but never the
+//! node's key or password.
+
+use std::path::PathBuf;
+
+use ottla_broker::{Destination, SecurityProtocol};
+use ottla_metadata::config::StaticConfig;
+
+use crate::address::Address;
+use crate::listeners::Listeners;
+use crate::paths;
+use crate::security::{Security, tls_setting};
+use crate::settings::{Misuse, Settings};
+
+/// The `ssl.*` settings with which a client verifies the brokers.
+const TRUST: [&str; 5] = [
+    "ssl.endpoint.identification.algorithm",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
+];
+
+/// `console` and its companions, each with its description for messages.
+#[derive(Clone, Debug)]
+pub struct ConsoleSettings {
+    /// Where the console listens.
+    pub address: (Address, String),
+    /// `console-url`: the URL of a proxy or a forwarded port.
+    pub url: Option<(String, String)>,
+    /// `console-keystore`: a PEM file for HTTPS.
+    pub keystore: Option<(PathBuf, String)>,
+}
+
+impl ConsoleSettings {
+    /// Returns `None` if the console is off.
+    pub(crate) fn read(
+        settings: &Settings,
+        warnings: &mut Vec<String>,
+    ) -> Result<Option<ConsoleSettings>, Misuse> {
+        let find = |key| settings.find(key).filter(|it| !it.value.is_empty());
+        let Some(console) = find("console") else {
+            for key in ["console-url", "console-keystore"] {
+                let said = find(key).map(|it| it.said(key));
+                warnings.extend(said.map(|it| format!("{it} has no effect without console")));
+            }
+            return Ok(None);
+        };
+        let address = Address::parse(&console.value);
+        let address = address.map_err(|why| console.wrong("console", &why))?;
+        let keystore = find("console-keystore").map(|it| match paths::expand(it.value.as_ref()) {
+            Ok(path) => Ok((path, it.said("console-keystore"))),
+            Err(why) => Err(it.wrong("console-keystore", &why)),
+        });
+        Ok(Some(ConsoleSettings {
+            address: (address, console.said("console")),
+            url: find("console-url").map(|it| (it.value.clone(), it.said("console-url"))),
+            keystore: keystore.transpose()?,
+        }))
+    }
+}
+
+/// How a client without credentials of its own connects to a node.
+#[derive(Clone)]
+pub struct ClientRoute {
+    /// The listener's position among the client listeners.
+    pub listener: usize,
+    /// The client settings.
+    pub settings: Vec<(String, String)>,
+    /// The SASL mechanisms that the listener accepts.
+    pub mechanisms: Vec<String>,
+}
+
+impl ClientRoute {
+    /// Prefers a listener with SASL. On a secured node with several listeners, it never takes the
+    /// inter-broker listener without SASL, whose anonymous user is usually a super user.
+    pub fn choose(
+        listeners: &Listeners,
+        security: &Security,
+        statics: &StaticConfig,
+    ) -> Result<ClientRoute, &'static str> {
+        let route = security.config.route(Destination::Broker);
+        let inter_broker = route.map(|it| &*it.listener);
+        let named = statics.all().get("inter.broker.listener.name");
+        let inter_broker = inter_broker.or(named.map(|it| &**it)).unwrap_or_default();
+        let rank = |name: &str, protocol: SecurityProtocol| {
+            let client_auth = tls_setting(statics, name, protocol, "ssl.client.auth");
+            let needs_key = client_auth.is_some_and(|it| it.eq_ignore_ascii_case("required"));
+            let is_inter_broker = name.eq_ignore_ascii_case(inter_broker);
+            match protocol.uses_sasl() {
+                _ if needs_key && protocol.uses_tls() => None,
+                true => Some(u8::from(is_inter_broker)),
+                // Every node can reach the advertised addresses of this listener.
+                false if is_inter_broker && !listeners.is_secured() => Some(2),
+                false if is_inter_broker && listeners.client.len() > 1 => None,
+                false => Some(3),
+            }
+        };
+        let ranked = listeners.client.iter().enumerate();
+        let ranked =
+            ranked.filter_map(|(at, it)| Some((rank(&it.name, listeners.protocol(&it.name))?, at)));
+        let (_, listener) = ranked.min().ok_or(
+            "the node has no client listener that works without a client certificate: add a SASL \
+             listener, or run `ottla console` with a profile that has a certificate",
+        )?;
+        Ok(ClientRoute::to(listener, listeners, security, statics))
+    }
+
+    /// The route to the client listener at this position.
+    pub fn to(
+        listener: usize,
+        listeners: &Listeners,
+        security: &Security,
+        statics: &StaticConfig,
+    ) -> ClientRoute {
+        let name = &listeners.client[listener].name;
+        let protocol = listeners.protocol(name);
+        let mut settings = vec![("security.protocol".to_owned(), protocol.to_string())];
+        for key in TRUST.into_iter().filter(|_| protocol.uses_tls()) {
+            let value = tls_setting(statics, name, protocol, key);
+            settings.extend(value.map(|value| (key.to_owned(), value)));
+        }
+        let mechanisms = security.config.mechanisms(listener as u16);
+        ClientRoute {
+            listener,
+            settings,
+            mechanisms: mechanisms.map(|it| it.name().to_owned()).collect(),
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Starts the web console: alone with `ottla console`, or beside a node with `serve --console`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use ottla_cli::{Context, Error, Flags};
+use ottla_console::{Console, Listener, Target};
+use ottla_runtime::address::Address;
+use ottla_runtime::binding::Told;
+use ottla_runtime::configuration::Configuration;
+use ottla_runtime::console::{ClientRoute, ConsoleSettings};
+use ottla_runtime::node::Failure;
+
+const EXAMPLES: &str = "\
+Examples:
+  ottla console
+  ottla console --profile prod --listen 127.0.0.1:8081
+  ottla console -b kafka1:9092 --listen :8443 --keystore console.pem
+
+If the cluster uses SASL, each user logs in with their own credentials. Otherwise the printed URL
+contains an access token.";
+
+/// The arguments of `ottla console`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = EXAMPLES)]
+pub struct Arguments {
+    /// Where to listen; beyond loopback, this needs --keystore or --url
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8080", value_parser = Address::parse)]
+    listen: Address,
+
+    /// The URL at which browsers reach the console through a proxy or a forwarded port
+    #[arg(long)]
+    url: Option<String>,
+
+    /// Serve HTTPS, with the key and the certificates in this PEM file
+    #[arg(long, value_name = "FILE")]
+    keystore: Option<PathBuf>,
+
+    #[command(flatten)]
+    flags: Flags,
+}
+
+/// Runs a console until a signal arrives, and returns the exit code.
+pub fn run(arguments: Arguments) -> u8 {
+    let settings = ConsoleSettings {
+        address: (arguments.listen, "--listen".into()),
+        url: arguments.url.map(|it| (it, "--url".into())),
+        keystore: arguments.keystore.map(|it| (it, "--keystore".into())),
+    };
+    ottla_cli::run_with(arguments.flags, |cx: &Context| {
+        // The cluster need not be up yet: the pages wait for it.
+        let resolved = cx.resolved()?;
+        let mut target = Target::new(resolved.connection.clone());
+        (target.read_only, target.cluster_id) = (resolved.read_only, resolved.cluster_id.clone());
+        let listener = Listener::bind(&settings, "--").map_err(Error::usage)?;
+        let interrupt = cx.interrupt();
+        let console = listener.serve(target);
+        let console =
+            console.map_err(|why| Error::failed(why).within("cannot start the console"))?;
+        let url = console.url();
+        cx.out.result(
+            &serde_json::json!({ "url": url }),
+            format!("console on {url}"),
+        )?;
+        cx.out.flush()?;
+        interrupt.until(std::future::pending::<()>());
+        Ok(())
+    })
+}
+
+/// The console of a node that has not started yet. Its errors come before any data is touched.
+pub(crate) struct NodeConsole {
+    listener: Listener,
+    route: ClientRoute,
+}
+
+impl NodeConsole {
+    /// Binds the port, if the configuration has a console.
+    pub fn prepare(node: &Configuration) -> Result<Option<NodeConsole>, Failure> {
+        let Some(settings) = &node.console else {
+            return Ok(None);
+        };
+        let misuse = |why: &str| Failure::Misuse(format!("{}: {why}", settings.address.1));
+        if node.quorum.without_clients {
+            return Err(misuse(
+                "a dedicated controller serves no clients: run the console on a broker",
+            ));
+        }
+        let route =
+            ClientRoute::choose(&node.listeners, &node.security, &node.statics).map_err(misuse)?;
+        let listener = Listener::bind(settings, "--console-").map_err(Failure::Misuse)?;
+        Ok(Some(NodeConsole { listener, route }))
+    }
+
+    /// Starts to serve. `listeners` are the node's bound client listeners.
+    pub fn start(self, listeners: &[Told]) -> Result<Console, String> {
+        let failed = |why: String| format!("cannot start the console: {why}");
+        let bootstrap = listeners[self.route.listener].address.to_string();
+        let target =
+            Target::of_node(&bootstrap, self.route).map_err(|it| failed(it.to_string()))?;
+        self.listener
+            .serve(target)
+            .map_err(|it| failed(it.to_string()))
+    }
+}
