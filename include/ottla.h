@@ -48,6 +48,9 @@
 // A flag of `OttlaOptions`: encrypt the clients' connections with a generated certificate.
 #define OTTLA_TLS 1
 
+// A flag of `OttlaOptions`: serve the web console on a free port. See `ottla_console_url`.
+#define OTTLA_CONSOLE 2
+
 // A flag of `OttlaClientOptions`: the client does not print warnings to standard error.
 #define OTTLA_CLIENT_QUIET 1
 
@@ -247,7 +250,7 @@ typedef struct OttlaOptions {
   const char *const *super_users;
   // The number of super users.
   size_t super_users_len;
-  // `OTTLA_TLS` or 0.
+  // Any of `OTTLA_TLS` and `OTTLA_CONSOLE`, or 0.
   uint32_t flags;
 } OttlaOptions;
 
@@ -546,6 +549,10 @@ void ottla_free(struct OttlaBroker *broker);
 // Returns the value for `bootstrap.servers`, or NULL for a NULL broker. The broker owns the
 // string.
 const char *ottla_bootstrap(const struct OttlaBroker *broker);
+
+// Returns the URL of the web console, with its access token, or NULL unless the broker was started
+// with `OTTLA_CONSOLE`. The broker owns the string.
+const char *ottla_console_url(const struct OttlaBroker *broker);
 
 // Returns the settings with which Ottla's client or librdkafka connects and logs in.
 //

@@ -538,6 +538,8 @@ public:
     explicit Broker(const OttlaOptions *options = nullptr) : Handle(detail::make<OttlaBroker>(ottla_new, options)) {}
 
     const char *bootstrap() const noexcept { return ottla_bootstrap(get()); }
+    // Null unless the options have the flag OTTLA_CONSOLE.
+    const char *console_url() const noexcept { return ottla_console_url(get()); }
 };
 
 } // namespace ottla

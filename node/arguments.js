@@ -117,6 +117,7 @@ const BROKER_OPTIONS = {
   tls: optional(boolean),
   users,
   superUsers: names,
+  console: optional(boolean),
 }
 const requests = object({ times: optional(count), topic: optional(string), clientId: optional(string) })
 

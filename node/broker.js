@@ -75,6 +75,10 @@ class Broker {
     return this.#native.bootstrap
   }
 
+  get consoleUrl() {
+    return this.#native.consoleUrl
+  }
+
   get caCertificate() {
     return this.#native.caCertificate
   }

@@ -42,6 +42,8 @@ export interface BrokerOptions {
   users?: Record<string, string>
   /** Enables ACLs, and names the users that may do everything. The broker's own methods are exempt. */
   superUsers?: readonly string[]
+  /** Serves the web console on a free port. See `Broker.consoleUrl`. */
+  console?: boolean
 }
 
 export interface LoginOptions {
@@ -174,6 +176,8 @@ export class Broker {
   static startSync(options?: BrokerOptions): Broker
   /** The value for `bootstrap.servers`. For a cluster, it is a comma-separated list. */
   readonly bootstrap: string
+  /** The URL of the web console, with its access token, if the broker was started with `console`. */
+  readonly consoleUrl: string | null
   /** The certificate that clients must trust, in PEM, if the broker was started with `tls`. */
   readonly caCertificate: string | null
   /** The settings with which Ottla's client or a client built on librdkafka logs in. The default `user` is the first. */

@@ -17,10 +17,14 @@ public sealed unsafe class Broker : IDisposable
             Listen: 0, Topics: 0, TopicCount: 0, arguments.Settings(settings), settings?.Count ?? 0, nodes);
         Interop.Check(Native.ottla_new(options, out handle));
         BootstrapServers = Interop.Read(Native.ottla_bootstrap(handle));
+        ConsoleUrl = Interop.Read(Native.ottla_console_url(handle)) is { Length: > 0 } url ? url : null;
     }
 
     /// <summary>The value for <c>bootstrap.servers</c>.</summary>
     public string BootstrapServers { get; }
+
+    /// <summary>The URL of the web console, if the settings have <c>console</c>, such as <c>127.0.0.1:0</c>.</summary>
+    public string? ConsoleUrl { get; }
 
     /// <summary>Creates a topic.</summary>
     public void CreateTopic(string topic, int partitions = 1) => Interop.Check(Native.ottla_create_topic(handle, Interop.Text(topic), partitions, null, 0));

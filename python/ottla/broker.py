@@ -38,6 +38,7 @@ class Broker(Kafka):
     :param tls: encrypts the clients' connections with a generated certificate. See `client_settings`.
     :param users: requires clients to log in, with PLAIN or SCRAM. It maps each name to a password.
     :param super_users: enables ACLs, and names the users that may do everything. The broker's own methods are exempt.
+    :param console: serves the web console on a free port. See `console_url`.
 
     A method with a `node` parameter applies to all nodes by default.
 
@@ -61,6 +62,7 @@ class Broker(Kafka):
         tls: bool = False,
         users: Mapping[str, str] | None = None,
         super_users: Iterable[str] = (),
+        console: bool = False,
     ) -> None:
         # Imported here to keep `import ottla` fast. The log thread must not import it: a child that
         # is forked meanwhile would inherit the held import lock and hang.
@@ -72,6 +74,7 @@ class Broker(Kafka):
             check.topics(topics),
             [("listen", check.string("listen", listen)), *check.settings(settings)],
             check.security(tls, users, super_users),
+            check.boolean("console", console),
         )
         forwarding = (self._native, logging.getLogger("ottla").log)
         threading.Thread(target=_forward_log, args=forwarding, name="ottla-log", daemon=True).start()
@@ -87,6 +90,11 @@ class Broker(Kafka):
     def closed(self) -> bool:
         """Whether `close` was called."""
         return not self._close.alive
+
+    @property
+    def console_url(self) -> str | None:
+        """The URL of the web console, with its access token, if the broker was started with ``console=True``."""
+        return self._native.console_url
 
     @property
     def ca_certificate(self) -> str | None:

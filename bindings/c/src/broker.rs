@@ -16,6 +16,7 @@ use crate::pointers::{Growing, Text, array, fill, filled, given};
 pub struct OttlaBroker {
     broker: ottla::Broker,
     bootstrap: CString,
+    console_url: Option<CString>,
     log: Arc<LogLines>,
 }
 
@@ -55,6 +56,9 @@ pub struct OttlaUser {
 /// A flag of `OttlaOptions`: encrypt the clients' connections with a generated certificate.
 pub const OTTLA_TLS: u32 = 1;
 
+/// A flag of `OttlaOptions`: serve the web console on a free port. See `ottla_console_url`.
+pub const OTTLA_CONSOLE: u32 = 2;
+
 /// The options of a new broker.
 #[repr(C)]
 #[derive(Clone, Copy)]
@@ -87,7 +91,7 @@ pub struct OttlaOptions {
     pub super_users: *const *const c_char,
     /// The number of super users.
     pub super_users_len: usize,
-    /// `OTTLA_TLS` or 0.
+    /// Any of `OTTLA_TLS` and `OTTLA_CONSOLE`, or 0.
     pub flags: u32,
 }
 
@@ -143,6 +147,7 @@ pub unsafe extern "C" fn ottla_new(
         let broker = builder.start()?;
         Ok(OttlaBroker {
             bootstrap: text(broker.bootstrap()),
+            console_url: broker.console_url().map(text),
             broker,
             log,
         })
@@ -179,13 +184,19 @@ unsafe fn builder(options: &OttlaOptions) -> Result<ottla::Builder, OttlaError> 
     for name in unsafe { array(names, options.super_users_len, "super_users") }? {
         builder = builder.super_user(name.read("a super user's name")?);
     }
-    match options.flags {
-        0 => Ok(builder),
-        OTTLA_TLS => Ok(builder.tls()),
-        flags => Err(OttlaError::invalid(format!(
-            "OttlaOptions.flags is {flags}: set it to OTTLA_TLS or 0"
-        ))),
+    let flags = options.flags;
+    if flags & !(OTTLA_TLS | OTTLA_CONSOLE) != 0 {
+        return Err(OttlaError::invalid(format!(
+            "OttlaOptions.flags is {flags}: set it to any of OTTLA_TLS and OTTLA_CONSOLE, or 0"
+        )));
     }
+    if flags & OTTLA_TLS != 0 {
+        builder = builder.tls();
+    }
+    if flags & OTTLA_CONSOLE != 0 {
+        builder = builder.console();
+    }
+    Ok(builder)
 }
 
 /// Reads an array of settings as key-value pairs.
@@ -222,6 +233,14 @@ pub extern "C" fn ottla_free(broker: Option<Box<OttlaBroker>>) {
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_bootstrap(broker: Option<&OttlaBroker>) -> *const c_char {
     broker.map_or(ptr::null(), |broker| broker.bootstrap.as_ptr())
+}
+
+/// Returns the URL of the web console, with its access token, or NULL unless the broker was started
+/// with `OTTLA_CONSOLE`. The broker owns the string.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_console_url(broker: Option<&OttlaBroker>) -> *const c_char {
+    let url = broker.and_then(|broker| broker.console_url.as_ref());
+    url.map_or(ptr::null(), |url| url.as_ptr())
 }
 
 /// Returns the settings with which Ottla's client or librdkafka connects and logs in.

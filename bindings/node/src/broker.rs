@@ -58,6 +58,12 @@ impl Broker {
         self.broker.bootstrap().to_owned()
     }
 
+    /// The URL of the web console.
+    #[napi(getter)]
+    pub fn console_url(&self) -> Option<String> {
+        self.broker.console_url().map(str::to_owned)
+    }
+
     /// The certificate that clients must trust.
     #[napi(getter)]
     pub fn ca_certificate(&self) -> Option<String> {

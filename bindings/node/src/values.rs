@@ -110,6 +110,8 @@ pub struct Options {
     pub users: Vec<Pair>,
     /// The users that ACLs do not restrict.
     pub super_users: Vec<String>,
+    /// Whether to serve the web console.
+    pub console: Option<bool>,
 }
 
 impl From<Options> for ottla::Builder {
@@ -123,6 +125,9 @@ impl From<Options> for ottla::Builder {
         }
         for Pair { name, value } in options.settings {
             builder = builder.set(&name, &value);
+        }
+        if options.console == Some(true) {
+            builder = builder.console();
         }
         if options.tls == Some(true) {
             builder = builder.tls();

@@ -65,6 +65,7 @@ impl Broker {
         topics: Vec<NewTopic>,
         settings: Vec<(String, String)>,
         security: (bool, Vec<(String, String)>, Vec<String>),
+        console: bool,
     ) -> PyResult<Broker> {
         let log = Arc::new(LogLines::default());
         let lines = log.clone();
@@ -78,6 +79,9 @@ impl Broker {
         }
         for (key, value) in settings {
             builder = builder.set(&key, &value);
+        }
+        if console {
+            builder = builder.console();
         }
         let (tls, users, super_users) = security;
         if tls {
@@ -101,6 +105,11 @@ impl Broker {
     #[getter]
     fn bootstrap(&self) -> &str {
         self.broker.bootstrap()
+    }
+
+    #[getter]
+    fn console_url(&self) -> Option<&str> {
+        self.broker.console_url()
     }
 
     #[getter]
