@@ -1,0 +1,208 @@
+// The web console in headless Chromium, against three nodes with traffic. The tests run in order.
+// With OTTLA_SCREENSHOTS=DIRECTORY, they save a picture of each page that they audit.
+
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { after, afterEach, before, test } from 'node:test'
+import axe from 'axe-core'
+import { chromium } from 'playwright-core'
+import { freePorts, home, printed, run, start, stopAll } from './nodes.mjs'
+
+const MARKUP = '<img src=x onerror=alert(1)>"\'</textarea>'
+const TOPICS = { orders: 6, payments: 3, shipments: 3 }
+const errors = []
+const nodes = {}
+let browser, page, url, bootstrap, traffic, serve
+
+const open = (path) => page.goto(new URL(path, url).href)
+const sees = (text) => page.getByText(text).filter({ visible: true }).first().waitFor()
+const press = (name) => page.getByRole('button', { name, exact: true }).click()
+const follow = (name) => page.getByRole('link', { name, exact: true }).first().click()
+const fill = (name, value) => page.locator(`[name=${name}]`).fill(value)
+
+/** Checks accessibility and the layout in light, in dark and at phone width. */
+async function audit(name) {
+  await page.waitForLoadState()
+  await page.evaluate(axe.source)
+  for (const [variant, colorScheme, width] of [['phone', 'light', 390], ['dark', 'dark', 1280], ['light', 'light', 1280]]) {
+    await page.emulateMedia({ colorScheme })
+    await page.setViewportSize({ width, height: 800 })
+    const { violations } = await page.evaluate(() => window.axe.run({ preload: false, resultTypes: ['violations'] }))
+    errors.push(...violations.map((it) => `${name}, ${variant}: ${it.id} at ${it.nodes[0].html}`))
+    if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) errors.push(`${name}, ${variant}: too wide`)
+    const directory = process.env.OTTLA_SCREENSHOTS
+    if (directory) await page.screenshot({ path: join(directory, `${name}-${variant}.png`), fullPage: true, caret: 'initial' })
+  }
+  assert.equal(await page.locator('main img[src=x]').count(), 0)
+}
+
+function startTraffic() {
+  const producers = Object.keys(TOPICS).map((topic) => start('produce', topic, '--json', '-b', bootstrap))
+  let id = 48_000
+  return setInterval(() => {
+    const load = 1 + 0.35 * Math.sin(Date.now() / 9000) + 0.15 * Math.sin(Date.now() / 2300)
+    for (const [index, producer] of producers.entries()) {
+      for (let left = (30 * load) / (1 + 2 * index); left > 0; left--, id++) {
+        const value = { order: id, customer: `c-${(id * 31) % 977}`, total: ((id * 7919) % 20000) / 100, currency: 'EUR' }
+        producer.stdin.write(`${JSON.stringify({ key: `order-${id}`, value, headers: [{ key: 'source', value: 'web' }] })}\n`)
+      }
+    }
+  }, 100)
+}
+
+before(async () => {
+  const ports = await freePorts(6)
+  const voters = [1, 2, 3].map((id) => `${id}@127.0.0.1:${ports[id + 2]}`)
+  serve = (id) => {
+    const settings = [`node.id=${id}`, `controller.quorum.voters=${voters}`, 'offsets.topic.num.partitions=3',
+      'share.coordinator.state.topic.num.partitions=3',
+      `listeners=PLAINTEXT://127.0.0.1:${ports[id - 1]},CONTROLLER://127.0.0.1:${ports[id + 2]}`]
+    const more = id === 1 ? ['--console', '127.0.0.1:0'] : []
+    nodes[id] = start('serve', '--data-dir', `node-${id}`, ...settings.flatMap((it) => ['--override', it]), ...more)
+    return printed(nodes[id], id === 1 ? 'console on ' : 'listening on ')
+  }
+  url = (await Promise.all([1, 2, 3].map(serve)))[0]
+  bootstrap = `127.0.0.1:${ports[0]}`
+  for (const [topic, partitions] of Object.entries(TOPICS)) await run('topic', 'create', topic, '-p', `${partitions}`, '-r', '3', '-b', bootstrap)
+  await run('group', 'reset', 'analytics', '--topic', 'payments', '--to', 'earliest', '--yes', '-b', bootstrap)
+  start('consume', 'orders', '--group', 'billing', '-b', bootstrap).stdout.resume()
+  start('consume', 'shipments', '--share-group', 'couriers', '-b', bootstrap).stdout.resume()
+  traffic = startTraffic()
+  const executablePath = execFileSync('which', ['chromium'], { encoding: 'utf8' }).trim()
+  browser = await chromium.launch({ executablePath, args: ['--disable-gpu', '--disable-quic', '--disable-sync'] })
+  page = await browser.newPage()
+  page.setDefaultTimeout(90_000)
+  page.on('pageerror', (error) => errors.push(error.message))
+  page.on('dialog', (dialog) => errors.push(`dialog: ${dialog.message()}`))
+  page.on('console', (message) => /Content.Security.Policy/i.test(message.text()) && errors.push(message.text()))
+})
+
+afterEach(() => assert.deepEqual(errors.splice(0), []))
+
+after(async () => {
+  clearInterval(traffic)
+  await browser?.close()
+  await stopAll()
+})
+
+test('the printed link logs in, and the token leaves the address bar', async () => {
+  await page.goto(url)
+  await sees('3 of 3')
+  assert.equal(page.url(), new URL('/', url).href)
+})
+
+test('a topic is created with its command in view', async () => {
+  await open('/topic/create')
+  await fill('name', 'letters')
+  await fill('partitions', '2')
+  await sees('ottla topic create letters -p 2')
+  await audit('create')
+  await press('Create topic')
+  await sees('Created topic letters')
+})
+
+test('the live tail shows markup as text, and a record is edited and resent', async () => {
+  await open('/topic/records?name=letters')
+  await sees('No records yet')
+  await press('Live tail')
+  await sees('Waiting for new records')
+  await run('produce', 'letters', '--key', MARKUP, '--value', MARKUP, '--header', `h=${MARKUP}`, '-b', bootstrap)
+  await page.locator('summary', { hasText: MARKUP }).click()
+  await audit('tail')
+  await follow('Edit and resend')
+  assert.equal(await page.locator('[name=value]').inputValue(), MARKUP)
+  await fill('value', 'edited')
+  await audit('produce')
+  await press('Produce')
+  await page.locator('summary', { hasText: 'edited' }).waitFor()
+})
+
+test('lists are filtered while typing', async () => {
+  await open('/topics')
+  await sees('payments')
+  await audit('topics')
+  await fill('q', 'ord')
+  await page.getByText('payments').waitFor({ state: 'detached' })
+  await follow('orders')
+  await audit('topic')
+  await follow('Records')
+  await fill('filter', 'value.total>199')
+  await press('Search')
+  await page.locator('#records:not([aria-busy]) summary').nth(1).click()
+  await audit('records')
+})
+
+test('offsets are reset after a preview', async () => {
+  await open(`/group/reset?${new URLSearchParams({ id: MARKUP })}`)
+  await fill('topics', 'letters')
+  await sees('New lag')
+  await audit('reset')
+  await press('Reset offsets')
+  await sees('Reset the offsets of 2 partitions')
+  await follow('Delete')
+  await audit('delete')
+  await press('Delete group')
+  await sees('Deleted group')
+  await open('/topic/delete?name=letters')
+  await fill('typed', 'letters')
+  await press('Delete topic')
+  await sees('Deleted topic')
+})
+
+test('the other pages are accessible', async () => {
+  const paths = { groups: '/groups', group: '/group?id=billing', settings: '/topic/settings?name=orders', transactions: '/transactions', missing: '/missing' }
+  for (const [name, path] of Object.entries(paths)) {
+    await open(path)
+    await audit(name)
+  }
+})
+
+test('the overview follows a failover without a reload', async () => {
+  await open('/')
+  await sees('3 of 3')
+  nodes[3].kill('SIGKILL')
+  await sees('Broker 3 went down')
+  await sees('Leadership of')
+  await page.locator('.finding h3', { hasText: /broker 3/i }).first().waitFor()
+  await open('/brokers')
+  await audit('brokers')
+  await open('/')
+  await audit('overview')
+  await serve(3)
+  await sees('All replicas are in sync again')
+})
+
+test('a page says when its console is gone', async () => {
+  nodes[1].kill('SIGKILL')
+  await sees('The console does not respond')
+})
+
+test('a user of a secured node logs in with a password', async () => {
+  const [port, controller, brokers] = await freePorts(3)
+  await run('security', 'init', '--hosts', 'localhost', '--out', 'secure')
+  const listeners = `CLIENTS://localhost:${port},BROKERS://localhost:${brokers},CONTROLLER://localhost:${controller}`
+  const settings = [`listeners=${listeners}`, `advertised.listeners=${listeners}`, `controller.quorum.voters=1@localhost:${controller}`]
+  const node = start('serve', '--config', 'secure/node-1/server.properties', '--console', '127.0.0.1:0', ...settings.flatMap((it) => ['--override', it]))
+  url = await printed(node, 'console on ')
+  await open('/acls')
+  await fill('user', 'admin')
+  await fill('password', 'wrong')
+  await press('Log in')
+  await sees('The login failed')
+  await audit('login')
+  await fill('password', readFileSync(join(home, 'secure/admin.kcat.conf'), 'utf8').match(/sasl.password=(.*)/)[1])
+  await press('Log in')
+  await follow('Add ACL')
+  await fill('principal', MARKUP)
+  await fill('name', 'orders')
+  await audit('acl')
+  await press('Add ACL')
+  await page.getByRole('cell', { name: MARKUP }).waitFor()
+  await audit('acls')
+  await follow('Users')
+  await audit('users')
+  await press('Log out')
+  await sees('Use your Kafka credentials')
+})

@@ -1,0 +1,358 @@
+"""The web console over HTTP: its guards, logins, pages and actions. tests/browser covers its script."""
+
+import html
+import http.client
+import json
+import re
+import ssl
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+from urllib.parse import urlencode, urlsplit
+
+import confluent_kafka
+import pytest
+from brokers import wait_until
+from certificates import Authority, password_of
+from commands import DEADLINE_SECONDS, Cli
+from launcher import Cluster
+from secured import secure
+
+CONSOLE = ["--console", "127.0.0.1:0"]
+SETTINGS = {"console": "127.0.0.1:0", "offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
+MARKUP = "<x-evil a=\"'>&amp;</textarea>"
+# Read from the router, so that a new route cannot escape the tests of the guards.
+ROUTES = re.findall(r'^ +"(/[a-z/]*)" =>', (Path(__file__).parent.parent / "console/src/pages/mod.rs").read_text(), re.M)
+
+
+class Response(NamedTuple):
+    status: int
+    headers: http.client.HTTPMessage
+    body: str
+
+    @property
+    def text(self) -> str:
+        return " ".join(html.unescape(re.sub(r"<[^>]*>", " ", self.body)).split())
+
+
+class Browser:
+    """Keeps a cookie and a CSRF token, and sends the headers that a browser would."""
+
+    def __init__(self, output: str, tls: ssl.SSLContext | None = None) -> None:
+        self.url = urlsplit(re.findall(r"^console on (\S+)$", output, re.M)[0])
+        self.tls, self.cookie, self.csrf = tls, "", ""
+
+    def request(self, method: str, target: str, body: str | None = None, **headers: str | None) -> Response:
+        if self.tls:
+            connection: http.client.HTTPConnection = http.client.HTTPSConnection(self.url.netloc, timeout=DEADLINE_SECONDS, context=self.tls)
+        else:
+            connection = http.client.HTTPConnection(self.url.netloc, timeout=DEADLINE_SECONDS)
+        origin = f"{self.url.scheme}://{self.url.netloc}" if method == "POST" else None
+        sent = {"Cookie": self.cookie, "Origin": origin, **headers}
+        try:
+            connection.request(method, target, body, {name: value for name, value in sent.items() if value})
+            response = connection.getresponse()
+            result = Response(response.status, response.headers, response.read().decode())
+        finally:
+            connection.close()
+        assert "<x-evil" not in result.body or "attachment" in result.headers.get("Content-Disposition", "")
+        return result
+
+    def get(self, path: str, **fields: object) -> Response:
+        return self.request("GET", f"{path}?{urlencode(fields)}")
+
+    def post(self, path: str, **fields: object) -> Response:
+        return self.request("POST", path, urlencode({"csrf": self.csrf, **fields}))
+
+    def log_in(self, **fields: str) -> "Browser":
+        response = self.post("/login", **fields or {"token": self.url.fragment.removeprefix("token=")})
+        assert response.status == 303, response.text
+        self.set_cookie = response.headers["Set-Cookie"]
+        self.cookie = self.set_cookie.split(";")[0]
+        self.csrf = re.findall(r'name="csrf" value="([^"]+)"', self.sees("Overview", "/", status=200).body)[0]
+        return self
+
+    def sees(self, text: str, path: str, status: int | None = None, **fields: object) -> Response:
+        """Waits until a page has the text."""
+        return self.until(lambda it: text in it.text and status in (None, it.status), path, **fields)
+
+    def until(self, condition: Callable[[Response], bool], path: str, **fields: object) -> Response:
+        seen = []
+
+        def check() -> bool:
+            seen[:] = [self.get(path, **fields)]
+            return condition(seen[0])
+
+        try:
+            wait_until(check, path, DEADLINE_SECONDS, 0.1)
+        except AssertionError as error:
+            error.add_note(seen[0].text if seen else "")
+            raise
+        return seen[0]
+
+    def perform(self, path: str, **fields: object) -> str:
+        """Confirms an action, and returns the text of the next page."""
+        response = self.post(path, confirm="yes", **fields)
+        assert response.status == 303, response.text
+        return self.request("GET", response.headers["Location"]).text
+
+    def scan(self, **fields: object) -> Response:
+        """The markup of all events of a search."""
+        response = self.get("/topic/scan", **fields)
+        events = [json.loads(line.removeprefix("data: ")) for line in response.body.split("\n") if line.startswith("data: ")]
+        return response._replace(body="".join(events))
+
+
+@pytest.fixture(scope="module")
+def browser(broker: Any) -> Browser:
+    return Browser(broker.stdout()).log_in()
+
+
+@pytest.fixture(scope="module")
+def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
+    return Authority(tmp_path_factory.mktemp("authority"))
+
+
+@pytest.fixture(scope="module")
+def secured(shared: Any, authority: Authority) -> Any:
+    keystore = authority.issue("console")
+    return secure(shared(arguments=[*CONSOLE, "--console-keystore", str(keystore)]), authority).start()
+
+
+@pytest.fixture(scope="module")
+def visitor(secured: Any, authority: Authority) -> Callable[[str | None], Browser]:
+    def visit(user: str | None) -> Browser:
+        browser = Browser(secured.stdout(), ssl.create_default_context(cafile=authority.certificate))
+        return browser.log_in(user=user, password=password_of(user), mechanism="PLAIN") if user else browser
+    return visit
+
+
+@pytest.fixture
+def standalone(tmp_path: Path) -> Iterator[Callable[..., Browser]]:
+    processes = []
+
+    def start(*arguments: object) -> Browser:
+        processes.append(process := Cli(tmp_path, None).start("console", "--listen", "127.0.0.1:0", *arguments))
+        assert process.stdout
+        return Browser(process.stdout.readline().decode())
+
+    yield start
+    for process in processes:
+        process.terminate()
+        assert process.communicate(timeout=DEADLINE_SECONDS)[1] == b"" and process.returncode == 0
+
+
+def test_every_route_is_guarded(browser: Browser) -> None:
+    assert len(ROUTES) > 20
+    form = urlencode({"csrf": browser.csrf, "confirm": "yes", "name": "guarded"})
+    other_port = f"http://127.0.0.1:{browser.url.port + 1}"
+    for path in [*ROUTES, "/status", "/logout", "/login", "/console.js"]:
+        assert browser.request("GET", path, Host="rebound.example").status == 421
+        assert browser.request("POST", path, form, Host="rebound.example", Origin="http://rebound.example").status == 421
+        for origin in ("http://other.example", other_port, "null", None):
+            assert browser.request("POST", path, form, Origin=origin).status == 403
+        assert browser.request("PUT", path).status == 405
+    for path in [*ROUTES, "/status", "/logout"]:
+        for response in (browser.request("GET", path, Cookie=None), browser.request("POST", path, form, Cookie=browser.cookie + "x")):
+            assert (response.status, response.headers["Location"][:6]) == (303, "/login")
+        assert browser.post(path, csrf="wrong", confirm="yes", name="guarded").status == 403
+        response = browser.get(path, csrf=browser.csrf, confirm="yes", name="guarded")
+        assert "default-src 'none'" in response.headers["Content-Security-Policy"]
+        assert response.headers["X-Content-Type-Options"] == "nosniff"
+    # Its name is free, so no request above has created it.
+    assert "Created topic" in browser.perform("/topic/create", name="guarded")
+
+
+def test_token_login_and_logout(broker: Any) -> None:
+    browser = Browser(broker.stdout())
+    assert browser.post("/login", token="wrong").status == browser.post("/login").status == 403
+    token = browser.url.fragment.removeprefix("token=")
+    for wanted, opened in (("/topics?q=a", "/topics?q=a"), ("//other.example", "/"), ("/\\other.example", "/"), ("/a\r\nb: c", "/")):
+        assert browser.post("/login", token=token, next=wanted).headers["Location"] == opened
+    browser.log_in()
+    assert "HttpOnly; SameSite=Strict" in browser.set_cookie and "Secure" not in browser.set_cookie
+    assert browser.post("/logout").status == browser.get("/topics").status == 303
+
+
+def test_oversized_requests_are_rejected(browser: Browser) -> None:
+    assert browser.post("/login", token="x" * 33_000).status == 413
+    assert browser.get("/topics", **{f"f{index}": 1 for index in range(100)}).status == 400
+
+
+def test_bad_fields_get_an_explanation(browser: Browser) -> None:
+    browser.perform("/topic/create", name="fields")
+    names = "id q sort page filter from partition record resume setting value to topics principal user mechanism key lines".split()
+    for value in (MARKUP, "-1", "9" * 30):
+        for path in ROUTES:
+            for name in ("fields", value):
+                assert browser.get(path, name=name, **dict.fromkeys(names, value)).status in (200, 400, 404), path
+    assert "out of range" in browser.post("/topic/create", confirm="yes", name="t", partitions="-1").text
+    assert "TOPIC_ALREADY_EXISTS" in browser.post("/topic/create", confirm="yes", name="fields").text
+
+
+def test_topic_is_created_configured_and_deleted(browser: Browser, broker: Any, tmp_path: Path) -> None:
+    page = browser.perform("/topic/create", name="managed", partitions=3, settings="retention.ms=77000\r\n\r\n")
+    assert f"ottla topic create managed -p 3 -c retention.ms=77000 -b {broker.address}" in page
+    browser.sees("retention.ms 77000 topic", "/topic/settings", name="managed")
+    browser.perform("/topic/configure", name="managed", setting="retention.ms", value="88000")
+    browser.sees("retention.ms 88000 topic", "/topic/settings", name="managed")
+    assert "managed In sync 3 1" in browser.sees("managed", "/topics", q="MANAG").text
+    assert browser.post("/topic/delete", name="managed", typed="managed").status == 200
+    assert browser.post("/topic/delete", name="managed", typed="other", confirm="yes").status == 400
+    assert "managed" in Cli(tmp_path, broker.address)("topic", "list")
+    browser.perform("/topic/delete", name="managed", typed="managed")
+    browser.sees("does not exist", "/topic", name="managed")
+
+
+def test_records_are_produced_searched_and_resent(browser: Browser) -> None:
+    browser.perform("/topic/create", name="records")
+    browser.perform("/topic/produce", name="records", key=MARKUP, value=f"\r\n{MARKUP}\r\nevent: x", headers=f"h={MARKUP}")
+    lines = [json.dumps({"key": str(index), "value": json.dumps({"n": 2**60 + index})}) for index in range(120)]
+    lines.append('{"value_base64": "/wA="}')
+    assert "Produced 121 records" in browser.perform("/topic/produce", name="records", json="on", lines="\r\n".join(lines))
+    assert "Line 2" in browser.post("/topic/produce", confirm="yes", name="records", json="on", lines='{"value": "a"}\nb').text
+
+    def offsets(response: Response) -> list[int]:
+        return [int(it) for it in re.findall(r"Partition 0, offset (\d+)", response.text)]
+
+    assert offsets(browser.scan(name="records")) == list(range(121, 71, -1))
+    first = browser.scan(name="records", **{"from": "start"})
+    assert offsets(first) == list(range(50)) and MARKUP in first.text and "resume=0%3A50" in first.body
+    assert offsets(browser.scan(name="records", resume="0:100", **{"from": "start"})) == list(range(100, 122))
+    found = browser.scan(name="records", filter=f"value.n={2**60 + 7}")
+    assert offsets(found) == [8] and f'"n": {2**60 + 7}' in found.text
+    download = browser.get("/topic/download", name="records", record="0:0")
+    assert json.loads(download.body)["value"] == f"\n{MARKUP}\nevent: x" and "attachment" in download.headers["Content-Disposition"]
+    assert f"h={MARKUP}" in browser.get("/topic/produce", name="records", record="0:0").text
+    assert '"value_base64":"/wA="' in browser.get("/topic/produce", name="records", record="0:121").text
+    assert browser.get("/topic/download", name="records", record="0:500").status == 404
+
+
+def test_live_tails_are_limited_and_end_with_their_session(broker: Any) -> None:
+    browser = Browser(broker.stdout()).log_in()
+    browser.perform("/topic/create", name="tailed")
+    streams = []
+    for _ in range(4):
+        connection = http.client.HTTPConnection(browser.url.netloc, timeout=DEADLINE_SECONDS)
+        connection.request("GET", "/topic/scan?name=tailed&tail=on", headers={"Cookie": browser.cookie})
+        streams.append(connection.getresponse())
+        assert streams[-1].readline() == b"event: progress\n"
+    assert "Too many searches" in browser.scan(name="tailed").text
+    browser.perform("/topic/produce", name="tailed", value="just now")
+    assert any(b"just now" in line for line in streams[0])
+    browser.post("/logout")
+    assert all(b"The session has ended" in stream.read() for stream in streams)
+
+
+def test_offsets_are_reset_after_a_preview(browser: Browser) -> None:
+    browser.perform("/topic/create", name="lagging")
+    browser.perform("/topic/produce", name="lagging", json="on", lines='{"value": "v"}\n' * 10)
+    browser.perform("/group/reset", id=MARKUP, topics="lagging", to="3")
+    browser.sees("lagging 0 3 10 7", "/group", id=MARKUP)
+    browser.sees(MARKUP, "/groups")
+    assert "read 0 records again, and skip 7 records" in browser.post("/group/reset", id=MARKUP, to="latest").text
+    assert "lagging 0 3 0 10" in browser.get("/group/reset", id=MARKUP).text
+    browser.perform("/group/reset", id=MARKUP, to="latest")
+    browser.sees("Caught up", "/group", id=MARKUP)
+    browser.perform("/group/delete", id=MARKUP)
+    browser.sees("does not exist", "/group", id=MARKUP)
+
+
+def test_transaction_is_aborted(browser: Browser, broker: Any) -> None:
+    browser.perform("/topic/create", name="pending")
+    producer = confluent_kafka.Producer({"bootstrap.servers": broker.address, "transactional.id": MARKUP, "log_level": 0})
+    producer.init_transactions(DEADLINE_SECONDS)
+    producer.begin_transaction()
+    producer.produce("pending", b"v")
+    assert producer.flush(DEADLINE_SECONDS) == 0
+    browser.sees(f"{MARKUP} Ongoing", "/transactions")
+    browser.perform("/transaction/abort", id=MARKUP)
+    browser.until(lambda it: MARKUP in it.text and "Ongoing" not in it.text, "/transactions")
+
+
+def test_user_without_acls_sees_and_changes_nothing(visitor: Callable[[str | None], Browser]) -> None:
+    admin, bob = visitor("admin"), visitor("bob")
+    assert not admin.url.fragment and admin.set_cookie.endswith("; Secure")
+    admin.perform("/topic/create", name="private")
+    admin.perform("/topic/produce", name="private", value="top secret")
+    admin.perform("/group/reset", id="covert", topics="private")
+    admin.perform("/user/add", user="carol", password="carol's password")
+    admin.sees("covert", "/groups")
+    bob.sees("Not checked", "/")
+    fields = {"name": "private", "typed": "private", "id": "covert", "record": "0:0", "setting": "retention.ms", "value": "1",
+              "principal": "User:bob", "user": "carol", "password": "x", "replace": "on", "mechanism": "SCRAM-SHA-512", "topics": "private"}
+    for path in ROUTES:
+        assert not re.search("private|covert|carol", bob.get(path).body), path
+        for response in (bob.get(path, **fields), bob.post(path, confirm="yes", **fields)):
+            assert response.status != 303 and "top secret" not in response.body, path
+    assert "top secret" in admin.scan(name="private").text
+    admin.perform("/acl/add", principal="bob", operation="read", resource_type="topic", name="private")
+    bob.sees("private", "/topics")
+    assert "top secret" in bob.scan(name="private").text
+
+
+def test_acls_and_users_are_managed(visitor: Callable[[str | None], Browser]) -> None:
+    admin, acl = visitor("admin"), {"principal": f"User:{MARKUP}", "resource_type": "group", "name": MARKUP, "pattern": "prefixed"}
+    assert "ottla acl add --principal 'User:<x-evil" in admin.perform("/acl/add", **acl)
+    admin.sees(f"User:{MARKUP} allow read group {MARKUP} prefix", "/acls")
+    admin.perform("/acl/remove", **acl)
+    admin.until(lambda it: MARKUP not in it.text, "/acls")
+    assert "hunter2" not in admin.perform("/user/add", user=MARKUP, password="hunter2")
+    admin.sees(f"{MARKUP} SCRAM-SHA-512", "/users")
+    rejected = admin.post("/user/add", confirm="yes", user=MARKUP, password="hunter3")
+    assert "This user exists" in rejected.text and "hunter3" not in rejected.body
+    assert MARKUP in visitor(None).log_in(user=MARKUP, password="hunter2").get("/").text
+    admin.perform("/user/remove", user=MARKUP, mechanism="SCRAM-SHA-512")
+    admin.until(lambda it: MARKUP not in it.text, "/users")
+
+
+def test_standalone_console_ignores_stored_credentials_and_limits_logins(standalone: Any, secured: Any, authority: Authority, tmp_path: Path) -> None:
+    (tmp_path / "admin.properties").write_text(
+        f"security.protocol=SASL_SSL\nssl.ca.location={authority.certificate}\nsasl.mechanism=PLAIN\n"
+        f"sasl.username=admin\nsasl.password={password_of('admin')}\n")
+    browser = standalone("-b", secured.address, "--command-config", "admin.properties")
+    assert browser.log_in(user="alice", password=password_of("alice")).get("/users").status == 403
+    assert browser.post("/login", user=MARKUP, password="wrong").status == 403
+    wait_until(lambda: browser.post("/login", user="admin", password="wrong").status == 429, "the limit", DEADLINE_SECONDS)
+    assert browser.post("/login", user="admin", password=password_of("admin")).status == 429
+    browser.log_in(user="bob", password=password_of("bob"))
+
+
+def test_profile_can_be_read_only_or_pinned(standalone: Any, broker: Any, own: Any, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, None)
+    cli("profile", "set", "watch", "-b", broker.address, "--read-only", "--pin")
+    browser = standalone("--profile", "watch").log_in()
+    assert "Create topic" not in browser.get("/topics").text
+    assert browser.post("/topic/create", confirm="yes", name="forbidden").status == 403
+    browser = standalone("--profile", "watch", "-b", own().start().address)
+    browser.cookie = browser.post("/login", token=browser.url.fragment.removeprefix("token=")).headers["Set-Cookie"].split(";")[0]
+    browser.sees("pinned to cluster", "/topics")
+
+
+def test_invalid_settings_are_rejected(tmp_path: Path) -> None:
+    cli, serve = Cli(tmp_path, None), ("serve", "--in-memory", "--listen", "127.0.0.1:0")
+    assert "--console-keystore" in cli.error(*serve, "--console", "0.0.0.0:0", code=2)
+    assert "use https://" in cli.error(*serve, *CONSOLE, "--console-url", "http://kafka.example", code=2)
+    assert "missing.pem" in cli.error(*serve, *CONSOLE, "--console-keystore", "missing.pem", code=2)
+    assert "OTTLA_CONSOLE" in Cli(tmp_path, None, {"OTTLA_CONSOLE": "8080"}).error(*serve, code=2)
+
+
+def test_pages_explain_a_dead_broker(standalone: Any, tmp_path: Path) -> None:
+    cluster = Cluster.static(tmp_path, settings={"broker.heartbeat.interval.ms": "500", "broker.session.timeout.ms": "4000"})
+    try:
+        cluster.start()
+        browser = standalone("-b", cluster.address).log_in()
+        browser.sees("3 of 3", "/")
+        browser.perform("/topic/create", name="orders", partitions=3, replicas=3)
+        browser.sees("orders In sync", "/topics")
+        cluster.nodes[2].kill()
+        browser.until(lambda it: all(text in it.text for text in ("2 of 3", "Broker 2 went down", "Leadership of", "3 under-replicated")), "/")
+        browser.sees("2 is not in sync", "/topic", name="orders")
+        browser.sees("running without broker 2", "/brokers")
+        browser.perform("/topic/produce", name="orders", value="still writable")
+        cluster.start(2)
+        browser.sees("All replicas are in sync again", "/")
+        cluster.kill()
+        assert "orders" in browser.sees("The cluster does not respond", "/topics").text
+    finally:
+        cluster.kill()
