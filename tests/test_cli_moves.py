@@ -197,6 +197,12 @@ def test_decommission_keeps_racks_and_finds_new_replicas(cluster: Growing, failo
         assert "no broker 9" in cli.error("cluster", "decommission", 9, code=2)
         assert "fewer racks" in cli.error("cluster", "decommission", 3, *APPLY, code=2)
 
+        before = cluster.replicas()
+        with cluster.running("decommission", 2, *APPLY, *CRAWL):
+            pass
+        cli("cluster", "moves", "cancel", "--yes")
+        assert all(it == before[id_] for id_, it in cluster.replicas().items() if 2 in it)
+
         with cluster.running("decommission", 2, "--json", *APPLY, *CRAWL) as process:
             # The topic lands on the broker after the first plan.
             cluster.create_topic("late", 5, 2)
@@ -253,6 +259,7 @@ def test_plans_are_saved_checked_applied_and_cancelled(cluster: Growing, tmp_pat
     assert (move["from"], move["to"]) == ([1], [2]) and move["bytes_to_copy"] > 3_000_000
     with cluster.running("rebalance", "--plan", plan, *APPLY, *CRAWL):
         assert "another ottla command" in cli.error("cluster", "moves", "cancel", "--yes")
+    assert "is moving to broker 2" in cli.error("cluster", "decommission", 2, *APPLY)
     assert "Cancelled 1" in cli("cluster", "moves", "cancel", "--yes")
     assert cluster.replicas() == before
     eventually(lambda: cluster.throttles() == {})

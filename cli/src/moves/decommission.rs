@@ -1,8 +1,7 @@
 //! `ottla cluster decommission`: empties brokers, and tells the operator the next step.
 
 use clap::Args;
-use ottla_client::Blocking;
-use ottla_operations::moves::{Departure, Goal, broker_list, survey};
+use ottla_operations::moves::{Departure, Goal, broker_list};
 use serde::Serialize;
 
 use super::applying::{ApplyFlags, with_resumable_session, with_session};
@@ -37,7 +36,7 @@ pub(super) fn run(arguments: Arguments, cx: &Context) -> Result {
     };
     let action = format!("decommission broker {}", broker_list(&goal.drain));
     let journal = flags.journal(cx)?;
-    let layout = survey(cx.admin()?).wait()?;
+    let layout = with_session(cx, |it| it.survey())?;
     warn_about_exclusions(cx, &layout, &goal.drain)?;
     let plan = with_session(cx, |it| it.plan_decommission(&layout, goal))?;
     if journal.is_none() || !cx.out.is_json() {
@@ -88,7 +87,9 @@ fn describe(outcome: &Outcome) -> String {
         (Departure::KeepRunning, _) => {
             "is empty, but keep it running: voters must stop one at a time."
         }
-        (Departure::Unregistered, false) => "is unregistered. You can delete its data.",
+        (Departure::Unregistered, false) => {
+            "is unregistered. Delete its data only if this user may describe all topics."
+        }
         (Departure::NotRegistered, false) => "is not part of the cluster.",
         (_, true) => "is unregistered, but its node is still a voter. Keep it as a controller.",
     };

@@ -1,10 +1,9 @@
 //! `ottla cluster moves`: the reassignments in progress, whichever tool has started them.
 
 use clap::Subcommand;
-use ottla_client::Blocking;
 use ottla_client::admin::Resource;
 use ottla_machine::quoted;
-use ottla_operations::moves::{Move, broker_list, clear_throttles, list_throttles, observe};
+use ottla_operations::moves::{Limits, Move, broker_list, clear_throttles, list_throttles};
 use ottla_operations::units::{bytes, count};
 use serde::Serialize;
 
@@ -29,6 +28,9 @@ pub(crate) enum Command {
         /// Only those of this topic; repeatable
         #[arg(long = "topic", value_name = "TOPIC")]
         topics: Vec<String>,
+        /// Also cancel where that drops in-sync replicas that the partition needs
+        #[arg(long)]
+        reduce_durability: bool,
         #[command(flatten)]
         confirm: Confirm,
     },
@@ -40,7 +42,17 @@ pub(super) fn run(command: Command, cx: &Context) -> Result {
     match command {
         Command::List => list(cx),
         Command::Wait => wait(cx),
-        Command::Cancel { topics, confirm } => cancel(&topics, confirm, cx),
+        Command::Cancel {
+            topics,
+            reduce_durability,
+            confirm,
+        } => {
+            let limits = Limits {
+                reduce_durability,
+                ..Limits::default()
+            };
+            cancel(&topics, limits, confirm, cx)
+        }
         Command::ClearThrottles(confirm) => clear(confirm, cx),
     }
 }
@@ -57,7 +69,7 @@ struct Row<'a> {
 }
 
 fn list(cx: &Context) -> Result {
-    let layout = observe(cx.admin()?).wait()?;
+    let layout = with_session(cx, |it| it.observe())?;
     let rows = layout.in_flight.iter().map(|(id, it)| Row {
         topic: &id.topic,
         partition: id.partition,
@@ -92,7 +104,7 @@ fn list(cx: &Context) -> Result {
 }
 
 fn wait(cx: &Context) -> Result {
-    let layout = observe(cx.admin()?).wait()?;
+    let layout = with_session(cx, |it| it.observe())?;
     let progress = with_session(cx, |it| it.wait(&layout))?;
     if let Some(mut journal) = available_journal(cx)? {
         with_session(cx, |it| it.clean_up(&mut journal))?;
@@ -104,8 +116,8 @@ fn wait(cx: &Context) -> Result {
     Ok(())
 }
 
-fn cancel(topics: &[String], confirm: Confirm, cx: &Context) -> Result {
-    let layout = observe(cx.admin()?).wait()?;
+fn cancel(topics: &[String], limits: Limits, confirm: Confirm, cx: &Context) -> Result {
+    let layout = with_session(cx, |it| it.observe())?;
     let exists = |topic: &&String| layout.partitions.keys().any(|id| *id.topic == ***topic);
     if let Some(topic) = topics.iter().find(|it| !exists(it)) {
         return Err(Error::usage(format!(
@@ -126,7 +138,7 @@ fn cancel(topics: &[String], confirm: Confirm, cx: &Context) -> Result {
     if moves.is_empty() {
         cx.out.note(NONE_IN_PROGRESS);
     } else if cx.confirm(confirm, &format!("cancel {reassignments}"), &table)? {
-        with_session(cx, |it| it.cancel(&layout, &moves))?;
+        with_session(cx, |it| it.cancel(&moves, limits))?;
         if cx.out.is_json() {
             cx.out.table(&table)?;
         }
@@ -138,7 +150,7 @@ fn cancel(topics: &[String], confirm: Confirm, cx: &Context) -> Result {
 }
 
 fn clear(confirm: Confirm, cx: &Context) -> Result {
-    let layout = observe(cx.admin()?).wait()?;
+    let layout = with_session(cx, |it| it.observe())?;
     let throttles = list_throttles(cx.admin()?, &layout)?;
     let table = Table::of(&throttles, ["RESOURCE", "LEADER", "FOLLOWER"], |it| {
         let resource = match &it.resource {

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use ottla_client::Blocking;
-use ottla_operations::moves::{Goal, Layout, Move, plan, read_plan, survey, write_plan};
+use ottla_operations::moves::{Goal, Layout, Move, plan, read_plan, write_plan};
 use ottla_operations::units::{bytes, count};
 
 use super::applying::{ApplyFlags, with_resumable_session, with_session};
@@ -44,7 +43,7 @@ pub(super) fn run(arguments: Arguments, cx: &Context) -> Result {
         .map(input::read_text)
         .transpose()?;
     let journal = flags.journal(cx)?;
-    let layout = survey(cx.admin()?).wait()?;
+    let layout = with_session(cx, |it| it.survey())?;
     let moves = match arguments.plan.as_deref().zip(text) {
         Some((path, text)) => read_plan(&text, &layout, options.limits)
             .map_err(|error| Error::from(error).within(input::name(path)))?,

@@ -12,7 +12,7 @@ use super::journal::Journal;
 use super::layout::{Layout, Move, Partition, broker_list, name};
 use super::log_dirs::relocate;
 use super::polling::Session;
-use super::safety::Limits;
+use super::safety::{Limits, can_revert};
 use super::schedule::{Progress, Schedule};
 use super::survey::observe;
 use super::throttle::{self, Throttler};
@@ -40,8 +40,15 @@ impl Session<'_> {
         let adopted = layout.in_flight.values().map(|it| &it.change);
         let adopted = adopted.filter(|it| ours.contains(&it.id) || layout.obstacle(it).is_none());
         let adopted: Vec<Move> = adopted.cloned().collect();
+        if adopted.iter().any(|it| !ours.contains(&it.id)) {
+            self.observer.on_warning(
+                "--throttle does not apply to reassignments that were started elsewhere; if they \
+                 have a throttle, remove it with `ottla cluster moves clear-throttles`",
+            );
+        }
         let partitions = moves.iter().map(|it| it.id.clone());
         journal.entries.partitions.extend(partitions);
+        journal.entries.remember_orders(moves);
         journal.save()?;
 
         let mut throttler = Throttler::new(options.throttle, journal);
@@ -82,15 +89,18 @@ impl Session<'_> {
         )
     }
 
-    /// Reverts reassignments in flight. It leaves those alone whose old replicas are all out of
-    /// sync, because that would lose records, and reports the first as an error.
-    pub fn cancel(self, layout: &Layout, moves: &[&Move]) -> Result<(), Error> {
-        let is_safe = |it: &&Move| {
-            let isr = &layout.partitions[&it.id].isr;
-            let mut added = it.added();
-            it.from.iter().any(|id| isr.contains(id)) || !added.any(|id| isr.contains(&id))
+    /// Reverts those of `moves` that are still in flight. It leaves those alone whose new replicas
+    /// are needed for durability, and reports the first as an error.
+    pub fn cancel(self, moves: &[&Move], limits: Limits) -> Result<(), Error> {
+        // The ISR may have changed while the user was deciding.
+        let layout = self.survey()?;
+        let is_current = |it: &&Move| {
+            let flight = layout.in_flight.get(&it.id);
+            flight.is_some_and(|now| now.change.to == it.to)
         };
-        let (safe, risky): (Vec<&Move>, Vec<&Move>) = moves.iter().copied().partition(is_safe);
+        let moves = moves.iter().copied().filter(is_current);
+        let (safe, risky): (Vec<&Move>, Vec<&Move>) =
+            moves.partition(|it| can_revert(&layout.partitions[&it.id], it, limits));
         let replicas = safe.iter().map(|it| (it.id.clone(), None)).collect();
         let results = self.admin.run(ReassignPartitions { replicas }).wait()?;
         let (cancelled, errors) = results.split();
@@ -109,8 +119,8 @@ impl Session<'_> {
         }
         risky.first().map_or(Ok(()), |it| {
             let message = format!(
-                "cannot cancel the move of {}: only its new replicas are in sync, so that would \
-                 lose records; let it complete",
+                "cannot cancel the move of {}: too few of its old replicas are in sync; start \
+                 their brokers, or add --reduce-durability if at least one is",
                 name(&it.id)
             );
             Err(Error::new(ErrorKind::Broken, message))
@@ -123,7 +133,9 @@ impl Session<'_> {
         if journal.is_empty() || !self.retry(|| self.release_if_idle(journal))? {
             return Ok(());
         }
+        self.settle(|| self.restore_orders(&journal.entries.orders))?;
         self.elect_preferred_leaders(&journal.entries.partitions)?;
+        journal.entries.orders.clear();
         journal.entries.partitions.clear();
         journal.save()
     }
@@ -158,6 +170,21 @@ impl Session<'_> {
                 .all(|(it, pair)| earlier.get(it) == Some(pair)))
         };
         self.settle(is_visible).map(drop)
+    }
+
+    /// A cancelled move leaves the old replicas in another order, and so with another preferred
+    /// leader. Returns whether no partition is in that state.
+    fn restore_orders(self, orders: &[(TopicPartition, Vec<i32>)]) -> Result<bool, Error> {
+        let layout = observe(self.admin).wait()?;
+        let is_shuffled = |(id, old): &&(TopicPartition, Vec<i32>)| {
+            let now = layout.partitions.get(id).map_or(old, |it| &it.replicas);
+            let is_same_set = BTreeSet::from_iter(now) == BTreeSet::from_iter(old);
+            now != old && is_same_set && !layout.in_flight.contains_key(id)
+        };
+        let shuffled = orders.iter().filter(is_shuffled).cloned();
+        let replicas = shuffled.map(|(id, old)| (id, Some(old))).collect();
+        let results = self.admin.run(ReassignPartitions { replicas }).wait()?;
+        Ok(results.all()?.is_empty())
     }
 
     /// Returns whether none of the journal's partitions is in flight.

@@ -86,6 +86,7 @@ impl Session<'_> {
                 "no broker would remain: start more brokers first",
             ));
         }
+        check_no_arrivals(layout, &goal.drain)?;
         let moves = plan(layout, &goal)?;
         let voters = &voters & &goal.drain;
         let (dynamic_voters, static_voters) = if !voters.is_empty() && self.has_dynamic_voters()? {
@@ -191,12 +192,7 @@ impl Session<'_> {
         for _ in 0..MAX_ROUNDS {
             let layout = self.retry(|| survey(self.admin).wait())?;
             let flights = || layout.in_flight.values().map(|it| &it.change);
-            let arriving = flights().filter(|it| it.added().any(|id| is_drained(&id)));
-            let arriving: Vec<&Move> = arriving.collect();
-            if !arriving.is_empty() {
-                self.cancel(&layout, &arriving)?;
-                continue;
-            }
+            check_no_arrivals(&layout, &goal.drain)?;
             let moves = plan(&layout, goal)?;
             let leaving = flights().filter(|it| it.from.iter().any(is_drained));
             let leaving: Vec<_> = leaving.map(|it| it.id.clone()).collect();
@@ -229,8 +225,15 @@ impl Session<'_> {
                 )));
             }
         }
+        // A stopped broker reports no topics, so any hidden topic may have a replica on it.
+        let any_is_down = brokers
+            .iter()
+            .any(|id| layout.state(*id) == BrokerState::Down);
         let unlisted = |layout: &Layout| {
-            let mut found = layout.brokers.iter().filter(|it| brokers.contains(it.0));
+            let mut found = layout
+                .brokers
+                .iter()
+                .filter(|it| any_is_down || brokers.contains(it.0));
             found.find_map(|(id, it)| Some((*id, it.unlisted_topics.first()?.clone())))
         };
         let Some((broker, topic)) = unlisted(layout) else {
@@ -240,7 +243,7 @@ impl Session<'_> {
         match self.settle(|| Ok(unlisted(&observe(self.admin).wait()?).is_none()))? {
             true => Ok(false),
             false => Err(failure(format!(
-                "broker {broker} still stores topic {}, which this user may not describe: run \
+                "broker {broker} stores topic {}, which this user may not describe: run \
                  the command as a user who may describe all topics",
                 quoted(&topic)
             ))),
@@ -263,6 +266,21 @@ impl Session<'_> {
             Err(error) => Err(error),
         })
     }
+}
+
+/// A move to a drained broker has to complete or be reverted first. Reverting it can cost replicas,
+/// so that is the operator's decision.
+fn check_no_arrivals(layout: &Layout, brokers: &BTreeSet<i32>) -> Result<(), Error> {
+    for (id, flight) in &layout.in_flight {
+        if let Some(broker) = flight.change.added().find(|it| brokers.contains(it)) {
+            return Err(failure(format!(
+                "partition {} is moving to broker {broker}: run `ottla cluster moves wait` or \
+                 `ottla cluster moves cancel` first",
+                name(id)
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn failure(message: String) -> Error {

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use ottla_client::{Error, ErrorKind, TopicPartition};
 use serde::{Deserialize, Serialize};
 
-use super::layout::Layout;
+use super::layout::{Layout, Move};
 
 /// Leaves space for an extension in a file name of 255 bytes.
 const MAX_NAME_BYTES: usize = 240;
@@ -31,6 +31,20 @@ pub(super) struct Entries {
     pub topics: BTreeMap<String, Pair>,
     /// The partitions of the plans so far.
     pub partitions: BTreeSet<TopicPartition>,
+    /// The earlier replicas of the partitions whose moves can be cancelled.
+    #[serde(default)]
+    pub orders: Vec<(TopicPartition, Vec<i32>)>,
+}
+
+impl Entries {
+    pub fn remember_orders(&mut self, moves: &[Move]) {
+        let ids: BTreeSet<&TopicPartition> = moves.iter().map(|it| &it.id).collect();
+        self.orders.retain(|(id, _)| !ids.contains(id));
+        let is_cancellable = |it: &&Move| it.added().chain(it.removed()).next().is_some();
+        let moves = moves.iter().filter(is_cancellable);
+        self.orders
+            .extend(moves.map(|it| (it.id.clone(), it.from.clone())));
+    }
 }
 
 /// The locked state file of one cluster.

@@ -153,11 +153,11 @@ impl Layout {
         running.map(|(id, _)| *id)
     }
 
-    /// The number of racks that the running brokers among `replicas` are in.
+    /// The number of racks that `replicas` are in. The rack of a stopped broker may be unknown.
     pub fn racks(&self, replicas: &[i32]) -> usize {
         let brokers = replicas.iter().filter_map(|id| self.brokers.get(id));
-        let running = brokers.filter(|it| it.state != BrokerState::Down);
-        running.map(|it| &it.rack).collect::<BTreeSet<_>>().len()
+        let known = brokers.filter(|it| it.state != BrokerState::Down || it.rack.is_some());
+        known.map(|it| &it.rack).collect::<BTreeSet<_>>().len()
     }
 
     /// The load of each broker.

@@ -69,6 +69,17 @@ impl Session<'_> {
         self.poll(|_| step().map(Some))
     }
 
+    /// Like `retry`, for only as long as the cluster needs to notice a failed broker.
+    pub(super) fn retry_briefly<T>(
+        self,
+        mut step: impl FnMut() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.poll(|elapsed| match step() {
+            Err(error) if elapsed < METADATA_LAG => Err(error),
+            result => Ok(Some(result)),
+        })?
+    }
+
     /// Waits for a change to reach the brokers' metadata. Returns whether it has.
     pub(super) fn settle(
         self,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::Error;
 
-use super::layout::{BrokerState, Layout, Move, broker_list, name};
+use super::layout::{BrokerState, Layout, Move, Partition, broker_list, name};
 
 /// What a plan must not do.
 #[derive(Clone, Copy, Debug)]
@@ -102,4 +102,53 @@ fn weakening(layout: &Layout, it: &Move, limits: Limits) -> Option<String> {
     };
     let problem = format!("it would {loss}; add --reduce-durability if you intend that");
     (!limits.reduce_durability).then_some(problem)
+}
+
+/// Whether cancelling a move keeps enough in-sync replicas. It never gives up the last one.
+pub(super) fn can_revert(partition: &Partition, it: &Move, limits: Limits) -> bool {
+    let wanted = match limits.reduce_durability {
+        true => 1,
+        false => partition.min_isr.max(2).min(it.from.len()),
+    };
+    let kept = it.from.iter().filter(|id| partition.isr.contains(id));
+    wanted.min(partition.isr.len()) <= kept.count()
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::TopicPartition;
+
+    use super::*;
+
+    #[test]
+    fn cancellation_keeps_enough_replicas_in_sync() {
+        let it = Move {
+            id: TopicPartition::new("t", 0),
+            from: vec![1, 5],
+            to: vec![6, 4],
+            bytes: 0,
+            log_dirs: BTreeMap::new(),
+        };
+        for (isr, reduce_durability, expected) in [
+            (vec![1, 5, 6], false, true),
+            (vec![1], false, true),
+            (vec![6, 1], false, false),
+            (vec![6, 1], true, true),
+            (vec![6], true, false),
+        ] {
+            let partition = Partition {
+                isr,
+                ..Partition::default()
+            };
+            let limits = Limits {
+                reduce_durability,
+                ..Limits::default()
+            };
+            assert_eq!(
+                can_revert(&partition, &it, limits),
+                expected,
+                "{partition:?}"
+            );
+        }
+    }
 }

@@ -216,7 +216,7 @@ impl<'a> Batch<'a> {
             }
             let disk = self.layout.brokers.get(&broker).and_then(|it| it.disk);
             let needed = i128::from(incoming.new_bytes + change.bytes);
-            if disk.is_some_and(|it| it.headroom(max_disk_usage) < needed) {
+            if disk.is_some_and(|it| it.headroom(max_disk_usage).max(0) < needed) {
                 return Some(format!("broker {broker} has too little disk space"));
             }
         }

@@ -6,10 +6,22 @@ use ottla_client::admin::{
     DescribeCluster, DescribeLogDirs, DescribeResourceConfigs, ListFencedBrokers,
     ListReassignments, ListTopics, LogDirDescription, Reassignment, Resource,
 };
-use ottla_client::{Admin, Error, ErrorCode, TopicPartition};
+use ottla_client::{Admin, Blocking, Error, ErrorCode, TopicPartition};
 
 use super::layout::{Broker, BrokerState, Disk, InFlight, Layout, Move, Partition};
-use super::polling::from_broker;
+use super::polling::{Session, from_broker};
+
+impl Session<'_> {
+    /// Like [`survey`], but it outlasts a broker that has stopped and is not fenced yet.
+    pub fn survey(self) -> Result<Layout, Error> {
+        self.retry_briefly(|| survey(self.admin).wait())
+    }
+
+    /// Like [`observe`], with the same retries.
+    pub fn observe(self) -> Result<Layout, Error> {
+        self.retry_briefly(|| observe(self.admin).wait())
+    }
+}
 
 /// Reads the layout for a plan. Fails if a running broker does not report its disks.
 pub async fn survey(admin: &Admin) -> Result<Layout, Error> {
@@ -82,6 +94,10 @@ pub async fn observe(admin: &Admin) -> Result<Layout, Error> {
     let old = layout.in_flight.values().flat_map(|it| &it.change.from);
     for id in old.chain(layout.partitions.values().flat_map(|it| &it.replicas)) {
         layout.brokers.entry(*id).or_default();
+    }
+    for it in fenced {
+        let broker = layout.brokers.entry(it.id);
+        broker.and_modify(|broker| broker.rack = it.rack);
     }
     Ok(layout)
 }

@@ -18,6 +18,8 @@ pub(super) enum Scope {
 pub(super) struct Node {
     pub id: i32,
     pub rack: usize,
+    /// False for a stopped broker without a rack, which may have had one.
+    pub is_rack_known: bool,
     pub is_down: bool,
     pub is_drained: bool,
     /// Whether it takes new replicas and takes part in balancing.
@@ -58,6 +60,7 @@ impl<'a> Placement<'a> {
                 id: *id,
                 rack: *racks.entry(rack).or_insert(next),
                 is_down: layout.state(*id) == BrokerState::Down,
+                is_rack_known: rack.is_some() || layout.state(*id) != BrokerState::Down,
                 is_drained,
                 is_target: layout.state(*id) == BrokerState::Up && !is_drained,
                 headroom: disk.map_or(i128::MAX / 2, |it| it.headroom(goal.limits.max_disk_usage)),
@@ -134,12 +137,14 @@ impl<'a> Placement<'a> {
         self.entries[partition].bytes <= self.nodes[node].headroom
     }
 
-    /// The number of the partition's running replicas in the rack of `node`.
+    /// The number of the partition's replicas in the rack of `node`.
     pub fn in_rack_of(&self, partition: usize, node: usize) -> usize {
         let replicas = self.entries[partition].replicas.iter();
-        let running = replicas.map(|it| &self.nodes[*it]).filter(|it| !it.is_down);
+        let known = replicas
+            .map(|it| &self.nodes[*it])
+            .filter(|it| it.is_rack_known);
         let rack = self.nodes[node].rack;
-        running.filter(|it| it.rack == rack).count()
+        known.filter(|it| it.rack == rack).count()
     }
 
     /// Whether every replica of the partition is in sync, or is new and will be.
