@@ -33,6 +33,12 @@ def test_consumer_waits_for_the_topic_that_produce_creates(cli: Cli, name: str) 
     assert (done.stdout, done.stderr) == (f"Wrote 1 record to {name} (partition 0, offset 0).\n", f"Created topic {name}.\n")
 
 
+def test_missing_topic_is_an_error_without_automatic_creation(own: Any, tmp_path: Path) -> None:
+    node = own(settings={"auto.create.topics.enable": "false"}).start()
+    error = Cli(tmp_path, node.address).error("produce", "orders", stdin="a")
+    assert "does not create topics" in error and "ottla topic create orders" in error
+
+
 def test_json_round_trip_is_lossless(cli: Cli, broker: Any, name: str) -> None:
     for topic in (name, f"{name}-copy"):
         cli("topic", "create", topic, "-p", 2)

@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use indicatif::ProgressBar;
-use ottla_client::admin::DescribeTopic;
+use ottla_client::admin::{DescribeConfigs, DescribeTopic, Resource};
 use ottla_client::{Blocking, Delivery, ErrorCode, Outcome, Position, Producer};
 use ottla_operations::records::{Codec, Draft, parse_json};
 use ottla_operations::units::count;
@@ -121,6 +121,11 @@ pub(crate) fn run(mut arguments: Arguments, cx: &Context) -> Result {
         Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => true,
         described => described.map(|_| false)?,
     };
+    if is_new && !may_create_topics(cx)? {
+        let command = cx.connection()?.command(["topic", "create", topic]);
+        let why = format!("topic {topic} does not exist, and the broker does not create topics");
+        return Err(Error::failed(why).hint(format!("Create it first: {command}")));
+    }
     let is_typed = io::stdin().is_terminal() && arguments.files == [Path::new("-")];
     if is_typed {
         cx.out
@@ -138,6 +143,19 @@ pub(crate) fn run(mut arguments: Arguments, cx: &Context) -> Result {
         false => Err(Error::failed("interrupted before the end of the input")),
     });
     sender.report(result, cx)
+}
+
+/// If the user may not read the broker's configs, only a timeout shows that it creates no topics.
+fn may_create_topics(cx: &Context) -> Result<bool> {
+    let brokers = &cx.cluster()?.description.brokers;
+    let resource = Resource::Broker(brokers.first().map_or(0, |it| it.id));
+    let admin = cx.admin()?.with_timeout(Duration::from_secs(2));
+    let configs = admin.run(DescribeConfigs { resource }).wait();
+    let setting = configs
+        .iter()
+        .flatten()
+        .find(|it| it.name == "auto.create.topics.enable");
+    Ok(setting.is_none_or(|it| it.value.as_deref() != Some("false")))
 }
 
 impl<'a> Sender<'a> {
