@@ -61,6 +61,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
             &request.member_id,
             request.instance_id.as_ref(),
         ),
+        connection: call.reply_to.conn(),
         client_id: header.client_id.as_deref().unwrap_or_default().into(),
         client_host: host(context, &call).into(),
         rack: request.rack_id.as_deref().map(Into::into),

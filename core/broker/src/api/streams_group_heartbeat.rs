@@ -75,6 +75,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         return reject(context, ErrorCode::InvalidRequest, Some(why));
     }
     let heartbeat = StreamsHeartbeat {
+        connection: call.reply_to.conn(),
         client_id: header.client_id.as_deref().unwrap_or_default().into(),
         client_host: host(context, &call).into(),
         knows_missing_tags: FIRST_WITH_MISSING_TAGS <= call.version,

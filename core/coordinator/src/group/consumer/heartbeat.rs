@@ -102,7 +102,9 @@ fn update<E: Emit>(
         && owned.is_some();
     let has_changed =
         !Arc::ptr_eq(&next, &sender.current) && next.assigned != sender.current.assigned;
-    let sends_assignment = request.identity.generation == 0 || is_full_request || has_changed;
+    let is_due = request.identity.generation == 0 || is_full_request || has_changed;
+    let key = (Arc::clone(draft.id), Arc::clone(&sender.id));
+    let sends_assignment = soft.receipts.must_send(key, request.connection, is_due);
     let config = turn.view.config(draft.id);
     let interval_ms = config.integer("consumer.heartbeat.interval.ms");
     Ok(ConsumerHeartbeatResult {

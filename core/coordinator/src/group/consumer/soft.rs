@@ -8,7 +8,7 @@ use ottla_machine::{Offset, Time};
 use super::regex::TopicRegex;
 use crate::group::limits;
 use crate::group::messages::RestrictedCaller;
-use crate::group::modern::MetadataHashes;
+use crate::group::modern::{MetadataHashes, Receipts};
 use crate::group::record::{ResolvedRegex, TargetEpoch};
 use crate::group::state::ConsumerGroup;
 use crate::group::turn::Turn;
@@ -20,6 +20,8 @@ pub(in crate::group) struct ConsumerGroups {
     pub(super) hashes: MetadataHashes,
     /// The classic members whose join timeout is running, by group and member id.
     pub(super) rejoining: BTreeSet<(Arc<str>, Arc<str>)>,
+    /// By group and member id.
+    pub(super) receipts: Receipts<(Arc<str>, Arc<str>)>,
     /// The latest search for each group and regular expression.
     pub(super) searches: BTreeMap<(Arc<str>, Arc<str>), Search>,
     /// The last turn with a search, and the matching steps that all searches took in it.

@@ -72,6 +72,7 @@ impl<'a> MemberTimers<'a> {
         for timeout in [Session, Revocation, Join, Sync] {
             self.stop(soft, turn, timeout);
         }
+        soft.receipts.forget(&self.key());
     }
 }
 

@@ -4,6 +4,7 @@ use core::net::IpAddr;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_machine::Conn;
 use ottla_protocol::Uuid;
 
 use super::MemberIdentity;
@@ -15,6 +16,8 @@ pub struct ConsumerHeartbeat {
     /// The sender. Its generation is the member epoch: 0 joins, -1 leaves, and -2 leaves but keeps
     /// a static member's partitions. A joining member without an id is given one.
     pub identity: MemberIdentity,
+    /// The request's connection.
+    pub connection: Option<Conn>,
     /// The client id.
     pub client_id: Arc<str>,
     /// The client's address.

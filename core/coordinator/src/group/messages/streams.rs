@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_machine::Conn;
 use ottla_protocol::ErrorCode;
 
 use super::DescribeError;
@@ -47,6 +48,8 @@ pub struct StreamsHeartbeat {
     pub instance: Option<Arc<str>>,
     /// The rack.
     pub rack: Option<Arc<str>>,
+    /// The request's connection.
+    pub connection: Option<Conn>,
     /// The client id.
     pub client_id: Arc<str>,
     /// The client's address.

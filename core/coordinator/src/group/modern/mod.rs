@@ -2,6 +2,8 @@
 
 mod hashes;
 mod members;
+mod receipts;
 
 pub(super) use hashes::MetadataHashes;
 pub(super) use members::*;
+pub(super) use receipts::Receipts;

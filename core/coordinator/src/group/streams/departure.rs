@@ -87,6 +87,7 @@ pub(in crate::group) fn on_timer<E: Emit>(
 fn clean_up<E>(soft: &mut StreamsGroups, turn: &mut Turn<'_, E>, group: &Arc<str>, id: &Arc<str>) {
     if let Some(live) = soft.by_id.get_mut(group) {
         live.take_report(id);
+        live.receipts.forget(id);
     }
     let timer = StreamsTimer::Revocation(Arc::clone(group), Arc::clone(id));
     turn.cancel(Timer::Streams(timer));

@@ -10,7 +10,7 @@ use ottla_metadata::Image;
 use super::layout::Layout;
 use super::{limits, topology};
 use crate::group::messages::TaskOffsets;
-use crate::group::modern::MetadataHashes;
+use crate::group::modern::{MetadataHashes, Receipts};
 use crate::group::record::{StreamsMember, Topology};
 use crate::group::state::StreamsGroup;
 use crate::group::turn::Turn;
@@ -34,6 +34,8 @@ pub(super) struct LiveGroup {
     pub shutdown: Option<Arc<str>>,
     /// Changes whenever the endpoints or their partitions do.
     pub endpoint_epoch: i32,
+    /// By member id.
+    pub receipts: Receipts<Arc<str>>,
     /// The offsets that each member has reported.
     pub reports: BTreeMap<Arc<str>, OffsetReport>,
     /// The number of offsets in `reports`.

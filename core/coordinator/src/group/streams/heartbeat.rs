@@ -165,9 +165,11 @@ impl<'a> Heartbeat<'a> {
 
         // A member that reports other tasks, or an older epoch, may have missed a response.
         let is_due = has_changed || self.request.epoch != before.epoch || before.epoch == JOIN;
-        let assignment = (is_due || self.owned.is_some())
-            .then(|| current.assigned.without_epochs())
-            .filter(|it| is_due || Some(it) != self.owned.as_ref());
+        let is_other = |owned: &TaskRoles<Tasks>| *owned != current.assigned.without_epochs();
+        let is_due = is_due || self.owned.as_ref().is_some_and(is_other);
+        let connection = self.request.connection;
+        let assignment = (live.receipts.must_send(Arc::clone(&id), connection, is_due))
+            .then(|| current.assigned.without_epochs());
         let int = |name| i32::try_from(config.integer(name)).unwrap_or(i32::MAX);
         StreamsHeartbeatResult {
             member: id,

@@ -29,6 +29,7 @@ pub fn of_t(partitions: &[i32]) -> Partitions {
 pub fn beat(member: &str, epoch: i32) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         identity: identity_of(member, epoch),
+        connection: None,
         client_id: "c".into(),
         client_host: "/127.0.0.1".into(),
         rack: None,

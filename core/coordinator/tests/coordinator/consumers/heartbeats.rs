@@ -1,6 +1,7 @@
 //! Joining, reconciliation, timeouts, static members and rejected appends.
 
 use ottla_coordinator::{ConsumerGroupState, ConsumerHeartbeat, Request, Response};
+use ottla_machine::Conn;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{ConfigRecord, MetadataRecord};
 use ottla_replicated::AppendRejection;
@@ -64,6 +65,19 @@ fn previous_epoch_is_accepted_only_with_partitions_that_are_still_assigned() {
     let mut full = joining("a");
     full.identity.generation = 2;
     world.expect(full, 3, Some(&[0, 1]));
+}
+
+#[test]
+fn assignment_that_went_to_an_abandoned_connection_is_repeated() {
+    let mut world = World::revoking(&[]);
+    world.expect(owning("a", 2, &[0, 1]), 3, None);
+    let late = ConsumerHeartbeat {
+        connection: Some(Conn(1)),
+        ..beat("b", 3)
+    };
+    world.expect(late, 3, Some(&[2, 3]));
+    world.expect(beat("b", 3), 3, Some(&[2, 3]));
+    world.expect(beat("b", 3), 3, None);
 }
 
 #[test]

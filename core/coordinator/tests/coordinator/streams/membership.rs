@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_coordinator::{
     Request, Response, StreamsGroupState, StreamsHeartbeat, StreamsStatus, task_set,
 };
+use ottla_machine::Conn;
 use ottla_protocol::ErrorCode;
 use ottla_replicated::AppendRejection;
 
@@ -251,4 +252,19 @@ fn group_is_listed_by_state_and_deleted_when_empty() {
     b.join.topology = Some(Arc::new(topology(vec![subtopology("0", &["u"], &[], &[])])));
     b.beat(&mut world);
     assert_eq!(b.active(), [0, 1]);
+}
+
+#[test]
+fn tasks_that_went_to_an_abandoned_connection_are_repeated() {
+    let mut world = world(&IMMEDIATE);
+    let mut a = Thread::new("a");
+    a.join.connection = Some(Conn(1));
+    a.beat(&mut world);
+    let mut next = || {
+        call(&mut world, a.keepalive())
+            .expect("it is valid")
+            .assignment
+    };
+    assert_eq!(next().as_ref(), Some(&a.tasks));
+    assert_eq!(next(), None);
 }
