@@ -1,7 +1,9 @@
-//! Serves the five operations on a share partition's state, with Kafka's order of checks.
+//! Serves the five operations on a share partition's state.
 //!
 //! - Late requests are harmless: within a state epoch the start offset never decreases, ranges
 //!   combine in any order, and a repeated initialization changes nothing.
+//! - No write without a read: a new state has no leader epoch until a leader reads it. A group that
+//!   is deleted and created again repeats its state epochs, so they cannot fence an old writer.
 //! - Deposed coordinators stay silent: a read and a deletion always append a record, which only
 //!   the current coordinator can commit.
 
@@ -63,7 +65,7 @@ fn initialize(
     let state = ShareState {
         snapshot_epoch: current.map_or(0, |it| it.snapshot_epoch.wrapping_add(1)),
         state_epoch,
-        leader_epoch: current.map_or(LeaderEpoch(0), |it| it.leader_epoch),
+        leader_epoch: current.map_or(LeaderEpoch::NONE, |it| it.leader_epoch),
         start_offset,
         delivery_complete_count: if start_offset < Offset(0) { -1 } else { 0 },
         created_ms: turn.now.wall.0,
@@ -77,10 +79,8 @@ fn initialize(
 
 fn read(turn: &mut Turn<'_>, key: SharePartitionKey, leader_epoch: LeaderEpoch) -> Outcome {
     not_negative("leader epoch", leader_epoch.0)?;
-    let stored = turn
-        .hard
-        .stored(&key)
-        .ok_or_else(|| uninitialized("Read"))?;
+    let missing = || invalid("Read failed because the share partition is not initialized.");
+    let stored = initialized(turn, &key, missing)?;
     let state = &stored.state;
     if leader_epoch < state.leader_epoch {
         return Err(Response::Refused(ErrorCode::FencedLeaderEpoch, None));
@@ -105,8 +105,9 @@ fn read(turn: &mut Turn<'_>, key: SharePartitionKey, leader_epoch: LeaderEpoch) 
 fn write(turn: &mut Turn<'_>, key: SharePartitionKey, change: &StateWrite) -> Outcome {
     not_negative("leader epoch", change.leader_epoch.0)?;
     not_negative("state epoch", change.state_epoch)?;
-    let stored = turn.hard.stored(&key);
-    let stored = stored.ok_or_else(|| uninitialized("Write"))?;
+    // Kafka returns INVALID_REQUEST, which a consumer would get as UNKNOWN_SERVER_ERROR.
+    let deleted = || Response::Refused(ErrorCode::FencedStateEpoch, None);
+    let stored = initialized(turn, &key, deleted)?;
     let state = &stored.state;
     check_epochs(turn, state, change)?;
     check_partition_exists(turn, &key)?;
@@ -137,9 +138,9 @@ fn check_epochs(turn: &Turn<'_>, state: &ShareState, change: &StateWrite) -> Out
         return Err(Response::Refused(ErrorCode::FencedLeaderEpoch, None));
     }
     plant!(turn.view.switch, "share-state-epoch-unchecked" => return Ok(()));
-    // Unlike Kafka, this also rejects higher epochs. Their writer has read a state that was since
-    // deleted and created again.
-    if change.state_epoch != state.state_epoch {
+    // Unlike Kafka, this also rejects a higher epoch, and a state that no leader has read. Such a
+    // writer has read a state that was since deleted and created again.
+    if change.state_epoch != state.state_epoch || state.leader_epoch == LeaderEpoch::NONE {
         return Err(Response::Refused(ErrorCode::FencedStateEpoch, None));
     }
     Ok(())
@@ -192,7 +193,7 @@ fn summarize(turn: &Turn<'_>, key: &SharePartitionKey) -> Outcome {
     let state = turn.hard.get(key);
     Ok(Response::Summary {
         state_epoch: state.map_or(0, |it| it.state_epoch),
-        leader_epoch: state.map_or(LeaderEpoch(0), |it| it.leader_epoch),
+        leader_epoch: LeaderEpoch(state.map_or(0, |it| it.leader_epoch.0.max(0))),
         start_offset: state.map_or(Offset(-1), |it| it.start_offset),
         delivery_complete_count: state.map_or(-1, |it| it.delivery_complete_count),
     })
@@ -212,10 +213,14 @@ fn not_negative(name: &str, value: i32) -> Outcome<()> {
     }
 }
 
-fn uninitialized(operation: &str) -> Response {
-    invalid(&format!(
-        "{operation} failed because the share partition is not initialized."
-    ))
+/// The state of a share partition, or else `missing`. The state is also deleted with its topic.
+fn initialized<'a>(
+    turn: &Turn<'a>,
+    key: &SharePartitionKey,
+    missing: impl FnOnce() -> Response,
+) -> Outcome<&'a Stored> {
+    let stored = turn.hard.stored(key);
+    stored.ok_or_else(|| (check_partition_exists(turn, key).err()).unwrap_or_else(missing))
 }
 
 fn invalid(why: &str) -> Response {

@@ -11,7 +11,7 @@ pub struct ShareState {
     pub snapshot_epoch: i32,
     /// The epoch of the last initialization.
     pub state_epoch: i32,
-    /// The epoch of the last leader that has read the state.
+    /// The epoch of the last leader that has read the state, or -1.
     pub leader_epoch: LeaderEpoch,
     /// The first offset that is not finished, or -1 if no leader has chosen one.
     pub start_offset: Offset,

@@ -232,15 +232,15 @@ fn key_round_trips_with_colons_in_the_group_id() {
 }
 
 #[test]
-fn invalid_requests_get_kafkas_errors() {
+fn invalid_requests_are_rejected() {
     let mut it = Coordinator::new();
     assert_eq!(it.error(read(0)), ErrorCode::InvalidRequest);
     assert_eq!(
         it.error(write((0, 0), 0, 0, &[])),
-        ErrorCode::InvalidRequest
+        ErrorCode::FencedStateEpoch
     );
     assert_eq!(it.error(Operation::Delete), ErrorCode::None);
-    it.succeed([initialize(0, -1)]);
+    it.succeed([initialize(0, -1), read(0)]);
     let many: Vec<_> = (0..40_000).map(|at| batch(2 * at, 2 * at, 2, 1)).collect();
     for invalid in [
         initialize(-1, 0),
@@ -256,7 +256,14 @@ fn invalid_requests_get_kafkas_errors() {
     it.succeed([write((0, 0), 0, 0, &many[..20_000])]);
     let too_many = write((0, 0), 0, 0, &many[20_000..]);
     assert_eq!(it.error(too_many), ErrorCode::InvalidRequest);
-    for operation in [initialize(0, 0), Operation::Delete, Operation::Summarize] {
+    // The last two have no state either, as after the deletion of a topic.
+    for operation in [
+        initialize(0, 0),
+        Operation::Delete,
+        Operation::Summarize,
+        read(0),
+        write((0, 0), 0, 0, &[]),
+    ] {
         let mut error = |at| it.ask(key("t", at), operation.clone()).error();
         assert_eq!(error(-1), ErrorCode::InvalidRequest);
         assert_eq!(error(4), ErrorCode::UnknownTopicOrPartition);
@@ -281,6 +288,23 @@ fn epochs_fence_former_leaders_and_states_across_a_restart() {
 }
 
 #[test]
+fn writer_of_a_deleted_group_is_fenced_although_the_state_epoch_repeats() {
+    let mut it = Coordinator::new();
+    it.succeed([
+        initialize(2, 0),
+        read(0),
+        Operation::Delete,
+        initialize(2, 0),
+    ]);
+    it.restart();
+    assert_eq!(
+        it.error(write((2, 0), 9, 0, &[])),
+        ErrorCode::FencedStateEpoch
+    );
+    it.succeed([read(0), write((2, 0), 1, 0, &[])]);
+}
+
+#[test]
 fn reads_and_deletions_need_a_commit_even_if_nothing_changes() {
     let mut it = Coordinator::new();
     it.succeed([initialize(0, 0), read(0)]);
@@ -295,6 +319,7 @@ fn late_copies_of_requests_change_nothing() {
     let mut it = Coordinator::new();
     let early = [
         initialize(1, 0),
+        read(0),
         write((1, 0), 2, 9, &[batch(2, 20, 0, 1)]),
         write((1, 0), 10, 1, &[batch(12, 12, 2, 2)]),
     ];
@@ -340,7 +365,7 @@ fn combined_batches_match_a_model_of_single_offsets() {
     let mut rng = Rng::new([1; 32]);
     let mut it = Coordinator::new();
     for epoch in 0..200 {
-        it.succeed([initialize(epoch, 0)]);
+        it.succeed([initialize(epoch, 0), read(0)]);
         let (mut model, mut start) = (BTreeMap::new(), 0);
         for _ in 0..6 {
             let mut next = |limit| rng.below(limit) as i64;
@@ -389,6 +414,7 @@ fn pruning_preserves_the_replay_of_every_committed_prefix() {
             1 if step % 4 == 0 => drop(it.send(key, Operation::Delete)),
             2..=4 => it.pass(INTERVAL_MS),
             5 => drop(it.commit()),
+            6 => drop(it.send(key, read(0))),
             _ => drop(it.send(key, write((epoch, 0), step - 40, 0, &acknowledged))),
         }
         if step % 5 == 0 {
@@ -409,7 +435,7 @@ fn idle_share_partitions_do_not_hold_back_pruning_and_an_idle_log_stays_idle() {
     for partition in 0..300 {
         it.ask(key("u", partition), initialize(0, 7));
     }
-    it.succeed([initialize(0, 0)]);
+    it.succeed([initialize(0, 0), read(0)]);
     it.succeed((0..400).map(|at| write((0, 0), at, 0, &[batch(at + 1, at + 1, 2, 1)])));
     it.idle(5);
     assert_eq!(it.log.records.len() - it.log.start, 301);
