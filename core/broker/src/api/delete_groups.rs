@@ -4,9 +4,6 @@
 //!
 //! Needs Delete on each group.
 
-use std::borrow::Cow;
-use std::collections::BTreeSet;
-
 use ottla_coordinator::{Request, Response};
 use ottla_machine::Now;
 use ottla_protocol::messages::DeleteGroupsRequest;
@@ -15,7 +12,7 @@ use ottla_protocol::messages::delete_groups_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::group_requests::{code, coordinator_response, submit, write_deadline};
+use super::group_requests::{code, coordinator_response, distinct, submit, write_deadline};
 use super::{Access, Api, ApiOutcome, when_complete};
 use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
@@ -45,13 +42,6 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     Ok(when_complete(context, now, pending))
 }
 
-/// Removes duplicates, whose second deletion would report that the group does not exist.
-fn distinct<'a>(names: Vec<Cow<'a, str>>) -> Vec<Cow<'a, str>> {
-    let mut seen = BTreeSet::new();
-    let is_new = |name: &Cow<'a, str>| seen.insert(name.clone());
-    names.into_iter().filter(is_new).collect()
-}
-
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     let PendingRequest { call, results, .. } = pending;
     let body = call.body.clone();
@@ -61,7 +51,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         return Reply::Close;
     };
     let mut response = DeleteGroupsResponse::default();
-    for (group_id, outcome) in distinct(request.groups_names).into_iter().zip(results) {
+    for (group_id, outcome) in distinct(request.groups_names).zip(results) {
         let error = match coordinator_response(outcome, ErrorCode::UnknownServerError) {
             Response::Deleted(deleted) => deleted.err().unwrap_or(ErrorCode::None),
             Response::Refused(error) => error,

@@ -1,6 +1,7 @@
 //! DescribeGroups: key 15, versions 0 to 6.
 //!
-//! Sends one coordinator query per group. An unknown or non-classic group is reported as Dead.
+//! Sends one coordinator query per distinct group. An unknown or non-classic group is reported as
+//! Dead.
 //!
 //! Needs Describe on each group.
 //!
@@ -15,7 +16,7 @@ use ottla_protocol::messages::describe_groups_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::group_requests::{code, coordinator_response, submit};
+use super::group_requests::{code, coordinator_response, distinct, submit};
 use super::{Access, Api, ApiOutcome, when_complete};
 use crate::auth::{NOT_REQUESTED, Operation, Resource};
 use crate::connection::Reply;
@@ -40,14 +41,9 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let request = DescribeGroupsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let guard = context.guard(&call);
     let pending = context.pending.open(call, None);
-    for group in &request.groups {
-        let permit = guard.group(&mut context.audit, Operation::Describe, group);
-        submit(
-            context,
-            pending,
-            permit,
-            Request::Describe((**group).into()),
-        );
+    for group in distinct(request.groups) {
+        let permit = guard.group(&mut context.audit, Operation::Describe, &group);
+        submit(context, pending, permit, Request::Describe((*group).into()));
     }
     Ok(when_complete(context, now, pending))
 }
@@ -62,7 +58,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     let requested = version >= FIRST_WITH_OPERATIONS && request.include_authorized_operations;
     let guard = context.guard(&call);
     let mut response = DescribeGroupsResponse::default();
-    for (group_id, outcome) in request.groups.into_iter().zip(results) {
+    for (group_id, outcome) in distinct(request.groups).zip(results) {
         let mut entry = DescribedGroup {
             authorized_operations: NOT_REQUESTED,
             ..DescribedGroup::default()

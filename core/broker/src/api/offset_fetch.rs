@@ -1,7 +1,7 @@
 //! OffsetFetch: key 9, versions 1 to 10.
 //!
 //! Sends one coordinator query per group. Unknown groups, topics and partitions get offset -1 and
-//! no error.
+//! no error. A request gets each offset at most twice: once by name, and once among all offsets.
 //!
 //! Needs Describe on each group and topic. A request for all topics omits the others.
 //!
@@ -9,6 +9,7 @@
 //! can require stable offsets. 8: multiple groups. 9: a consumer group checks the member epoch.
 //! 10: topics by id.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_coordinator::{FetchedOffset, Request, Response};
@@ -96,7 +97,27 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     Ok(when_complete(context, now, pending))
 }
 
+/// The request without repetitions, with which a small one could ask for gigabytes of metadata.
 fn requested(request: OffsetFetchRequest<'_>, version: i16) -> Vec<GroupRequest> {
+    let mut groups = normalized(request, version);
+    let (mut complete, mut named) = (BTreeSet::new(), BTreeMap::<_, BTreeMap<_, _>>::new());
+    groups.retain_mut(|request| {
+        let group = Arc::clone(&request.group);
+        let Some(topics) = &mut request.topics else {
+            return complete.insert(group);
+        };
+        let of_group = named.entry(group).or_default();
+        for topic in topics {
+            let seen = of_group.entry((Arc::clone(&topic.name), topic.id));
+            let seen = seen.or_insert_with(BTreeSet::new);
+            topic.partitions.retain(|index| seen.insert(*index));
+        }
+        true
+    });
+    groups
+}
+
+fn normalized(request: OffsetFetchRequest<'_>, version: i16) -> Vec<GroupRequest> {
     let topic = |name: &str, id, partitions| TopicRequest {
         name: name.into(),
         id,

@@ -10,9 +10,10 @@ use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use ottla_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, MetadataRecord,
-    OffsetFetchRequest, OffsetFetchResponse, RemoveTopicRecord, StreamsGroupDescribeRequest,
-    StreamsGroupDescribeResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
+    DescribeGroupsResponse, MetadataRecord, OffsetFetchRequest, OffsetFetchResponse,
+    RemoveTopicRecord, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_shard::{Answer, ShardReply};
@@ -126,6 +127,19 @@ fn repeated_group_is_described_once() {
     harness.feature("streams.version", 1);
     let conn = harness.connect();
     let ids = || vec!["g".into(), "g".into(), "h".into(), "g".into()];
+    let classic = DescribeGroupsRequest {
+        groups: ids(),
+        ..Default::default()
+    };
+    ask!(
+        harness,
+        conn,
+        DescribeGroups,
+        5,
+        classic,
+        DescribeGroupsResponse,
+        |it| assert!(it.groups.iter().map(|it| &*it.group_id).eq(["g", "h"]))
+    );
     let consumers = ConsumerGroupDescribeRequest {
         group_ids: ids(),
         ..Default::default()
@@ -152,4 +166,45 @@ fn repeated_group_is_described_once() {
         StreamsGroupDescribeResponse,
         |it| assert!(it.groups.iter().map(|it| &*it.group_id).eq(["g", "h"]))
     );
+}
+
+#[test]
+fn repeated_groups_and_partitions_are_fetched_once() {
+    let mut harness = Harness::new();
+    harness.topic("__consumer_offsets", 1);
+    let group = |partitions: Option<&[i32]>| OffsetFetchRequestGroup {
+        group_id: "g".into(),
+        topics: partitions.map(|it| {
+            vec![OffsetFetchRequestTopics {
+                name: "t".into(),
+                partition_indexes: it.to_vec(),
+                ..Default::default()
+            }]
+        }),
+        ..Default::default()
+    };
+    let fetch = OffsetFetchRequest {
+        groups: [None, Some(&[0, 0][..]), None, Some(&[1, 0])]
+            .map(group)
+            .into(),
+        ..Default::default()
+    };
+    let conn = harness.connect();
+    harness.held = Some(VecDeque::new());
+    harness.send(
+        conn,
+        &request(ApiKey::OffsetFetch, 8, 42, |w, v| fetch.encode(w, v)),
+    );
+    for reply in harness.held.iter_mut().flatten() {
+        if let ShardReply::Answer(_, answer) = reply {
+            *answer = Answer::Group(Response::Offsets(Vec::new()));
+        }
+    }
+    harness.release(false);
+    answered!(harness, conn, OffsetFetch, 8, OffsetFetchResponse, |it| {
+        assert_eq!(it.groups.len(), 3);
+        let topics = it.groups.iter().flat_map(|it| &it.topics);
+        let partitions = topics.flat_map(|it| &it.partitions);
+        assert!(partitions.map(|it| it.partition_index).eq([0, 1]));
+    });
 }

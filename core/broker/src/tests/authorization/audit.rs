@@ -76,7 +76,9 @@ fn flood_of_denials_is_counted_and_displaces_no_change() {
     let mut harness = secured(&[]);
     harness.set_acls(&[allow(AlterConfigs, Topic)]);
     let budget = limits::AUDITED_FAILURES as usize;
-    describe_groups(&mut harness, &vec!["g"; budget + 7]);
+    let groups: Vec<String> = (0..budget + 7).map(|it| format!("g{it}")).collect();
+    let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
+    describe_groups(&mut harness, &groups);
     alter_config(&mut harness);
     harness.pass_ms(limits::AUDIT_WINDOW_MS);
     describe_groups(&mut harness, &["g"]);
