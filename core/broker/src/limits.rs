@@ -125,6 +125,9 @@ pub const SHARE_REVALIDATION_MS: i64 = 10_000;
 /// different type for every other record of a very large batch.
 pub const ACKNOWLEDGED_RANGES: usize = 1 << 18;
 
+/// How long a ShareFetch waits for reads of the log after its `MaxWaitMs`, which may be 0.
+pub const SHARE_READ_GRACE_MS: i64 = 500;
+
 /// The backoff after a share partition has failed to load.
 pub const SHARE_LOAD_BACKOFF_MS: i64 = 250;
 
@@ -268,7 +271,7 @@ pub const SHARE_STATE_TIMEOUT_MS: i64 = 10_000;
 
 /// How long a share state operation is retried. It covers the failover of a silent coordinator, and
 /// a share consumer's request (`request.timeout.ms`) still gets the error in time.
-pub const SHARE_STATE_RETRY_MS: i64 = 15_000;
+pub const SHARE_STATE_RETRY_MS: Limit = Limit::new("share state retries in ms", 15_000, 300);
 
 /// The first and the longest backoff of a share state operation.
 pub const SHARE_STATE_BACKOFF_MS: (i64, i64) = (10, 250);

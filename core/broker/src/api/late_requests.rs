@@ -36,9 +36,7 @@ pub(super) fn is_superseded(
     let Some(conn) = call.reply_to.conn() else {
         return false;
     };
-    let connection = context.connections.get(conn);
-    let sender = connection.and_then(|it| broker_of(&it.client_id));
-    let Some(sender) = sender.filter(|id| context.image.broker(*id).is_some()) else {
+    let Some(sender) = sender(context, call) else {
         return false;
     };
     // The driver numbers accepted connections in ascending order.
@@ -56,6 +54,12 @@ pub(super) fn is_superseded(
         context.warn_throttled(now, "late requests", text);
     }
     is_superseded
+}
+
+/// The broker that has sent a request over the network, if its client id names one.
+pub(super) fn sender(context: &RequestContext, call: &ApiCall) -> Option<NodeId> {
+    let connection = context.connections.get(call.reply_to.conn()?)?;
+    broker_of(&connection.client_id).filter(|id| context.image.broker(*id).is_some())
 }
 
 /// The broker that uses this client id, in Ottla's or Kafka's spelling.

@@ -12,18 +12,21 @@
 //! within `share.coordinator.write.timeout.ms` gets COORDINATOR_NOT_AVAILABLE. As in Kafka, these
 //! APIs do not depend on `share.version`.
 //!
+//! Only a group's coordinator may initialize or delete its state. A deletion has no epoch, so a
+//! late one of a former coordinator would erase what its successor has initialized since.
+//!
 //! Needs ClusterAction.
 //!
 //! Version notes: 1: the number of finished records, from which lag is computed.
 
 use ottla_coordinator::partition_of;
-use ottla_coordinator::share::{Request, Response, SharePartitionKey};
-use ottla_machine::Now;
+use ottla_coordinator::share::{self, Request, Response, SharePartitionKey};
+use ottla_machine::{NodeId, Now};
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{Answer, PartitionId, ShardCommand};
 
-use super::group_requests::code;
+use super::group_requests::{self, code};
 use super::{Access, Api, ApiOutcome, late_requests, when_complete};
 use crate::auth::Operation;
 use crate::calls::Traffic;
@@ -62,6 +65,16 @@ pub(super) fn partition_for(image: &Image, key: &SharePartitionKey) -> Option<Pa
     })
 }
 
+/// Whether a broker may send a request. The check of initializations makes that of deletions safe:
+/// this node has then seen the group move. Senders retry, in case this node's metadata lags.
+fn may_send(image: &Image, sender: NodeId, request: &Request) -> bool {
+    use share::Operation::{Delete, Initialize};
+    !matches!(request.operation, Initialize { .. } | Delete)
+        || group_requests::partition_for(image, &request.key.group)
+            .and_then(|it| image.partition(it.topic_id, it.index))
+            .is_none_or(|it| it.leader == sender)
+}
+
 fn decode(call: &ApiCall) -> Result<Vec<Request>, DecodeError> {
     share_state_codec::decode_request(call.key, &mut Reader::of_request(&call.body), call.version)
 }
@@ -74,9 +87,12 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let statics = &context.config.statics;
     let timeout_ms = statics.integer("share.coordinator.write.timeout.ms");
     let deadline = now.mono.after_ms(timeout_ms);
+    let sender = late_requests::sender(context, &call);
     let pending = context.pending.open(call, Some(deadline));
     for request in requests {
-        if let Some(partition) = partition_for(&context.image, &request.key) {
+        let is_allowed = sender.is_none_or(|it| may_send(&context.image, it, &request));
+        if let Some(partition) = partition_for(&context.image, &request.key).filter(|_| is_allowed)
+        {
             let ticket = context.pending.expect(pending);
             let command = ShardCommand::ShareState(ticket, partition, request);
             context.shard_commands.push_back(command);

@@ -24,7 +24,8 @@ use crate::{limits, share_state_codec};
 /// Starts an operation. `origin` gets one response, never within this call. After a retriable
 /// error, which means that the time limit has passed, the operation may still have taken effect.
 pub(crate) fn submit(context: &mut RequestContext, now: Now, origin: Origin, request: Request) {
-    context.calls.share_state.add(now.mono, origin, request);
+    let until = now.mono.after_ms(retry_ms(context));
+    context.calls.share_state.add(until, origin, request);
 }
 
 /// Starts the operations of a group coordinator's call.
@@ -33,7 +34,12 @@ pub(super) fn submit_call(context: &mut RequestContext, now: Now, id: CallId, ca
         let returned = ShardCommand::StateReturned(id, call);
         return context.shard_commands.push_back(returned);
     }
-    context.calls.share_state.add_call(now.mono, id, call);
+    let until = now.mono.after_ms(retry_ms(context));
+    context.calls.share_state.add_call(until, id, call);
+}
+
+fn retry_ms(context: &RequestContext) -> i64 {
+    limits::SHARE_STATE_RETRY_MS.of(context.switch) as i64
 }
 
 /// Sends the operations that are new or due for a retry.
@@ -156,7 +162,7 @@ fn warn_of_timeout(context: &mut RequestContext, now: Now, id: OperationId, erro
          and has enough in-sync replicas",
         share_state_codec::api_key(operation),
         ottla_machine::quoted(&key.to_string()),
-        limits::SHARE_STATE_RETRY_MS,
+        retry_ms(context),
         share_group_state::TOPIC,
     );
     context.warn_throttled(now, "share coordinator", text);

@@ -76,8 +76,8 @@ pub(crate) struct StateQueue {
 }
 
 impl StateQueue {
-    /// Registers an operation.
-    pub fn add(&mut self, now: Time, origin: Origin, request: Request) {
+    /// Registers an operation, which is retried until `until`.
+    pub fn add(&mut self, until: Time, origin: Origin, request: Request) {
         self.last_id += 1;
         let of_key = self.by_key.entry(request.key.clone()).or_default();
         if of_key.is_empty() {
@@ -87,16 +87,16 @@ impl StateQueue {
         let operation = Unfinished {
             request,
             origin,
-            until: now.after_ms(limits::SHARE_STATE_RETRY_MS),
+            until,
             backoff_ms: limits::SHARE_STATE_BACKOFF_MS.0,
         };
         self.operations.insert(self.last_id, operation);
     }
 
     /// Registers the operations of a call that has at least one.
-    pub fn add_call(&mut self, now: Time, id: CallId, mut call: StateCall) {
+    pub fn add_call(&mut self, until: Time, id: CallId, mut call: StateCall) {
         for (position, request) in call.requests.iter().enumerate() {
-            self.add(now, Origin::Call(id, position), request.clone());
+            self.add(until, Origin::Call(id, position), request.clone());
         }
         let missing = call.requests.len();
         call.responses = vec![Response::Done; missing];

@@ -3,7 +3,8 @@
 //! A fetch tries its partitions in turn. It reads from each one that may have records, acquires
 //! them, and completes when it has tried all and has some. Otherwise it waits, and a partition that
 //! changes offers itself to its fetches, oldest first. A share partition has one read in flight, so
-//! two fetches never read the same records.
+//! two fetches never read the same records. A fetch responds in time even if its read waits for the
+//! disk, and leaves that read to a later fetch.
 
 use ottla_machine::Time;
 use ottla_metadata::Image;
@@ -38,14 +39,14 @@ impl Shares {
         }
         let request = self.requests.get_mut(&number).expect("it was just found");
         if let Some(fetch) = &mut request.fetch {
-            if fetch.is_reading {
+            if fetch.is_reading && !fetch.is_overdue {
                 return;
             }
             if self.sessions.is_open(&request.member, fetch.session) {
                 while let Some(index) = fetch
                     .candidates
                     .pop_front()
-                    .filter(|_| !fetch.limits.is_exhausted())
+                    .filter(|_| !fetch.limits.is_exhausted() && !fetch.is_overdue)
                 {
                     if try_read(self.table.get_mut(index), number, fetch, &mut self.outbox) {
                         return;
@@ -132,11 +133,31 @@ impl Shares {
         }
     }
 
+    /// The oldest fetch that can take the result of a read whose own fetch has ended. On a slow
+    /// disk, a new read might outlast its fetch too.
+    fn heir(&self, index: u32, answer: &Answer) -> Option<u64> {
+        let hosted = self.table.get(index);
+        let Answer::Batches { range, .. } = answer else {
+            return None;
+        };
+        let can_take = |fetch: &Fetch| {
+            !(fetch.is_reading || fetch.limits.is_exhausted())
+                && !fetch.results.contains_key(&hosted.id)
+                && (1..=fetch.limits.max_bytes).contains(&range.records.len())
+        };
+        hosted.next_read(1)?;
+        let mut numbers = hosted.fetches.iter().copied();
+        numbers.find(|it| self.requests[it].fetch.as_ref().is_some_and(can_take))
+    }
+
     /// Acquires the records of a read for the fetch that requested it.
-    pub(super) fn on_read(&mut self, now: Time, index: u32, read: Reading, answer: Answer) {
-        let hosted = self.table.get_mut(index);
+    pub(super) fn on_read(&mut self, now: Time, index: u32, mut read: Reading, answer: Answer) {
         // The read has replaced the watch.
-        hosted.visible_end = None;
+        self.table.get_mut(index).visible_end = None;
+        if !self.requests.contains_key(&read.request) {
+            read.request = self.heir(index, &answer).unwrap_or(read.request);
+        }
+        let hosted = self.table.get_mut(index);
         let Some(ShareRequest {
             member,
             fetch: Some(fetch),

@@ -52,6 +52,7 @@ pub(crate) use self::sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member, SessionId};
 use self::settings::GroupSettings;
 use self::table::Table;
 use crate::config::BrokerConfig;
+use crate::limits;
 
 /// The share groups' state on a partition leader.
 #[derive(Clone, Debug)]
@@ -225,10 +226,19 @@ impl Shares {
     pub fn on_time(&mut self, now: Time) {
         self.table.on_time(now);
         while let Some(number) = self.deadlines.due(now) {
-            if let Some(request) = self.requests.get_mut(&number) {
-                request.expire();
-                self.runnable.push_back(number);
+            let Some(request) = self.requests.get_mut(&number) else {
+                continue;
+            };
+            match &mut request.fetch {
+                Some(fetch) if request.until.is_none() => fetch.is_overdue = true,
+                Some(_) => {
+                    let overdue_at = now.after_ms(limits::SHARE_READ_GRACE_MS);
+                    self.deadlines.set(number, Some(overdue_at));
+                }
+                None => {}
             }
+            request.expire();
+            self.runnable.push_back(number);
         }
     }
 

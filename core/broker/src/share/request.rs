@@ -108,6 +108,8 @@ pub(crate) struct Fetch {
     pub(super) candidates: VecDeque<u32>,
     pub(super) short_reads: BTreeMap<u32, ShortRead>,
     pub(super) is_reading: bool,
+    /// Whether it must respond without waiting for any read.
+    pub(super) is_overdue: bool,
     /// The number of reads that found only undeliverable records.
     pub(super) skips: usize,
     /// When it first acquired records.
@@ -127,6 +129,7 @@ impl Fetch {
             candidates: VecDeque::new(),
             short_reads: BTreeMap::new(),
             is_reading: false,
+            is_overdue: false,
             skips: 0,
             reads_since: None,
         }

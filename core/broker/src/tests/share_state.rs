@@ -247,7 +247,7 @@ fn operations_wait_for_the_window_and_fail_at_the_time_limit() {
     harness.call_state(groups.collect());
     let mut sent = harness.sent_state(0);
     assert_eq!(sent.len(), limits::SHARE_STATE_REQUESTS);
-    for _ in 0..limits::SHARE_STATE_RETRY_MS / 1_000 + 2 {
+    for _ in 0..limits::SHARE_STATE_RETRY_MS.most() / 1_000 + 2 {
         for it in sent {
             harness.front.on_called(harness.now, it.id, None);
         }
@@ -334,5 +334,28 @@ fn request_on_a_brokers_older_connection_is_dropped() {
         assert_eq!(harness.frames(new).len(), 1);
         harness.send(old, &frame.bytes);
         assert!(harness.frames(old).is_empty() && harness.closed(old));
+    }
+}
+
+#[test]
+fn only_the_group_coordinator_initializes_and_deletes_state() {
+    let initialize = Operation::Initialize {
+        state_epoch: 1,
+        start_offset: Offset(0),
+    };
+    for operation in [initialize, Operation::Delete] {
+        for (coordinator, is_served) in [(1, true), (2, false)] {
+            let mut harness = Harness::new();
+            let t = harness.topic("t", 1);
+            harness.topic(TOPIC, 1);
+            harness.topic_on(&[coordinator], "__consumer_offsets", 1);
+            let (conn, key) = (harness.connect(), codec::api_key(&operation));
+            let requests = [on("g", t, 0, operation.clone())];
+            let encode = |w: &mut _| codec::encode_request(&requests, w, 0);
+            let frame = ottla_protocol::request(key, 0, 42, Some("broker-1"), encode);
+            harness.held = Some(Default::default());
+            harness.send(conn, &frame.expect("it fits").bytes);
+            assert_eq!(harness.held.iter().flatten().next().is_some(), is_served);
+        }
     }
 }

@@ -210,6 +210,10 @@ impl Queue {
 
     /// Appends one batch of `count` records with 100 bytes each.
     fn produce(&mut self, index: i32, count: usize) {
+        self.produce_with_acks(index, count, -1);
+    }
+
+    fn produce_with_acks(&mut self, index: i32, count: usize, acks: i16) {
         use produce_request::{PartitionProduceData, TopicProduceData};
         let mut builder = Builder::new(BuilderSettings::default());
         for _ in 0..count {
@@ -218,7 +222,7 @@ impl Queue {
         let batch = builder.finish();
         let records = Some(Records::Bytes(&batch));
         let request = ProduceRequest {
-            acks: -1,
+            acks,
             timeout_ms: WAIT_MS,
             topic_data: vec![TopicProduceData {
                 topic_id: self.topic_id,

@@ -288,3 +288,20 @@ fn backlog_on_disk_is_shared_without_duplicates() {
         assert_eq!(queue.fetch(member, previous), [(0, first, first + 499, 1)]);
     }
 }
+
+#[test]
+fn fetch_responds_while_its_read_waits_for_the_disk_and_the_next_fetch_gets_the_records() {
+    let mut queue = Queue::new(1, &[]);
+    let mut a = queue.join("a");
+    queue.produce(0, 1);
+    queue.fetch(&mut a, &[]);
+    queue.produce(0, 1);
+    queue.world.held = Some(Vec::new());
+    queue.produce_with_acks(0, 1, 1);
+    assert_eq!(queue.fetch(&mut a, &[]), []);
+    queue.start_fetch(&mut a, &[]);
+    for (op, what) in queue.world.held.take().into_iter().flatten() {
+        queue.world.underway.issue(op, what);
+    }
+    assert_eq!(queue.finish_fetch(&a).acquired, [(0, 1, 2, 1)]);
+}
