@@ -115,8 +115,8 @@ impl State {
     }
 }
 
-/// Decodes a record.
-pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<(Key, Change), String> {
+/// Decodes a record, and also returns its leader epoch or -1.
+pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<(Key, Change, i32), String> {
     macro_rules! key {
         ($key:expr) => {{
             let (topic, index) = ($key.topic_id.0, $key.partition);
@@ -139,10 +139,18 @@ pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<(Key, Change), String>
         ShareRecord::ShareSnapshot(key, Some(value)) => {
             let state = state!(value, value.state_epoch);
             let is_idle = value.create_timestamp != value.write_timestamp;
-            (key!(key), Change::Snapshot { state, is_idle })
+            (
+                key!(key),
+                Change::Snapshot { state, is_idle },
+                value.leader_epoch,
+            )
         }
-        ShareRecord::ShareSnapshot(key, None) => (key!(key), Change::Tombstone),
-        ShareRecord::ShareUpdate(key, Some(value)) => (key!(key), Change::Update(state!(value, 0))),
+        ShareRecord::ShareSnapshot(key, None) => (key!(key), Change::Tombstone, -1),
+        ShareRecord::ShareUpdate(key, Some(value)) => (
+            key!(key),
+            Change::Update(state!(value, 0)),
+            value.leader_epoch,
+        ),
         _ => return Err("a record has an unknown type".to_owned()),
     })
 }

@@ -62,6 +62,7 @@ pub struct Records {
 pub struct Classic {
     pub generation: i32,
     pub has_protocol_type: bool,
+    pub has_leader: bool,
     pub members: BTreeMap<Id, Member>,
 }
 
@@ -159,6 +160,7 @@ pub fn decode(record: GroupRecord<'_>) -> Option<(Arc<str>, Option<Protocol>, Ch
             let classic = value.map(|it| Classic {
                 generation: it.generation,
                 has_protocol_type: !it.protocol_type.is_empty(),
+                has_leader: it.leader.is_some(),
                 members: (it.members.into_iter()).map(classic_member).collect(),
             });
             return Some((key.group.into(), None, Change::Classic(classic)));

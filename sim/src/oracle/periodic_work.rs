@@ -63,6 +63,7 @@ impl Oracle for PeriodicWork {
         };
         let statics = node_config::settings(scene.script, scene.node);
         let durable = scene.media.durable_image();
+        let starts = on_disk::checkpoint(&durable, "log-start-offset-checkpoint");
         let durable = scene.logs(&crate::journal::replayed(&durable).unwrap_or(durable));
         let points = on_disk::checkpoint(scene.media, "replication-offset-checkpoint");
         for held in broker.logs() {
@@ -81,6 +82,8 @@ impl Oracle for PeriodicWork {
                 check_retention(scene, &dir, &held, &layers, rest)?;
             }
             let end = durable.get(&partition).map_or(0, |log| log.end);
+            // Recovery restarts a log at its start offset if its segments end before that.
+            let end = end.max(starts.get(&dir).copied().unwrap_or(0));
             if rest.covers(layers.integer("flush.ms")) && end < held.written.0 {
                 let written = held.written;
                 let what =

@@ -253,7 +253,7 @@ impl ShareGroups {
         value: Option<&[u8]>,
     ) -> Verdict {
         let decoded = share_log::decode(key, value);
-        let (key, change) = decoded.map_err(|what| Violation {
+        let (key, change, leader_epoch) = decoded.map_err(|what| Violation {
             oracle: STATE,
             what,
         })?;
@@ -271,6 +271,8 @@ impl ShareGroups {
         let is_added = self.partitions.iter().any(is_older_sibling);
         let partition = self.partitions.entry(key.clone()).or_default();
         (partition.requested, partition.is_added) = (requested, is_added);
+        partition.is_initializing = self.groups.is_initializing(&key);
+        partition.leader_epoch = partition.leader_epoch.max(leader_epoch);
         partition.may_start_late = self.may_start_late.contains(&key.0);
         let of = (&key, &*self.sources.entry(key.1).or_default());
         let (oracle, result) = match partition.on_change(scene, of, change) {
@@ -332,14 +334,15 @@ impl ShareGroups {
             }
             _ if !is_observed(share_log::TOPIC) || !is_observed(group_log::TOPIC) => Ok(()),
             (
-                ShareRequest::Heartbeat { member, .. },
+                ShareRequest::Heartbeat { member, topics, .. },
                 ShareResponse::Heartbeat {
                     epoch, assignment, ..
                 },
             ) => {
-                let assignment = assignment.as_deref().unwrap_or_default();
+                let assignment = assignment.as_deref();
+                let sent = (*epoch, topics.is_some());
                 self.groups
-                    .check_heartbeat(&self.partitions, (group, member), *epoch, assignment)
+                    .check_heartbeat(&self.partitions, (group, member), sent, assignment)
             }
             (_, ShareResponse::Offsets { parts, .. }) => {
                 self.groups

@@ -261,6 +261,9 @@ impl Generator<'_> {
         let count = *self.stream.pick(&[0, 0, 1, 2]);
         let pause = |_| (self.time(), self.stream.size(300 * MS, 2 * SECOND));
         let pauses: Vec<(Nanos, Nanos)> = (0..count).map(pause).collect();
+        // A frozen member is removed from its group, but keeps its share sessions.
+        let session_ms = script.setting("group.share.session.timeout.ms");
+        let freezes_for = session_ms.filter(|_| self.stream.coin()).map(|ms| ms * MS);
         let (poison, shares_topics) = (*self.stream.pick(&[0, 30, 100]), self.stream.coin());
         for _ in 0..self.stream.within(1, 3) {
             let consume = |this: &mut Self| {
@@ -281,10 +284,18 @@ impl Generator<'_> {
                 };
                 ops.extend([(at, stop), (at + lasts / 2 + 100 * MS, consume(self))]);
             }
-            for (at, lasts) in &pauses {
-                ops.retain(|it| !(*at..at + lasts).contains(&it.0));
-                ops.push((*at, Operation::Share(ShareOperation::Close)));
-                ops.push((at + lasts, consume(self)));
+            for &(at, lasts) in &pauses {
+                let (from, stop) = match freezes_for.filter(|it| self.start + it < at) {
+                    Some(timeout) => (
+                        at - timeout,
+                        Operation::Freeze {
+                            lasts: timeout + lasts,
+                        },
+                    ),
+                    None => (at, Operation::Share(ShareOperation::Close)),
+                };
+                ops.retain(|it| !(from..at + lasts).contains(&it.0));
+                ops.extend([(from, stop), (at + lasts, consume(self))]);
             }
             add_client(script, false, ops);
             let client = script.clients.last_mut().expect("it was just added");

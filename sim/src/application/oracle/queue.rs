@@ -33,7 +33,8 @@ pub struct Queue {
 impl Queue {
     /// Applies a committed record of `__share_group_state`.
     pub fn on_state(&mut self, logs: &Logs, key: &[u8], value: Option<&[u8]>) -> Verdict {
-        let ((_, partition), change) = share_log::decode(key, value).expect("the record is valid");
+        let ((_, partition), change, _) =
+            share_log::decode(key, value).expect("the record is valid");
         let id = &self.names[&partition];
         let state = self.states.entry(id.clone()).or_default();
         let before = state.clone();

@@ -8,11 +8,12 @@
 //! - With equal subscriptions, the uniform assignor balances, and keeps a balanced assignment. No
 //!   member both loses a partition to another and gains one.
 //! - The range assignor gives each subscriber a contiguous and fair share of each topic.
+//! - A downgrade rebalances if a static member returns with another subscription.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::history::History;
-use crate::modern::log::{Change, Id, Records};
+use crate::modern::log::{Change, Id, Member, Records};
 use crate::modern::{Held, Protocol, Unit, Units};
 use crate::oracle::{Verdict, fired};
 
@@ -25,6 +26,8 @@ pub struct RecordRules {
     replaced: BTreeMap<Id, Units>,
     /// Whether this was a consumer group before the batch. An upgrade copies a classic assignment.
     was_consumer_group: bool,
+    /// The members that the batch has removed.
+    removed: Vec<Member>,
 }
 
 impl RecordRules {
@@ -48,6 +51,17 @@ impl RecordRules {
                     return fired(NAME, format!("{name}, epoch {epoch}: {why}: {targets:x?}"));
                 }
             }
+            Change::Member(id, None) => self.removed.extend(records.members.get(id).cloned()),
+            // The record of a downgrade that needs a rebalance has no leader.
+            Change::Classic(Some(classic)) if classic.has_leader => {
+                let has_changed = |new: &&Member| {
+                    let mut old = self.removed.iter().filter(|it| it.instance.is_some());
+                    old.any(|old| old.instance == new.instance && old.topics != new.topics)
+                };
+                if let Some(it) = classic.members.values().find(has_changed) {
+                    return fired(NAME, format!("{name} is stable despite the new {it:?}"));
+                }
+            }
             Change::Current(id, Some(new)) => {
                 let old = records.currents.get(id);
                 let is_new = |unit| old.is_some_and(|it| !it.since.contains_key(unit));
@@ -66,6 +80,7 @@ impl RecordRules {
     pub fn on_batch(&mut self, history: &History) -> Verdict {
         let (name, records) = (&history.name, &history.group.records);
         self.was_consumer_group = history.group.protocol == Some(Protocol::Consumer);
+        self.removed.clear();
         // A new group starts in epoch 1, without records for it.
         let [group, target] = [records.epoch, records.target_epoch].map(|it| it.unwrap_or(1));
         let member = records.currents.values().map(|it| it.epoch).max();

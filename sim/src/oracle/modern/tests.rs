@@ -77,6 +77,7 @@ fn tombstones_need_the_order_that_kafka_replays() {
     downgrade.push(Change::Classic(Some(Classic {
         generation: 2,
         has_protocol_type: true,
+        has_leader: true,
         members: [].into(),
     })));
     assert_eq!(commit(vec![formed(), downgrade.clone()]), Ok(()));

@@ -2,12 +2,15 @@
 //!
 //! - An acquired offset is committed, and comes with its record unless compaction has removed it.
 //! - Under `read_committed`, no record of an open or aborted transaction is acquired.
+//! - A leader delivers only after it has stored its epoch, which fences its predecessors.
 //! - A delivery count is one more than the stored one, and within the limit.
 //! - A finished record is not delivered again, and a confirmed accept or reject is committed.
 //!
 //! The last two do not apply to a share session that is older than a reset of the state, until the
 //! leader writes. As in Kafka, a deposed leader may also deliver records that its successor has
 //! finished.
+
+use ottla_protocol::Uuid;
 
 use super::partition::SharePartition;
 use super::sources::{self, Source};
@@ -69,6 +72,12 @@ pub(super) fn check_counts(
     let is_leader = scene
         .observer
         .has_led_since(asked.node, delivery.partition, asked.at);
+    let (topic, index) = (Uuid(delivery.partition.topic), delivery.partition.index);
+    let current = scene.observer.image().partition(topic, index);
+    let is_unfenced = current.is_some_and(|it| partition.leader_epoch < it.leader_epoch.0);
+    if is_leader && is_unfenced && !delivery.acquired.is_empty() {
+        return Err("the leader delivers before it has stored its epoch".to_owned());
+    }
     let is_new_session = partition.reset_at.is_some_and(|at| at < session_opened_at);
     let known = partition.state_known_since(asked.at);
     let known = known.or(partition.state.as_ref().filter(|_| is_new_session));

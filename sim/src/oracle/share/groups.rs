@@ -1,6 +1,7 @@
 //! The rules for a share group's coordinator (`share-groups`):
 //!
-//! - A heartbeat returns only a committed member epoch, and only initialized partitions.
+//! - A heartbeat returns only a committed member epoch, and only initialized partitions. It
+//!   returns them for every full request.
 //! - Offsets are altered or deleted only while the group is empty, and a success is committed.
 //! - A described start offset is a committed one, and the lag is the number of offsets up to the
 //!   high watermark that are not complete, or unknown. Both are current unless a broker's
@@ -25,6 +26,8 @@ pub(super) struct Groups {
     epochs: BTreeSet<(Arc<str>, i32)>,
     /// When each current member joined, by group and member id.
     members: BTreeMap<(Arc<str>, Arc<str>), Nanos>,
+    /// The partitions that each group lists as initializing.
+    initializing: BTreeMap<Arc<str>, BTreeSet<Partition>>,
     /// The high watermarks when each DescribeShareGroupOffsets request in flight was sent, if all
     /// brokers had the newest metadata.
     ends: BTreeMap<u64, BTreeMap<Partition, i64>>,
@@ -34,6 +37,17 @@ impl Groups {
     /// Applies a committed record of `__consumer_offsets`.
     pub fn on_record(&mut self, now: Nanos, key: &[u8], value: Option<&[u8]>) {
         let record = GroupRecord::decode(key, value);
+        if let Ok(GroupRecord::ShareGroupStatePartitionMetadata(key, value)) = &record {
+            let topics = value.iter().flat_map(|it| &it.initializing_topics);
+            let partitions = topics.flat_map(|it| {
+                let topic = it.topic_id.0;
+                it.partitions
+                    .iter()
+                    .map(move |&index| Partition { topic, index })
+            });
+            self.initializing
+                .insert(Arc::from(&*key.group_id), partitions.collect());
+        }
         if let Ok(GroupRecord::ShareGroupCurrentMemberAssignment(key, value)) = record {
             let key = (Arc::from(&*key.group_id), Arc::from(&*key.member_id));
             let Some(value) = value else {
@@ -45,13 +59,22 @@ impl Groups {
         }
     }
 
+    pub fn is_initializing(&self, (group, partition): &Key) -> bool {
+        self.initializing
+            .get(group)
+            .is_some_and(|it| it.contains(partition))
+    }
+
     pub fn check_heartbeat(
         &self,
         partitions: &BTreeMap<Key, SharePartition>,
         (group, member): (&Arc<str>, &Arc<str>),
-        epoch: i32,
-        assignment: &[Partition],
+        (epoch, is_full): (i32, bool),
+        assignment: Option<&[Partition]>,
     ) -> Result<(), String> {
+        if epoch > 0 && is_full && assignment.is_none() {
+            return Err(format!("a full heartbeat of {member} gets no assignment"));
+        }
         if epoch > 0 && !self.epochs.contains(&(Arc::clone(member), epoch)) {
             return Err(format!("epoch {epoch} of {member} is not committed"));
         }
@@ -59,7 +82,7 @@ impl Groups {
             let known = partitions.get(&(Arc::clone(group), **it));
             known.is_none_or(|it| it.history.is_empty())
         };
-        match assignment.iter().find(has_no_state) {
+        match assignment.into_iter().flatten().find(has_no_state) {
             Some(it) => Err(format!("{it:?} is assigned before it is initialized")),
             None => Ok(()),
         }

@@ -5,7 +5,8 @@
 //! - The owner's acknowledgement is not rejected as invalid.
 //!
 //! Closing a session releases all of its records. The exception to all three is a leader that has
-//! loaded the share partition again, after a fault or a reset.
+//! loaded the share partition again, after a fault or a reset. A failed write drops the locks
+//! earlier, and the leader must then load the share partition before it delivers again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,6 +54,8 @@ struct Session {
 pub(super) struct Locks {
     locks: BTreeMap<Key, BTreeMap<i64, Lock>>,
     sessions: BTreeMap<Owner, Session>,
+    /// When a lock was found to be lost before any load, and the violation if none follows.
+    dropped: BTreeMap<(Key, NodeId), (Nanos, String)>,
 }
 
 impl Locks {
@@ -125,9 +128,18 @@ impl Locks {
         };
         let error = delivery.acknowledge_error;
         if INVALID.iter().any(|it| it.code() == error) && acks.iter().all(|it| owns(&it.0)) {
-            return Err(format!(
-                "{owner:?} has locked {acks:?}, but gets error {error}"
-            ));
+            let what = format!("{owner:?} has locked {acks:?}, but gets error {error}");
+            if !may_reload {
+                return Err(what);
+            }
+            self.dropped
+                .insert((key.clone(), asked.node), (asked.at, what));
+        } else if !delivery.acquired.is_empty()
+            && let Some((at, what)) = self.dropped.get(&(key.clone(), asked.node))
+            && *at < asked.at
+            && partition.read_at < *at
+        {
+            return Err(what.clone());
         }
         for (offset, kind) in acks {
             match locks.get_mut(offset).filter(|it| it.owner == owner) {

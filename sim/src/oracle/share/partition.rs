@@ -7,7 +7,10 @@
 //! - A delivery count grows by one per write, and no available record has reached the limit.
 //! - The delivery complete count matches the state batches.
 //! - A partition that is added to a consumed topic starts at offset 0.
-//! - Progress is undone only once per request to alter or delete offsets, or with its topic.
+//! - Progress is undone only once per request to alter or delete offsets, or with its topic. As in
+//!   Kafka, the group coordinator also repeats an initialization that it has not seen succeed, even
+//!   if that came from a request to alter offsets, which has then failed.
+//! - A reset raises the state epoch, and a leader reads the new state before it writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,6 +54,10 @@ pub(super) struct SharePartition {
     pub may_start_late: bool,
     /// Whether the partition was added to a topic that its group was consuming.
     pub is_added: bool,
+    /// Whether its group lists it as initializing.
+    pub is_initializing: bool,
+    /// The highest leader epoch that it has stored.
+    pub leader_epoch: i32,
 }
 
 impl SharePartition {
@@ -94,6 +101,11 @@ impl SharePartition {
                 if before.epoch == after.epoch && after.includes(before) =>
             {
                 if before != after {
+                    if self.reset_at.is_some_and(|at| self.read_at < at) {
+                        return Err(format!(
+                            "a leader writes {after:?} without reading the reset"
+                        ));
+                    }
                     failed = self.check_progress(scene, (key, source), before, after)?;
                     self.on_progress(scene.at, before, after);
                 } else if is_read {
@@ -134,6 +146,8 @@ impl SharePartition {
             (Some(_), None) => !scene.observer.partitions.contains_key(&key.1) || is_requested(),
             (_, Some(after)) if !after.marks.is_empty() => false,
             (None, Some(after)) if after.start < 0 => !self.is_added || !self.requested.is_empty(),
+            (Some(_), Some(after)) if self.is_initializing && after.start <= 0 => true,
+            (Some(before), Some(after)) if after.epoch <= before.epoch => false,
             (_, Some(after)) => {
                 let is_same =
                     before.is_some_and(|it| it.start == after.start && it.marks.is_empty());
@@ -143,7 +157,9 @@ impl SharePartition {
             }
         };
         if !is_justified {
-            return Err(format!("{after:?} replaces {before:?} without a request"));
+            return Err(format!(
+                "{after:?} replaces {before:?} without a request and a new epoch"
+            ));
         }
         if before.is_some() {
             (self.reset_at, self.used_at) = (Some(scene.at), None);

@@ -38,6 +38,7 @@ fn snapshot_must_keep_progress_unless_a_reset_was_requested() {
     assert!(may_follow(state(2, 5, 1, &[(7, (1, ACKNOWLEDGED))]), &[]));
     assert!(!may_follow(state(2, 5, 0, &[]), &[]));
     assert!(!may_follow(state(3, 2, 0, &[]), &[(1, 3)]));
+    assert!(!may_follow(state(2, 2, 0, &[]), &[(1, 2)]));
     assert!(may_follow(state(3, 2, 0, &[]), &[(1, 2)]));
 }
 
