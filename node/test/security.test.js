@@ -27,3 +27,10 @@ test('kafkajs and our client log in with their settings', async (t) => {
 test('an invalid password is not shown', async () => {
   await assert.rejects(Broker.start({ users: { alice: 1234 } }), (error) => error instanceof TypeError && !error.message.includes('1234'))
 })
+
+test('the console of a secured broker has no token in its URL', async (t) => {
+  const kafka = await Broker.start({ console: true, users: { alice: 'secret' } })
+  t.after(() => kafka.close())
+  assert.match(kafka.consoleUrl, /^http:\/\/127\.0\.0\.1:\d+\/$/)
+  assert.match(await (await fetch(kafka.consoleUrl)).text(), /Kafka credentials/)
+})
