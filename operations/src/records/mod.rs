@@ -10,7 +10,6 @@ mod record;
 mod scan;
 mod template;
 
-pub use crate::shell::is_control as is_unprintable;
 pub use ends::Ends;
 pub use filter::Filter;
 pub use json::{parse_json, write_json};
