@@ -57,5 +57,7 @@ pub const TAIL_TIME: Duration = Duration::from_secs(30 * 60);
 pub const PRODUCED_RECORDS: usize = 1_000;
 /// The rows of a table, and the records of a search, on one page.
 pub const PAGE_ROWS: usize = 50;
+/// The headers of a record that a search reads.
+pub const DECODED_HEADERS: usize = 10_000;
 /// How much of a key, value or header a page shows. A download has all of it.
 pub const SHOWN_BYTES: usize = 16 << 10;

@@ -6,7 +6,7 @@ use ottla_operations::shell;
 use ottla_operations::units;
 
 use crate::fields::link;
-use crate::limits::SHOWN_BYTES;
+use crate::limits::{DECODED_HEADERS, SHOWN_BYTES};
 use crate::view::format::{UNKNOWN, count, indent_json, printable, size};
 
 /// More than a line of the list can display.
@@ -40,7 +40,8 @@ pub fn row(record: &Record<'_>, can_produce: bool) -> Markup {
                                 strong { (line(Some(header.key))) } ": " (line(header.value)) "\n"
                             }
                             @if record.headers.len() > SHOWN_HEADERS {
-                                "… " (count(record.headers.len(), "header")) " in all"
+                                "… " (count(record.headers.len(), "header"))
+                                @if record.headers.len() < DECODED_HEADERS { " in all" } @else { " or more" }
                             }
                         } }
                     }

@@ -40,6 +40,7 @@ pub fn query(fields: &Fields) -> Result<Query, Problem> {
         topic: fields.required("name")?.to_owned(),
         partitions: fields.integer("partition", 0)?.into_iter().collect(),
         filters: filter.into_iter().collect(),
+        codec: Codec::with_header_limit(limits::DECODED_HEADERS),
         ..Query::default()
     };
     if fields.has("tail") {
@@ -158,7 +159,8 @@ async fn run(visit: &Visit, events: &Events) -> Result<Markup, Problem> {
     let _permits = visit.reserve_scan()?;
     let query = query(&visit.fields)?;
     let (is_tail, is_forward) = (query.until.is_none(), query.limits.matches.is_some());
-    let render = |it: &ConsumerRecord| row(&Codec::default().decode(it), visit.can_change());
+    let codec = query.codec.clone();
+    let render = |it: &ConsumerRecord| row(&codec.decode(it), visit.can_change());
     let mut scan = start(visit, query).await?;
     let (mut newest, mut updated, mut shown) = (Newest::default(), Instant::now(), 0);
     while let Some(records) = scan.next().await? {

@@ -46,11 +46,20 @@ pub struct Draft {
 /// Both forms are the same bytes.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Codec {}
+pub struct Codec {
+    header_limit: Option<usize>,
+}
 
 impl Codec {
+    /// Decodes only the first headers of a record. A small compressed batch can hold millions.
+    pub fn with_header_limit(limit: usize) -> Codec {
+        let header_limit = Some(limit);
+        Codec { header_limit }
+    }
+
     /// Decodes a fetched record.
     pub fn decode<'a>(&self, record: &'a ConsumerRecord) -> Record<'a> {
+        let limit = self.header_limit.unwrap_or(usize::MAX);
         Record {
             topic: record.topic(),
             partition: record.partition(),
@@ -58,7 +67,7 @@ impl Codec {
             timestamp: record.timestamp(),
             key: record.key().map(Cow::Borrowed),
             value: record.value().map(Cow::Borrowed),
-            headers: record.headers().collect(),
+            headers: record.headers().take(limit).collect(),
             delivery_count: record.delivery_count(),
         }
     }
