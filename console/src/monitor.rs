@@ -81,7 +81,7 @@ impl Clients {
         // The pages show the errors, and a node's log is not the place for a user's failed logins.
         let builder = builder.runtime(&self.runtime).log(|_, _| {});
         match self.token.clone() {
-            Some(token) => builder.token_provider(move || Ok(Token::new(&*token))),
+            Some(token) => builder.token_provider(move || Ok(Token::new(&token))),
             None => builder,
         }
     }

@@ -29,6 +29,9 @@ pub struct Lines {
     returned: usize,
 }
 
+/// The number of a line, and its fault.
+type BadLine = (usize, &'static str);
+
 impl Lines {
     /// Adds input. An empty chunk ends the stream.
     pub fn push(&mut self, chunk: &[u8]) {
@@ -71,7 +74,7 @@ impl Lines {
     }
 
     /// Takes the next complete line with its number, or fails with the number of a bad line.
-    pub fn take(&mut self) -> Result<Option<(usize, &[u8])>, (usize, &'static str)> {
+    pub fn take(&mut self) -> Result<Option<(usize, &[u8])>, BadLine> {
         if matches!(self.form, Form::Unknown) {
             return Ok(None);
         }

@@ -141,7 +141,8 @@ impl Shares {
             return None;
         };
         let can_take = |fetch: &Fetch| {
-            !(fetch.is_reading || fetch.limits.is_exhausted())
+            !fetch.is_reading
+                && !fetch.limits.is_exhausted()
                 && !fetch.results.contains_key(&hosted.id)
                 && (1..=fetch.limits.max_bytes).contains(&range.records.len())
         };

@@ -170,8 +170,10 @@ pub(super) fn only<'a, T>(body: &Body, entries: &'a [T]) -> Result<&'a T, Error>
     entries.first().ok_or_else(|| body.incomplete())
 }
 
+type BrokerEntries<T> = Vec<(i32, Result<T, Error>)>;
+
 /// The only entry of a response to a batched call whose keys are brokers.
-pub(super) fn for_broker<T>(body: &Body, value: T) -> Result<Vec<(i32, Result<T, Error>)>, Error> {
+pub(super) fn for_broker<T>(body: &Body, value: T) -> Result<BrokerEntries<T>, Error> {
     Ok(vec![(body.node, Ok(value))])
 }
 
