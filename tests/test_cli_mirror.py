@@ -168,6 +168,23 @@ def test_groups_in_use_are_not_moved(pair: Pair) -> None:
     assert committed(pair.target, group, topic) == {0: 3}
 
 
+def test_cutover_fails_if_a_group_would_skip_records(pair: Pair) -> None:
+    topic = group = pair.topic
+    other = f"{topic}-new"
+    for name in (topic, other):
+        pair.old("topic", "create", name, "-p", 1, "-c", "retention.bytes=1000000000")
+        pair.old("produce", name, stdin="a\nb\nc\nd\n")
+    commit(pair.source, group, topic, {0: 1})
+    pair.cut_over()
+    commit(pair.target, group, other, {0: 2})
+    assert "that the source lacks" in pair.cut_over(code=1)
+    pair.new("group", "delete", group, "--yes")
+    pair.new("topic", "trim", topic, "--before", 1, "--yes")
+    pair.cut_over()
+    pair.new("topic", "trim", topic, "--before", 2, "--yes")
+    assert "would skip records" in pair.cut_over(code=1)
+
+
 def test_unsafe_situations_stop_the_mirror(pair: Pair) -> None:
     topic, old, new = pair.topic, pair.old, pair.new
     assert "the same cluster" in old.error("mirror", "t", "--to", pair.source.address)

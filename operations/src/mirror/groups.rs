@@ -38,6 +38,10 @@ pub enum GroupStatus {
     ActiveOnTarget,
     /// Someone else has committed offsets for the group on the target, and it was not changed.
     UsedOnTarget,
+    /// The target has deleted records that the group has not read and that the source still has.
+    Skips,
+    /// The group has an offset on the target in a partition where it has none on the source.
+    StaleOnTarget,
     /// It is a share group, whose state cannot be copied.
     ShareGroup,
 }
@@ -50,6 +54,10 @@ impl GroupStatus {
             GroupStatus::Early => "is far behind, and will read some records again",
             GroupStatus::ActiveOnTarget => "has members on the target, and is left unchanged",
             GroupStatus::UsedOnTarget => "has its own offsets on the target, and is left unchanged",
+            GroupStatus::Skips => "would skip records that the target has already deleted",
+            GroupStatus::StaleOnTarget => {
+                "has offsets on the target that the source lacks: delete it on the target"
+            }
             GroupStatus::ShareGroup => "is a share group, whose offsets are not copied",
         }
     }
@@ -152,7 +160,10 @@ pub(super) async fn plan(
         .collect();
     let current = committed(target, groups.offsets.keys().cloned().collect()).await?;
     let used: BTreeSet<_> = groups.offsets.values().flat_map(Offsets::keys).collect();
+    let source = &session.setup.source;
+    let source_starts = source.offsets(used.clone(), Start::Earliest).await?;
     let starts = target.offsets(used, Start::Earliest).await?;
+    let copied: BTreeSet<_> = session.partitions().cloned().collect();
     let (state, mut changes) = (&mut session.state, Changes::default());
     for (group, offsets) in &groups.offsets {
         let mut status = GroupStatus::Exact;
@@ -164,10 +175,20 @@ pub(super) async fn plan(
             (id.clone(), at.max(starts[id]))
         };
         let wanted: Offsets = offsets.iter().map(translate).collect();
+        let skips = offsets.iter().any(|(id, offset)| {
+            let map = &state.partitions[id].map;
+            let (first_unread, _) = map.translate(source_starts[id].max(*offset));
+            wanted[id] == starts[id] && first_unread < starts[id].min(map.end().1)
+        });
+        let is_stale = |id| copied.contains(id) && !offsets.contains_key(id);
         if is_idle.get(group) == Some(&false) {
             status = GroupStatus::ActiveOnTarget;
         } else if !changes.add(state, group, &current[group], wanted) {
             status = GroupStatus::UsedOnTarget;
+        } else if skips {
+            status = GroupStatus::Skips;
+        } else if current[group].keys().any(is_stale) {
+            status = GroupStatus::StaleOnTarget;
         }
         changes.statuses.insert(group.clone(), status);
     }

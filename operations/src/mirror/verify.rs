@@ -41,6 +41,7 @@ struct Digest {
     timestamps: Option<u64>,
     /// Whether the other cluster may have deleted this record's key.
     is_optional: bool,
+    is_tombstone: bool,
 }
 
 fn hash(value: impl Hash) -> u64 {
@@ -60,6 +61,7 @@ impl Digest {
             contents: hash((record.key(), record.value(), headers(record))),
             timestamps: u64::try_from(record.timestamp()).ok(),
             is_optional: false,
+            is_tombstone: record.value().is_none(),
         }
     }
 
@@ -93,6 +95,13 @@ struct Partition<'a> {
 }
 
 impl Partition<'_> {
+    /// The keys of a compacted topic that have a value only on the source.
+    fn expired_keys(&self) -> u64 {
+        let pairs = self.keys.values();
+        let expired = pairs.filter(|it| matches!(it, [Some(ours), None] if !ours.is_tombstone));
+        expired.count() as u64
+    }
+
     fn add(
         &mut self,
         side: usize,
@@ -108,7 +117,7 @@ impl Partition<'_> {
             record.offset() < self.anchor[side] && (side == TARGET || may_expire)
         };
         if self.topic.is_compacted {
-            digest.is_optional = record.value().is_none() || may_be_deleted();
+            digest.is_optional = digest.is_tombstone || may_be_deleted();
             self.keys.entry(hash(record.key())).or_default()[side] = Some(digest);
             return Ok(());
         }
@@ -254,6 +263,7 @@ pub(super) async fn verify(
     }
     for (id, partition) in &partitions {
         partition.compare(id, sides).await?;
+        result.expired += partition.expired_keys();
     }
     Ok(result)
 }
