@@ -6,7 +6,9 @@
 //! - A closed pipe is not an error and does not stop a command: later output is discarded.
 
 use std::fmt::Display;
-use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
+use std::fs::File;
+use std::io::{self, BufWriter, IsTerminal, Write};
+use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -119,20 +121,27 @@ fn to_json(item: &impl Serialize) -> String {
     escape_json(&json).into_owned()
 }
 
+type Sink = BufWriter<Box<dyn Write + Send>>;
+
 /// Standard output and standard error. Any thread may use it.
 pub struct Output {
     is_json: bool,
     is_closed: AtomicBool,
-    stdout: Mutex<BufWriter<Stdout>>,
+    stdout: Mutex<Sink>,
 }
 
 impl Output {
     /// Writes JSON if `is_json`, and otherwise text.
     pub fn new(is_json: bool) -> Output {
+        // `Stdout` reports EBADF as success, so a consumer would commit records that went nowhere.
+        let stdout: Box<dyn Write + Send> = match io::stdout().as_fd().try_clone_to_owned() {
+            Ok(descriptor) => Box::new(File::from(descriptor)),
+            Err(_) => Box::new(io::stdout()),
+        };
         Output {
             is_json,
             is_closed: AtomicBool::new(false),
-            stdout: Mutex::new(BufWriter::with_capacity(64 << 10, io::stdout())),
+            stdout: Mutex::new(BufWriter::with_capacity(64 << 10, stdout)),
         }
     }
 
@@ -161,7 +170,7 @@ impl Output {
         self.with_stdout(Write::flush)
     }
 
-    fn with_stdout(&self, write: impl FnOnce(&mut BufWriter<Stdout>) -> io::Result<()>) -> Result {
+    fn with_stdout(&self, write: impl FnOnce(&mut Sink) -> io::Result<()>) -> Result {
         if self.is_closed() {
             return Ok(());
         }
