@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_client::Error;
 use ottla_client::admin::{LogDirDescription, QuorumDescription, QuorumReplica};
-use ottla_client::{Error, ErrorKind};
 
 use super::finding::Severity::{Critical, Warning};
 use super::finding::{Finding, brokers, listed};
@@ -19,7 +19,7 @@ const FULL_DISK_PERCENT: i64 = 2;
 
 pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
     let error = now.gaps.get(&Part::Quorum);
-    let error = error.filter(|it| it.kind() == ErrorKind::TimedOut);
+    let error = error.filter(|_| now.has_lost_controller());
     findings.extend(error.map(|it| no_controller(now, it)));
     let mut addresses: BTreeMap<_, Vec<i32>> = BTreeMap::new();
     for broker in now.brokers.values() {
@@ -100,6 +100,7 @@ fn down(now: &Snapshot, broker: &Broker) -> Finding {
     let replicas = count(hosted.len(), "partition");
     let effect = match (hosted.len(), offline) {
         (0, _) => "It has no replicas.".into(),
+        (_, 0) if now.has_lost_controller() => format!("It has replicas of {replicas}."),
         (_, 0) => format!("It has replicas of {replicas}. Other brokers lead all of them."),
         _ => format!("It has replicas of {replicas}, with no leader for {offline} of them."),
     };

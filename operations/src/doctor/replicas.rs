@@ -135,7 +135,10 @@ fn out_of_sync(
         }
         _ => {
             let title = format!("{subject} under-replicated without {nodes}");
-            let effect = "Clients can still read and write, but new records get fewer replicas.";
+            let effect = match now.has_lost_controller() {
+                true => "Writes with acks=all time out if a stopped broker is still in the ISR.",
+                false => "Clients can still read and write, but new records get fewer replicas.",
+            };
             (Finding::new(Warning, "under-replicated", title), effect)
         }
     };

@@ -154,6 +154,12 @@ impl Group {
 }
 
 impl Snapshot {
+    /// Whether no controller has responded, so that leaders and ISRs may be stale.
+    pub fn has_lost_controller(&self) -> bool {
+        let error = self.gaps.get(&Part::Quorum);
+        error.is_some_and(|it| it.kind() == ottla_client::ErrorKind::TimedOut)
+    }
+
     /// Fails unless a part is complete.
     pub fn require(&self, part: Part) -> Result<(), Error> {
         match self.gaps.get(&part) {
