@@ -55,6 +55,8 @@ fn state_survives_pruning_and_a_power_loss() {
             start_offset,
         };
         assert_eq!(world.share_state(index, initialize), Response::Done);
+        // A leader reads the state before it may write.
+        world.share_state(index, Operation::Read { leader_epoch });
         for offset in 1..=10 {
             let write = Operation::Write(StateWrite {
                 state_epoch,
@@ -74,7 +76,7 @@ fn state_survives_pruning_and_a_power_loss() {
         matches!(
             earliest,
             Answer::Offset {
-                offset: Offset(22),
+                offset: Offset(24),
                 ..
             }
         ),
