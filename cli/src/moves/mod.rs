@@ -16,16 +16,16 @@ use crate::error::Result;
 pub(crate) enum Command {
     /// Spread replicas evenly over brokers and racks, or change the replication factor
     #[command(after_help = "Examples:
-  ottla cluster rebalance                                  show the plan
+  ottla cluster rebalance                                  # show the plan
   ottla cluster rebalance --apply --throttle 100MB
-  ottla cluster rebalance --replication-factor 3 --apply   after growing to three nodes
+  ottla cluster rebalance --replication-factor 3 --apply   # after growing to three nodes
   ottla cluster rebalance --topic orders --save plan.json
   ottla cluster rebalance --plan plan.json --apply")]
     Rebalance(rebalance::Arguments),
     /// Move all replicas off brokers, and take them out of the cluster
     #[command(after_help = "Examples:
-  ottla cluster decommission 4            show the plan
-  ottla cluster decommission 4 --apply    run it again after you have stopped the broker")]
+  ottla cluster decommission 4            # show the plan
+  ottla cluster decommission 4 --apply    # run it again after you have stopped the broker")]
     Decommission(decommission::Arguments),
     /// List, await or cancel the reassignments in progress, and clear throttles
     #[command(after_help = "Examples:\n  ottla cluster moves\n  ottla cluster moves wait")]
