@@ -10,12 +10,12 @@ from ottla import _ottla, _runtime
 T0 = ("t", 0)
 
 
-def test_both_classes_have_the_same_operations_of_the_native_client() -> None:
+def test_both_classes_have_every_operation_of_the_native_client() -> None:
     with pytest.raises(ottla.KafkaError, match="use one of") as raised:
         _ottla.Admin(_runtime.current(), ([("bootstrap.servers", "127.0.0.1:1")], None)).run("unknown", "{}")
     names = set(re.findall(r"\w+", str(raised.value).split("use one of")[1]))
-    blocking, asynchronous = ({name for name in vars(it) if not name.startswith("_")} for it in (ottla.Admin, ottla.aio.Admin))
-    assert {"create_topic", "close"} <= blocking == asynchronous <= {*names, "close"}
+    for admin in ottla.Admin, ottla.aio.Admin:
+        assert {name for name in vars(admin) if not name.startswith("_")} == {*names, "close"}
 
 
 @pytest.mark.kafka(topics={"t": {"settings": {"retention.ms": -1}}})

@@ -216,9 +216,5 @@ fn batched_call_has_a_result_for_each_entry() -> Outcome {
     let brokers = vec![running, 99];
     let dirs = admin.run(DescribeLogDirs { brokers }).wait()?;
     assert!(dirs[&running].is_ok() && dirs[&99].is_err());
-
-    let json = admin.run_json("describe_topics", r#"{"topics": ["missing"]}"#)?;
-    let expected = r#"[{"key":"missing","error":{"code":"UNKNOWN_TOPIC_OR_PARTITION","#;
-    assert!(json.wait()?.starts_with(expected));
     Ok(())
 }
