@@ -19,7 +19,7 @@ from wire import api_key, last_version
 
 pytestmark = pytest.mark.ottla_only
 
-UNKNOWN_TOPIC, NOT_LEADER_OR_FOLLOWER = 3, 6
+UNKNOWN_TOPIC, NOT_LEADER_OR_FOLLOWER, INVALID_REQUEST = 3, 6, 42
 
 # The operations that apply to each resource.
 OPERATIONS = {
@@ -82,6 +82,9 @@ def comparable(api: str, label: str, path: str, value: Any) -> Any:
     if (api, label) == ("Fetch", "replica") and value == NOT_LEADER_OR_FOLLOWER:
         # Ottla serves an authorized broker even if that has no replica of the partition.
         return 0
+    if api in ("ReadShareGroupState", "WriteShareGroupState") and path.endswith("error_code") and value == INVALID_REQUEST:
+        # For a partition that does not exist, Kafka reports the missing state, and Ottla the missing partition.
+        return UNKNOWN_TOPIC
     if api == "AlterShareGroupOffsets" and path.endswith("topic_id"):
         # Kafka reveals the id of a topic that it denies.
         return None
