@@ -1,0 +1,19 @@
+//! Avro, Protobuf and JSON Schema: parsing, compatibility and encoding.
+//!
+//! [`Schema`] is the only entry point, and [`Value`] is a decoded record in any format. Nothing
+//! here opens a file or a URL: the caller passes in the text of every referenced schema.
+#![forbid(unsafe_code)]
+
+mod avro;
+mod error;
+mod json_schema;
+pub mod limits;
+mod protobuf;
+mod reference;
+mod schema;
+mod value;
+
+pub use error::{Error, Incompatibility};
+pub use reference::Dependency;
+pub use schema::{Format, Schema};
+pub use value::Value;

@@ -1,0 +1,16 @@
+//! The bounds on schemas and values. `docs/schemas.md` lists them.
+
+/// The size of a schema's text. With JSON escapes, it must fit into a record of the default size.
+pub const SCHEMA_BYTES: usize = 400 << 10;
+/// The nesting of objects and arrays, or of Protobuf blocks, in a schema's text.
+pub const SCHEMA_DEPTH: usize = 100;
+/// The length of a chain of references.
+pub const REFERENCE_DEPTH: usize = 32;
+/// The schemas that one schema references, directly or indirectly.
+pub const DEPENDENCIES: usize = 500;
+/// The total size of those schemas.
+pub const DEPENDENCY_BYTES: usize = 8 << 20;
+/// The nesting of a value.
+pub const VALUE_DEPTH: usize = 100;
+/// The reasons that one compatibility check reports.
+pub const INCOMPATIBILITIES: usize = 100;

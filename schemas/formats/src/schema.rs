@@ -1,0 +1,195 @@
+//! A parsed schema of any format.
+
+use std::fmt;
+use std::str::FromStr;
+
+use crate::avro::Avro;
+use crate::error::{Error, Incompatibility};
+use crate::json_schema::JsonSchema;
+use crate::limits;
+use crate::protobuf::Protobuf;
+use crate::reference::Dependency;
+use crate::value::Value;
+
+/// A schema language.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Format {
+    /// Apache Avro. A request without a `schemaType` means this.
+    #[default]
+    Avro,
+    /// Protocol Buffers, with the syntax proto2 or proto3.
+    Protobuf,
+    /// JSON Schema.
+    Json,
+}
+
+impl Format {
+    /// The format's `schemaType` in the registry's API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Format::Avro => "AVRO",
+            Format::Protobuf => "PROTOBUF",
+            Format::Json => "JSON",
+        }
+    }
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for Format {
+    type Err = Error;
+
+    fn from_str(name: &str) -> Result<Format, Error> {
+        let mut formats = [Format::Avro, Format::Protobuf, Format::Json].into_iter();
+        let found = formats.find(|it| it.name().eq_ignore_ascii_case(name));
+        found.ok_or_else(|| {
+            Error::new(format!(
+                "unknown schema type {name:?}: use AVRO, PROTOBUF or JSON"
+            ))
+        })
+    }
+}
+
+/// A valid schema with its references resolved.
+#[derive(Debug)]
+pub struct Schema(Parsed);
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(Box<Avro>),
+    Protobuf(Box<Protobuf>),
+    Json(Box<JsonSchema>),
+}
+
+impl Schema {
+    /// Parses a schema. `dependencies` has every schema that it references, directly or
+    /// indirectly, each after those that it references itself. A Protobuf text is a `.proto` file
+    /// or a Base64 `FileDescriptorProto`.
+    pub fn parse(format: Format, text: &str, dependencies: &[Dependency]) -> Result<Schema, Error> {
+        check_sizes(text, dependencies)?;
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        Ok(Schema(match format {
+            Format::Avro => Parsed::Avro(Avro::parse(text, dependencies)?.into()),
+            Format::Protobuf => Parsed::Protobuf(Protobuf::parse(text, dependencies)?.into()),
+            Format::Json => Parsed::Json(JsonSchema::parse(text, dependencies)?.into()),
+        }))
+    }
+
+    /// The schema's format.
+    pub fn format(&self) -> Format {
+        match &self.0 {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Protobuf(_) => Format::Protobuf,
+            Parsed::Json(_) => Format::Json,
+        }
+    }
+
+    /// The text that a registry stores and compares. It does not depend on the original's layout,
+    /// and parsing it gives the same text again.
+    pub fn canonical(&self) -> &str {
+        match &self.0 {
+            Parsed::Avro(it) => it.canonical(),
+            Parsed::Protobuf(it) => it.canonical(),
+            Parsed::Json(it) => it.canonical(),
+        }
+    }
+
+    /// The canonical text with everything sorted whose order has no meaning.
+    pub fn normalized(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(it) => it.normalized(),
+            Parsed::Protobuf(it) => it.normalized(),
+            Parsed::Json(it) => it.normalized(),
+        }
+    }
+
+    /// The text in an output format of the registry's API: `serialized` for Protobuf, which is a
+    /// Base64 `FileDescriptorProto`, and `resolved` for Avro, which inlines the references. Returns
+    /// `None` if the schema's format has no such output format.
+    pub fn formatted(&self, output: &str) -> Option<String> {
+        match &self.0 {
+            Parsed::Avro(it) if output.eq_ignore_ascii_case("resolved") => Some(it.resolved()),
+            Parsed::Protobuf(it) if output.eq_ignore_ascii_case("serialized") => {
+                Some(it.serialized())
+            }
+            _ => None,
+        }
+    }
+
+    /// The full name of the Avro record or the first Protobuf message, or the JSON schema's title.
+    pub fn record_name(&self) -> Option<String> {
+        match &self.0 {
+            Parsed::Avro(it) => it.record_name(),
+            Parsed::Protobuf(it) => it.record_name(),
+            Parsed::Json(it) => it.record_name(),
+        }
+    }
+
+    /// Why this schema cannot read data that was written with `writer`. Empty if it can.
+    pub fn incompatibilities(&self, writer: &Schema) -> Vec<Incompatibility> {
+        let mut found = match (&self.0, &writer.0) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.incompatibilities(writer),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.incompatibilities(writer),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => {
+                reader.incompatibilities(writer)
+            }
+            _ => vec![Incompatibility {
+                kind: "SCHEMA_TYPE_CHANGED",
+                path: "schemaType".into(),
+                reason: format!(
+                    "the reader is {} and the writer is {}",
+                    self.format(),
+                    writer.format()
+                ),
+            }],
+        };
+        found.truncate(limits::INCOMPATIBILITIES);
+        found
+    }
+
+    /// Appends what follows the schema id in Confluent's wire format. For Protobuf, that starts
+    /// with the indexes of `message`, which defaults to the file's first.
+    pub fn encode(
+        &self,
+        value: &Value,
+        message: Option<&str>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Error> {
+        match &self.0 {
+            Parsed::Avro(it) => it.encode(value, out),
+            Parsed::Protobuf(it) => it.encode(value, message, out),
+            Parsed::Json(it) => it.encode(value, out),
+        }
+    }
+
+    /// Decodes what follows the schema id in a record that was written with this schema. An Avro
+    /// `reader` resolves the value to its own fields and types; the other formats ignore it.
+    pub fn decode(&self, payload: &[u8], reader: Option<&Schema>) -> Result<Value, Error> {
+        match (&self.0, reader.map(|it| &it.0)) {
+            (Parsed::Avro(it), Some(Parsed::Avro(reader))) => it.decode(payload, Some(reader)),
+            (Parsed::Avro(it), _) => it.decode(payload, None),
+            (Parsed::Protobuf(it), _) => it.decode(payload),
+            (Parsed::Json(it), _) => it.decode(payload),
+        }
+    }
+}
+
+fn check_sizes(text: &str, dependencies: &[Dependency]) -> Result<(), Error> {
+    let referenced = dependencies.iter().map(|it| it.text.len()).sum();
+    for (size, limit, unit) in [
+        (text.len(), limits::SCHEMA_BYTES, "bytes"),
+        (dependencies.len(), limits::DEPENDENCIES, "references"),
+        (referenced, limits::DEPENDENCY_BYTES, "bytes of references"),
+    ] {
+        if size > limit {
+            return Err(Error::new(format!(
+                "the schema has {size} {unit}, and the limit is {limit}: split it or shorten it"
+            )));
+        }
+    }
+    Ok(())
+}
