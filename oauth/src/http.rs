@@ -82,7 +82,8 @@ pub(crate) fn request(
     }
 }
 
-fn agent(settings: &HttpSettings) -> Agent {
+/// An HTTP client with our TLS configuration, which follows no redirects and uses no proxies.
+pub fn agent(settings: &HttpSettings) -> Agent {
     // The clock cannot represent a deadline that is arbitrarily far away.
     let bounded = |timeout: Duration| Some(timeout.min(Duration::from_secs(86_400)));
     let config = Agent::config_builder()
@@ -102,7 +103,8 @@ fn agent(settings: &HttpSettings) -> Agent {
     Agent::with_parts(config, connector, BlockingResolver)
 }
 
-pub(crate) fn read_limited(reader: impl Read, max_bytes: usize) -> Result<Vec<u8>, Error> {
+/// Reads a body or a file to its end, and fails if it exceeds `max_bytes`.
+pub fn read_limited(reader: impl Read, max_bytes: usize) -> Result<Vec<u8>, Error> {
     let mut content = Vec::new();
     let read = reader.take(max_bytes as u64 + 1).read_to_end(&mut content);
     read.map_err(|error| describe(error.into()))?;
@@ -128,8 +130,8 @@ fn status_error(status: u16, body: &[u8]) -> Error {
     }
 }
 
-/// ureq's own messages can contain the URL or a part of the response.
-fn describe(error: ureq::Error) -> Error {
+/// Converts an error of ureq, whose own messages can contain the URL or a part of the response.
+pub fn describe(error: ureq::Error) -> Error {
     match error {
         ureq::Error::Timeout(_) => Error::retriable("the request timed out"),
         ureq::Error::HostNotFound => Error::retriable("the host name has no address"),

@@ -22,3 +22,8 @@ pub use error::Error;
 pub use fetch::{ClientCredentials, Token, fetch_jwks, fetch_token};
 pub use http::HttpSettings;
 pub use refresh::{RefreshSettings, retry_backoff_ms};
+
+/// The HTTP client, which the Schema Registry's client shares.
+pub mod client {
+    pub use crate::http::{agent, describe, read_limited};
+}
