@@ -10,6 +10,7 @@
 //! | Purpose | Items |
 //! |---|---|
 //! | A client for any Kafka cluster | [`client`] |
+//! | Serializers, and a client for any Schema Registry | [`schemas`] |
 //! | An embedded broker or cluster | [`Broker`], [`Builder`], [`ClientSettings`], [`Error`] |
 //! | The same helpers for an external cluster | [`Cluster`] |
 //! | Configuration | [`settings`], [`configuration`], [`listeners`], [`address`], [`paths`], [`security`] |
@@ -67,6 +68,7 @@ pub use ottla_machine::Level;
 pub use ottla_runtime::{
     address, binding, configuration, directory, listeners, paths, quorum, security, settings,
 };
+pub use ottla_schema_client as schemas;
 pub use records::Records;
 pub use topics::{Partition, Topic};
 pub use wait::Wait;

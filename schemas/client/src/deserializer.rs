@@ -1,0 +1,142 @@
+//! Decodes keys and values with the schemas that they name.
+
+use std::sync::{Arc, OnceLock};
+
+use ottla_schemas::{Format, Schema, Value};
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::model::{Definition, Resolved};
+use crate::registry::Registry;
+use crate::wire::SchemaId;
+
+/// Decodes records of any format. Each `header` argument is the value of the record's
+/// [`Part::header`](crate::Part::header), if it has that.
+#[derive(Clone, Debug)]
+pub struct Deserializer {
+    registry: Registry,
+    reader: Option<Arc<Reader>>,
+}
+
+#[derive(Debug)]
+struct Reader {
+    definition: Definition,
+    referenced: Vec<(String, Definition)>,
+    /// Parsed on first use, because its references need requests.
+    schema: OnceLock<Schema>,
+}
+
+/// A decoded key or value.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Decoded {
+    /// The writer's schema.
+    pub id: SchemaId,
+    /// That schema's format.
+    pub format: Format,
+    /// The content.
+    pub value: Value,
+}
+
+impl Deserializer {
+    /// A deserializer that returns each record as it was written.
+    pub fn new(registry: &Registry) -> Deserializer {
+        Deserializer {
+            registry: registry.clone(),
+            reader: None,
+        }
+    }
+
+    /// Resolves Avro records to this reader's schema. Records of other formats ignore it.
+    #[must_use]
+    pub fn with_reader(self, definition: Definition) -> Deserializer {
+        self.with_local_reader(definition, Vec::new())
+    }
+
+    /// Like [`Deserializer::with_reader`], for a schema that references unregistered ones.
+    /// `referenced` is as in [`Options::referenced`](crate::Options::referenced).
+    #[must_use]
+    pub fn with_local_reader(
+        mut self,
+        definition: Definition,
+        referenced: Vec<(String, Definition)>,
+    ) -> Deserializer {
+        let schema = OnceLock::new();
+        self.reader = Some(Arc::new(Reader {
+            definition,
+            referenced,
+            schema,
+        }));
+        self
+    }
+
+    /// Like [`Deserializer::decode`], but passes a tombstone through.
+    pub fn deserialize(
+        &self,
+        data: Option<&[u8]>,
+        header: Option<&[u8]>,
+    ) -> Result<Option<Decoded>> {
+        data.map(|data| self.decode(data, header)).transpose()
+    }
+
+    /// Decodes a key or a value.
+    pub fn decode(&self, data: &[u8], header: Option<&[u8]>) -> Result<Decoded> {
+        let (id, payload) = SchemaId::split(data, header)?;
+        self.decode_with(id, &*self.load(&id)?, &payload)
+    }
+
+    /// Like [`Deserializer::decode`], but returns `None` instead of making a request.
+    pub fn try_decode(&self, data: &[u8], header: Option<&[u8]>) -> Result<Option<Decoded>> {
+        let (id, payload) = SchemaId::split(data, header)?;
+        let writer = self.try_load(&id)?;
+        writer
+            .map(|it| self.decode_with(id, &it, &payload))
+            .transpose()
+    }
+
+    /// Requests all that [`Deserializer::decode_with`] needs, and returns the writer's schema.
+    pub fn load(&self, id: &SchemaId) -> Result<Arc<Resolved>> {
+        if let Some(reader) = self.unparsed_reader() {
+            let schema = self
+                .registry
+                .parse_with(&reader.definition, &reader.referenced);
+            let schema = schema.map_err(|error| {
+                match error.kind {
+                    // Every record would fail, so it must not look like the fault of this one.
+                    ErrorKind::NotFound | ErrorKind::Schema => Error {
+                        kind: ErrorKind::Settings,
+                        ..error
+                    },
+                    _ => error,
+                }
+                .context("cannot use the reader's schema")
+            })?;
+            reader.schema.get_or_init(|| schema.0);
+        }
+        self.registry.schema(id)
+    }
+
+    /// Like [`Deserializer::load`], but returns `None` instead of making a request.
+    pub fn try_load(&self, id: &SchemaId) -> Result<Option<Arc<Resolved>>> {
+        match self.unparsed_reader() {
+            Some(_) => Ok(None),
+            None => self.registry.try_schema(id),
+        }
+    }
+
+    /// Decodes the parts from [`SchemaId::split`] with the schema that this deserializer has
+    /// loaded for them. It never blocks.
+    pub fn decode_with(&self, id: SchemaId, writer: &Resolved, payload: &[u8]) -> Result<Decoded> {
+        let reader = self.reader.as_ref().and_then(|it| it.schema.get());
+        let format = writer.schema.format();
+        let value = writer.schema.decode(payload, reader).map_err(|error| {
+            let context = format!("cannot decode the record with {format} schema {id}");
+            Error::new(ErrorKind::Data, error).context(context)
+        })?;
+        Ok(Decoded { id, format, value })
+    }
+
+    fn unparsed_reader(&self) -> Option<&Reader> {
+        self.reader
+            .as_deref()
+            .filter(|it| it.schema.get().is_none())
+    }
+}

@@ -1,0 +1,5 @@
+//! Tests the client against scripted servers.
+
+mod requests;
+mod serializers;
+mod server;
