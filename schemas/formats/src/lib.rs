@@ -8,6 +8,7 @@ mod avro;
 mod error;
 mod json_schema;
 pub mod limits;
+mod path;
 mod protobuf;
 mod reference;
 mod schema;

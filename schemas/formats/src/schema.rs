@@ -159,6 +159,7 @@ impl Schema {
         message: Option<&str>,
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
+        value.check_depth()?;
         match &self.0 {
             Parsed::Avro(it) => it.encode(value, out),
             Parsed::Protobuf(it) => it.encode(value, message, out),

@@ -1,6 +1,10 @@
 //! A decoded record, in any format.
 
+mod json;
+mod text;
+
 use crate::error::Error;
+use crate::limits;
 
 /// A decoded record. Decoders return the most specific variant. Encoders also accept what
 /// [`Value::from_json`] makes of the JSON form, so that a record survives a trip through JSON.
@@ -37,13 +41,67 @@ pub enum Value {
 }
 
 impl Value {
-    /// Parses JSON, and keeps the order of members.
-    pub fn from_json(_text: &[u8]) -> Result<Value, Error> {
-        Err(Error::new("JSON values are not implemented"))
+    /// The member of an object with this name.
+    pub fn get(&self, name: &str) -> Option<&Value> {
+        match self {
+            Value::Object(members) => members.iter().find(|it| it.0 == name).map(|it| &it.1),
+            _ => None,
+        }
     }
 
-    /// The value as compact JSON.
-    pub fn to_json(&self) -> String {
-        String::new()
+    /// The variant's name for error messages, such as "an integer".
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Value::Null => "null",
+            Value::Bool(_) => "a boolean",
+            Value::Int(_) => "an integer",
+            Value::Float(_) => "a number",
+            Value::String(_) => "a string",
+            Value::Bytes(_) => "binary data",
+            Value::Array(_) => "an array",
+            Value::Object(_) => "an object",
+            Value::Decimal(_) => "a decimal",
+            Value::Date(_) => "a date",
+            Value::Time(_) => "a time",
+            Value::Timestamp(_) => "a timestamp",
+            Value::LocalTimestamp(_) => "a local timestamp",
+            Value::Uuid(_) => "a UUID",
+        }
     }
+
+    /// A short description for error messages, such as `the string "abc"`.
+    pub fn describe(&self) -> String {
+        let noun = self.kind().split_once(' ').map_or("", |it| it.1);
+        match self {
+            Value::Null | Value::Bytes(_) | Value::Array(_) | Value::Object(_) => {
+                self.kind().into()
+            }
+            Value::String(text) | Value::Decimal(text) => match text.char_indices().nth(60) {
+                Some((end, _)) => format!("the {noun} {:?}...", &text[..end]),
+                None => format!("the {noun} {text:?}"),
+            },
+            _ => format!("the {noun} {}", self.to_json()),
+        }
+    }
+
+    /// Returns an error if arrays and objects are nested deeper than [`limits::VALUE_DEPTH`].
+    pub fn check_depth(&self) -> Result<(), Error> {
+        match self.fits(limits::VALUE_DEPTH) {
+            true => Ok(()),
+            false => Err(Error::new(too_deep())),
+        }
+    }
+
+    fn fits(&self, levels: usize) -> bool {
+        match self {
+            Value::Array(items) => levels > 0 && items.iter().all(|it| it.fits(levels - 1)),
+            Value::Object(members) => levels > 0 && members.iter().all(|it| it.1.fits(levels - 1)),
+            _ => true,
+        }
+    }
+}
+
+fn too_deep() -> String {
+    let limit = limits::VALUE_DEPTH;
+    format!("the value is nested deeper than the limit of {limit} levels")
 }
