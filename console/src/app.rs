@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use ottla_client::Runtime;
+use ottla_web::{LoginLimiter, Site};
 use tokio::sync::Semaphore;
 
 use crate::limits;
-use crate::session::{LoginLimiter, Sessions};
-use crate::site::Site;
+use crate::session::Sessions;
 use crate::target::Target;
 
 pub struct App {

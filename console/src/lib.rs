@@ -6,7 +6,7 @@
 //!
 //! | Purpose | Modules |
 //! |---|---|
-//! | HTTP and its guards | `server`, `site`, `router`, `fields`, `response`, `problem`, `limits` |
+//! | HTTP and its guards | `server`, `router`, `fields`, `response`, `problem`, `limits` |
 //! | Logins | `target`, `login`, `session`, `app` |
 //! | Samples of the cluster | `monitor`, `sample`, `history`, `series`, `activity` |
 //! | Markup | `visit`, `view`, `pages` |
@@ -30,10 +30,9 @@ mod sample;
 mod series;
 mod server;
 mod session;
-mod site;
 mod target;
 mod view;
 mod visit;
 
 pub use server::{Console, Listener};
-pub use target::Target;
+pub use target::{RegistryAccess, Target};

@@ -2,14 +2,10 @@
 
 use std::time::Duration;
 
+pub use ottla_web::limits::{CALL_TIMEOUT, READ_TIMEOUT};
+
 /// Open connections. A browser keeps up to six.
 pub const CONNECTIONS: usize = 256;
-/// The size of a request's line and headers. A search URL can hold an offset for each partition.
-pub const HEADER_BYTES: usize = 64 << 10;
-/// The time for a TLS handshake, for a request's headers, and for its body.
-pub const READ_TIMEOUT: Duration = Duration::from_secs(15);
-/// A connection is closed after this long without a request or a part of a response.
-pub const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of the produce form: a record of Kafka's default maximum size, with every byte escaped.
 pub const PRODUCE_FORM_BYTES: usize = 4 << 20;
 /// The size of any other form. An OAuth token has a few kilobytes.
@@ -31,15 +27,7 @@ pub const SESSIONS_PER_USER: usize = 8;
 pub const SESSION_IDLE: Duration = Duration::from_secs(3600);
 /// A session ends this long after its login.
 pub const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
-/// Failed logins of one user from one address within [`LOGIN_WINDOW`].
-pub const LOGIN_FAILURES: usize = 10;
-/// How long a failed login counts.
-pub const LOGIN_WINDOW: Duration = Duration::from_secs(60);
-/// Failed logins from all addresses within [`LOGIN_WINDOW`].
-pub const ALL_LOGIN_FAILURES: usize = 200;
 
-/// The time for an action, such as creating a topic, and for a login.
-pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for a call that a page waits for. An unreachable broker delays a page by this much.
 pub const READ_CALL_TIMEOUT: Duration = Duration::from_secs(3);
 

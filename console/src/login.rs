@@ -8,14 +8,14 @@ use hyper::{StatusCode, header};
 use maud::html;
 use ottla_client::ErrorKind;
 use ottla_operations::connection::Probe;
+use ottla_web::{Credentials, OAUTH};
 
 use crate::app::App;
 use crate::fields::Fields;
-use crate::monitor::{Credentials, Monitor};
+use crate::monitor::Monitor;
 use crate::problem::Problem;
 use crate::response::{self, Response};
 use crate::session::{LOGIN_REJECTED, Session, is_same_secret};
-use crate::target::OAUTH;
 use crate::view::widgets::{Tone, notice};
 use crate::view::{form, layout};
 
@@ -136,9 +136,9 @@ async fn authenticate<'a>(
         fields.raw("user")
     };
     let credentials = Credentials {
-        mechanism: mechanism.to_owned(),
-        user: user.to_owned(),
-        secret: fields.raw("password").to_owned(),
+        mechanism,
+        user,
+        secret: fields.raw("password"),
     };
     if credentials.secret.is_empty() || (user.is_empty() && mechanism != OAUTH) {
         return Err(Problem::invalid("Enter your user name and password."));

@@ -8,20 +8,20 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ottla_client::{Admin, Builder, Consumer, Error, Producer, Runtime, Token};
-use ottla_operations::connection::Connection;
+use ottla_client::{Admin, Builder, Consumer, Error, Producer, Runtime};
 use ottla_operations::doctor::{Report, diagnose};
 use ottla_operations::snapshot::{Part, Snapshot};
+use ottla_web::{Clients, Credentials};
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, timeout};
 
 use crate::activity::Activity;
 use crate::history::History;
-use crate::limits::{CALL_TIMEOUT, READ_CALL_TIMEOUT};
+use crate::limits::READ_CALL_TIMEOUT;
 use crate::problem::Problem;
 use crate::sample::Sample;
-use crate::target::{OAUTH, Target};
+use crate::target::Target;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The interval after this long without a page view.
@@ -37,14 +37,6 @@ const FREQUENT: [Part; 4] = [
     Part::LogDirs,
     Part::Quorum,
 ];
-
-/// What a user has entered to log in with SASL.
-pub struct Credentials {
-    pub mechanism: String,
-    pub user: String,
-    /// The password or the OAuth token.
-    pub secret: String,
-}
 
 /// What the task has found.
 #[derive(Default)]
@@ -69,24 +61,6 @@ struct Shared {
     attempted: watch::Sender<Option<Instant>>,
 }
 
-/// Builds clients with one user's credentials.
-struct Clients {
-    connection: Connection,
-    token: Option<String>,
-    runtime: Runtime,
-}
-
-impl Clients {
-    fn configure<C>(&self, builder: Builder<C>) -> Builder<C> {
-        // The pages show the errors, and a node's log is not the place for a user's failed logins.
-        let builder = builder.runtime(&self.runtime).log(|_, _| {});
-        match self.token.clone() {
-            Some(token) => builder.token_provider(move || Ok(Token::new(&token))),
-            None => builder,
-        }
-    }
-}
-
 pub struct Monitor {
     pub admin: Admin,
     clients: Clients,
@@ -98,41 +72,14 @@ impl Monitor {
     /// Creates the admin client, which connects on its first call.
     pub fn connect(
         target: &Target,
-        credentials: Option<Credentials>,
+        credentials: Option<Credentials<'_>>,
         runtime: &Runtime,
     ) -> Result<Monitor, Error> {
-        let (mut connection, mut token) = (target.connection.clone(), None);
+        let mut connection = target.connection.clone();
         connection.set("client.id", "ottla-console")?;
-        for name in [
-            "default.api.timeout.ms",
-            "max.block.ms",
-            "delivery.timeout.ms",
-        ] {
-            connection.set(name, CALL_TIMEOUT.as_millis())?;
-        }
-        connection.set("allow.auto.create.topics", false)?;
-        if let Some(Credentials {
-            mechanism,
-            user,
-            secret,
-        }) = credentials
-        {
-            connection.set("sasl.mechanism", &mechanism)?;
-            if mechanism == OAUTH {
-                token = Some(secret.trim().to_owned());
-            } else {
-                connection.retain(|it| it.role != "oauth");
-                connection.set("sasl.username", user)?;
-                connection.set("sasl.password", secret)?;
-            }
-        }
-        let clients = Clients {
-            connection,
-            token,
-            runtime: runtime.clone(),
-        };
+        let clients = Clients::new(connection, credentials, runtime)?;
         Ok(Monitor {
-            admin: clients.configure(clients.connection.admin()).build()?,
+            admin: clients.admin().build()?,
             clients,
             shared: Rc::new(Shared {
                 state: RefCell::default(),
@@ -158,11 +105,11 @@ impl Monitor {
     }
 
     pub fn consumer(&self) -> Builder<Consumer> {
-        self.clients.configure(self.clients.connection.consumer())
+        self.clients.consumer()
     }
 
     pub fn producer(&self) -> Builder<Producer> {
-        self.clients.configure(self.clients.connection.producer())
+        self.clients.producer()
     }
 
     /// The caller must drop the result before it awaits anything.

@@ -2,6 +2,7 @@
 
 use hyper::StatusCode;
 use ottla_client::{Error, ErrorKind};
+use ottla_web::Throttled;
 
 /// Why a request failed.
 #[derive(Clone, Debug)]
@@ -31,6 +32,12 @@ impl Problem {
 
     pub fn unavailable(message: impl Into<String>) -> Problem {
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    }
+}
+
+impl From<Throttled> for Problem {
+    fn from(throttled: Throttled) -> Problem {
+        Problem::new(StatusCode::TOO_MANY_REQUESTS, throttled.to_string())
     }
 }
 

@@ -1,91 +1,25 @@
 //! Responses, and the headers that restrict what a browser may do with them.
 
-use std::convert::Infallible;
-use std::pin::Pin;
-use std::task::{Context, Poll};
-
 use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::body::{Frame, SizeHint};
 use hyper::header::{self, HeaderName, HeaderValue};
 use maud::Markup;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
-pub type Response = hyper::Response<Body>;
+pub use ottla_web::Response;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; form-action 'self'; frame-ancestors 'none'; \
                       base-uri 'none'";
 
-/// The body of a response.
-pub enum Body {
-    Complete(Option<Bytes>),
-    /// Server-sent events. The producer stops when the browser disconnects.
-    Events(mpsc::Receiver<Bytes>),
-}
-
-impl Body {
-    /// Keeps a permit until the connection has written or dropped the body.
-    pub fn holding(self, permit: OwnedSemaphorePermit) -> Body {
-        match self {
-            Body::Complete(Some(bytes)) => Body::Complete(Some(Bytes::from_owner(Held {
-                bytes,
-                _permit: permit,
-            }))),
-            other => other,
-        }
-    }
-}
-
-struct Held {
-    bytes: Bytes,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Held {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl hyper::body::Body for Body {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        self: Pin<&mut Body>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let next = match self.get_mut() {
-            Body::Complete(bytes) => Poll::Ready(bytes.take()),
-            Body::Events(events) => events.poll_recv(context),
-        };
-        next.map(|bytes| bytes.map(|bytes| Ok(Frame::data(bytes))))
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        match self {
-            Body::Complete(bytes) => {
-                SizeHint::with_exact(bytes.as_ref().map_or(0, Bytes::len) as u64)
-            }
-            Body::Events(_) => SizeHint::default(),
-        }
-    }
-}
-
-/// Every response is built here, so none lacks the security headers.
-fn build(status: StatusCode, content_type: &'static str, body: Body) -> Response {
-    let mut response = Response::new(body);
-    *response.status_mut() = status;
+/// Every response passes through here, so none lacks the security headers.
+fn restrict(mut response: Response) -> Response {
     for (name, value) in [
-        ("content-type", content_type),
         ("content-security-policy", POLICY),
-        ("x-content-type-options", "nosniff"),
         // With `no-referrer`, browsers would send `Origin: null` with the console's own forms.
         ("referrer-policy", "same-origin"),
         ("cross-origin-opener-policy", "same-origin"),
         ("cross-origin-resource-policy", "same-origin"),
-        ("cache-control", "no-store"),
     ] {
         let headers = response.headers_mut();
         headers.insert(name, HeaderValue::from_static(value));
@@ -98,7 +32,7 @@ pub fn complete(
     content_type: &'static str,
     body: impl Into<Bytes>,
 ) -> Response {
-    build(status, content_type, Body::Complete(Some(body.into())))
+    restrict(ottla_web::complete(status, content_type, body))
 }
 
 pub fn html(status: StatusCode, page: Markup) -> Response {
@@ -142,11 +76,8 @@ pub struct Events(mpsc::Sender<Bytes>);
 
 impl Events {
     pub fn open() -> (Events, Response) {
-        let (sender, receiver) = mpsc::channel(2);
-        let response = build(StatusCode::OK, "text/event-stream", Body::Events(receiver));
-        // Without this header, nginx holds the events back.
-        let buffering = HeaderName::from_static("x-accel-buffering");
-        (Events(sender), with_header(response, buffering, "no"))
+        let (sender, response) = ottla_web::streamed("text/event-stream");
+        (Events(sender), restrict(response))
     }
 
     /// Sends markup as a JSON string, so that no line break in a record can end the event.

@@ -1,15 +1,12 @@
-//! The sessions of logged-in users, and the limit on failed logins. Both exist only in memory.
+//! The sessions of logged-in users. They exist only in memory.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
-use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hyper::StatusCode;
 use subtle::ConstantTimeEq;
 use tokio::sync::Semaphore;
 
@@ -128,61 +125,5 @@ impl Sessions {
         for session in self.0.borrow_mut().extract_if(.., |it| ends(it)) {
             session.scans.close();
         }
-    }
-}
-
-/// The recent logins that have failed or are in flight.
-#[derive(Default)]
-pub struct LoginLimiter(RefCell<VecDeque<(Instant, IpAddr, String)>>);
-
-impl LoginLimiter {
-    /// Counts an attempt as failed before it is checked, so that concurrent ones count too.
-    pub fn begin(&self, now: Instant, peer: IpAddr, user: &str) -> Result<(), Problem> {
-        let mut attempts = self.0.borrow_mut();
-        attempts.retain(|(at, ..)| now.duration_since(*at) < limits::LOGIN_WINDOW);
-        let own = attempts
-            .iter()
-            .filter(|it| it.1 == peer && it.2 == user)
-            .count();
-        if own >= limits::LOGIN_FAILURES || attempts.len() >= limits::ALL_LOGIN_FAILURES {
-            let why = "Too many logins have failed. Wait a minute and try again.";
-            return Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, why));
-        }
-        attempts.push_back((now, peer, user.to_owned()));
-        Ok(())
-    }
-
-    /// Takes back the attempt that began at `began`. Earlier failures still count.
-    pub fn forgive(&self, began: Instant, peer: IpAddr) {
-        self.0
-            .borrow_mut()
-            .retain(|it| (it.0, it.1) != (began, peer));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[test]
-    fn failed_logins_block_their_address_for_a_while() {
-        let (limiter, start) = (LoginLimiter::default(), Instant::now());
-        let (peer, other) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([127, 0, 0, 2]));
-        for attempt in 0..limits::LOGIN_FAILURES {
-            let later = start + Duration::from_millis(attempt as u64 + 1);
-            limiter.begin(later, peer, "a").unwrap();
-            limiter.forgive(later, peer);
-            limiter.begin(start, peer, "a").unwrap();
-        }
-        assert!(limiter.begin(start, peer, "a").is_err());
-        assert!(limiter.begin(start, peer, "b").is_ok());
-        assert!(limiter.begin(start, other, "a").is_ok());
-        assert!(
-            limiter
-                .begin(start + limits::LOGIN_WINDOW, peer, "a")
-                .is_ok()
-        );
     }
 }

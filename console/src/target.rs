@@ -1,11 +1,26 @@
 //! The cluster that a console shows, and the connection that a login opens to it.
 
+use std::fmt;
+
 use ottla_client::Error;
 use ottla_operations::connection::Connection;
 use ottla_runtime::console::ClientRoute;
+use ottla_web::{OAUTH, PASSWORD_MECHANISMS};
 
-const PASSWORD_MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
-pub(crate) const OAUTH: &str = "OAUTHBEARER";
+/// How a console reaches the cluster's Schema Registry. Each user logs in with their own credentials.
+#[derive(Clone)]
+pub struct RegistryAccess {
+    /// The registry's URL.
+    pub url: String,
+    /// The `ssl.*` settings that verify its certificate.
+    pub settings: Vec<(String, String)>,
+}
+
+impl fmt::Debug for RegistryAccess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "RegistryAccess({})", self.url)
+    }
+}
 
 /// The cluster that a console shows. It holds no SASL credentials.
 #[derive(Clone, Debug)]
@@ -17,6 +32,8 @@ pub struct Target {
     pub read_only: bool,
     /// The id that the cluster must have.
     pub cluster_id: Option<String>,
+    /// The Schema Registry, if there is one.
+    pub registry: Option<RegistryAccess>,
 }
 
 impl Target {
@@ -39,6 +56,7 @@ impl Target {
             mechanisms,
             read_only: false,
             cluster_id: None,
+            registry: None,
         }
     }
 

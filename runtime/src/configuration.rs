@@ -12,6 +12,7 @@ use ottla_metadata::config::{
 };
 
 use crate::address::Address;
+use crate::apis::{Access, ApiSettings};
 use crate::console::ConsoleSettings;
 use crate::listeners::{self, Listeners};
 use crate::quorum::{self, Quorum};
@@ -57,6 +58,8 @@ pub struct Configuration {
     pub metrics: Option<(Address, String)>,
     /// The web console, if it is on.
     pub console: Option<ConsoleSettings>,
+    /// The Schema Registry and the HTTP API.
+    pub apis: ApiSettings,
     /// The log level, not yet parsed.
     pub log: Option<Setting>,
     /// Kafka's settings.
@@ -106,6 +109,7 @@ impl Configuration {
             threads: Threads::read(settings)?,
             metrics: metrics(settings)?,
             console: ConsoleSettings::read(settings, &mut warnings)?,
+            apis: ApiSettings::read(settings, &mut warnings)?,
             log: settings.find("log").cloned(),
             statics,
             security: Security::default(),
@@ -128,6 +132,15 @@ impl Configuration {
         let warning = configuration.warn_of_readable_metadata();
         configuration.warnings.extend(warning);
         Ok(configuration)
+    }
+
+    /// The parts that determine how the node's APIs reach the cluster.
+    pub fn access(&self) -> Access<'_> {
+        Access {
+            listeners: &self.listeners,
+            security: &self.security,
+            statics: &self.statics,
+        }
     }
 
     /// Kafka and older releases create files that every local user can read.

@@ -4,7 +4,7 @@
 //! | Step | Modules |
 //! |---|---|
 //! | Collect raw settings | [`settings`], [`providers`] |
-//! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`], [`console`] |
+//! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`], [`console`], [`apis`] |
 //! | Acquire resources | [`binding`], [`directory`] |
 //! | Start and stop the broker | [`node`] |
 //!
@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 pub mod address;
+pub mod apis;
 pub mod binding;
 pub mod configuration;
 pub mod console;

@@ -28,7 +28,7 @@ use crate::address::Address;
 use crate::binding::{self, Told};
 use crate::configuration::{Configuration, Data, directory_name};
 use crate::directory::{Claim, Untaken};
-use crate::security::{Refresher, RefresherThread, TlsListeners};
+use crate::security::{Refresher, RefresherThread, ServerKeys, TlsListeners};
 use crate::settings::Misuse;
 
 const JOURNAL_BYTES: &str = "log.flush.journal.max.bytes";
@@ -273,6 +273,11 @@ impl NodeHandle {
         if let Some(tls) = &self.tls {
             tls.inspect(metrics);
         }
+    }
+
+    /// The TLS keys of the client listener at this position, if the node uses TLS.
+    pub fn server_keys(&self, listener: usize) -> Option<ServerKeys> {
+        Some(self.tls.clone()?.server_keys(listener as u16))
     }
 
     /// Whether the node serves clients.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ottla_metadata::config::{SHIPPED, Scope, displayed};
 
 /// The keys of Ottla's own flags, as written in a file.
-pub const OWN: [&str; 9] = [
+pub const OWN: [&str; 13] = [
     "data-dir",
     "listen",
     "advertise",
@@ -21,6 +21,10 @@ pub const OWN: [&str; 9] = [
     "console",
     "console-url",
     "console-keystore",
+    "schema-registry",
+    "schema-registry-client-config",
+    "http",
+    "http-plaintext",
     "log",
 ];
 

@@ -252,6 +252,22 @@ pub struct Serve {
     #[arg(long, value_name = "FILE")]
     pub console_keystore: Option<String>,
 
+    /// Serve the Schema Registry here, for example on 127.0.0.1:8081
+    #[arg(long, value_name = "HOST:PORT")]
+    pub schema_registry: Option<String>,
+
+    /// A properties file with the registry's own Kafka login [default: the inter-broker login]
+    #[arg(long, value_name = "FILE")]
+    pub schema_registry_client_config: Option<String>,
+
+    /// Serve the HTTP API for producing and reading records here, for example on 127.0.0.1:8082
+    #[arg(long, value_name = "HOST:PORT")]
+    pub http: Option<String>,
+
+    /// Serve the registry and the HTTP API without TLS, for a proxy that terminates it
+    #[arg(long)]
+    pub http_plaintext: bool,
+
     /// The log level on standard error: off, error, warn, info, debug, trace, or TARGET=LEVEL,.. [default: warn]
     #[arg(long, value_name = "LEVEL")]
     pub log: Option<String>,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ottla_cli::{Context, Error, Flags};
-use ottla_console::{Console, Listener, Target};
+use ottla_console::{Console, Listener, RegistryAccess, Target};
 use ottla_runtime::address::Address;
 use ottla_runtime::binding::Told;
 use ottla_runtime::configuration::Configuration;
@@ -93,11 +93,16 @@ impl NodeConsole {
     }
 
     /// Starts to serve. `listeners` are the node's bound client listeners.
-    pub fn start(self, listeners: &[Told]) -> Result<Console, String> {
+    pub fn start(
+        self,
+        listeners: &[Told],
+        registry: Option<RegistryAccess>,
+    ) -> Result<Console, String> {
         let failed = |why: String| format!("cannot start the console: {why}");
         let bootstrap = listeners[self.route.listener].address.to_string();
-        let target =
+        let mut target =
             Target::of_node(&bootstrap, self.route).map_err(|it| failed(it.to_string()))?;
+        target.registry = registry;
         self.listener
             .serve(target)
             .map_err(|it| failed(it.to_string()))

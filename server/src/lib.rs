@@ -14,6 +14,7 @@
 //! Only this crate and [`ottla_cli`] use process-wide state: signals, the logger and the environment.
 #![forbid(unsafe_code)]
 
+mod apis;
 pub mod arguments;
 pub mod check;
 pub mod command_line;

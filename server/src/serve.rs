@@ -12,6 +12,7 @@ use ottla_runtime::node::{Failure, Node, Stopped};
 use ottla_runtime::settings::Misuse;
 use ottla_runtime::threads::Threads;
 
+use crate::apis::NodeApis;
 use crate::arguments::Serve;
 use crate::console::NodeConsole;
 use crate::environment;
@@ -33,6 +34,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     let setup =
         SupervisorSetup::prepare(configuration.metrics.as_ref()).map_err(Failure::Misuse)?;
     let console = NodeConsole::prepare(&configuration)?;
+    let apis = NodeApis::prepare(&configuration)?;
     systemd::starting();
     let metrics = setup.metrics.clone();
     let mut seed = [0; 32];
@@ -42,9 +44,10 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     let supervisor = setup.start(Arc::new(node.handle()));
     let supervisor = supervisor
         .map_err(|error| Failure::Broken(format!("cannot start the signal thread: {error}")))?;
+    let apis = apis.start(&node)?;
     // The node has started, and does not need its console.
     let console = console.and_then(|it| {
-        it.start(&node.told)
+        it.start(&node.told, apis.access.clone())
             .inspect_err(|why| tracing::error!("{why}"))
             .ok()
     });
@@ -63,6 +66,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
                 .as_ref()
                 .map(|it| format!("console on {}", it.url())),
         );
+        lines.extend(apis.lines());
         let advertised = node.told.iter().filter(|told| told.address != told.bound);
         lines.extend(
             advertised.map(|told| format!("clients of {} are sent to {}", told.name, told.address)),
@@ -75,7 +79,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
         print_lines(&lines);
         systemd::ready();
     });
-    drop(console);
+    drop((console, apis));
     drop(node);
     drop(supervisor);
     if ended? == Stopped::Unclean {

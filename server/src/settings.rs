@@ -121,6 +121,22 @@ fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
             "--console-keystore",
             flags.console_keystore.clone(),
         ),
+        (
+            "schema-registry",
+            "--schema-registry",
+            flags.schema_registry.clone(),
+        ),
+        (
+            "schema-registry-client-config",
+            "--schema-registry-client-config",
+            flags.schema_registry_client_config.clone(),
+        ),
+        ("http", "--http", flags.http.clone()),
+        (
+            "http-plaintext",
+            "--http-plaintext",
+            flags.http_plaintext.then(|| "true".to_owned()),
+        ),
         ("log", "--log", flags.log.clone()),
     ];
     for (key, flag, value) in by_flag {

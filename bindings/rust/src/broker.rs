@@ -1,21 +1,20 @@
 //! The embedded broker and its lifecycle: start, stop, crash, power cut and close.
 //! `embedded_node.rs` has the state of each node.
 
+use std::sync::Mutex;
 use std::sync::atomic::AtomicU32;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use ottla_broker::{BrokerCommand, FAULT_EXEMPT_CLIENT_ID};
-use ottla_console::Console;
 use ottla_io::{NetworkFaults, Port};
 
 use crate::baseline::{Baseline, Inventory};
-use crate::console;
 use crate::embedded_node::EmbeddedNode;
 use crate::error::{Error, stopped_error};
 use crate::log::Log;
 use crate::new_topic::NewTopic;
 use crate::secured::Secured;
+use crate::servers::{Backend, Servers};
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::node::Node;
 use ottla_sasl::Secret;
@@ -43,9 +42,7 @@ pub struct Broker {
     pub(crate) secured: Option<Secured>,
     bootstrap: String,
     log: Log,
-    /// Locked only to take the console out when the broker closes.
-    console: Mutex<Option<Console>>,
-    console_url: Option<String>,
+    pub(crate) servers: Servers,
     /// Held while the wall clock is shifted.
     pub(crate) clock: Mutex<()>,
     /// The state that a reset restores.
@@ -71,8 +68,7 @@ impl Broker {
             secured,
             bootstrap: String::new(),
             log,
-            console: Mutex::new(None),
-            console_url: None,
+            servers: Servers::default(),
             clock: Mutex::new(()),
             baseline: Mutex::default(),
             round_robin: AtomicU32::new(0),
@@ -81,17 +77,21 @@ impl Broker {
         let own = broker.first_client_listener();
         let mut addresses = Vec::new();
         for member in &broker.members {
-            addresses.extend(member.begin(&broker.log)?.split_off(own));
+            addresses.push(member.begin(&broker.log)?);
         }
-        broker.bootstrap = addresses.join(",");
+        let of_nodes = addresses.iter().map(|of_node| of_node[own..].join(","));
+        broker.bootstrap = of_nodes.collect::<Vec<_>>().join(",");
         broker.store_credentials()?;
         broker.create_missing(&topics)?;
         let at_start = Inventory::of(&broker.latest_image()?);
         broker.baseline = Mutex::new(Baseline::new(topics, at_start));
-        let authority = broker.ca_certificate();
-        let console = console::start(&broker.members[0].configuration, own, &addresses, authority)?;
-        broker.console_url = console.as_ref().map(|it| it.url().to_owned());
-        broker.console = Mutex::new(console);
+        broker.servers = Servers::start(&Backend {
+            node: &broker.members[0],
+            addresses: &addresses,
+            first: own,
+            secured: broker.secured.as_ref(),
+            log: &broker.log,
+        })?;
         Ok(broker)
     }
 
@@ -103,7 +103,19 @@ impl Broker {
     /// The URL of the web console, with its access token, if the broker was started with
     /// [`Builder::console`](crate::Builder::console). The console runs until the broker is closed.
     pub fn console_url(&self) -> Option<&str> {
-        self.console_url.as_deref()
+        self.servers.console_url.as_deref()
+    }
+
+    /// The URL of the Schema Registry, if the broker was started with
+    /// [`Builder::schema_registry`](crate::Builder::schema_registry). It survives restarts.
+    pub fn schema_registry_url(&self) -> Option<&str> {
+        self.servers.registry_url.as_deref()
+    }
+
+    /// The URL of the HTTP API, if the broker was started with
+    /// [`Builder::http`](crate::Builder::http). It survives restarts.
+    pub fn http_url(&self) -> Option<&str> {
+        self.servers.proxy_url.as_deref()
     }
 
     /// Whether any node is running.
@@ -174,12 +186,7 @@ impl Broker {
         let Ok(members) = self.all() else {
             return Ok(());
         };
-        drop(
-            self.console
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .take(),
-        );
+        self.servers.close();
         self.clear_machine_faults();
         let mut stopped = Ok(());
         // Data in memory ends with the broker, so only a directory needs a clean shutdown.
@@ -367,7 +374,7 @@ impl Drop for Broker {
     fn drop(&mut self) {
         if self.members.iter().any(EmbeddedNode::is_inherited) {
             // Dropping the nodes would wait for threads that do not exist in this process.
-            std::mem::forget(std::mem::take(&mut self.console));
+            std::mem::forget(std::mem::take(&mut self.servers));
             return std::mem::forget(std::mem::take(&mut self.members));
         }
         // After an unclean stop, the next start recovers the logs.

@@ -127,9 +127,24 @@ impl Builder {
 
     /// Serves the web console on a free port of 127.0.0.1; see [`Broker::console_url`]. The setting
     /// `console` chooses another address.
-    pub fn console(mut self) -> Builder {
-        self.settings
-            .insert(0, ("console".into(), "127.0.0.1:0".into()));
+    pub fn console(self) -> Builder {
+        self.serve("console")
+    }
+
+    /// Serves the Schema Registry on a free port of 127.0.0.1; see [`Broker::schema_registry_url`].
+    /// The setting `schema-registry` chooses another address.
+    pub fn schema_registry(self) -> Builder {
+        self.serve("schema-registry")
+    }
+
+    /// Serves the HTTP API on a free port of 127.0.0.1; see [`Broker::http_url`]. The setting `http`
+    /// chooses another address.
+    pub fn http(self) -> Builder {
+        self.serve("http")
+    }
+
+    fn serve(mut self, key: &str) -> Builder {
+        self.settings.insert(0, (key.into(), "127.0.0.1:0".into()));
         self
     }
 

@@ -5,7 +5,7 @@ use ottla_sasl::{LoginModule, Secret};
 
 use crate::broker::Broker;
 use crate::error::Error;
-use crate::secured::jaas;
+use ottla_runtime::security::jaas;
 
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 

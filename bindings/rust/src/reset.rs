@@ -34,10 +34,11 @@ const SERVICE_STARTUP: Duration = Duration::from_secs(3);
 impl Broker {
     /// Restores a clean state: clears all faults, deletes all topics, groups and transactional
     /// ids, restores dynamic configs, ACLs, quotas and users, and recreates the builder's topics.
-    /// Connections stay open.
+    /// The Schema Registry becomes empty. Connections stay open.
     ///
     /// A service that [`Broker::begin_test`] detected or [`Broker::keep_group`] named keeps its
-    /// group. Its topics are emptied rather than recreated, so their offsets continue.
+    /// group. Its topics are emptied rather than recreated, so their offsets continue. It has
+    /// cached the ids of schemas, so the Schema Registry keeps them.
     ///
     /// ```
     /// # let broker = ottla::Broker::builder().topic("orders", 1).start()?;
@@ -136,7 +137,13 @@ impl Broker {
         if !has_service {
             baseline.service_topics.clear();
         }
-        let wanted = baseline.topics(test_topics);
+        let mut wanted = baseline.topics(test_topics);
+        let registry = self
+            .servers
+            .registry_url
+            .as_ref()
+            .map(|_| ottla_registry::TOPIC);
+        wanted.retain(|name, _| Some(&**name) != registry);
         let mut kept: BTreeSet<&str> = baseline.setup_topics.keys().map(|it| &**it).collect();
         if has_service {
             kept.extend(wanted.keys().map(|it| &**it));
@@ -149,8 +156,10 @@ impl Broker {
                 }
             }
         }
+        kept.retain(|name| Some(*name) != registry);
         let image = self.latest_image()?;
         let names = image.topics().map(|topic| &*topic.name);
+        let names = names.filter(|name| !has_service || Some(*name) != registry);
         let (kept, deleted): (Vec<&str>, Vec<&str>) = names.partition(|it| kept.contains(it));
         if !deleted.is_empty() {
             admin::delete_topics(self, &deleted)?;
@@ -159,7 +168,9 @@ impl Broker {
         let emptied = kept.into_iter().filter(|it| !INTERNAL_TOPICS.contains(it));
         concurrently(emptied, |name| self.empty_topic(name))?;
         self.round_robin.store(0, Ordering::Relaxed);
-        wanted.values().try_for_each(|it| self.ensure_topic(it))
+        wanted.values().try_for_each(|it| self.ensure_topic(it))?;
+        self.servers.renew_apis();
+        Ok(())
     }
 
     /// The groups that survive a reset. An adopted group without members has stopped for good.

@@ -4,14 +4,13 @@
 //! helpers use. They log in there as a super user with a random password, so nothing that a test
 //! does to users, ACLs or certificates can lock them out.
 
-use std::fmt::Write;
 use std::time::{Duration, SystemTime};
 
 use ottla_broker::SecurityProtocol;
 use ottla_pki::{Authority, Issued};
 use ottla_runtime::address::{Named, host_name};
 use ottla_runtime::listeners::{self, MAP};
-use ottla_runtime::security::{self, AUTHORIZER};
+use ottla_runtime::security::{self, AUTHORIZER, jaas};
 use ottla_runtime::settings::{Settings, Source};
 use ottla_sasl::limits::MIN_SCRAM_ITERATIONS;
 use ottla_sasl::{
@@ -313,27 +312,6 @@ fn certificates(settings: &Settings) -> Result<(String, Issued), Error> {
         Ok((authority.certificate().to_owned(), own))
     };
     generate().map_err(|error: ottla_pki::Error| Error::invalid(error.to_string()))
-}
-
-/// A JAAS entry with these options.
-pub(crate) fn jaas<'a, K: AsRef<str>>(
-    module: LoginModule,
-    options: impl IntoIterator<Item = (K, &'a str)>,
-) -> String {
-    let mut entry = format!("{} required", module.class());
-    for (key, value) in options {
-        let _ = write!(entry, " {}={}", quoted(key.as_ref()), quoted(value));
-    }
-    entry + ";"
-}
-
-/// A JAAS string. A dollar sign is escaped too, because it could start a provider's placeholder.
-fn quoted(text: &str) -> String {
-    let escape = |c: char| match c {
-        '"' | '\\' | '$' | '\n' | '\r' => format!("\\{:03o}", u32::from(c)),
-        c => c.to_string(),
-    };
-    format!("\"{}\"", text.chars().map(escape).collect::<String>())
 }
 
 /// Bytes from the system's random number generator.

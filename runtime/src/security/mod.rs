@@ -7,6 +7,7 @@
 //! - No secrets in errors or warnings.
 
 mod inputs;
+mod jaas;
 mod keys;
 mod oauth;
 mod refresher;
@@ -24,10 +25,12 @@ use crate::providers::read_text;
 use crate::settings::Misuse;
 
 pub(crate) use inputs::Inputs;
+pub use jaas::jaas;
 pub(crate) use keys::is_per_listener;
 pub use keys::{AUTHORIZER, asked, asks, is_given_up, listener_key, resembles};
 use oauth::OAuthSource;
 pub(crate) use refresher::{Refresher, RefresherThread};
+pub use tls::ServerKeys;
 use tls::TlsEntry;
 pub(crate) use tls::{TlsListeners, setting as tls_setting};
 

@@ -17,6 +17,9 @@ use super::inputs::{Inputs, Served};
 
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
 
+/// Returns the TLS configuration for the next connection of a server.
+pub type ServerKeys = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
+
 /// The keys for one listener: the node's own, or one of other nodes that it connects to.
 #[derive(Clone, Debug)]
 pub(super) struct TlsEntry {
@@ -204,6 +207,16 @@ impl TlsListeners {
         }
     }
 
+    /// The keys of a listener, which follow its reloads.
+    pub fn server_keys(self: Arc<Self>, index: u16) -> ServerKeys {
+        Arc::new(move || self.server_config(index))
+    }
+
+    fn server_config(&self, index: u16) -> Arc<ServerConfig> {
+        let current = self.with(index, Tls::server_config);
+        current.unwrap_or_else(|| self.closed.clone())
+    }
+
     fn with<T>(&self, index: u16, read: impl FnOnce(&Tls) -> Option<T>) -> Option<T> {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
         let entry = entries.iter().find(|entry| entry.index == index);
@@ -213,9 +226,8 @@ impl TlsListeners {
 
 impl ottla_io::Tls for TlsListeners {
     fn server(&self, listener: u16) -> Option<Arc<ServerConfig>> {
-        let current = || self.with(listener, Tls::server_config);
         let uses_tls = self.config.protocol(listener).uses_tls();
-        uses_tls.then(|| current().unwrap_or_else(|| self.closed.clone()))
+        uses_tls.then(|| self.server_config(listener))
     }
 
     fn client(&self, index: u16) -> Option<Arc<ClientConfig>> {

@@ -11,8 +11,8 @@ use std::time::SystemTime;
 
 use hyper::Uri;
 use hyper::http::uri::Authority;
-use ottla_pki::rustls::ServerConfig;
 use ottla_pki::{Tls, Usage};
+use ottla_runtime::security::ServerKeys;
 
 /// How browsers reach the console.
 #[derive(Clone, Debug, Default)]
@@ -64,8 +64,10 @@ impl Site {
         address.ip().is_loopback() || self.tls.is_some() || self.public.is_some()
     }
 
-    pub fn tls(&self) -> Option<Arc<ServerConfig>> {
-        self.tls.as_ref()?.server_config()
+    /// The keys for HTTPS, if there is a keystore.
+    pub fn keys(&self) -> Option<ServerKeys> {
+        let config = self.tls.as_ref()?.server_config()?;
+        Some(Arc::new(move || config.clone()))
     }
 
     fn scheme(&self) -> &'static str {
@@ -107,7 +109,7 @@ impl Site {
 }
 
 /// The host of `HOST` or `HOST:PORT`, in lower case and without brackets.
-fn host_of(authority: &str) -> Option<String> {
+pub(crate) fn host_of(authority: &str) -> Option<String> {
     let parsed: Authority = authority.parse().ok()?;
     let port = authority.strip_prefix(parsed.host())?;
     let is_port = |it: &str| it.parse::<u16>().is_ok();

@@ -1,0 +1,222 @@
+//! A JSON API of a node: binds its port, guards its requests and logs their callers in.
+//!
+//! Each request runs in its own task. A peer that disconnects therefore never interrupts a write,
+//! and a panic fails only its request.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::BodyExt;
+use hyper::body::{Body as _, Incoming};
+use hyper::header;
+use hyper::http::request::Parts;
+use ottla_client::{Error, Level, Runtime};
+use ottla_operations::connection::Connection;
+use ottla_runtime::address::Address;
+use ottla_runtime::apis::ApiRoute;
+use ottla_runtime::security::ServerKeys;
+use tokio::task::spawn_local;
+use tokio::time::{sleep, timeout};
+
+use crate::body::Response;
+use crate::error::ApiError;
+use crate::logins::Logins;
+use crate::request::{Request, Unread};
+use crate::server::{Handler, Server, Socket};
+use crate::{guard, limits};
+
+/// Receives the log lines of an API.
+pub type Log = Arc<dyn Fn(Level, &str) + Send + Sync>;
+
+/// The routes of a JSON API. Only its server's thread uses it.
+pub trait Service: 'static {
+    /// The name of the thread.
+    const NAME: &'static str;
+    /// The content type of responses, unless the caller accepts only `application/json`.
+    const CONTENT_TYPE: &'static str;
+
+    /// Responds to a request whose caller has logged in. It runs to completion.
+    fn respond(&self, request: &Request) -> impl Future<Output = Result<Response, ApiError>>;
+
+    /// Background work, which is dropped when the server stops or is renewed.
+    fn run(&self) -> impl Future<Output = ()> {
+        async {}
+    }
+}
+
+/// What a [`Service`] can use.
+pub struct Context {
+    /// Runs the Kafka clients of the service and of its callers.
+    pub runtime: Runtime,
+    /// The node's log.
+    pub log: Log,
+}
+
+/// The port of an API whose node has not started yet.
+pub struct BoundApi {
+    socket: Socket,
+    route: ApiRoute,
+}
+
+/// An API that is ready to serve.
+pub struct Api {
+    bound: BoundApi,
+    connection: Connection,
+    keys: Option<ServerKeys>,
+    log: Log,
+}
+
+impl BoundApi {
+    /// Binds the port, unless passwords would cross a network unencrypted.
+    pub fn bind(address: &(Address, String), route: &ApiRoute) -> Result<BoundApi, String> {
+        let check = |address: SocketAddr| route.check_address(address.ip());
+        Ok(BoundApi {
+            socket: Socket::bind(address, check)?,
+            route: route.clone(),
+        })
+    }
+
+    /// Connects the API to its node. `bootstrap` has the advertised addresses of the route's
+    /// listener, and `keys` returns the TLS keys of a listener.
+    pub fn attach(
+        self,
+        bootstrap: &str,
+        keys: impl FnOnce(usize) -> Option<ServerKeys>,
+        log: Log,
+    ) -> Result<Api, Error> {
+        let keys = self.route.https.map(keys);
+        let keys = keys.map(|it| it.ok_or_else(|| Error::invalid("the listener has no TLS keys")));
+        let mut connection = Connection::new(bootstrap);
+        for (name, value) in &self.route.client.settings {
+            connection.set(name, value)?;
+        }
+        Ok(Api {
+            bound: self,
+            connection,
+            keys: keys.transpose()?,
+            log,
+        })
+    }
+}
+
+impl Api {
+    /// Starts the API's thread, which calls `make` for the service.
+    pub fn serve<S: Service>(
+        mut self,
+        mut make: impl FnMut(&Context) -> S + Send + 'static,
+    ) -> io::Result<Server> {
+        let url = self.url();
+        let named = self.connection.set("client.id", S::NAME);
+        named.map_err(io::Error::other)?;
+        let context = Context {
+            runtime: Runtime::start().map_err(io::Error::other)?,
+            log: self.log,
+        };
+        let BoundApi { socket, route } = self.bound;
+        let (connection, mechanisms) = (self.connection, route.client.mechanisms);
+        // Neither a certificate nor a login works under a rebound name.
+        let is_open = self.keys.is_none() && mechanisms.is_empty();
+        let is_local = is_open && socket.bound.ip().is_loopback();
+        socket.serve(url, self.keys, move || {
+            let runtime = context.runtime.clone();
+            Guarded {
+                service: make(&context),
+                logins: Logins::new(connection.clone(), mechanisms.clone(), runtime),
+                is_local,
+                buffered: Rc::default(),
+            }
+        })
+    }
+
+    /// On all interfaces, HTTPS uses the advertised host, which the certificate names.
+    fn url(&self) -> String {
+        let Socket { host, bound, .. } = &self.bound.socket;
+        let first = self.connection.bootstrap().split(',').next();
+        let advertised = first.and_then(|it| Address::parse(it).ok());
+        let host = match advertised {
+            _ if !bound.ip().is_unspecified() => host.clone(),
+            Some(address) if self.keys.is_some() => address.host,
+            _ => "localhost".to_owned(),
+        };
+        let scheme = if self.keys.is_some() { "https" } else { "http" };
+        let port = bound.port();
+        format!("{scheme}://{}", Address { host, port })
+    }
+}
+
+/// A service behind its guards.
+struct Guarded<S> {
+    service: S,
+    logins: Logins,
+    is_local: bool,
+    /// The bytes of the bodies of all requests in flight.
+    buffered: Rc<Cell<usize>>,
+}
+
+impl<S: Service> Guarded<S> {
+    async fn serve(
+        self: Rc<Self>,
+        peer: IpAddr,
+        (head, body): (Parts, Unread),
+        content_type: &'static str,
+    ) -> Result<Response, ApiError> {
+        let has_body = body.borrow().as_ref().is_some_and(|it| !it.is_end_stream());
+        guard::check(&head, has_body, self.is_local)?;
+        let authorization = text(&head, header::AUTHORIZATION);
+        let caller = self.logins.caller(peer, authorization).await?;
+        let request = Request::new((head, body), caller, content_type, self.buffered.clone())?;
+        self.service.respond(&request).await
+    }
+}
+
+impl<S: Service> Handler for Guarded<S> {
+    const NAME: &'static str = S::NAME;
+    const CONNECTIONS: usize = limits::API_CONNECTIONS;
+    const HEADER_TIMEOUT: Duration = limits::IDLE_TIMEOUT;
+
+    async fn respond(self: Rc<Self>, peer: IpAddr, request: hyper::Request<Incoming>) -> Response {
+        let (head, body) = request.into_parts();
+        let accept = text(&head, header::ACCEPT);
+        let is_plain = accept.contains("application/json") && !accept.contains(S::CONTENT_TYPE);
+        let content_type = match is_plain {
+            true => "application/json",
+            false => S::CONTENT_TYPE,
+        };
+        let waits = head.headers.contains_key(header::EXPECT);
+        let unread = Rc::new(RefCell::new(Some(body)));
+        let task = spawn_local(self.serve(peer, (head, unread.clone()), content_type));
+        let result = task.await.unwrap_or_else(|_| {
+            let why = "the request failed because of a bug in Ottla: see the server's log";
+            Err(ApiError::new(500, why))
+        });
+        if let Some(body) = unread.take().filter(|it| !waits && !it.is_end_stream()) {
+            spawn_local(discard(body));
+        }
+        result.unwrap_or_else(|error| error.response(content_type))
+    }
+
+    async fn run(&self) {
+        let evict = async {
+            loop {
+                sleep(Duration::from_secs(30)).await;
+                self.logins.evict();
+            }
+        };
+        tokio::join!(self.service.run(), evict);
+    }
+}
+
+fn text(head: &Parts, name: header::HeaderName) -> &str {
+    let value = head.headers.get(name).and_then(|it| it.to_str().ok());
+    value.unwrap_or_default()
+}
+
+/// Closing a socket with unread bytes resets it, and the peer would lose the response.
+async fn discard(mut body: Incoming) {
+    let all = async { while let Some(Ok(_)) = body.frame().await {} };
+    let _late = timeout(limits::READ_TIMEOUT, all).await;
+}

@@ -1,0 +1,174 @@
+//! The sender of a request, with the Kafka clients that act in their name.
+//!
+//! An open Kafka connection outlives a changed password, so [`Caller::verify`] logs in again on a
+//! new one after [`limits::LOGIN_VALIDITY`].
+
+use std::cell::{Cell, RefCell};
+use std::time::{Duration, Instant};
+
+use ottla_client::{Admin, Blocking, Builder, Consumer, Error, ErrorCode, ErrorKind, Producer};
+use ottla_operations::connection::Probe;
+use tokio::sync::Mutex;
+
+use crate::credentials::Clients;
+use crate::error::ApiError;
+use crate::limits;
+use crate::permission::{HasPermission, Permission};
+
+/// The code of a failed login.
+pub(crate) const UNAUTHENTICATED: u32 = 40101;
+
+/// Kafka's limit for the name of a topic.
+const TOPIC_BYTES: usize = 249;
+
+/// The sender of a request. All requests with the same credentials share one.
+pub struct Caller {
+    user: String,
+    /// One entry for each mechanism that may work. The last one that did is first.
+    clients: RefCell<Vec<Clients>>,
+    /// When the last login ended, and its result. `None` if the cluster has no logins.
+    login: Option<Mutex<Option<Login>>>,
+    admin: RefCell<Option<Admin>>,
+    producer: RefCell<Option<Producer>>,
+    pub(crate) last_used: Cell<Instant>,
+}
+
+type Login = (Instant, Result<(), ApiError>);
+
+impl Caller {
+    /// `user` is `None` on a cluster without logins. `clients` is not empty.
+    pub(crate) fn new(user: Option<&str>, clients: Vec<Clients>) -> Caller {
+        Caller {
+            user: user.unwrap_or_default().to_owned(),
+            clients: RefCell::new(clients),
+            login: user.map(|_| Mutex::new(None)),
+            admin: RefCell::default(),
+            producer: RefCell::default(),
+            last_used: Cell::new(Instant::now()),
+        }
+    }
+
+    /// The SASL user name. It is empty without a login, and with a token.
+    pub fn user(&self) -> &str {
+        &self.user
+    }
+
+    /// Checks that the credentials are still valid. A response that lasts calls this repeatedly.
+    pub async fn verify(&self) -> Result<(), ApiError> {
+        let now = Instant::now();
+        self.last_used.set(now);
+        let Some(login) = &self.login else {
+            return Ok(());
+        };
+        let mut last = login.lock().await;
+        match &*last {
+            // Concurrent requests share one attempt.
+            Some((at, result)) if now <= *at => result.clone(),
+            Some((at, Ok(()))) if at.elapsed() < limits::LOGIN_VALIDITY => Ok(()),
+            _ => {
+                let result = self.log_in().await;
+                *last = Some((Instant::now(), result.clone()));
+                result
+            }
+        }
+    }
+
+    async fn log_in(&self) -> Result<(), ApiError> {
+        let candidates = self.clients.borrow().clone();
+        for (at, clients) in candidates.iter().enumerate() {
+            let probe = async {
+                let admin = clients.admin().build()?;
+                admin.run(Probe).await.map(|_| admin)
+            };
+            match probe.await {
+                Ok(admin) => {
+                    self.clients.borrow_mut().swap(0, at);
+                    self.admin.replace(Some(admin));
+                    return Ok(());
+                }
+                Err(why) if why.is(ErrorCode::SaslAuthenticationFailed) => {}
+                // The client itself rejects a name or a password that SASL cannot carry.
+                Err(why) if why.kind() == ErrorKind::Invalid => {}
+                Err(why) => return Err(unreachable(&why)),
+            }
+        }
+        let what = match self.user.is_empty() {
+            true => "the cluster rejected the token",
+            false => "the user name or the password is wrong",
+        };
+        let why = format!("the login failed: {what}");
+        Err(ApiError::new(UNAUTHENTICATED, why))
+    }
+
+    /// Whether the ACLs give the caller a permission on a topic, which need not exist.
+    pub async fn may(&self, permission: Permission, topic: &str) -> Result<bool, ApiError> {
+        if self.login.is_none() {
+            return Ok(true);
+        }
+        if TOPIC_BYTES < topic.len() {
+            return Ok(false);
+        }
+        let call = HasPermission(permission, topic.to_owned());
+        let found = async { self.admin()?.run(call).await }.await;
+        found.map_err(|why| unreachable(&why))
+    }
+
+    /// Like [`Caller::may`], but a missing permission is error 40301.
+    pub async fn require(&self, permission: Permission, topic: &str) -> Result<(), ApiError> {
+        if self.may(permission, topic).await? {
+            return Ok(());
+        }
+        let topic: String = topic.chars().take(TOPIC_BYTES).collect();
+        let why = format!("this request needs an ACL that allows {permission:?} on topic {topic}");
+        Err(ApiError::new(40301, why))
+    }
+
+    /// The caller's admin client.
+    pub fn admin(&self) -> Result<Admin, Error> {
+        shared(&self.admin, || self.clients.borrow()[0].admin().build())
+    }
+
+    /// The caller's producer, which `configure` sets up on first use.
+    pub fn producer(
+        &self,
+        configure: impl FnOnce(Builder<Producer>) -> Builder<Producer>,
+    ) -> Result<Producer, Error> {
+        shared(&self.producer, || {
+            configure(self.clients.borrow()[0].producer()).build()
+        })
+    }
+
+    /// Makes later requests start a new producer, after an error that this one cannot recover from.
+    pub fn discard_producer(&self) {
+        self.producer.take();
+    }
+
+    /// Configures a new consumer.
+    pub fn consumer(&self) -> Builder<Consumer> {
+        self.clients.borrow()[0].consumer()
+    }
+}
+
+impl Drop for Caller {
+    fn drop(&mut self) {
+        // Records remain only if the server stops in mid-request, and none was acknowledged.
+        if let Some(producer) = self.producer.take() {
+            let _unacknowledged = producer.close(Duration::ZERO).wait();
+        }
+    }
+}
+
+fn shared<C: Clone>(
+    slot: &RefCell<Option<C>>,
+    build: impl FnOnce() -> Result<C, Error>,
+) -> Result<C, Error> {
+    let mut slot = slot.borrow_mut();
+    match &*slot {
+        Some(client) => Ok(client.clone()),
+        None => Ok(slot.insert(build()?).clone()),
+    }
+}
+
+fn unreachable(error: &Error) -> ApiError {
+    ApiError::new(50301, format!("the cluster is unreachable: {error}"))
+}
