@@ -1,14 +1,14 @@
 """Both procedures of docs/migration.md, from three nodes of the oldest supported Apache Kafka, with clients that keep running."""
 
-import json
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import confluent_kafka
 import pytest
 from brokers import Apache, random_id, wait_until
-from clients import Tools
+from commands import Cli
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 from test_cluster import PARTITIONS, Writer, hold
@@ -17,6 +17,7 @@ from test_migration import Migration
 pytestmark = pytest.mark.ottla_only
 
 OLD, NEW = (1, 2, 3), (11, 12, 13)
+SECONDS = 120
 
 
 def old_cluster(directory: Path, own: Callable[..., Any], static: bool) -> tuple[Migration, dict[int, Apache], dict[str, str]]:
@@ -76,34 +77,51 @@ def await_replicas(cluster: Migration, nodes: tuple[int, ...]) -> None:
                f"every partition to be in sync on {nodes}", seconds=120, pause=0.2)
 
 
-def test_new_nodes_replace_a_cluster_with_dynamic_voters(own: Callable[..., Any], tools: Tools, tmp_path: Path) -> None:
+def levels(cli: Cli) -> dict[str, int]:
+    return {it["feature"]: it["level"] for it in cli.json("cluster", "feature")}
+
+
+def voters(cli: Cli) -> set[int]:
+    return {it["node"] for it in cli.json("cluster", "quorum") if it["role"] != "observer"}
+
+
+def decommission(cli: Cli, code: int | None = 0) -> dict[int, str]:
+    """The state of each old node. The disk of the test machine may be nearly full."""
+    states = cli.json("cluster", "decommission", *OLD, "--apply", "--yes", "--max-disk-usage", 100, code=code)
+    return {it["broker"]: it["state"] for it in states}
+
+
+def test_new_nodes_replace_a_cluster_with_dynamic_voters(own: Callable[..., Any], tmp_path: Path) -> None:
     cluster, old, quorum = old_cluster(tmp_path, own, static=False)
-    clients = Clients(cluster)
+    clients, cli = Clients(cluster), Cli(tmp_path, cluster.address)
+    assert levels(cli)["kraft.version"] == 1
     for node in NEW:
         cluster.add_ottla(node, quorum)
     cluster.start(*NEW)
-    wait_until(lambda: set(cluster.voters(tools, NEW[0])) == {*OLD, *NEW}, "the new nodes to become voters", seconds=60)
+    cli("cluster", "config", "-c", "min.insync.replicas=2", "--yes")
+    wait_until(lambda: "min.insync.replicas" in cli("cluster", "config"), "the setting", SECONDS, 0.2)
+    wait_until(lambda: voters(cli) == {*OLD, *NEW}, "the new nodes to become voters", SECONDS, 0.2)
 
-    at, plan = ["--bootstrap-server", cluster.nodes[NEW[0]].address], tmp_path / "plan.json"
-    plan.write_text(json.dumps({"version": 1, "partitions": [
-        {"topic": topic, "partition": index, "replicas": NEW[index % 3:] + NEW[:index % 3]} for topic, index in all_partitions(cluster)]}))
-    tools("reassign.ReassignPartitionsCommand", *at, "--execute", "--reassignment-json-file", plan)
-    clients.writer.write(300)
+    with ThreadPoolExecutor() as pool:
+        moving = pool.submit(decommission, cli)
+        while not moving.done():
+            clients.work()
+    states = moving.result()
     await_replicas(cluster, NEW)
-    clients.work()
 
-    for node, kafka in old.items():
-        directory = cluster.voters(tools, NEW[0])[node]
-        assert kafka.stop() == kafka.CLEAN_EXIT, kafka.log()
+    cli = Cli(tmp_path, ",".join(cluster.nodes[node].address for node in NEW))
+    for _ in OLD:
+        [node] = (node for node, state in states.items() if state == "ready_to_stop")
+        assert old[node].stop() == old[node].CLEAN_EXIT, old[node].log()
         del cluster.nodes[node]
-        tools("MetadataQuorumCommand", *at, "remove-controller", "--controller-id", node, "--controller-directory-id", directory)
-        tools("ClusterTool", "unregister", *at, "--id", node)
+        states = decommission(cli)
+        assert states[node] == "unregistered"
         clients.work()
-    assert set(cluster.voters(tools, NEW[0])) == set(NEW)
+    assert voters(cli) == set(NEW)
 
     # The old controllers stay registered. They may block an upgrade for one session timeout only.
-    wait_until(lambda: tools("FeatureCommand", *at, "upgrade", "--feature", "metadata.version=30", ok=False)["exit"] == 0,
-               "the old controllers to stop counting", pause=0.5)
+    wait_until(lambda: cli.run("cluster", "feature", "upgrade", "metadata.version=30", "--yes", code=None).returncode == 0,
+               "the old controllers to stop counting", SECONDS, 0.5)
     clients.work()
     clients.verify()
     cluster.stop()
@@ -111,8 +129,11 @@ def test_new_nodes_replace_a_cluster_with_dynamic_voters(own: Callable[..., Any]
 
 def test_nodes_of_a_cluster_with_static_voters_are_replaced_in_place(own: Callable[..., Any], tmp_path: Path) -> None:
     cluster, old, quorum = old_cluster(tmp_path, own, static=True)
-    clients = Clients(cluster)
+    clients, cli = Clients(cluster), Cli(tmp_path, cluster.address)
+    assert levels(cli)["kraft.version"] == 0
     for node, kafka in old.items():
+        wait_until(lambda: not cli.json("topic", "list", "--internal", "--under-replicated"), "all replicas to be in sync", SECONDS, 0.2)
+        assert voters(cli) == set(OLD)
         assert kafka.stop() == kafka.CLEAN_EXIT, kafka.log()
         clients.work()
         ottla = cluster.add_ottla(node, quorum, (kafka.port, kafka.controller_port))
