@@ -5,6 +5,7 @@
 //! | is being reassigned | waits: replacing a reassignment can drop replicas too early in Kafka |
 //! | has the new replicas, or is deleted | is done |
 //! | has the old replicas, and the move has not started | starts when it is safe and its turn |
+//! | cannot start for lack of disk space, and neither can any other | fails: nothing will free space |
 //! | has other replicas for longer than metadata can lag | fails: another client has changed it |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,10 @@ use super::safety::Limits;
 
 /// How long a broker's metadata may contradict the controller.
 pub(super) const METADATA_LAG: Duration = Duration::from_secs(30);
+
+/// How long brokers may take to free the space of a replica that has moved away. It is twice the
+/// default of `file.delete.delay.ms`.
+const DELETION_LAG: Duration = Duration::from_secs(120);
 
 /// The moves in flight at a time. It also keeps a topic's list of throttled replicas short.
 const MAX_MOVES: usize = 500;
@@ -56,6 +61,8 @@ pub(super) struct Schedule {
     completed: Progress,
     /// Plans count the space that moves free, so on the way a disk may exceed the plan's limit.
     max_disk_usage: u8,
+    /// The last time at which a move could still free disk space.
+    last_active: Option<Duration>,
 }
 
 impl Schedule {
@@ -76,6 +83,7 @@ impl Schedule {
             tasks,
             completed: Progress::default(),
             max_disk_usage: limits.max_disk_usage.midpoint(100),
+            last_active: None,
         }
     }
 
@@ -97,6 +105,7 @@ impl Schedule {
     ) -> Result<(Vec<Move>, Progress), Error> {
         self.retire(layout);
         let (mut batch, mut progress) = (Batch::new(layout), self.completed.clone());
+        let mut waiting_for_space = 0;
         for (id, task) in &mut self.tasks {
             let partition = &layout.partitions[id];
             let mut obstacle = None;
@@ -112,7 +121,10 @@ impl Schedule {
                 task.contradicted_since = None;
                 task.change.bytes = partition.bytes;
                 obstacle = layout.obstacle(&task.change);
-                obstacle = obstacle.or_else(|| batch.offer(&task.change, self.max_disk_usage));
+                if obstacle.is_none() {
+                    obstacle = batch.offer(&task.change, self.max_disk_usage);
+                    waiting_for_space += usize::from(obstacle.is_some());
+                }
             } else if *task.contradicted_since.get_or_insert(now) + METADATA_LAG <= now {
                 let message = format!(
                     "partition {} is on [{}] instead of [{}], so another client has cancelled or \
@@ -128,6 +140,17 @@ impl Schedule {
             if progress.obstacle.is_none() {
                 progress.obstacle = obstacle.map(|why| format!("partition {}: {why}", name(id)));
             }
+        }
+        if waiting_for_space < self.tasks.len() || !layout.in_flight.is_empty() {
+            self.last_active = Some(now);
+        } else if let Some(obstacle) = &progress.obstacle
+            && self.last_active.is_none_or(|it| it + DELETION_LAG <= now)
+        {
+            let message = format!(
+                "{obstacle}, and no other move can free any: add space, move replicas to other \
+                 brokers first, or raise --max-disk-usage"
+            );
+            return Err(Error::new(ErrorKind::Broken, message));
         }
         Ok((batch.moves, progress))
     }
@@ -240,7 +263,7 @@ mod tests {
     const START: Duration = Duration::ZERO;
 
     /// Moves every partition to `to`.
-    fn schedule(layout: &Layout, to: &[i32]) -> Schedule {
+    fn moves(layout: &Layout, to: &[i32]) -> Vec<Move> {
         let moves = layout.partitions.iter().map(|(id, partition)| Move {
             id: id.clone(),
             from: partition.replicas.clone(),
@@ -248,7 +271,11 @@ mod tests {
             bytes: partition.bytes,
             log_dirs: BTreeMap::new(),
         });
-        Schedule::new(&moves.collect::<Vec<_>>(), &[], Limits::default())
+        moves.collect()
+    }
+
+    fn schedule(layout: &Layout, to: &[i32]) -> Schedule {
+        Schedule::new(&moves(layout, to), &[], Limits::default())
     }
 
     #[test]
@@ -290,10 +317,28 @@ mod tests {
         assert!(!waits(&[1, 3], &lag));
         assert!(!waits(&[1, 2, 4], &lag));
         assert!(waits(&[1, 2, 4], &|it| drop(it.brokers.remove(&4))));
+    }
+
+    #[test]
+    fn moves_fail_if_they_all_wait_for_disk_space() {
+        let mut layout = layout(&[&[1], &[2], &[1]]);
         let (total, free) = (100_000, 5_500);
-        let fill =
-            |it: &mut Layout| it.brokers.get_mut(&4).unwrap().disk = Some(Disk { total, free });
-        assert!(waits(&[1, 2, 4], &fill));
+        for id in [1, 2] {
+            layout.brokers.get_mut(&id).unwrap().disk = Some(Disk { total, free });
+        }
+        let mut moves = moves(&layout, &[2]);
+        (moves[1].to, moves[2].to) = (vec![1], vec![3]);
+        let mut swap = Schedule::new(&moves[..2], &[], Limits::default());
+        let error = swap.on_layout(START, &layout).unwrap_err();
+        assert!(error.message().contains("broker 2 has too little disk"));
+
+        // A move that has completed may still free space.
+        let mut all = Schedule::new(&moves, &[], Limits::default());
+        let (batch, _) = all.on_layout(START, &layout).unwrap();
+        assert_eq!(batch, moves[2..]);
+        layout.partitions = layout.after(&batch).partitions;
+        assert_eq!(all.on_layout(DELETION_LAG / 2, &layout).unwrap().0, []);
+        assert!(all.on_layout(DELETION_LAG, &layout).is_err());
     }
 
     #[test]
