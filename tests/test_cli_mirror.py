@@ -1,6 +1,7 @@
 """`ottla mirror` between two real clusters, checked with librdkafka."""
 
 import random
+import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -31,6 +32,12 @@ class Pair:
         self.logs[process] = path
         return process
 
+    def close(self) -> None:
+        for process, log in self.logs.items():
+            process.kill()
+            process.wait()
+            print(log.read_text())
+
     def failure(self, process: subprocess.Popen[bytes]) -> str:
         assert process.wait(SECONDS) == 1
         return self.logs[process].read_text()
@@ -57,10 +64,7 @@ def target(shared: Callable[..., Any]) -> Any:
 def pair(tmp_path: Path, broker: Any, target: Any, name: str) -> Iterator[Pair]:
     made = Pair(tmp_path, broker, target, name)
     yield made
-    for process, log in made.logs.items():
-        process.kill()
-        process.wait()
-        print(log.read_text())
+    made.close()
 
 
 def eventually(condition: Callable[[], object], what: str) -> None:
@@ -207,6 +211,23 @@ def test_unsafe_situations_stop_the_mirror(pair: Pair) -> None:
     assert "Verified 9 records" in pair.cut_over("--recopy", topic)
     new("produce", f"__ottla_mirror_{topic}", "-k", "k", "-v", "v")
     assert "is corrupt" in pair.cut_over(code=1)
+
+
+def test_restart_notices_a_source_that_was_truncated_and_has_grown_again(pair: Pair, own: Callable[..., Any], tmp_path: Path) -> None:
+    source = own(settings=SETTINGS).start()
+    pair = Pair(tmp_path, source, pair.target, pair.topic)
+    pair.old("produce", pair.topic, "-v", "a")
+    source.stop()
+    shutil.copytree(source.data, tmp_path / "backup")
+    source.start()
+    pair.old("produce", pair.topic, "-v", "b")
+    pair.cut_over()
+    source.stop()
+    source.data = tmp_path / "backup"
+    source.start()
+    pair.old("produce", pair.topic, "-v", "x", "-v", "y")
+    assert f"offset 1 of {pair.topic}-0 has changed" in pair.old.error(*pair.command)
+    assert [it.value for it in stored(pair.target, pair.topic)[0]] == [b"a", b"b"]
 
 
 def test_compacted_source_is_translated_exactly(pair: Pair, own: Callable[..., Any], tmp_path: Path) -> None:

@@ -5,7 +5,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ottla_client::admin::{AdminCall, ListPartitionOffsets, Results};
-use ottla_client::{Admin, Consumer, ConsumerRecord, Error, Polled, Start, TopicPartition};
+use ottla_client::{
+    Admin, Consumer, ConsumerRecord, Error, ErrorCode, Polled, Start, TopicPartition,
+};
 
 use super::failure::{Failure, Result};
 use crate::connection::Connection;
@@ -14,6 +16,8 @@ use crate::records::Ends;
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 pub(super) type Ranges = BTreeMap<TopicPartition, Range<i64>>;
 
+/// The most calls at a time, for the APIs that take one group.
+pub(super) const CONCURRENT_CALLS: usize = 100;
 pub(super) const POLL_RECORDS: usize = 10_000;
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 
@@ -39,6 +43,27 @@ impl Side {
         call: impl AdminCall<Output = Results<K, V>>,
     ) -> Result<BTreeMap<K, V>> {
         self.check(self.run(call).await?.all())
+    }
+
+    /// Runs a batched call for groups. Before Kafka 3.0, a request takes only one group, so this
+    /// falls back to a call for each, whose result `convert` gives the same form.
+    pub(super) async fn for_groups<V, C: AdminCall>(
+        &self,
+        batched: impl AdminCall<Output = Results<String, V>>,
+        single: impl Fn(String) -> C,
+        convert: impl Fn(C::Output) -> V,
+    ) -> Result<BTreeMap<String, V>> {
+        let (mut found, errors) = self.run(batched).await?.split();
+        if let Some(error) = (errors.values()).find(|it| !it.is(ErrorCode::UnsupportedVersion)) {
+            return Err(Failure::of(self.role, error));
+        }
+        for groups in Vec::from_iter(errors.into_keys()).chunks(CONCURRENT_CALLS) {
+            let calls = groups.iter().map(|it| self.admin.run(single(it.clone())));
+            for (group, call) in groups.iter().zip(Vec::from_iter(calls)) {
+                found.insert(group.clone(), convert(self.check(call.await)?));
+            }
+        }
+        Ok(found)
     }
 
     /// `Latest` is the high watermark, so it includes open transactions.

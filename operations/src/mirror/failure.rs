@@ -53,9 +53,12 @@ impl Failure {
         let is_permanent = matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Broken)
             || error.is_denial()
             || PERMANENT.iter().any(|code| error.is(*code));
+        let is_legacy = error.message().contains("legacy message format");
+        let advice = "The mirror cannot read the formats from before Kafka 0.11. Leave the topic out \
+                      and copy it with a Kafka client, or delete those records on the source.";
         Failure {
-            message: format!("{side}: {error}"),
-            advice: None,
+            message: format!("{side}: {error}").replace("; seek past the batch to skip it", ""),
+            advice: is_legacy.then(|| advice.into()),
             is_transient: !is_permanent,
         }
     }

@@ -14,13 +14,10 @@ use ottla_client::admin::{
 use ottla_client::{Start, TopicPartition};
 use serde::Serialize;
 
-use super::clusters::{Offsets, Side};
+use super::clusters::{CONCURRENT_CALLS, Offsets, Side};
 use super::failure::Result;
 use super::session::Session;
 use super::state::{Commits, Entry, Key, State};
-
-/// The most calls at a time, for the APIs that take one group.
-const CONCURRENT_CALLS: usize = 100;
 
 pub(super) type GroupOffsets = BTreeMap<String, Offsets>;
 /// Exact target offsets that a comparison has found, by partition and source offset.
@@ -80,12 +77,23 @@ pub(super) struct SourceGroups {
 }
 
 async fn committed(side: &Side, groups: Vec<String>) -> Result<GroupOffsets> {
-    let call = ListCommittedOffsets {
+    let batched = ListCommittedOffsets {
         groups,
         require_stable: false,
     };
+    let single = |group| ListGroupOffsets {
+        group,
+        require_stable: false,
+    };
+    let without_lag = |it: PartitionOffset| PartitionLag {
+        topic: it.topic,
+        partition: it.partition,
+        offset: it.offset,
+        lag: None,
+    };
+    let convert = |all: Vec<_>| all.into_iter().map(without_lag).collect();
     let entry = |it: PartitionLag| (TopicPartition::new(it.topic, it.partition), it.offset);
-    let all = side.all(call).await?.into_iter();
+    let all = side.for_groups(batched, single, convert).await?.into_iter();
     Ok(all
         .map(|(group, it)| (group, it.into_iter().map(entry).collect()))
         .collect())
@@ -96,28 +104,6 @@ pub(super) async fn read_source(session: &Session<'_>) -> Result<SourceGroups> {
     let mut listed = source.run(ListGroups::default()).await?;
     listed.retain(|it| session.setup.options.selects_group(&it.group));
     let mut offsets = committed(source, listed.iter().map(|it| it.group.clone()).collect()).await?;
-    // Before Kafka 3.0, a request takes only one group, and the batched call finds nothing.
-    let empty = offsets
-        .iter()
-        .filter(|it| it.1.is_empty())
-        .map(|it| it.0.clone());
-    for groups in empty.collect::<Vec<_>>().chunks(CONCURRENT_CALLS) {
-        let call = |group: &String| {
-            let group = group.clone();
-            source.admin.run(ListGroupOffsets {
-                group,
-                require_stable: false,
-            })
-        };
-        for (group, call) in groups
-            .iter()
-            .zip(groups.iter().map(call).collect::<Vec<_>>())
-        {
-            let found = source.check(call.await)?.into_iter();
-            let found = found.map(|it| (TopicPartition::new(it.topic, it.partition), it.offset));
-            offsets.insert(group.clone(), found.collect());
-        }
-    }
     let copied: BTreeSet<_> = session.partitions().collect();
     offsets.retain(|_, offsets| {
         offsets.retain(|id, _| copied.contains(id));

@@ -10,7 +10,7 @@ use ottla_client::{ConsumerRecord, TopicPartition};
 use super::clusters::{Ranges, Side};
 use super::failure::{Failure, Result};
 use super::options::Options;
-use super::state::{Copied, State};
+use super::state::{Copied, Stamp, State};
 use super::topics::TopicPlan;
 
 /// The id of every topic before Kafka 2.8.
@@ -38,12 +38,15 @@ pub(super) async fn inspect(
     let existing: Vec<_> = existing.collect();
     let (sources, targets) = (source.ranges(&all).await?, target.ranges(&existing).await?);
     let (mut found, mut unaccounted) = (BTreeMap::new(), Ranges::new());
+    let mut tails = BTreeMap::new();
     for plan in plans {
         for id in plan.ids().collect::<Vec<_>>() {
             let (ours, theirs) = (&sources[&id], targets.get(&id).cloned().unwrap_or(0..0));
             let (copied, known_end) = match saved(&id, plan, state, options)? {
                 Some(mut copied) => {
                     check(&id, &mut copied, [ours, &theirs], plan, options)?;
+                    let last = copied.last.filter(|it| ours.start <= it.offset);
+                    tails.extend(last.map(|it| (id.clone(), Tail::new(it, &copied, plan))));
                     let end = if dry_run {
                         theirs.end
                     } else {
@@ -76,7 +79,61 @@ pub(super) async fn inspect(
         ))
     };
     target.read(unaccounted, reject, drop).await?;
+    check_tails(source, tails).await?;
     Ok(found)
+}
+
+/// What the source must still have from the last copied record to where the copy continues: that
+/// record, and no other.
+struct Tail {
+    last: Stamp,
+    end: i64,
+    /// Whether the record has yet to be found. Compaction may have removed it.
+    is_missing: bool,
+}
+
+impl Tail {
+    fn new(last: Stamp, copied: &Copied, plan: &TopicPlan) -> Tail {
+        Tail {
+            last,
+            end: copied.next,
+            is_missing: !plan.is_compacted,
+        }
+    }
+}
+
+/// Finds a source partition that was truncated, and has since grown past the copied records.
+async fn check_tails(source: &Side, mut tails: BTreeMap<TopicPartition, Tail>) -> Result {
+    let replaced = |id: &TopicPartition, offset: i64| {
+        lost_records(
+            id,
+            format!(
+                "the source has lost records: offset {offset} of {id} has changed since it was copied"
+            ),
+        )
+    };
+    let ranges = (tails.iter()).map(|(id, it)| (id.clone(), it.last.offset..it.end));
+    let ranges = ranges.collect();
+    let compare = |record: &ConsumerRecord| {
+        let id = record.topic_partition();
+        let tail = tails.get_mut(id).expect("only these partitions are read");
+        tail.is_missing = false;
+        match Stamp::of(record) == tail.last {
+            true => Ok(()),
+            false => Err(replaced(id, record.offset())),
+        }
+    };
+    source.read(ranges, compare, drop).await?;
+    match tails.iter().find(|it| it.1.is_missing) {
+        Some((id, tail)) => Err(replaced(id, tail.last.offset)),
+        None => Ok(()),
+    }
+}
+
+fn lost_records(id: &TopicPartition, why: String) -> Failure {
+    let topic = &id.topic;
+    let advice = format!("Delete the topic on the target and add --recopy {topic}.");
+    Failure::stop(why, advice)
 }
 
 /// The saved progress of a partition, if it belongs to the current topics.
@@ -116,13 +173,9 @@ fn check(
         ("target", target.end, copied.map.end().1),
     ];
     if let Some((side, end, known)) = ends.into_iter().find(|it| it.1 < it.2) {
-        return Err(Failure::stop(
-            format!("the {side} has lost records: {id} ends at offset {end} instead of {known}"),
-            format!(
-                "Delete the topic on the target and add --recopy {}.",
-                id.topic
-            ),
-        ));
+        let why =
+            format!("the {side} has lost records: {id} ends at offset {end} instead of {known}");
+        return Err(lost_records(id, why));
     }
     if copied.next < source.start {
         let (first, last) = (copied.next, source.start - 1);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use ottla_client::admin::{DescribeCluster, DescribeGroups};
+use ottla_client::admin::{DescribeCluster, DescribeGroup, DescribeGroups};
 use ottla_client::{Admin, Start};
 use ottla_machine::quoted;
 use serde::Serialize;
@@ -315,7 +315,8 @@ async fn check_ends(session: &Session<'_>, ends: &Offsets) -> Result {
 
 async fn check_groups_stopped(source: &Side, groups: &SourceGroups) -> Result {
     let groups = groups.offsets.keys().cloned().collect();
-    let described = source.all(DescribeGroups { groups }).await?;
+    let (batched, single) = (DescribeGroups { groups }, |group| DescribeGroup { group });
+    let described = source.for_groups(batched, single, |it| it).await?;
     match described.values().find(|it| !it.members.is_empty()) {
         Some(it) => Err(Failure::stop(
             format!(

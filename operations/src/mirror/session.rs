@@ -19,7 +19,7 @@ use super::clusters::{Offsets, POLL_RECORDS, Side};
 use super::failure::{Failure, Result};
 use super::options::{Event, Observer, Options};
 use super::resume::{inspect, is_replaced};
-use super::state::{Entry, Key, Owner, State};
+use super::state::{Entry, Key, Owner, Stamp, State};
 use super::topics::{self, Action, TopicPlan};
 
 /// A transaction ends after this many bytes, or this long after it began to collect records.
@@ -330,6 +330,7 @@ impl<'a> Session<'a> {
         }
         let expected = self.expected.get_mut(id).expect("it is being copied");
         copied.map.push(offset, *expected);
+        copied.last = Some(Stamp::of(record));
         (copied.next, *expected) = (offset + 1, *expected + 1);
         let headers: Vec<_> = record.headers().collect();
         let outgoing = Outgoing {

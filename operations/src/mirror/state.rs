@@ -3,7 +3,7 @@
 //! | key | value | written |
 //! |---|---|---|
 //! | `owner` | the process that runs the mirror, and the source's id | every few seconds |
-//! | `partition` | topic ids, the next source offset, and the newest runs | with each change |
+//! | `partition` | topic ids, the next source offset, the last record's stamp, the newest runs | with each change |
 //! | `history` | the older runs | after [`HEAD_RUNS`] new ones |
 //! | `group` | the offsets that the mirror has committed for a group | before it commits them |
 
@@ -53,10 +53,33 @@ pub(super) struct Owner {
 /// offset was committed by someone else.
 pub(super) type Commits = BTreeMap<i32, [i64; 2]>;
 
+/// Tells a source record from one that has replaced it at the same offset. An election changes the
+/// leader epoch, but a restored backup or a recreated topic can repeat it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Stamp {
+    pub(super) offset: i64,
+    leader_epoch: i32,
+    timestamp: i64,
+    bytes: u64,
+}
+
+impl Stamp {
+    pub(super) fn of(record: &ConsumerRecord) -> Stamp {
+        let parts = [record.key(), record.value()].into_iter().flatten();
+        Stamp {
+            offset: record.offset(),
+            leader_epoch: record.next_offset().leader_epoch,
+            timestamp: record.timestamp(),
+            bytes: parts.map(|it| it.len() as u64).sum(),
+        }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 struct Head {
     topic_ids: [String; 2],
     next: i64,
+    last: Option<Stamp>,
     history: usize,
     runs: Vec<Stored>,
 }
@@ -68,6 +91,8 @@ pub(super) struct Copied {
     pub(super) topic_ids: [String; 2],
     /// All committed records before this source offset are on the target.
     pub(super) next: i64,
+    /// The last record that was copied.
+    pub(super) last: Option<Stamp>,
     pub(super) map: OffsetMap,
     /// The number of runs in the `history` record. It never has the last run, which can grow.
     history: usize,
@@ -78,6 +103,7 @@ impl Copied {
         Copied {
             topic_ids,
             next: source,
+            last: None,
             map: OffsetMap::new(source, target),
             history: 0,
         }
@@ -100,6 +126,7 @@ impl Copied {
         to.push(Key::Partition(id.clone()).entry(Some(&Head {
             topic_ids: self.topic_ids.clone(),
             next: self.next,
+            last: self.last,
             history: self.history,
             runs: self.map.store(self.history),
         })));
@@ -180,6 +207,7 @@ impl State {
                         map: map.ok_or_else(|| format!("the offsets of {id} are inconsistent"))?,
                         topic_ids: head.topic_ids,
                         next: head.next,
+                        last: head.last,
                         history: head.history,
                     };
                     state.partitions.insert(id, copied);
