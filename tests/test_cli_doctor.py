@@ -107,6 +107,9 @@ def test_new_node_is_healthy_and_doctor_changes_nothing(own: Any, tmp_path: Path
     assert "is in sync" in cli("ready", "--in-sync", "--wait", "1m")
     assert cli.json("ready", "--http", metrics, "--wait", "1m")[0]["ready"]
     assert "not ready: broker 7 is down" in cli("ready", "--broker", 7, code=1)
+    cli("ready", "--cluster", "--wait", "1m")
+    assert "only 1 of 2 brokers" in cli("ready", "--cluster", "--brokers", 2, code=1)
+    assert "only 1 of the 2 brokers" in cli("ready", "--cluster", "-b", f"{node.address},127.0.0.1:{free_port()}", code=1)
     wait_until(lambda: not problems(cli), "a healthy node")
     result = cli.run("doctor", code=None)
     assert "[disk-full]" in result.stdout or (result.returncode, result.stdout.splitlines()[-1]) == (0, "No problems found.")

@@ -1,12 +1,13 @@
 //! `ottla ready`: a health check of one node or of the cluster, which can wait until it passes.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use ottla_client::Blocking;
-use ottla_operations::readiness::{self, BrokerCheck};
+use ottla_operations::readiness::{self, BrokerCheck, Size};
 use ottla_operations::units;
 use serde_json::json;
 
@@ -42,6 +43,10 @@ pub(crate) struct Arguments {
     /// Require that all nodes are up and all replicas in sync, so that a node may stop
     #[arg(long, conflicts_with_all = ["in_sync", "broker"])]
     cluster: bool,
+    /// With --cluster, the least number of brokers [default: in a cluster without topics, one for
+    /// each bootstrap address]
+    #[arg(long, value_name = "COUNT", requires = "cluster")]
+    brokers: Option<usize>,
     /// Query /readyz at a node's --metrics address, which needs no credentials
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     #[arg(conflicts_with_all = ["in_sync", "broker", "cluster"])]
@@ -68,15 +73,18 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
     let resolved = cx.resolved()?;
     let admin = resolved.connection.admin().log(|_, _| {}).build()?;
     let timeout = resolved.timeout.unwrap_or(TIMEOUT);
-    let first = resolved.connection.bootstrap().split(',').next();
+    let addresses = resolved.connection.bootstrap().split(',').map(str::trim);
+    let mut addresses = addresses.filter(|it| !it.is_empty());
+    let listed = Size::Addresses(BTreeSet::from_iter(addresses.clone()).len());
+    let size = arguments.brokers.map_or(listed, Size::Brokers);
     let check = BrokerCheck {
-        address: first.unwrap_or_default().trim(),
+        address: addresses.next().unwrap_or_default(),
         broker: arguments.broker,
         in_sync: arguments.in_sync,
     };
     repeat(cx, arguments.wait, || {
         let result = match arguments.cluster {
-            true => readiness::cluster(&admin, timeout).wait(),
+            true => readiness::cluster(&admin, size, timeout).wait(),
             false => readiness::broker(&admin, check, timeout).wait(),
         };
         match result {

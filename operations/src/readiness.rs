@@ -44,17 +44,38 @@ pub struct BrokerCheck<'a> {
     pub in_sync: bool,
 }
 
+/// How many brokers a cluster must have. It does not know of a broker that has never registered.
+#[derive(Clone, Copy, Debug)]
+pub enum Size {
+    /// At least this many.
+    Brokers(usize),
+    /// The number of bootstrap addresses. Such a list can be out of date, so it counts only while
+    /// the cluster is new, which means that it has no topics.
+    Addresses(usize),
+}
+
 /// Checks that a majority of the controllers and all brokers are up, and all replicas in sync.
-pub async fn cluster(admin: &Admin, timeout: Duration) -> Result<Readiness, Error> {
+pub async fn cluster(admin: &Admin, size: Size, timeout: Duration) -> Result<Readiness, Error> {
     let now = Snapshot::take(admin, &[Part::Quorum, Part::Reassignments], timeout).await?;
     let mut findings = diagnose(&now, &now).findings.into_iter();
-    let obstacle = findings.find(|it| BLOCKING.contains(&it.name));
+    let finding = findings.find(|it| BLOCKING.contains(&it.name));
     let (brokers, partitions) = (now.brokers.len(), now.partitions().count());
+    let missing = match size {
+        Size::Brokers(all) if brokers < all => {
+            Some(format!("only {brokers} of {all} brokers have registered"))
+        }
+        Size::Addresses(all) if brokers < all && partitions == 0 => Some(format!(
+            "only {brokers} of the {all} brokers in the bootstrap list have registered; \
+             --brokers sets another number"
+        )),
+        _ => None,
+    };
+    let obstacle = finding.map(|it| it.title).or(missing);
     let (brokers, partitions) = (count(brokers, "broker"), count(partitions, "partition"));
     Ok(Readiness {
         cluster_id: now.cluster_id,
         is_ready: obstacle.is_none(),
-        reason: obstacle.map_or(format!("{brokers} up, {partitions} in sync"), |it| it.title),
+        reason: obstacle.unwrap_or(format!("{brokers} up, {partitions} in sync")),
     })
 }
 
