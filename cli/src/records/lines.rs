@@ -5,6 +5,8 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 /// The longest line, in bytes. It bounds the memory for input without line breaks.
 pub const MAX_LINE: usize = 128 << 20;
+/// How much of a first line decides whether it is UTF-16.
+const GUESS_BYTES: usize = 4096;
 
 #[derive(Default)]
 enum Form {
@@ -45,12 +47,12 @@ impl Lines {
         if self.buffer.len() < 3 && !self.is_ended {
             return;
         }
+        let detected = Encoding::for_bom(&self.buffer);
+        let detected = detected.or_else(|| Some((guess(&self.buffer, self.is_ended)?, 0)));
+        let Some((encoding, mark)) = detected else {
+            return;
+        };
         let first = std::mem::take(&mut self.buffer);
-        let (encoding, mark) = Encoding::for_bom(&first).unwrap_or(match first[..] {
-            [0, 1..=u8::MAX, ..] => (UTF_16BE, 0),
-            [1..=u8::MAX, 0, ..] => (UTF_16LE, 0),
-            _ => (UTF_8, 0),
-        });
         self.form = match encoding == UTF_8 {
             true => Form::Bytes,
             false => Form::Utf16(encoding.new_decoder_without_bom_handling()),
@@ -104,6 +106,27 @@ impl Lines {
     }
 }
 
+/// The encoding of a stream without a byte order mark, or `None` if that needs more of it. One NUL
+/// does not prove UTF-16: the first line break must be UTF-16 too, or else most characters ASCII.
+fn guess(start: &[u8], is_ended: bool) -> Option<&'static Encoding> {
+    let (wide, decode): (_, fn([u8; 2]) -> u16) = match start {
+        [0, 1..=u8::MAX, ..] => (UTF_16BE, u16::from_be_bytes),
+        [1..=u8::MAX, 0, ..] => (UTF_16LE, u16::from_le_bytes),
+        _ => return Some(UTF_8),
+    };
+    let (units, odd) = start[..start.len().min(GUESS_BYTES)].as_chunks::<2>();
+    let has_break = |unit: &&[u8; 2]| unit.contains(&b'\n') || unit.contains(&b'\r');
+    let is_wide = match units.iter().find(has_break) {
+        Some(unit) => matches!(decode(*unit), 0x0a | 0x0d),
+        None if start.len() < GUESS_BYTES && !is_ended => return None,
+        None => {
+            let ascii = units.iter().filter(|it| (1..0x80).contains(&decode(**it)));
+            odd.is_empty() && units.len() < 2 * ascii.count()
+        }
+    };
+    Some(if is_wide { wide } else { UTF_8 })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -144,6 +167,26 @@ mod tests {
                     );
                 }
             }
+        }
+    }
+
+    #[test]
+    fn nul_bytes_alone_do_not_select_utf16() {
+        for input in [
+            &b"a\0bc\nde\nfgh"[..],
+            b"\0a\nb",
+            b"a\0b\nc",
+            b"a\0bc",
+            b"a\0b",
+        ] {
+            let expected = input.split(|it| *it == b'\n').map(<[u8]>::to_vec);
+            for size in 1..6 {
+                assert_eq!(split(input, size), Ok(expected.clone().collect()));
+            }
+        }
+        for length in [1, GUESS_BYTES] {
+            let expected = vec![vec![b'a'; length]];
+            assert_eq!(split(&b"a\0".repeat(length), 1000), Ok(expected));
         }
     }
 
