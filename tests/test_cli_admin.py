@@ -141,6 +141,15 @@ def test_reset_reaches_every_target_and_can_be_undone(cli: Cli, filled: str) -> 
     assert "line 2" in cli.error("group", "reset", group, "--from-file", "-", "--yes", stdin="\nx,y", code=2)
 
 
+def test_lag_is_a_range_without_a_committed_offset(cli: Cli, filled: str) -> None:
+    cli("topic", "trim", filled, "--before", 2, "--yes")
+    cli("group", "reset", filled, "--to", 7, "--topic", f"{filled}:0", "--yes")
+    [group] = cli.json("group", "describe", filled)
+    assert (group["lag"], group["max_lag"], column(group["offsets"], "offset")) == (3, 11, [7, None])
+    text = cli("group", "describe", filled)
+    assert "3 to 11" in text and "up to 8" in text and "no offset in 1 partition" in text
+
+
 @pytest.mark.parametrize("kind", ["consumer", "share"])
 def test_group_is_copied_and_deleted(cli: Cli, filled: str, kind: str) -> None:
     copy = f"{filled}-copy"
@@ -154,7 +163,7 @@ def test_group_is_copied_and_deleted(cli: Cli, filled: str, kind: str) -> None:
     cli("group", "delete", copy, "--topic", filled, "--yes")
     assert "--yes" in cli.error("group", "delete", filled, code=2)
     cli("group", "delete", filled, "--yes")
-    assert "no group" in cli.error("group", "describe", filled)
+    assert "ottla group list" in cli.error("group", "describe", filled)
     eventually(lambda: not any(it["offsets"] for it in cli.json("group", "describe", copy, code=None)))
 
 
@@ -167,7 +176,7 @@ def test_member_blocks_a_reset_until_it_is_evicted(cli: Cli, server: Broker, fil
         eventually(lambda: consumer.poll(0.1))
         [group] = cli.json("group", "describe", filled)
         assert (group["group_type"], column(group["members"], "instance_id")) == (protocol, ["one"])
-        assert f"{filled}:0,1" in cli("group", "describe", filled)
+        assert f"{filled}:0,1" in cli("group", "describe", filled) and group["max_lag"] is not None
     finally:
         consumer.close()
     for words in (["reset", filled, "--to", 0, "--topic", filled], ["delete", filled]):

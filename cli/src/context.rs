@@ -46,7 +46,14 @@ pub fn run_with(flags: Flags, command: impl FnOnce(&Context) -> Result) -> u8 {
             resolved: OnceLock::new(),
             cluster: OnceLock::new(),
         };
-        command(&cx).and(cx.out.flush())
+        let result = command(&cx).and(cx.out.flush());
+        result.map_err(|error| match cx.cluster.get() {
+            Some(cluster) if error.is_timeout => {
+                let doctor = cluster.connection.command(["doctor"]);
+                error.hint(format!("To check the cluster: {doctor}"))
+            }
+            _ => error,
+        })
     }))
 }
 

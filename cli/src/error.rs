@@ -18,6 +18,8 @@ pub struct Error {
     /// `None` if the command has reported the failure itself.
     message: Option<String>,
     hints: Vec<String>,
+    /// Whether a request has timed out, which suggests a problem of the cluster.
+    pub(crate) is_timeout: bool,
 }
 
 impl Error {
@@ -43,6 +45,7 @@ impl Error {
             code: 1,
             message: None,
             hints: Vec::new(),
+            is_timeout: false,
         }
     }
 
@@ -50,6 +53,12 @@ impl Error {
     pub fn hint(mut self, hint: impl Display) -> Error {
         self.hints.push(hint.to_string());
         self
+    }
+
+    /// Records which error of the client has led to this one.
+    pub(crate) fn caused_by(self, cause: &ottla_client::Error) -> Error {
+        let is_timeout = cause.kind() == ErrorKind::TimedOut;
+        Error { is_timeout, ..self }
     }
 
     /// Puts the name of the failed object or operation before the message.
@@ -73,13 +82,14 @@ impl From<ottla_client::Error> for Error {
     fn from(error: ottla_client::Error) -> Error {
         let message = error.message();
         let message = message.replace("ms (default.api.timeout.ms)", "ms (--timeout)");
-        match (error.kind(), error.outcome()) {
+        let converted = match (error.kind(), error.outcome()) {
             (ErrorKind::Invalid, _) => Error::usage(message),
             (_, Outcome::NotWritten) => Error::failed(message),
             (_, Outcome::Unknown) => {
                 Error::failed(message).hint("The change may have taken effect.")
             }
-        }
+        };
+        converted.caused_by(&error)
     }
 }
 

@@ -32,7 +32,8 @@ pub struct Flags {
     #[arg(global = true, help_heading = HEADING)]
     pub settings: Vec<String>,
 
-    /// How long to retry connecting and each request [default: 30s]
+    /// How long to retry each request [default: 30s] and the first connection [default: 2s, or 15s
+    /// if nothing responds]
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
     #[arg(global = true, help_heading = HEADING)]
     pub timeout: Option<Duration>,

@@ -181,8 +181,9 @@ fn reset(arguments: Reset, cx: &Context) -> Result {
 
 fn existing(group: &str, cx: &Context) -> Result<(bool, reset::Offsets)> {
     let found = reset::current(cx.admin()?, group).wait()?;
-    let missing = || Error::failed(format!("group {} does not exist", quoted(group)));
-    let (description, offsets) = found.ok_or_else(missing)?;
+    let Some((description, offsets)) = found else {
+        return Err(group_views::missing(group, cx)?);
+    };
     Ok((description.group_type == "share", offsets))
 }
 

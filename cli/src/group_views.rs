@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::admin::{
-    DescribeGroups, GroupDescription, ListCommittedOffsets, ListGroups, ListPartitionOffsets,
+    DescribeGroups, DescribeTopics, GroupDescription, ListCommittedOffsets, ListGroups,
+    ListPartitionOffsets,
 };
-use ottla_client::{Start, TopicPartition};
+use ottla_client::{ErrorCode, Start, TopicPartition};
+use ottla_machine::quoted;
 use ottla_operations::selection::summarize;
+use ottla_operations::units::{count, lag_range};
 use serde::Serialize;
 
 use crate::context::Context;
-use crate::error::{Failures, Result};
+use crate::error::{Error, Failures, Result};
 use crate::output::{Table, cell};
 
 #[derive(Serialize)]
@@ -19,18 +22,24 @@ pub(crate) struct Group {
     pub(crate) description: GroupDescription,
     /// `None` if the group has no offsets, or the lag of one is unknown.
     lag: Option<i64>,
-    pub(crate) offsets: Vec<Progress>,
+    /// The lag if the group reads the partitions without a committed offset from their start.
+    max_lag: Option<i64>,
+    offsets: Vec<Progress>,
 }
 
-/// A partition with a committed offset or an owner.
+/// A partition of a topic in which the group has a committed offset or an assignment.
 #[derive(Serialize)]
-pub(crate) struct Progress {
+struct Progress {
     #[serde(flatten)]
-    pub(crate) id: TopicPartition,
-    pub(crate) offset: Option<i64>,
+    id: TopicPartition,
+    offset: Option<i64>,
     end_offset: Option<i64>,
     lag: Option<i64>,
+    max_lag: Option<i64>,
 }
+
+/// The committed offset in each partition, with the lag if the coordinator reports it.
+type Positions = BTreeMap<TopicPartition, (Option<i64>, Option<i64>)>;
 
 /// Describes groups with their lag, in a number of requests that does not grow with them.
 pub(crate) fn fetch(
@@ -38,66 +47,107 @@ pub(crate) fn fetch(
     failures: &mut Failures,
     cx: &Context,
 ) -> Result<Vec<Group>> {
-    let described = failures.values(cx.run(DescribeGroups { groups })?);
-    let groups = described.keys().cloned().collect();
+    let mut described = BTreeMap::new();
+    for (name, result) in cx.run(DescribeGroups { groups })? {
+        let result = match result {
+            Err(why) if why.is(ErrorCode::GroupIdNotFound) => Err(missing(&name, cx)?),
+            result => result.map_err(Error::from),
+        };
+        described.extend(failures.check(result).map(|it| (name, it)));
+    }
     let mut committed = failures.values(cx.run(ListCommittedOffsets {
-        groups,
+        groups: described.keys().cloned().collect(),
         require_stable: false,
     })?);
-    let mut groups = Vec::new();
-    for (name, description) in described {
+    let mut all = Vec::new();
+    for (name, description) in &described {
         let assigned = description.members.iter().flat_map(|it| &it.partitions);
-        let mut offsets: BTreeMap<_, _> = assigned.map(|id| (id.clone(), (None, None))).collect();
-        for it in committed.remove(&name).unwrap_or_default() {
-            offsets.insert(
-                TopicPartition::new(it.topic, it.partition),
-                (Some(it.offset), it.lag),
-            );
+        let mut positions: Positions = assigned.map(|id| (id.clone(), (None, None))).collect();
+        for it in committed.remove(name).unwrap_or_default() {
+            let id = TopicPartition::new(it.topic, it.partition);
+            positions.insert(id, (Some(it.offset), it.lag));
         }
-        let offsets = offsets.into_iter().map(|(id, (offset, lag))| Progress {
+        all.push(positions);
+    }
+    add_other_partitions(&mut all, cx)?;
+    let ids = || all.iter().flatten();
+    let uncommitted = ids().filter(|(_, it)| it.0.is_none());
+    let ends = offsets(ids().map(|it| it.0).collect(), Start::Latest, cx)?;
+    let uncommitted = uncommitted
+        .map(|it| it.0)
+        .filter(|id| ends.contains_key(id));
+    let starts = offsets(uncommitted.collect(), Start::Earliest, cx)?;
+    let progress = |(id, (offset, lag)): (TopicPartition, (Option<i64>, Option<i64>))| {
+        let end_offset = ends.get(&id).copied();
+        let behind = |from: Option<i64>| Some((end_offset? - from?).max(0));
+        let lag = lag.or(behind(offset));
+        Progress {
+            max_lag: lag.or(behind(starts.get(&id).copied())),
             id,
             offset,
-            end_offset: None,
+            end_offset,
             lag,
-        });
-        groups.push(Group {
+        }
+    };
+    let groups = described.into_values().zip(all);
+    let groups = groups.map(|(it, all)| Group::new(it, all.into_iter().map(progress).collect()));
+    Ok(groups.collect())
+}
+
+impl Group {
+    fn new(description: GroupDescription, offsets: Vec<Progress>) -> Group {
+        let committed = offsets.iter().filter(|it| it.offset.is_some());
+        let lag: Option<i64> = committed.clone().map(|it| it.lag).sum();
+        let max_lag: Option<i64> = offsets.iter().map(|it| it.max_lag).sum();
+        Group {
             description,
-            lag: None,
-            offsets: offsets.collect(),
-        });
+            lag: lag.filter(|_| 0 < committed.count()),
+            max_lag: max_lag.filter(|_| !offsets.is_empty()),
+            offsets,
+        }
     }
-    let ids: BTreeSet<_> = groups
-        .iter()
-        .flat_map(|it| &it.offsets)
-        .map(|it| it.id.clone())
-        .collect();
-    let (ends, errors) = cx
-        .run(ListPartitionOffsets::new(ids, Start::Latest))?
-        .split();
+}
+
+pub(crate) fn missing(group: &str, cx: &Context) -> Result<Error> {
+    let list = cx.connection()?.command(["group", "list"]);
+    let error = Error::failed(format!("group {} does not exist", quoted(group)));
+    Ok(error.hint(format!("To list the groups: {list}")))
+}
+
+/// Completes the topics in which a group has a position. A deleted or hidden one stays as it is.
+fn add_other_partitions(groups: &mut [Positions], cx: &Context) -> Result {
+    let topics = |all: &Positions| BTreeSet::from_iter(all.keys().map(|id| id.topic.to_string()));
+    let names = BTreeSet::from_iter(groups.iter().flat_map(topics));
+    let call = DescribeTopics {
+        topics: names.into_iter().collect(),
+    };
+    let (described, _) = cx.run(call)?.split();
+    for positions in groups {
+        for topic in topics(positions).iter().filter_map(|it| described.get(it)) {
+            for it in &topic.partitions {
+                let id = TopicPartition::new(topic.name.as_str(), it.partition);
+                positions.entry(id).or_default();
+            }
+        }
+    }
+    Ok(())
+}
+
+fn offsets(
+    ids: BTreeSet<&TopicPartition>,
+    at: Start,
+    cx: &Context,
+) -> Result<BTreeMap<TopicPartition, i64>> {
+    let call = ListPartitionOffsets::new(ids.into_iter().cloned(), at);
+    let (found, errors) = cx.run(call)?.split();
     if let Some(error) = errors.values().next() {
         cx.out.warn(format!("some lag is unknown: {error}"));
     }
-    for group in &mut groups {
-        for it in &mut group.offsets {
-            it.end_offset = ends.get(&it.id).map(|it| it.offset);
-            let behind = it
-                .end_offset
-                .zip(it.offset)
-                .map(|(end, offset)| (end - offset).max(0));
-            it.lag = it.lag.or(behind);
-        }
-        let mut committed = group
-            .offsets
-            .iter()
-            .filter(|it| it.offset.is_some())
-            .peekable();
-        group.lag = committed
-            .peek()
-            .is_some()
-            .then(|| committed.map(|it| it.lag).sum())
-            .flatten();
-    }
-    Ok(groups)
+    Ok(found.into_iter().map(|(id, it)| (id, it.offset)).collect())
+}
+
+fn lag_cell(lag: Option<i64>, max_lag: Option<i64>) -> String {
+    cell(lag_range(lag, max_lag, |it| it.to_string()))
 }
 
 #[derive(Serialize)]
@@ -108,6 +158,7 @@ struct Summary<'a> {
     members: usize,
     topics: BTreeSet<&'a str>,
     lag: Option<i64>,
+    max_lag: Option<i64>,
 }
 
 /// One row per group.
@@ -119,6 +170,7 @@ pub(crate) fn summary(groups: &[Group]) -> Table {
         members: it.description.members.len(),
         topics: it.offsets.iter().map(|it| &*it.id.topic).collect(),
         lag: it.lag,
+        max_lag: it.max_lag,
     });
     Table::of(
         rows,
@@ -131,7 +183,7 @@ pub(crate) fn summary(groups: &[Group]) -> Table {
                 it.state.into(),
                 members,
                 topics,
-                cell(it.lag),
+                lag_cell(it.lag, it.max_lag),
             ]
         },
     )
@@ -162,9 +214,16 @@ pub(crate) fn describe(names: Vec<String>, cx: &Context) -> Result {
             ("Assignor", it.protocol.clone()),
             ("Coordinator", format!("broker {}", it.coordinator)),
             ("Members", it.members.len().to_string()),
-            ("Lag", cell(group.lag)),
+            ("Lag", lag_cell(group.lag, group.max_lag)),
         ])?;
         cx.out.section(&offset_table(group))?;
+        let unread = |it: &&Progress| it.offset.is_none() && Some(0) < it.max_lag;
+        if let unread @ 1.. = group.offsets.iter().filter(unread).count() {
+            cx.out.line(format!(
+                "The group has no offset in {} with records, so auto.offset.reset decides its lag.",
+                count(unread, "partition")
+            ))?;
+        }
         let header = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS"];
         let members = Table::of(&it.members, header, |it| {
             let (instance, partitions) = (cell(it.instance_id.as_ref()), summarize(&it.partitions));
@@ -206,7 +265,7 @@ fn offset_table(group: &Group) -> Table {
             partition,
             cell(it.offset),
             cell(it.end_offset),
-            cell(it.lag),
+            lag_cell(it.lag, it.max_lag),
             owner,
         ]
     });

@@ -87,6 +87,18 @@ pub fn count(number: impl ToString, noun: &str) -> String {
     }
 }
 
+/// A group's lag, such as `7`, `7 to 12` or `up to 5`. `most` includes the records in partitions
+/// without a committed offset, which the group may or may not read.
+pub fn lag_range(lag: Option<i64>, most: Option<i64>, format: fn(i64) -> String) -> Option<String> {
+    match (lag, most) {
+        (None | Some(0), Some(most @ 1..)) => Some(format!("up to {}", format(most))),
+        (Some(lag), Some(most)) if lag < most => {
+            Some(format!("{} to {}", format(lag), format(most)))
+        }
+        _ => lag.or(most).map(format),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

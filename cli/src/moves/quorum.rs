@@ -120,8 +120,24 @@ struct Row<'a> {
     listeners: &'a [ControllerListener],
 }
 
+impl Row<'_> {
+    fn state(&self) -> &'static str {
+        match (self.lagging, self.last_fetch_age_ms) {
+            (true, Some(ms)) if LAGGING_MS < ms => "no contact",
+            (true, _) => "lagging",
+            (false, _) if self.lag == Some(0) => "caught up",
+            (false, _) => "following",
+        }
+    }
+}
+
 fn status(cx: &Context) -> Result {
-    let quorum = cx.run(DescribeQuorum {})?;
+    let quorum = cx
+        .run(DescribeQuorum {})
+        .map_err(|why| match why.is_timeout {
+            true => why.hint("A majority of the controllers may be down."),
+            false => why,
+        })?;
     let is_dynamic = with_session(cx, |it| it.has_dynamic_voters())?;
     let now = leader_clock_ms(&quorum);
     let age = |time: Option<i64>| Some(now? - time?);
@@ -164,7 +180,7 @@ fn status(cx: &Context) -> Result {
         [
             it.node.to_string(),
             it.role.to_owned(),
-            if it.lagging { "lagging" } else { "caught up" }.to_owned(),
+            it.state().to_owned(),
             it.lag.map(|it| it.to_string()).unwrap_or_default(),
             ago.unwrap_or_default(),
             it.directory_id.clone().unwrap_or_default(),

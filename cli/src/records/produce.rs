@@ -325,8 +325,7 @@ impl<'a> Sender<'a> {
         let (topic, written) = (&self.arguments.topic, count(self.written, "record"));
         let (mut error, before) = match (&self.failure, result) {
             (Some((origin, why, before)), _) => {
-                let error = Error::failed(why).within(self.describe(*origin));
-                (error, *before)
+                (rejection(why, cx)?.within(self.describe(*origin)), *before)
             }
             (None, Err(error)) => (error, self.written),
             (None, Ok(())) => {
@@ -344,6 +343,7 @@ impl<'a> Sender<'a> {
         }
         error = error.hint(match (self.written, self.written - before) {
             (0, _) if self.unknown == 0 => "No record was written.".to_owned(),
+            (0, _) => "No record was acknowledged.".to_owned(),
             (_, 0) => format!("Written to {topic}: the {written} before that point."),
             (_, later) => format!(
                 "Written to {topic}: the {} before that point, and {later} after it.",
@@ -352,9 +352,23 @@ impl<'a> Sender<'a> {
         });
         Err(match self.unknown {
             0 => error,
-            unknown => error.hint(format!("Up to {unknown} more may have been written.")),
+            unknown => error.hint(format!(
+                "{} without an acknowledgement may have been written.",
+                count(unknown, "record")
+            )),
         })
     }
+}
+
+/// The error of a record that was sent.
+fn rejection(why: &ottla_client::Error, cx: &Context) -> Result<Error> {
+    let message = match cx.connection()?.get("delivery.timeout.ms") {
+        None => why
+            .message()
+            .replace("(delivery.timeout.ms)", "(--timeout)"),
+        Some(_) => why.message().to_owned(),
+    };
+    Ok(Error::failed(message).caused_by(why))
 }
 
 fn with_value(value: &[u8]) -> Draft {

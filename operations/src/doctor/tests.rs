@@ -77,6 +77,7 @@ fn with_group(offset: i64) -> Snapshot {
     let group = Group {
         description,
         offsets,
+        ..Group::default()
     };
     now.groups.insert("-g".into(), group);
     now.overdue.insert(id(), 100);

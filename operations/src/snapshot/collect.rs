@@ -148,7 +148,7 @@ impl Snapshot {
                     let why = format!("{host}:{port} belongs to another cluster, {other}");
                     BrokerState::Unreachable(Error::new(ErrorKind::Network, why))
                 }
-                Some(Err(error)) => BrokerState::Unreachable(error),
+                Some(Err(error)) => BrokerState::Unreachable(without_repetition(error, it.id)),
                 _ => BrokerState::Up,
             };
             self.brokers.insert(it.id, broker(it, state));
@@ -241,12 +241,29 @@ impl Snapshot {
                 it.lag = it.lag.or(end.map(|end| (end - it.offset).max(0)));
             }
             let group = Group {
+                uncommitted: self.uncommitted(&description, &offsets),
                 description,
                 offsets,
             };
             self.groups.insert(name, group);
         }
         Ok(())
+    }
+
+    fn uncommitted(
+        &self,
+        group: &GroupDescription,
+        offsets: &[PartitionLag],
+    ) -> BTreeMap<TopicPartition, i64> {
+        let committed = BTreeSet::from_iter(offsets.iter().map(|it| (&*it.topic, it.partition)));
+        let assigned = group.members.iter().flat_map(|it| &it.partitions);
+        let topics = (assigned.map(|id| &*id.topic)).chain(committed.iter().map(|it| it.0));
+        let partitions = BTreeSet::from_iter(topics).into_iter().flat_map(|topic| {
+            let [first, last] = [0, i32::MAX].map(|index| TopicPartition::new(topic, index));
+            self.offsets.range(first..=last)
+        });
+        let others = partitions.filter(|(id, _)| !committed.contains(&(&*id.topic, id.partition)));
+        (others.map(|(id, it)| (id.clone(), it.end - it.start))).collect()
     }
 
     async fn read_transactions(&mut self, admin: &Admin) -> Result<(), Error> {
@@ -312,6 +329,15 @@ fn with_dependencies(parts: &[Part]) -> BTreeSet<Part> {
         _ => &[],
     });
     parts.iter().chain(dependencies).copied().collect()
+}
+
+/// A network error already names the broker.
+fn without_repetition(error: Error, id: i32) -> Error {
+    let cause = (error.message()).strip_prefix(&format!("cannot reach broker {id}: "));
+    match cause.filter(|it| it.starts_with("broker ") && error.kind() == ErrorKind::Network) {
+        Some(cause) => Error::new(ErrorKind::Network, cause),
+        None => error,
+    }
 }
 
 fn broker(it: BrokerDescription, state: BrokerState) -> Broker {

@@ -138,6 +138,9 @@ pub struct Group {
     pub description: GroupDescription,
     /// Its offsets and their lag, sorted by partition.
     pub offsets: Vec<PartitionLag>,
+    /// The number of records in each partition without a committed offset, for the topics in which
+    /// it has an offset or an assignment.
+    pub uncommitted: BTreeMap<TopicPartition, i64>,
 }
 
 impl Group {
