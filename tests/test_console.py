@@ -13,7 +13,7 @@ from urllib.parse import urlencode, urlsplit
 import confluent_kafka
 import pytest
 from brokers import wait_until
-from certificates import Authority, password_of
+from certificates import Authority, IdentityProvider, password_of
 from commands import DEADLINE_SECONDS, Cli
 from launcher import Cluster
 from secured import secure
@@ -114,9 +114,9 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 
 @pytest.fixture(scope="module")
-def secured(shared: Any, authority: Authority) -> Any:
+def secured(shared: Any, authority: Authority, provider: IdentityProvider) -> Any:
     keystore = authority.issue("console")
-    return secure(shared(arguments=[*CONSOLE, "--console-keystore", str(keystore)]), authority).start()
+    return secure(shared(arguments=[*CONSOLE, "--console-keystore", str(keystore)]), authority, provider).start()
 
 
 @pytest.fixture(scope="module")
@@ -254,6 +254,10 @@ def test_offsets_are_reset_after_a_preview(browser: Browser) -> None:
     assert "lagging 0 3 0 10" in browser.get("/group/reset", id=MARKUP).text
     browser.perform("/group/reset", id=MARKUP, to="latest")
     browser.sees("Caught up", "/group", id=MARKUP)
+    browser.perform("/topic/create", name="unread", partitions=2)
+    browser.perform("/topic/produce", name="unread", json="on", lines='{"value": "v", "partition": 1}\n' * 4)
+    browser.perform("/group/reset", id=MARKUP, topics="unread:0", to="latest")
+    assert "unread 1 – 4 up to 4" in browser.sees("Lag up to 4 No committed offset in 1 partition", "/group", id=MARKUP).text
     browser.perform("/group/delete", id=MARKUP)
     browser.sees("does not exist", "/group", id=MARKUP)
 
@@ -289,6 +293,20 @@ def test_user_without_acls_sees_and_changes_nothing(visitor: Callable[[str | Non
     admin.perform("/acl/add", principal="bob", operation="read", resource_type="topic", name="private")
     bob.sees("private", "/topics")
     assert "top secret" in bob.scan(name="private").text
+
+
+def test_oauth_token_logs_in_as_its_subject(visitor: Callable[[str | None], Browser], provider: IdentityProvider) -> None:
+    def token(user: str, **claims: object) -> str:
+        return provider.token(user, password_of(user), **claims)
+
+    admin, bob = (visitor(None).log_in(mechanism="OAUTHBEARER", user="admin", password=f" {token(it)}\r\n") for it in ("admin", "bob"))
+    admin.perform("/topic/create", name="by-token")
+    admin.perform("/topic/produce", name="by-token", value="with a token")
+    assert "with a token" in admin.scan(name="by-token").text
+    assert bob.post("/topic/create", confirm="yes", name="by-bob").status == 403
+    for wrong in (provider.token("admin", "forged"), token("admin", exp=1), token("admin", aud="other"), "not a token"):
+        response = visitor(None).post("/login", mechanism="OAUTHBEARER", password=wrong)
+        assert (response.status, wrong in response.body) == (403, False), response.text
 
 
 def test_acls_and_users_are_managed(visitor: Callable[[str | None], Browser]) -> None:
@@ -354,5 +372,6 @@ def test_pages_explain_a_dead_broker(standalone: Any, tmp_path: Path) -> None:
         browser.sees("All replicas are in sync again", "/")
         cluster.kill()
         assert "orders" in browser.sees("The cluster does not respond", "/topics").text
+        assert "Last known" in browser.get("/").text
     finally:
         cluster.kill()

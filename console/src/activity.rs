@@ -87,6 +87,10 @@ impl Activity {
 }
 
 fn controller(earlier: &Sample, now: &Sample) -> Option<(Kind, String)> {
+    if now.snapshot.has_lost_controller() && !earlier.snapshot.has_lost_controller() {
+        let text = "The cluster lost its active controller.";
+        return Some((Kind::Failure, text.into()));
+    }
     let id = now
         .controller()
         .filter(|id| earlier.controller() != Some(*id))?;

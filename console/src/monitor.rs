@@ -123,6 +123,10 @@ impl Monitor {
             self.refresh().await;
         }
         self.await_attempt(Option::is_some).await;
+        if self.task.get().is_some_and(JoinHandle::is_finished) {
+            let why = "The console has stopped sampling because of a bug. Restart it.";
+            return Err(Problem::unavailable(why));
+        }
         let state = self.state();
         state.sample.clone().ok_or_else(|| match &state.error {
             Some(error) => Problem::unavailable(error.to_string()),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_operations::snapshot::{Group, Snapshot};
+use ottla_operations::snapshot::{Group, Part, Snapshot};
 
 /// Sums over the partitions of a topic, a broker or the cluster.
 #[derive(Clone, Copy, Debug, Default)]
@@ -79,7 +79,15 @@ impl Sample {
     /// When this changes, the last diagnosis is out of date.
     pub fn health(&self) -> impl PartialEq + use<> {
         let (offline, behind) = (self.cluster.offline, self.cluster.under_replicated);
-        (self.down_brokers(), offline, behind, self.controller())
+        // Every sample reads the groups, so they show when a check that has failed can run again.
+        let has_gap = self.snapshot.gaps.contains_key(&Part::Groups);
+        (
+            self.down_brokers(),
+            offline,
+            behind,
+            self.controller(),
+            has_gap,
+        )
     }
 }
 
@@ -96,4 +104,13 @@ pub fn known_lag(group: &Group) -> Option<i64> {
         .iter()
         .any(|it| it.lag.is_some())
         .then(|| group.lag())
+}
+
+/// The lag if the group reads the partitions without a committed offset from their start.
+pub fn max_lag(group: &Group) -> Option<i64> {
+    let mut lag = known_lag(group);
+    for records in group.uncommitted.values() {
+        add(&mut lag, Some(*records));
+    }
+    lag
 }

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use ottla_client::admin::ConfigEntry;
 use ottla_operations::snapshot::{Part, Snapshot};
+use ottla_operations::units::lag_range;
 
 use crate::sample::Totals;
 use crate::series::Series;
@@ -25,6 +26,11 @@ pub fn group_state(state: &str) -> Markup {
         "Empty" | "Dead" => badge(Tone::Neutral, state),
         _ => badge(Tone::Warn, state),
     }
+}
+
+/// A lag, which is a range if a partition with records has no committed offset.
+pub fn lag_text(lag: Option<i64>, most: Option<i64>) -> String {
+    or_unknown(lag_range(lag, most, number), |it| it)
 }
 
 /// The latest value of a series.

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use ottla_client::TopicPartition;
-use ottla_client::admin::{MemberDescription, PartitionLag};
+use ottla_client::admin::MemberDescription;
 use ottla_operations::snapshot::{Group, Part, Snapshot};
 
-use super::cells::{bar, gap, group_state};
+use super::cells::{bar, gap, group_state, lag_text};
 use crate::fields::link;
 use crate::problem::Problem;
 use crate::response::Response;
-use crate::sample::{Sample, known_lag};
+use crate::sample::{Sample, known_lag, max_lag};
 use crate::series::Series;
 use crate::view::chart::chart;
-use crate::view::format::{UNKNOWN, compact, number, or_unknown, printable, span};
+use crate::view::format::{UNKNOWN, compact, count, number, or_unknown, printable, span};
 use crate::view::layout::{Frame, live};
 use crate::view::listing::{Column, Key, listing};
 use crate::view::widgets::{Tone, card, empty, stat, table, topic_link};
@@ -51,10 +51,17 @@ pub fn page(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
         known_lag(group),
         format!("coordinator: broker {}", description.coordinator),
     );
+    let note = match group.uncommitted.values().filter(|it| 0 < **it).count() {
+        0 => trend(lag, history),
+        unread => {
+            let partitions = count(unread, "partition");
+            (Tone::Warn, format!("No committed offset in {partitions}"))
+        }
+    };
     let content = html! {
         (gap(snapshot, Part::Offsets, "The lag of some partitions may be missing."))
         dl.stats {
-            (stat("Lag", or_unknown(lag, number), trend(lag, history)))
+            (stat("Lag", lag_text(lag, max_lag(group)), note))
             (stat("State", group_state(&description.state), (Tone::Neutral, coordinator)))
             (stat("Members", number(description.members.len()), (Tone::Neutral, printable(&description.protocol))))
             (stat("Type", &description.group_type, (Tone::Neutral, printable(&description.protocol_type))))
@@ -92,14 +99,40 @@ fn trend(lag: Option<i64>, history: Option<&Series>) -> (Tone, String) {
     }
 }
 
+struct Row {
+    id: TopicPartition,
+    offset: Option<i64>,
+    lag: Option<i64>,
+    max_lag: Option<i64>,
+}
+
+fn rows(group: &Group) -> Vec<Row> {
+    let committed = group.positions().map(|(id, it)| Row {
+        id,
+        offset: Some(it.offset),
+        lag: it.lag,
+        max_lag: it.lag,
+    });
+    let others = group.uncommitted.iter().map(|(id, records)| Row {
+        id: id.clone(),
+        offset: None,
+        lag: None,
+        max_lag: Some(*records),
+    });
+    let mut rows = Vec::from_iter(committed.chain(others));
+    rows.sort_by(|a, b| a.id.cmp(&b.id));
+    rows
+}
+
 fn offsets(visit: &Visit, snapshot: &Snapshot, group: &Group) -> Markup {
-    fn key<'a>(row: &'a (TopicPartition, &PartitionLag), column: &str) -> Key<'a> {
+    fn key<'a>(row: &'a Row, column: &str) -> Key<'a> {
         match column {
-            "lag" => Key::Number(row.1.lag),
-            _ => Key::Text(&row.1.topic),
+            "lag" => Key::Number(row.max_lag),
+            _ => Key::Text(&row.id.topic),
         }
     }
-    if group.offsets.is_empty() {
+    let rows = rows(group);
+    if rows.is_empty() {
         return empty(
             "No offsets",
             "The group has not committed an offset, so it has no lag to show.",
@@ -112,19 +145,16 @@ fn offsets(visit: &Visit, snapshot: &Snapshot, group: &Group) -> Markup {
             owners.entry(id).or_default().push(&member.client_id);
         }
     }
-    let most = group
-        .offsets
-        .iter()
-        .filter_map(|it| it.lag)
-        .max()
-        .unwrap_or(0);
-    let cells = |(id, it): &(TopicPartition, &PartitionLag)| {
+    let most = rows.iter().filter_map(|it| it.lag).max().unwrap_or(0);
+    let cells = |it: &Row| {
+        let id = &it.id;
+        let end = snapshot.offsets.get(id).map(|offsets| offsets.end);
         html! {
-            td.name { (topic_link(&it.topic)) }
-            td.number { (it.partition) }
-            td.number { (number(it.offset)) }
-            td.number { (or_unknown(snapshot.offsets.get(id).map(|offsets| offsets.end.max(it.offset)), number)) }
-            td.number { (or_unknown(it.lag, number)) (bar(it.lag.unwrap_or(0), most)) }
+            td.name { (topic_link(&id.topic)) }
+            td.number { (id.partition) }
+            td.number { (or_unknown(it.offset, number)) }
+            td.number { (or_unknown(end.and(end.max(it.offset)), number)) }
+            td.number { (lag_text(it.lag, it.max_lag)) (bar(it.lag.unwrap_or(0), most)) }
             td.name {
                 @match owners.get(id).map(|it| &it[..]) {
                     Some([owner]) => { (printable(owner)) }
@@ -134,13 +164,7 @@ fn offsets(visit: &Visit, snapshot: &Snapshot, group: &Group) -> Markup {
             }
         }
     };
-    listing(
-        visit,
-        ("Offsets", &COLUMNS),
-        group.positions().collect(),
-        key,
-        cells,
-    )
+    listing(visit, ("Offsets", &COLUMNS), rows, key, cells)
 }
 
 fn members(members: &[MemberDescription]) -> Markup {

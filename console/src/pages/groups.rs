@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use ottla_operations::snapshot::{Group, Part};
 
-use super::cells::{gap, group_state};
+use super::cells::{gap, group_state, lag_text};
 use crate::problem::Problem;
 use crate::response::Response;
-use crate::sample::{Sample, known_lag};
+use crate::sample::{Sample, known_lag, max_lag};
 use crate::series::Series;
 use crate::view::chart::sparkline;
-use crate::view::format::{UNKNOWN, number, or_unknown};
+use crate::view::format::{UNKNOWN, number};
 use crate::view::layout::{Frame, live};
 use crate::view::listing::{Column, Key, listing, matcher, search_box};
 use crate::view::widgets::{command, empty, group_link};
@@ -29,7 +29,7 @@ const COLUMNS: [Column; 6] = [
 struct Row<'a> {
     id: &'a str,
     group: &'a Group,
-    lag: Option<i64>,
+    max_lag: Option<i64>,
     history: Option<&'a Series>,
 }
 
@@ -42,7 +42,7 @@ pub fn page(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
         .map(|(id, group)| Row {
             id,
             group,
-            lag: known_lag(group),
+            max_lag: max_lag(group),
             history: state.history.groups.get(id),
         });
     let list = match snapshot.groups.is_empty() {
@@ -66,20 +66,21 @@ fn key<'a>(row: &'a Row<'_>, column: &str) -> Key<'a> {
         "state" => Key::Text(&description.state),
         "type" => Key::Text(&description.group_type),
         "members" => Key::Number(Some(description.members.len() as i64)),
-        "lag" => Key::Number(row.lag),
+        "lag" => Key::Number(row.max_lag),
         _ => Key::Text(row.id),
     }
 }
 
 fn cells(row: &Row<'_>) -> Markup {
     let description = &row.group.description;
-    let topics: BTreeSet<&str> = row.group.offsets.iter().map(|it| &*it.topic).collect();
+    let mut topics: BTreeSet<&str> = row.group.offsets.iter().map(|it| &*it.topic).collect();
+    topics.extend(row.group.uncommitted.keys().map(|id| &*id.topic));
     html! {
         td.name { (group_link(row.id)) }
         td { (group_state(&description.state)) }
         td { (description.group_type) }
         td.name { (topics.first().unwrap_or(&UNKNOWN)) @if topics.len() > 1 { span.muted { " and " (number(topics.len() - 1)) " more" } } }
         td.number { (number(description.members.len())) }
-        td.number { (or_unknown(row.lag, number)) (sparkline(row.history)) }
+        td.number { (lag_text(known_lag(row.group), row.max_lag)) (sparkline(row.history)) }
     }
 }

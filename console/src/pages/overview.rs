@@ -1,7 +1,7 @@
 //! The first page: key figures, the findings of `ottla doctor`, charts and recent events.
 
 use maud::{Markup, html};
-use ottla_operations::doctor::{Finding, Report, Severity};
+use ottla_operations::doctor::{Finding, NotChecked, Report, Severity};
 
 use super::cells::{latest, replication};
 use crate::activity::{Activity, Kind};
@@ -29,7 +29,7 @@ pub fn page(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
         None => empty("Checking the cluster…", "", ""),
     };
     let content = html! {
-        (figures(sample, history))
+        (figures(sample, history, state.error.is_some()))
         @if sample.snapshot.topics.is_empty() && visit.can_change() {
             .card {
                 (empty("Start with a topic", "There is no topic that you can see. Create one, produce a record, and watch it arrive.",
@@ -48,7 +48,7 @@ pub fn page(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
     Frame::new("Overview").respond(visit, live(content))
 }
 
-fn figures(sample: &Sample, history: &History) -> Markup {
+fn figures(sample: &Sample, history: &History, is_stale: bool) -> Markup {
     let (snapshot, down) = (&sample.snapshot, sample.down_brokers());
     let up = format!(
         "{} of {}",
@@ -65,10 +65,14 @@ fn figures(sample: &Sample, history: &History) -> Markup {
         .bytes
         .map(|it| format!("{} before replication", size(it)));
     let groups = format!("records, in {}", count(snapshot.groups.len(), "group"));
+    let current = |note| match is_stale {
+        true => (Tone::Neutral, "Last known".to_owned()),
+        false => note,
+    };
     html! {
         dl.stats {
-            (stat("Brokers", up, brokers))
-            (stat("Partitions", number(sample.cluster.partitions), replication(&sample.cluster)))
+            (stat("Brokers", up, current(brokers)))
+            (stat("Partitions", number(sample.cluster.partitions), current(replication(&sample.cluster))))
             (stat("Topics", number(topics), (Tone::Neutral, stored.unwrap_or_default())))
             (stat("Throughput", latest(Some(&history.throughput)), (Tone::Neutral, "records per second")))
             (stat("Lag", latest(Some(&history.lag)), (Tone::Neutral, groups)))
@@ -89,10 +93,14 @@ fn findings(visit: &Visit, report: &Report) -> Markup {
             .finding { div { p { "The command lists all " (report.findings.len()) " findings:" } (command(&visit.command(&["doctor"]))) } }
         }
         @if !report.not_checked.is_empty() {
-            @let names: Vec<&str> = report.not_checked.iter().map(|it| it.check).collect();
+            @let names = |all: &[NotChecked]| Vec::from_iter(all.iter().map(|it| it.check)).join(", ");
             details.finding {
-                summary { "Not checked: " (names.join(", ")) }
-                ul { @for it in &report.not_checked { li { (it.check) ": " (it.message) } } }
+                summary { "Not checked: " (names(&report.not_checked)) }
+                ul {
+                    @for same in report.not_checked.chunk_by(|a, b| a.message == b.message) {
+                        li { (names(same)) ": " (same[0].message) }
+                    }
+                }
             }
         }
     }

@@ -7,7 +7,7 @@ use ottla_client::admin::{
 };
 use ottla_operations::snapshot::{Offsets, Snapshot};
 
-use super::cells::{config, group_state, latest, replication};
+use super::cells::{config, group_state, lag_text, latest, replication};
 use super::topics::replication_factor;
 use crate::fields::link;
 use crate::limits::PAGE_ROWS;
@@ -90,18 +90,22 @@ pub fn page(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
 
 fn groups(snapshot: &Snapshot, topic: &str) -> Markup {
     let rows = snapshot.groups.iter().filter_map(|(id, group)| {
-        let mut offsets = group.offsets.iter().filter(|it| it.topic == topic).peekable();
-        offsets.peek()?;
+        let offsets = group.offsets.iter().filter(|it| it.topic == topic);
+        let unread = group.uncommitted.iter().filter(|it| *it.0.topic == *topic);
+        if offsets.clone().next().is_none() && unread.clone().next().is_none() {
+            return None;
+        }
         let lag = offsets.filter_map(|it| it.lag).reduce(i64::saturating_add);
+        let most = unread.map(|it| *it.1).chain(lag).reduce(i64::saturating_add);
         Some(html! {
-            tr { td.name { (group_link(id)) } td { (group_state(&group.description.state)) } td.number { (or_unknown(lag, number)) } }
+            tr { td.name { (group_link(id)) } td { (group_state(&group.description.state)) } td.number { (lag_text(lag, most)) } }
         })
     });
     let rows: Vec<Markup> = rows.take(PAGE_ROWS).collect();
     match rows.is_empty() {
         true => empty(
             "No groups",
-            "A group appears here when it has committed an offset for this topic.",
+            "A group appears here when it reads this topic.",
             "",
         ),
         false => table(

@@ -182,6 +182,10 @@ fn alert(visit: &Visit) -> Markup {
                 p { strong { "The cluster does not respond." } " The figures are from " (ago(sample.snapshot.taken_ms)) "." }
                 p.muted { (error.to_string()) }
             }))
+        } @else if sample.snapshot.has_lost_controller() && visit.path != "/" {
+            (notice(Tone::Bad, html! {
+                p { "The cluster has no active controller, so leaders and ISRs may be stale. " a href="/" { "See what this means" } }
+            }))
         } @else if !down.is_empty() && visit.path != "/" {
             (notice(Tone::Warn, html! {
                 p { "The cluster is running without " (brokers(down)) ". " a href="/" { "See what this means" } }
