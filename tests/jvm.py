@@ -10,6 +10,7 @@ ROOT = Path(__file__).resolve().parent.parent
 SOURCES = ROOT / "tests" / "java"
 JARS = ROOT / ".cache" / "kafka-4.3.1"
 OLDEST_JARS = ROOT / ".cache" / "kafka-3.9.1"
+ZOOKEEPER_JARS = ROOT / ".cache" / "kafka-2.4.1"
 NEWEST_JARS = ROOT / ".cache" / "kafka-4.4.0"
 
 # Whoever measures gives the JVM other flags.

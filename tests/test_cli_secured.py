@@ -1,0 +1,71 @@
+"""Moves and the mirror over TLS and SASL, by users who have only the ACLs that the manual lists."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from brokers import Broker
+from certificates import Authority
+from commands import Cli
+from secured import Acl, Operation, Resource, grant, sasl_login, secure
+from test_cli_moves import APPLY, eventually
+from test_cluster import Cluster
+
+pytestmark = [pytest.mark.nightly, pytest.mark.ottla_only]
+
+
+def cli_of(user: str, node: Broker, authority: Authority, home: Path) -> Cli:
+    return Cli(home, node.address, {"OTTLA_COMMAND_CONFIG": str(sasl_login(authority, user).java(home))})
+
+
+def allow(nodes: list[Broker], user: str, kind: Resource, name: str, operations: str) -> None:
+    for node in nodes:
+        with node.connect() as admin:
+            grant(admin, [Acl(f"User:{user}", Operation[it], kind, name) for it in operations.split()])
+
+
+def test_moves(authority: Authority, tmp_path: Path) -> None:
+    cluster = Cluster.static(tmp_path)
+    nodes = [secure(node, authority) for node in cluster.nodes.values()]
+    admin, alice = (cli_of(user, nodes[0], authority, tmp_path) for user in ("admin", "alice"))
+
+    def replicas() -> list[set[int]]:
+        return [set(it["replicas"]) for it in admin.json("topic", "describe", "orders")[0]["partitions"]]
+
+    try:
+        cluster.start()
+        admin("ready", "--cluster", "--brokers", 3, "--wait", "2m")
+        admin("topic", "create", "orders", "-p", 3, "-r", 1)
+        admin("produce", "orders", "-K", ":", stdin="".join(f"{number}:v\n" for number in range(100)))
+        assert "AUTHORIZATION_FAILED" in alice.error("cluster", "rebalance", "-r", 2, *APPLY)
+        allow(nodes, "alice", Resource.CLUSTER, "kafka-cluster", "ALTER DESCRIBE ALTER_CONFIGS DESCRIBE_CONFIGS")
+        assert "describe" in alice.error("cluster", "decommission", 3, *APPLY).lower()
+        allow(nodes, "alice", Resource.TOPIC, "*", "DESCRIBE ALTER_CONFIGS DESCRIBE_CONFIGS")
+        alice("cluster", "rebalance", "-r", 2, *APPLY)
+        eventually(lambda: all(len(it) == 2 for it in replicas()))
+        alice("cluster", "decommission", 3, *APPLY)
+        eventually(lambda: replicas() == [{1, 2}] * 3)
+        assert len(admin("consume", "orders", "--until", "end").split()) == 100
+    finally:
+        cluster.kill()
+
+
+def test_mirror(own: Callable[..., Any], authority: Authority, tmp_path: Path) -> None:
+    source, target = (secure(own(name), authority).start() for name in ("source", "target"))
+    old, new = (cli_of("admin", node, authority, tmp_path) for node in (source, target))
+    old("produce", "orders", stdin="a\nb\nc\n")
+    old("consume", "orders", "--group", "billing", "--count", 1)
+    alice = cli_of("alice", source, authority, tmp_path)
+    command = ["mirror", "orders", "--name", "m", "--to", target.address, "--to-command-config", sasl_login(authority, "bob").java(tmp_path), "--cutover"]
+    assert "ACLs" in alice.error(*command)
+    allow([source], "alice", Resource.TOPIC, "orders", "READ DESCRIBE_CONFIGS")
+    allow([source], "alice", Resource.GROUP, "billing", "DESCRIBE")
+    error = alice.error(*command)
+    assert "target: " in error and "AUTHORIZATION_FAILED" in error
+    for topic in ("orders", "__ottla_mirror_m"):
+        allow([target], "bob", Resource.TOPIC, topic, "CREATE ALTER READ WRITE DESCRIBE_CONFIGS")
+    allow([target], "bob", Resource.TRANSACTIONAL_ID, "__ottla_mirror_m", "WRITE")
+    allow([target], "bob", Resource.GROUP, "billing", "READ")
+    assert "Verified 3 records" in alice(*command)
+    assert new("consume", "orders", "--group", "billing", "--until", "end") == "b\nc\n"
