@@ -177,6 +177,15 @@ impl Schema {
             (Parsed::Json(it), _) => it.decode(payload),
         }
     }
+
+    /// Decodes a record to show it as JSON. If the JSON form of an Avro union's value would encode
+    /// as another branch, the value is wrapped in an object that names its type.
+    pub fn decode_lossless(&self, payload: &[u8]) -> Result<Value, Error> {
+        match &self.0 {
+            Parsed::Avro(it) => it.decode_lossless(payload),
+            _ => self.decode(payload, None),
+        }
+    }
 }
 
 fn check_sizes(text: &str, dependencies: &[Dependency]) -> Result<(), Error> {

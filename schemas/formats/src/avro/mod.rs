@@ -1,37 +1,136 @@
-//! Avro.
+//! Avro: parsing, canonical text, compatibility and the binary encoding.
+//!
+//! Apache Avro's Java library is the reference, because Confluent's registry uses it.
+//! `tests/test_schemas_avro.py` compares this module with it.
+
+mod binary;
+mod budget;
+mod compatibility;
+mod decimal;
+mod decode;
+mod encode;
+mod library;
+mod parse;
+mod print;
+mod scalar;
+#[cfg(test)]
+mod tests;
+mod text;
+mod types;
 
 use crate::error::{Error, Incompatibility};
+use crate::path::Path;
 use crate::reference::Dependency;
 use crate::value::Value;
+use binary::Input;
+use budget::Budget;
+use decode::Decoder;
+use parse::Parser;
+use print::Printer;
+use types::{Id, Kind, Type};
 
 #[derive(Debug)]
 pub struct Avro {
+    types: Vec<Type>,
+    root: Id,
+    /// The types before this one come from dependencies.
+    first_own: Id,
     canonical: String,
 }
 
 impl Avro {
-    pub fn parse(_text: &str, _dependencies: &[Dependency]) -> Result<Avro, Error> {
-        Err(Error::new("not implemented"))
+    pub fn parse(text: &str, dependencies: &[Dependency]) -> Result<Avro, Error> {
+        let mut parser = Parser::default();
+        for dependency in dependencies {
+            parser.add(&dependency.text).map_err(|error| {
+                let name = text::quoted(&dependency.name);
+                Error::new(format!("in the referenced schema {name}: {error}"))
+            })?;
+        }
+        let first_own = parser.types.len();
+        let root = parser.add(text)?;
+        let mut schema = Avro {
+            types: parser.types,
+            root,
+            first_own,
+            canonical: String::new(),
+        };
+        schema.canonical = schema.print(first_own, false);
+        // The canonical text defines a type at its first use, so it can be deeper than the source.
+        if parser.has_forward_references {
+            text::read(&schema.canonical).map_err(|error| {
+                Error::new(format!("with each type defined at its first use, {error}"))
+            })?;
+        }
+        Ok(schema)
     }
+
+    fn print(&self, first_inlined: Id, normalize: bool) -> String {
+        let printer = Printer {
+            types: &self.types,
+            first_inlined,
+            normalize,
+        };
+        printer.print(self.root)
+    }
+
     pub fn canonical(&self) -> &str {
         &self.canonical
     }
+
     pub fn normalized(&self) -> String {
-        String::new()
+        self.print(self.first_own, true)
     }
-    pub fn record_name(&self) -> Option<String> {
-        None
-    }
-    pub fn incompatibilities(&self, _writer: &Avro) -> Vec<Incompatibility> {
-        Vec::new()
-    }
-    pub fn encode(&self, _value: &Value, _out: &mut Vec<u8>) -> Result<(), Error> {
-        Err(Error::new("not implemented"))
-    }
-    pub fn decode(&self, _payload: &[u8], _reader: Option<&Avro>) -> Result<Value, Error> {
-        Err(Error::new("not implemented"))
-    }
+
     pub fn resolved(&self) -> String {
-        String::new()
+        self.print(0, false)
+    }
+
+    pub fn record_name(&self) -> Option<String> {
+        self.types[self.root].name.as_ref().map(|it| it.to_string())
+    }
+
+    pub fn incompatibilities(&self, writer: &Avro) -> Vec<Incompatibility> {
+        compatibility::check((&self.types, self.root), (&writer.types, writer.root))
+    }
+
+    /// Confluent's serializers write a value of the schema `"bytes"` without its length.
+    fn is_raw(&self) -> bool {
+        matches!(self.types[self.root].kind, Kind::Bytes)
+    }
+
+    pub fn encode(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), Error> {
+        let start = out.len();
+        let encoded = encode::value(&self.types, self.root, value, out);
+        encoded.inspect_err(|_| out.truncate(start))?;
+        if self.is_raw() {
+            let contents = Input(&out[start..]).bytes()?.len();
+            out.drain(start..out.len() - contents);
+        }
+        Ok(())
+    }
+
+    pub fn decode(&self, payload: &[u8], reader: Option<&Avro>) -> Result<Value, Error> {
+        self.read(payload, reader.unwrap_or(self), false)
+    }
+
+    pub fn decode_lossless(&self, payload: &[u8]) -> Result<Value, Error> {
+        self.read(payload, self, true)
+    }
+
+    fn read(&self, payload: &[u8], reader: &Avro, lossless: bool) -> Result<Value, Error> {
+        let mut prefixed = Vec::new();
+        if self.is_raw() {
+            binary::put_bytes(&mut prefixed, payload);
+        }
+        let decoder = Decoder {
+            writer: &self.types,
+            reader: &reader.types,
+            input: Input(if self.is_raw() { &prefixed } else { payload }),
+            budget: &mut Budget::for_input(payload.len()),
+            lossless,
+        };
+        let path = Path::root(reader.types[reader.root].root_label());
+        decoder.all(self.root, reader.root, &path)
     }
 }

@@ -1,0 +1,338 @@
+//! Encodes a value in Avro's binary encoding.
+//!
+//! A union tries its plausible branches from the best to the worst. The outcome for each part of
+//! the value is remembered, so that nested unions take polynomial time.
+
+use std::collections::BTreeMap;
+
+use super::binary::{put_bytes, put_long};
+use super::budget::{Budget, VALUE_COST, check_depth};
+use super::scalar;
+use super::text::{listed, quoted};
+use super::types::{Field, Id, Kind, Logical, Members, Record, Type};
+use crate::error::Error;
+use crate::path::Path;
+use crate::value::Value;
+
+/// Appends the encoding of a value. After an error, `out` has an incomplete one.
+pub fn value(types: &[Type], id: Id, value: &Value, out: &mut Vec<u8>) -> Result<(), Error> {
+    let mut budget = Budget::for_input(size(value));
+    let path = Path::root(types[id].root_label());
+    Encoder::new(types, out, &mut budget).any(id, value, &path)
+}
+
+/// The encoding of the default of a field.
+pub fn default(
+    types: &[Type],
+    field: &Field,
+    path: &Path,
+    budget: &mut Budget,
+) -> Result<Vec<u8>, Error> {
+    let mut out = Vec::new();
+    Encoder::new(types, &mut out, budget).default(field, path)?;
+    Ok(out)
+}
+
+/// The branch that a value of a union gets, or `None` if the value is taken for a wrapper.
+pub fn branch(
+    types: &[Type],
+    branches: &[Id],
+    value: &Value,
+    budget: &mut Budget,
+) -> Result<Option<Id>, Error> {
+    let mut out = Vec::new();
+    let choice = Encoder::new(types, &mut out, budget).union(branches, value, &Path::root(""))?;
+    Ok(std::ptr::eq(choice.value, value).then_some(branches[choice.index]))
+}
+
+/// About the size of a value as JSON.
+fn size(value: &Value) -> usize {
+    8 + match value {
+        Value::String(text) | Value::Decimal(text) => text.len(),
+        Value::Bytes(bytes) => bytes.len(),
+        Value::Array(items) => items.iter().map(size).sum(),
+        Value::Object(members) => members.iter().map(|it| it.0.len() + size(&it.1)).sum(),
+        _ => 0,
+    }
+}
+
+/// A branch of a union, and the value for it, which is without its wrapper.
+#[derive(Clone, Copy)]
+struct Choice<'a> {
+    index: usize,
+    value: &'a Value,
+}
+
+struct Encoder<'a> {
+    types: &'a [Type],
+    out: &'a mut Vec<u8>,
+    budget: &'a mut Budget,
+    /// Whether the value is a default from the schema, which has its own JSON form.
+    in_default: bool,
+    /// The outcomes of unions with several plausible branches, by the addresses of the union and
+    /// the value. Both are borrowed for as long as the encoder exists.
+    outcomes: BTreeMap<(*const Id, *const Value), Result<Choice<'a>, Error>>,
+}
+
+impl<'a> Encoder<'a> {
+    fn new(types: &'a [Type], out: &'a mut Vec<u8>, budget: &'a mut Budget) -> Encoder<'a> {
+        Encoder {
+            types,
+            out,
+            budget,
+            in_default: false,
+            outcomes: BTreeMap::new(),
+        }
+    }
+
+    fn any(&mut self, id: Id, value: &'a Value, path: &Path) -> Result<(), Error> {
+        self.budget.spend(VALUE_COST, path)?;
+        let of = &self.types[id];
+        match (&of.kind, value) {
+            (Kind::Union(branches), _) => self.union(branches, value, path).map(drop),
+            (Kind::Record(record), Value::Object(members)) => self.record(record, members, path),
+            (Kind::Map(id), Value::Object(members)) => self.map(*id, members, path),
+            (Kind::Array(id), Value::Array(items)) => self.array(*id, items, path),
+            (Kind::Record(_) | Kind::Map(_), _) => Err(path.expected("an object", value)),
+            (Kind::Array(_), _) => Err(path.expected("an array", value)),
+            _ => self.scalar(of, value, path),
+        }
+    }
+
+    fn scalar(&mut self, of: &Type, value: &Value, path: &Path) -> Result<(), Error> {
+        let padding = if let Kind::Fixed(size) = of.kind {
+            size
+        } else {
+            0
+        };
+        self.budget.spend(size(value) + padding, path)?;
+        let encoded = match self.in_default {
+            true => scalar::encode_default(of, value, self.out),
+            false => scalar::encode(of, value, self.out),
+        };
+        encoded.map_err(|it| path.error(it))
+    }
+
+    fn array(&mut self, id: Id, items: &'a [Value], path: &Path) -> Result<(), Error> {
+        check_depth(path)?;
+        if !items.is_empty() {
+            put_long(self.out, items.len() as i64);
+        }
+        for (index, item) in items.iter().enumerate() {
+            self.any(id, item, &path.index(index))?;
+        }
+        self.out.push(0);
+        Ok(())
+    }
+
+    fn map(&mut self, id: Id, entries: &'a Members, path: &Path) -> Result<(), Error> {
+        check_depth(path)?;
+        if !entries.is_empty() {
+            put_long(self.out, entries.len() as i64);
+        }
+        for (key, value) in entries {
+            self.budget.spend(key.len(), path)?;
+            put_bytes(self.out, key.as_bytes());
+            self.any(id, value, &path.field(key))?;
+        }
+        self.out.push(0);
+        Ok(())
+    }
+
+    fn record(
+        &mut self,
+        record: &'a Record,
+        members: &'a Members,
+        path: &Path,
+    ) -> Result<(), Error> {
+        check_depth(path)?;
+        self.budget
+            .spend(members.len() + record.fields.len(), path)?;
+        let mut values = vec![None; record.fields.len()];
+        for (name, value) in members {
+            match record.positions.get(name) {
+                Some(&position) if values[position].is_none() => values[position] = Some(value),
+                Some(_) => return Err(path.field(name).error("the field occurs twice")),
+                None if self.in_default => {}
+                None => {
+                    let fields = listed(record.fields.iter().map(|it| &it.name));
+                    let message = format!("the schema has no such field; its fields are {fields}");
+                    return Err(path.field(name).error(message));
+                }
+            }
+        }
+        for (field, value) in record.fields.iter().zip(values) {
+            let path = path.field(&field.name);
+            match value {
+                Some(value) => self.any(field.id, value, &path)?,
+                None => self.default(field, &path)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn default(&mut self, field: &'a Field, path: &Path) -> Result<(), Error> {
+        let Some(json) = &field.default else {
+            return Err(path.error("the field is missing, and has no default"));
+        };
+        let was_in_default = std::mem::replace(&mut self.in_default, true);
+        let encoded = self.any(field.id, json, path);
+        self.in_default = was_in_default;
+        encoded.map_err(|error| match was_in_default {
+            true => error,
+            false => Error::new(format!(
+                "{error} (in the schema's default for a missing field)"
+            )),
+        })
+    }
+
+    fn union(
+        &mut self,
+        branches: &[Id],
+        value: &'a Value,
+        path: &Path,
+    ) -> Result<Choice<'a>, Error> {
+        let key = (branches.as_ptr(), std::ptr::from_ref(value));
+        if let Some(outcome) = self.outcomes.get(&key).cloned() {
+            return self.choose(branches, outcome?, path);
+        }
+        let choices = self.choices(branches, value, path)?;
+        let (start, mut outcome) = (self.out.len(), None);
+        for &choice in &choices {
+            match self.choose(branches, choice, path) {
+                Err(error) if !self.budget.is_exhausted() => {
+                    self.budget.spend(error.to_string().len(), path)?;
+                    self.out.truncate(start);
+                    outcome.get_or_insert(Err(error));
+                }
+                last => {
+                    outcome = Some(last);
+                    break;
+                }
+            }
+        }
+        let outcome = outcome.unwrap_or_else(|| Err(self.no_branch(branches, value, path)));
+        if choices.len() > 1 && matches!(value, Value::Object(_)) {
+            self.outcomes.insert(key, outcome.clone());
+        }
+        outcome
+    }
+
+    fn choose(
+        &mut self,
+        branches: &[Id],
+        choice: Choice<'a>,
+        path: &Path,
+    ) -> Result<Choice<'a>, Error> {
+        put_long(self.out, choice.index as i64);
+        self.any(branches[choice.index], choice.value, path)?;
+        Ok(choice)
+    }
+
+    /// The plausible branches, the best first. A wrapper that names a branch precedes the others.
+    fn choices(
+        &mut self,
+        branches: &[Id],
+        value: &'a Value,
+        path: &Path,
+    ) -> Result<Vec<Choice<'a>>, Error> {
+        let members = match value {
+            Value::Object(members) => members.as_slice(),
+            _ => &[],
+        };
+        self.budget
+            .spend(branches.len() * (4 + members.len()), path)?;
+        let mut ranked = Vec::new();
+        for (index, &id) in branches.iter().enumerate() {
+            let branch = &self.types[id];
+            if self.in_default {
+                ranked.push(((0, 0, 0), Choice { index, value }));
+                continue;
+            }
+            if let [(name, value)] = members {
+                let rank = wrapper_rank(branch, name);
+                ranked.extend(rank.map(|it| ((0, it, 0), Choice { index, value })));
+            }
+            let rank = rank(branch, value);
+            ranked.extend(rank.map(|it| ((1, it.0, it.1), Choice { index, value })));
+        }
+        ranked.sort_by_key(|it| it.0);
+        Ok(ranked.into_iter().map(|it| it.1).collect())
+    }
+
+    fn no_branch(&self, branches: &[Id], value: &Value, path: &Path) -> Error {
+        let labels = listed(branches.iter().map(|it| self.types[*it].label()));
+        match value {
+            Value::Object(members) if members.len() == 1 => path.error(format_args!(
+                "the union has no branch {}; its branches are {labels}",
+                quoted(&members[0].0)
+            )),
+            _ => path.expected(&format!("one of the union's types ({labels})"), value),
+        }
+    }
+}
+
+/// How well the only member of an object names a branch: 0 for the full name, 1 for the simple one.
+fn wrapper_rank(branch: &Type, key: &str) -> Option<usize> {
+    let Some(name) = &branch.name else {
+        return (key == branch.kind.name() && key != "null").then_some(0);
+    };
+    match key.rsplit_once('.') {
+        Some(parts) => (parts == (&name.namespace, &name.simple)).then_some(0),
+        None => (key == name.simple).then_some(usize::from(!name.namespace.is_empty())),
+    }
+}
+
+/// How well a branch suits a value at first sight, with the lowest as the best. Objects prefer the
+/// branch that leaves the fewest members unknown, and then the one that needs the fewest defaults.
+fn rank(branch: &Type, value: &Value) -> Option<(usize, usize)> {
+    use Logical as L;
+    let is_decimal = matches!(branch.logical, Some(L::Decimal { .. } | L::BigDecimal));
+    let rank = match (value, &branch.kind, branch.logical) {
+        (Value::Object(members), Kind::Record(record), _) => {
+            let is_known = |it: &&(String, Value)| record.positions.contains_key(&it.0);
+            let known = members.iter().filter(is_known).count();
+            return Some((
+                members.len() - known,
+                record.fields.len().saturating_sub(known),
+            ));
+        }
+        (Value::Object(_), Kind::Map(_), _) => usize::MAX,
+        (Value::Object(members), _, Some(L::Duration)) if members.len() == 3 => 1,
+        (Value::Null, Kind::Null, _)
+        | (Value::Bool(_), Kind::Boolean, _)
+        | (Value::Array(_), Kind::Array(_), _)
+        | (Value::Int(_), Kind::Int | Kind::Long, None)
+        | (Value::Float(_), Kind::Double, _)
+        | (Value::String(_), Kind::String | Kind::Enum(_), _)
+        | (Value::Bytes(_), Kind::Bytes | Kind::Fixed(_), None)
+        | (Value::Date(_), _, Some(L::Date))
+        | (Value::Uuid(_), _, Some(L::Uuid))
+        | (Value::Time(_), Kind::Long, Some(L::Time(_)))
+        | (Value::Timestamp(_), _, Some(L::Timestamp(_)))
+        | (Value::LocalTimestamp(_), _, Some(L::LocalTimestamp(_))) => 0,
+        (Value::Decimal(_), ..) if is_decimal => 0,
+        (Value::Int(_), Kind::Int | Kind::Long, _)
+        | (Value::Float(_), Kind::Float, _)
+        | (Value::String(_), _, Some(_))
+        | (Value::Bytes(_), Kind::Bytes | Kind::Fixed(_), _)
+        | (
+            Value::Time(_) | Value::Timestamp(_) | Value::LocalTimestamp(_),
+            Kind::Int | Kind::Long,
+            Some(_),
+        )
+        | (Value::Uuid(_), Kind::String, _) => 1,
+        (Value::Int(_) | Value::Decimal(_), Kind::Double, _)
+        | (Value::String(_), Kind::Bytes | Kind::Fixed(_), _) => 2,
+        (Value::Int(_) | Value::Decimal(_), Kind::Float, _) => 3,
+        (Value::String(text), Kind::Float | Kind::Double, _) if is_special(text) => 1,
+        (Value::Int(_) | Value::Float(_), ..) if is_decimal => 4,
+        (Value::Float(_), Kind::Int | Kind::Long, _) => 5,
+        _ => return None,
+    };
+    Some((0, rank))
+}
+
+fn is_special(text: &str) -> bool {
+    matches!(text, "NaN" | "Infinity" | "-Infinity")
+}

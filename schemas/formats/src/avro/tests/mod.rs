@@ -1,0 +1,46 @@
+//! Tests of the Avro format, through its interface.
+
+mod evolution;
+mod java;
+mod limits;
+mod schemas;
+mod values;
+
+use super::Avro;
+use crate::value::Value;
+
+/// Parses a schema that has single quotes in place of double ones.
+fn schema(text: &str) -> Avro {
+    Avro::parse(&text.replace('\'', "\""), &[]).unwrap_or_else(|error| panic!("{text}: {error}"))
+}
+
+fn rejection(text: &str) -> String {
+    let parsed = Avro::parse(&text.replace('\'', "\""), &[]);
+    parsed.map(drop).unwrap_err().to_string()
+}
+
+fn record(name: &str, fields: &str) -> String {
+    format!("{{'type':'record','name':'{name}','fields':[{fields}]}}")
+}
+
+fn json(text: &str) -> Value {
+    Value::from_json(text.replace('\'', "\"").as_bytes()).unwrap()
+}
+
+fn unhex(text: &str) -> Vec<u8> {
+    let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
+    (0..text.len()).step_by(2).map(byte).collect()
+}
+
+fn encoded(schema: &Avro, value: &Value) -> Result<Vec<u8>, String> {
+    let mut out = Vec::new();
+    let result = schema.encode(value, &mut out);
+    assert!(result.is_ok() || out.is_empty());
+    result.map(|()| out).map_err(|it| it.to_string())
+}
+
+#[track_caller]
+fn assert_contains(text: impl ToString, part: &str) {
+    let text = text.to_string();
+    assert!(text.contains(part), "{text:?} does not contain {part:?}");
+}

@@ -1,0 +1,94 @@
+//! References, normalization and the errors of invalid schemas.
+
+use super::{assert_contains, record, rejection, schema};
+use crate::avro::Avro;
+use crate::reference::Dependency;
+
+fn dependency(name: &str, text: &str) -> Dependency {
+    let (name, text) = (name.into(), text.replace('\'', "\""));
+    Dependency { name, text }
+}
+
+#[test]
+fn referenced_types_stay_names_until_resolved() {
+    let country = "{'type':'enum','name':'Country','namespace':'geo','symbols':['DE']}";
+    let address = record("shop.Address", "{'name':'country','type':'geo.Country'}");
+    let country = dependency("geo.Country", country);
+    let dependencies = [
+        country.clone(),
+        dependency("shop.Address", &address),
+        country,
+    ];
+    let fields = "{'name':'to','type':'shop.Address'},{'name':'from','type':'Address'}";
+    let text = record("shop.Order", fields).replace('\'', "\"");
+    let order = Avro::parse(&text, &dependencies).unwrap();
+    let expected = |to: &str| {
+        let start =
+            "{'type':'record','name':'Order','namespace':'shop','fields':[{'name':'to','type':";
+        format!("{start}{to}}},{{'name':'from','type':'Address'}}]}}").replace('\'', "\"")
+    };
+    assert_eq!(order.canonical(), expected("'Address'"));
+    let address = "{'name':'country','type':{'type':'enum','name':'Country','namespace':'geo','symbols':['DE']}}";
+    assert_eq!(order.resolved(), expected(&record("Address", address)));
+    assert_eq!(order.record_name().unwrap(), "shop.Order");
+    let union = Avro::parse(r#"["shop.Address", "geo.Country"]"#, &dependencies).unwrap();
+    assert_eq!(union.canonical(), r#"["shop.Address","geo.Country"]"#);
+    assert_eq!(union.record_name(), None);
+    let error = Avro::parse(&text, &dependencies[1..2]).unwrap_err();
+    assert_contains(
+        error,
+        r#"schema "shop.Address": Address.country: unknown type "geo.Country""#,
+    );
+}
+
+#[test]
+fn normalization_sorts_properties_and_aliases() {
+    let text = "{'type':'record','name':'R','doc':'','z':{'b':1,'a':2},'a':1,'aliases':['Y','X'],'fields':[
+        {'name':'b','type':'double','default':0,'aliases':['d','c']},
+        {'name':'a','type':{'type':'bytes','scale':2,'a':0,'precision':4,'logicalType':'decimal'}}]}";
+    let expected = "{'type':'record','name':'R','fields':[\
+        {'name':'b','type':'double','default':0.0,'aliases':['c','d']},\
+        {'name':'a','type':{'type':'bytes','logicalType':'decimal','precision':4,'scale':2,'a':0}}],\
+        'a':1,'z':{'a':2,'b':1},'aliases':['X','Y']}";
+    assert_eq!(schema(text).normalized(), expected.replace('\'', "\""));
+}
+
+#[test]
+fn schemas_in_existing_registries_are_accepted() {
+    schema(&record(
+        "db-1.2024.Value",
+        "{'name':'a','type':'string','default':null}",
+    ));
+}
+
+#[test]
+fn errors_name_the_field_and_the_problem() {
+    for (field, expected) in [
+        ("'type':'strng'", "Order.a: unknown type \"strng\""),
+        ("'doc':''", "Order.a: the field needs \"type\""),
+        (
+            "'type':{'type':'array','items':null}",
+            "Order.a[]: expected a type's name in quotes",
+        ),
+        (
+            "'type':['int','int']",
+            "Order.a: the union has two branches of type \"int\"",
+        ),
+        (
+            "'type':{'type':'enum','name':'E','symbols':['a\\n']}",
+            "Order.a: \"a\\n\" is not a valid symbol",
+        ),
+        (
+            "'type':{'type':'enum','name':'E','symbols':['X','X']}",
+            "Order.a: Duplicate enum symbol X",
+        ),
+        (
+            "'type':{'type':'fixed','name':'Order','size':1}",
+            "Order has two different definitions",
+        ),
+        ("'type':'int',", "not valid JSON: trailing comma at line 1"),
+    ] {
+        let text = record("Order", &format!("{{'name':'a',{field}}}"));
+        assert_contains(rejection(&text), expected);
+    }
+}

@@ -1,0 +1,214 @@
+//! Encoding and decoding: logical types, unions, defaults and errors.
+
+use super::{assert_contains, encoded, json, record, schema, unhex};
+use crate::avro::Avro;
+use crate::value::Value;
+
+/// A type, a value as JSON, and the bytes that fastavro writes for it.
+#[rustfmt::skip]
+const FASTAVRO: &[(&str, &str, &str)] = &[
+    ("'int'", "-2147483648", "ffffffff0f"),
+    ("'long'", "9223372036854775807", "feffffffffffffffff01"),
+    ("'float'", "0.1", "cdcccc3d"),
+    ("'double'", "'-Infinity'", "000000000000f0ff"),
+    ("'string'", "'é'", "04c3a9"),
+    ("'bytes'", "'+/8='", "04fbff"),
+    ("{'type':'map','values':{'type':'array','items':'boolean'}}", "{'b':[true],'a':[]}", "04026202010002610000"),
+    ("{'type':'int','logicalType':'date'}", "'1969-12-31'", "01"),
+    ("{'type':'int','logicalType':'time-millis'}", "'23:59:59.5'", "98e8b252"),
+    ("{'type':'long','logicalType':'time-micros'}", "'00:00:00.000001'", "02"),
+    ("{'type':'long','logicalType':'timestamp-millis'}", "'1969-12-31T23:59:59.999Z'", "01"),
+    ("{'type':'long','logicalType':'timestamp-micros'}", "'2026-01-31T12:00:00Z'", "80c0c9c4baeba406"),
+    ("{'type':'long','logicalType':'local-timestamp-millis'}", "'2026-01-31T12:00:00'", "80f8e4be8267"),
+    ("{'type':'long','logicalType':'local-timestamp-micros'}", "'2026-01-31T12:00:00'", "80c0c9c4baeba406"),
+    ("{'type':'string','logicalType':'uuid'}", "'123e4567-e89b-12d3-a456-426614174000'", "4831323365343536372d653839622d313264332d613435362d343236363134313734303030"),
+    ("{'type':'bytes','logicalType':'decimal','precision':40,'scale':2}", "'0.00'", "0200"),
+    ("{'type':'bytes','logicalType':'decimal','precision':40,'scale':2}", "'1.28'", "040080"),
+    ("{'type':'bytes','logicalType':'decimal','precision':40,'scale':2}", "'-0.05'", "02fb"),
+    ("{'type':'bytes','logicalType':'decimal','precision':40,'scale':2}", "'-1.29'", "04ff7f"),
+    ("{'type':'bytes','logicalType':'decimal','precision':40,'scale':2}", "'12345678901234567890123456789012345678.90'", "2203a0c92075c0dbf3b8acbc5f96ce3f0ad2"),
+    ("{'type':'fixed','logicalType':'decimal','name':'F','size':4,'precision':9,'scale':0}", "'-2'", "fffffffe"),
+];
+
+/// The same for what fastavro does not convert, with bytes that follow from the specification.
+#[rustfmt::skip]
+const SPECIFIED: &[(&str, &str, &str)] = &[
+    ("{'type':'long','logicalType':'timestamp-nanos'}", "'1970-01-01T00:00:00.000000001Z'", "02"),
+    ("{'type':'int','logicalType':'time-millis'}", "-1", "01"),
+    ("{'type':'bytes','logicalType':'big-decimal'}", "'-1.28'", "06028004"),
+    ("{'type':'bytes','logicalType':'big-decimal'}", "'5E+3'", "06020505"),
+    ("{'type':'fixed','name':'F','size':1,'logicalType':'decimal','precision':3}", "'AQ=='", "01"),
+    ("{'type':'fixed','name':'F','size':12,'logicalType':'duration'}", "{'months':1,'days':2,'milliseconds':3}", "010000000200000003000000"),
+    ("{'type':'fixed','name':'F','size':16,'logicalType':'uuid'}", "'123e4567-e89b-12d3-a456-426614174000'", "123e4567e89b12d3a456426614174000"),
+];
+
+const DECIMAL: &str = "{'type':'bytes','logicalType':'decimal','precision':20,'scale':2}";
+
+fn with_field(kind: &str) -> Avro {
+    schema(&record("R", &format!("{{'name':'a','type':{kind}}}")))
+}
+
+fn encoded_field(kind: &str, value: &str) -> Result<Vec<u8>, String> {
+    encoded(&with_field(kind), &json(&format!("{{'a':{value}}}")))
+}
+
+#[test]
+fn every_type_survives_bytes_and_json() {
+    for (kind, value, hex) in FASTAVRO.iter().chain(SPECIFIED) {
+        assert_eq!(encoded_field(kind, value), Ok(unhex(hex)), "{kind} {value}");
+        let decoded = with_field(kind).decode(&unhex(hex), None).unwrap();
+        assert_eq!(
+            decoded.get("a").unwrap().to_json(),
+            value.replace('\'', "\"")
+        );
+        assert_eq!(encoded(&with_field(kind), &decoded), Ok(unhex(hex)));
+        let optional = with_field(&format!("['null',{kind}]"));
+        for value in [json(&decoded.to_json()), decoded] {
+            assert_eq!(
+                encoded(&optional, &value),
+                Ok(unhex(&format!("02{hex}"))),
+                "{kind}"
+            );
+        }
+    }
+}
+
+#[test]
+fn decimals_accept_every_exact_spelling() {
+    for value in ["'12.5'", "'+012.500'", "'1.25e1'", "12.5"] {
+        assert_eq!(
+            encoded_field(DECIMAL, value),
+            Ok(unhex("0404e2")),
+            "{value}"
+        );
+    }
+}
+
+#[test]
+fn bytes_schema_has_no_length_prefix() {
+    let (raw, value) = (schema("'bytes'"), Value::Bytes(vec![7; 200]));
+    let mut out = vec![1];
+    raw.encode(&value, &mut out).unwrap();
+    assert_eq!(out, [vec![1], vec![7; 200]].concat());
+    assert_eq!(raw.decode(&out[1..], None), Ok(value));
+}
+
+#[test]
+fn union_gets_the_best_branch() {
+    let wide = record(
+        "n.Wide",
+        "{'name':'x','type':'int'},{'name':'y','type':'int','default':0}",
+    );
+    let narrow = record("n.Narrow", "{'name':'x','type':'int'}");
+    let objects = format!("[{{'type':'map','values':'int'}},{wide},{narrow}]");
+    for (union, value, branch) in [
+        ("['double','int','long']", "1", 1),
+        ("['double','int','long']", "3000000000", 2),
+        ("['double','int','long']", "{'long':1}", 2),
+        ("['int','float','double']", "1.0", 2),
+        ("['bytes','string']", "'abcd'", 1),
+        ("['bytes','string']", "{'bytes':'abcd'}", 0),
+        (
+            "[{'type':'enum','name':'E','symbols':['A']},'string']",
+            "'B'",
+            1,
+        ),
+        (&objects, "{'x':1}", 2),
+        (&objects, "{'x':1,'y':2}", 1),
+        (&objects, "{'z':1}", 0),
+        (&objects, "{'map':1}", 0),
+        (&objects, "{'n.Wide':{'x':1}}", 1),
+        (&objects, "{'Wide':{'x':1}}", 1),
+    ] {
+        assert_eq!(
+            encoded_field(union, value).unwrap()[0],
+            2 * branch,
+            "{union} {value}"
+        );
+    }
+}
+
+#[test]
+fn lossless_decoding_wraps_only_ambiguous_values() {
+    let event = |name| record(name, "{'name':'id','type':'int'}");
+    let union = schema(&format!(
+        "[{},{},'string','bytes']",
+        event("n.Created"),
+        event("n.Deleted")
+    ));
+    for (hex, plain, lossless) in [
+        ("0002", "{'id':1}", "{'id':1}"),
+        ("0202", "{'id':1}", "{'n.Deleted':{'id':1}}"),
+        ("040261", "'a'", "'a'"),
+        ("060261", "'YQ=='", "{'bytes':'YQ=='}"),
+    ] {
+        assert_eq!(
+            json(&union.decode(&unhex(hex), None).unwrap().to_json()),
+            json(plain)
+        );
+        assert_eq!(
+            json(&union.decode_lossless(&unhex(hex)).unwrap().to_json()),
+            json(lossless)
+        );
+    }
+}
+
+#[test]
+fn missing_fields_take_their_defaults() {
+    let fields = format!(
+        "{{'name':'a','type':{DECIMAL},'default':'\\u00ff'}},
+         {{'name':'b','type':['null','int'],'default':3}},
+         {{'name':'c','type':{{'type':'string','logicalType':'uuid'}},'default':''}}"
+    );
+    assert_eq!(
+        encoded(&schema(&record("R", &fields)), &json("{}")),
+        Ok(unhex("02ff020600"))
+    );
+}
+
+#[test]
+fn errors_name_the_field() {
+    let item = record("Item", "{'name':'price','type':'int'}");
+    let items = format!("['null',{{'type':'array','items':{item}}}]");
+    for (kind, value, expected) in [
+        (
+            &*items,
+            "[{'price':1},{'price':'1'}]",
+            "R.a[1].price: expected an integer, found the string",
+        ),
+        (&items, "[{}]", "R.a[0].price: the field is missing"),
+        (
+            &items,
+            "[{'prize':1}]",
+            "R.a[0].prize: the schema has no such field; its fields are price",
+        ),
+        (
+            &items,
+            "5",
+            "R.a: expected one of the union's types (null, array), found the integer 5",
+        ),
+        ("'int'", "2147483648", "out of range for a 32-bit int"),
+        ("'int'", "1.5", "expected an integer"),
+        ("'float'", "1e39", "out of range for a float"),
+        (
+            "{'type':'fixed','name':'F','size':2}",
+            "'AA=='",
+            "expected 2 bytes, found 1",
+        ),
+        (
+            "{'type':'string','logicalType':'uuid'}",
+            "'x'",
+            "expected a UUID",
+        ),
+        (DECIMAL, "'1.234'", "2 digits after the point"),
+        (DECIMAL, "'1e18'", "18 digits before the point"),
+        (DECIMAL, "'1e2000000000'", "1000 digits"),
+        (
+            DECIMAL,
+            "123456789012345.67",
+            "write the decimal as a string",
+        ),
+    ] {
+        assert_contains(encoded_field(kind, value).unwrap_err(), expected);
+    }
+}
