@@ -175,7 +175,8 @@ impl Registry {
         if let Some(members) = body.as_object_mut() {
             members.retain(|name, _| name != "subject" && name != "deleted");
         }
-        let target = Target::subject(&version.subject, "/versions")?;
+        // With `force`, the registry also accepts a schema that its own parser rejects.
+        let target = Target::subject(&version.subject, "/versions")?.flag("force", true);
         Ok(self.send::<Id>(&Method::POST, target, &body)?.id)
     }
 

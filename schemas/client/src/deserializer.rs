@@ -15,6 +15,7 @@ use crate::wire::SchemaId;
 pub struct Deserializer {
     registry: Registry,
     reader: Option<Arc<Reader>>,
+    is_lossless: bool,
 }
 
 #[derive(Debug)]
@@ -42,7 +43,16 @@ impl Deserializer {
         Deserializer {
             registry: registry.clone(),
             reader: None,
+            is_lossless: false,
         }
+    }
+
+    /// Decodes with [`Schema::decode_lossless`], for callers that show values as JSON. A reader's
+    /// schema takes precedence.
+    #[must_use]
+    pub fn lossless(mut self) -> Deserializer {
+        self.is_lossless = true;
+        self
     }
 
     /// Resolves Avro records to this reader's schema. Records of other formats ignore it.
@@ -127,7 +137,11 @@ impl Deserializer {
     pub fn decode_with(&self, id: SchemaId, writer: &Resolved, payload: &[u8]) -> Result<Decoded> {
         let reader = self.reader.as_ref().and_then(|it| it.schema.get());
         let format = writer.schema.format();
-        let value = writer.schema.decode(payload, reader).map_err(|error| {
+        let value = match reader {
+            None if self.is_lossless => writer.schema.decode_lossless(payload),
+            _ => writer.schema.decode(payload, reader),
+        };
+        let value = value.map_err(|error| {
             let context = format!("cannot decode the record with {format} schema {id}");
             Error::new(ErrorKind::Data, error).context(context)
         })?;

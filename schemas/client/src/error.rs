@@ -74,6 +74,15 @@ impl Error {
         self.kind == ErrorKind::Network || matches!(self.status, Some(408 | 429 | 500..))
     }
 
+    /// Whether a deserializer's error concerns only this record, or the records with its schema
+    /// id. After any other error, skipping the record would lose data that is intact.
+    pub fn concerns_record(&self) -> bool {
+        matches!(
+            self.kind,
+            ErrorKind::Data | ErrorKind::NotFound | ErrorKind::Schema
+        )
+    }
+
     pub(crate) fn context(mut self, context: impl fmt::Display) -> Error {
         self.message = format!("{context}: {}", self.message);
         self

@@ -144,7 +144,9 @@ fn import_and_config_survive_a_round_trip() {
         "version": 3, "id": 7, "guid": "g", "schema": "{}", "schemaType": "JSON",
         "ruleSet": {"domainRules": []},
     });
-    assert_eq!(server.take()[0].body, expected);
+    let request = &server.take()[0];
+    assert!(request.line.ends_with("/versions?force=true"));
+    assert_eq!(request.body, expected);
     let config: Config = registry.config(None, false).unwrap().unwrap();
     registry.set_config(Some("s"), &config).unwrap();
     assert_eq!(
