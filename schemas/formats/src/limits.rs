@@ -2,7 +2,7 @@
 
 /// The size of a schema's text. With JSON escapes, it must fit into a record of the default size.
 pub const SCHEMA_BYTES: usize = 400 << 10;
-/// The nesting of objects and arrays, or of Protobuf blocks, in a schema's text.
+/// The nesting of objects and arrays in a schema's text.
 pub const SCHEMA_DEPTH: usize = 100;
 /// The length of a chain of references.
 pub const REFERENCE_DEPTH: usize = 32;
@@ -14,3 +14,11 @@ pub const DEPENDENCY_BYTES: usize = 8 << 20;
 pub const VALUE_DEPTH: usize = 100;
 /// The reasons that one compatibility check reports.
 pub const INCOMPATIBILITIES: usize = 100;
+/// The nesting of blocks in a `.proto` file. The parser, like `protoc`, stops at 32 messages.
+pub const PROTOBUF_DEPTH: usize = 30;
+/// The size of a full name in a `.proto` file. Each declaration stores a copy of its scope's name.
+pub const PROTOBUF_NAME_BYTES: usize = 512;
+/// The reserved and extension ranges of a message or enum. Each field is compared with all of them.
+pub const PROTOBUF_RANGES: usize = 1000;
+/// The memory for the default values of absent fields in one decoded Protobuf record.
+pub const PROTOBUF_DEFAULT_BYTES: usize = 64 << 20;

@@ -152,7 +152,8 @@ impl Schema {
     }
 
     /// Appends what follows the schema id in Confluent's wire format. For Protobuf, that starts
-    /// with the indexes of `message`, which defaults to the file's first.
+    /// with the indexes of `message`, which defaults to the file's first, and `value` may also be
+    /// [`Value::Bytes`] with an encoded message, which is validated and copied.
     pub fn encode(
         &self,
         value: &Value,
@@ -164,6 +165,18 @@ impl Schema {
             Parsed::Avro(it) => it.encode(value, out),
             Parsed::Protobuf(it) => it.encode(value, message, out),
             Parsed::Json(it) => it.encode(value, out),
+        }
+    }
+
+    /// Splits what follows the schema id in a Protobuf record into the full name of its message and
+    /// the encoded message, for a generated class to parse.
+    pub fn split_message<'a>(&self, payload: &'a [u8]) -> Result<(String, &'a [u8]), Error> {
+        match &self.0 {
+            Parsed::Protobuf(it) => it.split(payload),
+            _ => Err(Error::new(format!(
+                "the record's schema is {}, not PROTOBUF: decode it without a message class",
+                self.format()
+            ))),
         }
     }
 

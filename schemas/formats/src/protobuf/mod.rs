@@ -1,42 +1,169 @@
-//! Protobuf.
+//! Protobuf: `.proto` files and descriptors, their evolution, and messages in Confluent's framing.
+//!
+//! Parsing goes through `scan`, `source`, `validate` and `link`. `print` then produces the canonical
+//! text, which is parsed again: a schema behaves the same before and after a registry stores it.
 
+mod builtin;
+mod compatibility;
+mod decode;
+mod encode;
+mod field;
+mod indexes;
+mod layout;
+mod link;
+mod names;
+mod options;
+mod print;
+mod scan;
+mod source;
+#[cfg(test)]
+mod tests;
+mod validate;
+mod well_known;
+mod wire;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prost_reflect::{FileDescriptor, MessageDescriptor};
+
+use self::link::{Linked, Visibility};
 use crate::error::{Error, Incompatibility};
+use crate::limits::SCHEMA_BYTES;
+use crate::path::Path;
 use crate::reference::Dependency;
 use crate::value::Value;
 
 #[derive(Debug)]
 pub struct Protobuf {
+    linked: Linked,
+    /// The file whose messages the records contain.
+    messages: FileDescriptor,
     canonical: String,
 }
 
 impl Protobuf {
-    pub fn parse(_text: &str, _dependencies: &[Dependency]) -> Result<Protobuf, Error> {
-        Err(Error::new("not implemented"))
+    pub fn parse(text: &str, dependencies: &[Dependency]) -> Result<Protobuf, Error> {
+        let mut linked = Linked::new(text, dependencies)?;
+        let canonical = print::print(&linked, false);
+        if canonical.len() > SCHEMA_BYTES {
+            return Err(Error::new(format!(
+                "the schema has {} bytes as formatted .proto text, and the limit is {SCHEMA_BYTES}: \
+                 split it",
+                canonical.len()
+            )));
+        }
+        if canonical != text {
+            let invalid = |it| Error::new(format!("the schema has no valid .proto form: {it}"));
+            let stored = Linked::new(&canonical, dependencies).map_err(invalid)?;
+            if let Some(name) = first_difference(linked.file.messages(), stored.file.messages()) {
+                let problem = format!("{name} has a misplaced group or map entry");
+                return Err(invalid(Error::new(problem)));
+            }
+            linked = stored;
+        }
+        Ok(Protobuf {
+            messages: forwarded(&linked).unwrap_or_else(|| linked.file.clone()),
+            linked,
+            canonical,
+        })
     }
+
     pub fn canonical(&self) -> &str {
         &self.canonical
     }
+
     pub fn normalized(&self) -> String {
-        String::new()
+        print::print(&self.linked, true)
     }
+
+    pub fn serialized(&self) -> String {
+        STANDARD.encode(self.linked.descriptor())
+    }
+
     pub fn record_name(&self) -> Option<String> {
-        None
+        self.messages
+            .messages()
+            .next()
+            .map(|it| it.full_name().into())
     }
-    pub fn incompatibilities(&self, _writer: &Protobuf) -> Vec<Incompatibility> {
-        Vec::new()
+
+    pub fn incompatibilities(&self, writer: &Protobuf) -> Vec<Incompatibility> {
+        compatibility::incompatibilities(&self.messages, &writer.messages)
     }
+
     pub fn encode(
         &self,
-        _value: &Value,
-        _message: Option<&str>,
-        _out: &mut Vec<u8>,
+        value: &Value,
+        message: Option<&str>,
+        out: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        Err(Error::new("not implemented"))
+        let message = indexes::find(&self.messages, message)?;
+        let start = out.len();
+        indexes::write(&message, out);
+        let result = match value {
+            Value::Bytes(bytes) => decode::validate(&message, bytes).map(|()| out.extend(bytes)),
+            _ => encode::message(&message, value, Path::root(message.name()), out),
+        };
+        result.inspect_err(|_| out.truncate(start))
     }
-    pub fn decode(&self, _payload: &[u8]) -> Result<Value, Error> {
-        Err(Error::new("not implemented"))
+
+    pub fn decode(&self, payload: &[u8]) -> Result<Value, Error> {
+        let (message, bytes) = self.unframe(payload)?;
+        decode::decode(&message, bytes)
     }
-    pub fn serialized(&self) -> String {
-        String::new()
+
+    pub fn split<'a>(&self, payload: &'a [u8]) -> Result<(String, &'a [u8]), Error> {
+        let (message, bytes) = self.unframe(payload)?;
+        Ok((message.full_name().into(), bytes))
     }
+
+    fn unframe<'a>(&self, payload: &'a [u8]) -> Result<(MessageDescriptor, &'a [u8]), Error> {
+        let mut bytes = payload;
+        let error = match indexes::read(&self.messages, &mut bytes) {
+            Ok(message) => return Ok((message, bytes)),
+            Err(error) => error,
+        };
+        // KafkaJS's registry client writes no indexes. The key of a field could only be mistaken
+        // for the indexes of a message that is nested at least four levels deep.
+        let first = self.messages.messages().next().filter(|message| {
+            let key = wire::read_key(&mut { payload });
+            let declared = key.is_ok_and(|it| message.get_field(it.0).is_some());
+            payload.is_empty() || declared && decode::validate(message, payload).is_ok()
+        });
+        first.map(|it| (it, payload)).ok_or(error)
+    }
+}
+
+/// Confluent's Java client treats a file that has nothing but one public import as that import.
+fn forwarded(linked: &Linked) -> Option<FileDescriptor> {
+    let file = &linked.file;
+    match &linked.imports[..] {
+        [(name, Visibility::Public)] if file.messages().len() + file.enums().len() == 0 => {
+            file.parent_pool().get_file_by_name(name)
+        }
+        _ => None,
+    }
+}
+
+/// The first message whose indexes or groups differ. Descriptors can express more than text can.
+fn first_difference(
+    original: impl Iterator<Item = MessageDescriptor>,
+    stored: impl Iterator<Item = MessageDescriptor>,
+) -> Option<String> {
+    let outline = |message: &MessageDescriptor| {
+        let groups: Vec<_> = message.fields().map(|it| it.is_group()).collect();
+        (
+            message.name().to_owned(),
+            message.child_messages().len(),
+            groups,
+        )
+    };
+    let mut pending: Vec<_> = original.zip(stored).collect();
+    while let Some((original, stored)) = pending.pop() {
+        if outline(&original) != outline(&stored) {
+            return Some(original.full_name().into());
+        }
+        pending.extend(original.child_messages().zip(stored.child_messages()));
+    }
+    None
 }

@@ -1,0 +1,318 @@
+//! Decodes a message into a [`Value`], following proto3's JSON mapping.
+//!
+//! As in every Protobuf runtime, unknown fields are skipped, the last occurrence of a scalar or of
+//! a oneof wins, and the occurrences of a message are merged.
+
+use std::collections::HashMap;
+
+use prost_reflect::{Kind, MessageDescriptor};
+
+use super::field::Field;
+use super::well_known::{NULL_VALUE, WellKnown, packed_type};
+use super::wire::{self, Record, read_fixed, read_key, read_record, read_varint, unzigzag};
+use crate::error::Error;
+use crate::limits::{PROTOBUF_DEFAULT_BYTES, VALUE_DEPTH};
+use crate::path::Path;
+use crate::value::Value;
+
+type Members = Vec<(String, Value)>;
+
+pub fn decode(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<Value, Error> {
+    let mut decoder = Decoder {
+        default_bytes: PROTOBUF_DEFAULT_BYTES,
+        levels: 0,
+    };
+    let path = Path::root(descriptor.name());
+    let value = decoder.message(descriptor, &[bytes], path)?;
+    value.check_depth().map(|()| value)
+}
+
+/// Checks that `bytes` are an encoded message of this type.
+pub fn validate(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<(), Error> {
+    let mut decoder = Decoder {
+        default_bytes: 0,
+        levels: 0,
+    };
+    let path = Path::root(descriptor.name());
+    decoder.message(descriptor, &[bytes], path).map(drop)
+}
+
+struct Decoder {
+    /// The remaining memory for the defaults of absent fields. Two bytes of input can stand for a
+    /// message with thousands of them.
+    default_bytes: usize,
+    /// The nesting of messages.
+    levels: usize,
+}
+
+impl Decoder {
+    /// `chunks` are the occurrences of the message.
+    fn message(
+        &mut self,
+        descriptor: &MessageDescriptor,
+        chunks: &[&[u8]],
+        path: Path<'_>,
+    ) -> Result<Value, Error> {
+        if self.levels == VALUE_DEPTH {
+            let limit = format!("the nesting exceeds the limit of {VALUE_DEPTH} levels");
+            return Err(path.error(limit));
+        }
+        self.levels += 1;
+        let special = WellKnown::of(descriptor);
+        let records = records(descriptor, chunks, path)?;
+        let members = self.members(descriptor, &records, special.is_some(), path)?;
+        let value = match special {
+            None => Value::Object(members),
+            Some(WellKnown::Any) => self.any(descriptor, members, path)?,
+            Some(special) => special.collapse(members),
+        };
+        self.levels -= 1;
+        Ok(value)
+    }
+
+    fn members(
+        &mut self,
+        descriptor: &MessageDescriptor,
+        records: &[Record<'_>],
+        special: bool,
+        path: Path<'_>,
+    ) -> Result<Members, Error> {
+        let mut members = Vec::new();
+        let mut declared = descriptor.fields().peekable();
+        let groups = records.chunk_by(|a, b| a.number == b.number);
+        for group in groups.map(Some).chain([None]) {
+            let number = group.map_or(u32::MAX, |it| it[0].number);
+            while (special || self.default_bytes > 0)
+                && let Some(absent) = declared.next_if(|it| it.number() <= number)
+            {
+                if absent.number() < number {
+                    let cost = size_of::<(String, Value)>() + absent.name().len();
+                    self.default_bytes = self.default_bytes.saturating_sub(cost);
+                    if !absent.supports_presence() {
+                        members.push((absent.name().to_owned(), default(&absent.into())));
+                    }
+                }
+            }
+            if let Some(group) = group
+                && let Some(field) = Field::by_number(descriptor, number)
+            {
+                let value = self.field(&field, group, path.field(field.name()))?;
+                members.push((field.name().to_owned(), value));
+            }
+        }
+        Ok(members)
+    }
+
+    fn field(
+        &mut self,
+        field: &Field,
+        records: &[Record<'_>],
+        path: Path<'_>,
+    ) -> Result<Value, Error> {
+        if let Some(entry) = field.map_entry() {
+            return self.map(field, &entry, records, path);
+        } else if !field.is_repeated() {
+            return self.element(field, records, path);
+        }
+        let mut items = Vec::new();
+        for record in records {
+            if record.wire_type == wire::DELIMITED && field.is_packable() {
+                let mut input = record.bytes;
+                while !input.is_empty() {
+                    let item = scalar(&field.kind, &mut input);
+                    items.push(item.map_err(|it| path.index(items.len()).error(it))?);
+                }
+            } else {
+                items.push(self.element(field, &[*record], path.index(items.len()))?);
+            }
+        }
+        Ok(Value::Array(items))
+    }
+
+    fn map(
+        &mut self,
+        field: &Field,
+        (key, value): &(Field, Field),
+        entries: &[Record<'_>],
+        path: Path<'_>,
+    ) -> Result<Value, Error> {
+        check_wire_type(field, entries, path)?;
+        let (mut members, mut positions) = (Members::new(), HashMap::new());
+        for entry in entries {
+            let (mut input, mut keys, mut values) = (entry.bytes, Vec::new(), Vec::new());
+            while !input.is_empty() {
+                let record = read_record(&mut input).map_err(|it| path.error(it))?;
+                match record.number {
+                    1 => keys.push(record),
+                    2 => values.push(record),
+                    _ => {}
+                }
+            }
+            let name = match self.element(key, &keys, path)? {
+                Value::String(name) => name,
+                other => other.to_json(),
+            };
+            let value = self.element(value, &values, path.field(&name))?;
+            let position = *positions.entry(name.clone()).or_insert(members.len());
+            match members.get_mut(position) {
+                Some(member) => member.1 = value,
+                None => members.push((name, value)),
+            }
+        }
+        Ok(Value::Object(members))
+    }
+
+    /// One value from all of its occurrences. Only the parts of a map entry can have none.
+    fn element(
+        &mut self,
+        field: &Field,
+        records: &[Record<'_>],
+        path: Path<'_>,
+    ) -> Result<Value, Error> {
+        check_wire_type(field, records, path)?;
+        match (&field.kind, records) {
+            (Kind::Message(descriptor), [record]) => {
+                self.message(descriptor, &[record.bytes], path)
+            }
+            (Kind::Message(descriptor), _) => self.message(
+                descriptor,
+                &Vec::from_iter(records.iter().map(|it| it.bytes)),
+                path,
+            ),
+            (kind, [.., last]) => scalar(kind, &mut { last.bytes }).map_err(|it| path.error(it)),
+            (_, []) => Ok(default(field)),
+        }
+    }
+
+    fn any(
+        &mut self,
+        descriptor: &MessageDescriptor,
+        members: Members,
+        path: Path<'_>,
+    ) -> Result<Value, Error> {
+        let [(_, Value::String(url)), (_, Value::Bytes(bytes))] = &members[..] else {
+            unreachable!("the built-in Any has a URL and a value");
+        };
+        if url.is_empty() && bytes.is_empty() {
+            return Ok(Value::Object(Vec::new()));
+        }
+        let mut out = vec![("@type".to_owned(), Value::String(url.clone()))];
+        match packed_type(descriptor, url) {
+            None => out.push(("value".into(), Value::Bytes(bytes.clone()))),
+            Some(packed) => match self.message(&packed, &[bytes], path)? {
+                Value::Object(fields) if WellKnown::of(&packed).is_none() => out.extend(fields),
+                special => out.push(("value".into(), special)),
+            },
+        }
+        Ok(Value::Object(out))
+    }
+}
+
+/// The fields of a message, sorted by number, without the overwritten members of oneofs.
+fn records<'a>(
+    descriptor: &MessageDescriptor,
+    chunks: &[&'a [u8]],
+    path: Path<'_>,
+) -> Result<Vec<Record<'a>>, Error> {
+    let mut records = Vec::new();
+    for mut input in chunks.iter().copied() {
+        while !input.is_empty() {
+            let mut start = input;
+            records.push(read_record(&mut input).map_err(|problem| {
+                match read_key(&mut start)
+                    .ok()
+                    .and_then(|it| Field::by_number(descriptor, it.0))
+                {
+                    Some(field) => path.field(field.name()).error(problem),
+                    None => path.error(problem),
+                }
+            })?);
+        }
+    }
+    if descriptor.oneofs().len() > 0 {
+        // For each oneof, the number of its last member. Zero once another member has been seen.
+        let mut winners = HashMap::new();
+        records.reverse();
+        records.retain(|record| {
+            let field = descriptor.get_field(record.number);
+            let Some(oneof) = field.and_then(|it| it.field_descriptor_proto().oneof_index) else {
+                return true;
+            };
+            let winner = winners.entry(oneof).or_insert(record.number);
+            if *winner != record.number {
+                *winner = 0;
+            }
+            *winner != 0
+        });
+        records.reverse();
+    }
+    records.sort_by_key(|it| it.number);
+    Ok(records)
+}
+
+fn check_wire_type(field: &Field, records: &[Record<'_>], path: Path<'_>) -> Result<(), Error> {
+    let expected = field.wire_type();
+    match records.iter().find(|it| it.wire_type != expected) {
+        None => Ok(()),
+        Some(record) => Err(path.error(format!(
+            "expected wire type {expected} for {:?}, found {}: the data has a different schema",
+            field.kind, record.wire_type
+        ))),
+    }
+}
+
+fn default(field: &Field) -> Value {
+    match &field.kind {
+        _ if field.map_entry().is_some() => Value::Object(Vec::new()),
+        _ if field.is_repeated() => Value::Array(Vec::new()),
+        Kind::String => Value::String(String::new()),
+        Kind::Bytes => Value::Bytes(Vec::new()),
+        kind => scalar(kind, &mut &[0; 8][..]).expect("zeros encode every numeric type"),
+    }
+}
+
+fn scalar(kind: &Kind, input: &mut &[u8]) -> Result<Value, &'static str> {
+    Ok(match kind {
+        Kind::Double => Value::Float(f64::from_le_bytes(read_fixed(input)?)),
+        Kind::Float => Value::Float(widen(f32::from_le_bytes(read_fixed(input)?))),
+        Kind::Int32 => Value::Int((read_varint(input)? as i32).into()),
+        Kind::Int64 => Value::Int((read_varint(input)? as i64).into()),
+        Kind::Uint32 => Value::Int((read_varint(input)? as u32).into()),
+        Kind::Uint64 => Value::Int(read_varint(input)?.into()),
+        Kind::Sint32 => Value::Int(unzigzag((read_varint(input)? as u32).into()).into()),
+        Kind::Sint64 => Value::Int(unzigzag(read_varint(input)?).into()),
+        Kind::Fixed32 => Value::Int(u32::from_le_bytes(read_fixed(input)?).into()),
+        Kind::Fixed64 => Value::Int(u64::from_le_bytes(read_fixed(input)?).into()),
+        Kind::Sfixed32 => Value::Int(i32::from_le_bytes(read_fixed(input)?).into()),
+        Kind::Sfixed64 => Value::Int(i64::from_le_bytes(read_fixed(input)?).into()),
+        Kind::Bool => Value::Bool(read_varint(input)? != 0),
+        Kind::String => {
+            let text = str::from_utf8(input).map_err(|_| "the string is not valid UTF-8")?;
+            Value::String(text.into())
+        }
+        Kind::Bytes => Value::Bytes(input.to_vec()),
+        Kind::Enum(descriptor) => {
+            let number = read_varint(input)? as i32;
+            match descriptor.get_value(number) {
+                Some(_) if descriptor.full_name() == NULL_VALUE => Value::Null,
+                // Among aliases, the first one is the canonical name.
+                Some(_) if descriptor.enum_descriptor_proto().options.is_some() => {
+                    let mut values = descriptor.enum_descriptor_proto().value.iter();
+                    let first = values.find(|it| it.number() == number);
+                    Value::String(first.map_or("", |it| it.name()).into())
+                }
+                Some(value) => Value::String(value.name().into()),
+                None => Value::Int(number.into()),
+            }
+        }
+        Kind::Message(_) => unreachable!("a message is not a scalar"),
+    })
+}
+
+/// The double with the same shortest decimal form: 0.1 instead of 0.10000000149011612.
+fn widen(narrow: f32) -> f64 {
+    let short = narrow.to_string().parse::<f64>().ok();
+    short
+        .filter(|it| *it as f32 == narrow)
+        .unwrap_or(narrow.into())
+}
