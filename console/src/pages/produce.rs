@@ -39,10 +39,8 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
             vec![draft(fields)?]
         };
         let producer = visit.monitor().producer().build()?;
-        let result = send(&producer, name, &drafts).await;
-        // `send` has reported every failure. Dropping an open producer could block this thread.
-        let _ = producer.close(Duration::ZERO).await;
-        result
+        let _closing = Closing(&producer);
+        send(&producer, name, &drafts).await
     };
     action.respond(&visit, perform).await
 }
@@ -135,6 +133,17 @@ fn parse_lines(fields: &Fields) -> Result<Vec<Draft>, Problem> {
         parse_json(line).map_err(|why| Problem::invalid(format!("Line {number}: {why}")))
     };
     lines.into_iter().map(parse).collect()
+}
+
+/// Closes a producer immediately, also if the console stops during a request. Dropping an open
+/// producer would block this thread until its records are acknowledged.
+struct Closing<'a>(&'a Producer);
+
+impl Drop for Closing<'_> {
+    fn drop(&mut self) {
+        // `send` has reported every failure, or its browser is no longer served.
+        let _ = ottla_client::Blocking::wait(self.0.close(Duration::ZERO));
+    }
 }
 
 async fn send(producer: &Producer, topic: &str, drafts: &[Draft]) -> Result<String, Problem> {
