@@ -6,6 +6,7 @@ import json
 import re
 import ssl
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import urlencode, urlsplit
@@ -167,6 +168,7 @@ def test_token_login_and_logout(broker: Any) -> None:
     browser = Browser(broker.stdout())
     assert browser.post("/login", token="wrong").status == browser.post("/login").status == 403
     token = browser.url.fragment.removeprefix("token=")
+    assert "no Origin header" in browser.request("POST", "/login", f"token={token}", Origin=None).text
     for wanted, opened in (("/topics?q=a", "/topics?q=a"), ("//other.example", "/"), ("/\\other.example", "/"), ("/a\r\nb: c", "/")):
         assert browser.post("/login", token=token, next=wanted).headers["Location"] == opened
     browser.log_in()
@@ -242,6 +244,18 @@ def test_live_tails_are_limited_and_end_with_their_session(broker: Any) -> None:
     assert any(b"just now" in line for line in streams[0])
     browser.post("/logout")
     assert all(b"The session has ended" in stream.read() for stream in streams)
+
+
+def test_slow_uploads_of_one_session_do_not_block_another(broker: Any, browser: Browser) -> None:
+    browser.perform("/topic/create", name="uploads")
+    slow = Browser(broker.stdout()).log_in()
+    with ExitStack() as connections:
+        for _ in range(8):
+            connection = connections.enter_context(closing(http.client.HTTPConnection(slow.url.netloc, timeout=DEADLINE_SECONDS)))
+            connection.request("POST", "/topic/produce", "v", {"Cookie": slow.cookie, "Origin": f"http://{slow.url.netloc}", "Content-Length": "9"})
+        slow.get("/status")
+        browser.perform("/topic/produce", name="uploads", value="not blocked")
+    slow.perform("/topic/produce", name="uploads", value="permits are returned")
 
 
 def test_offsets_are_reset_after_a_preview(browser: Browser) -> None:

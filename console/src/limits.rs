@@ -12,6 +12,8 @@ pub const PRODUCE_FORM_BYTES: usize = 4 << 20;
 pub const FORM_BYTES: usize = 32 << 10;
 /// Requests that produce or return a complete record, until their responses have been written.
 pub const RECORD_REQUESTS: usize = 4;
+/// Those of one session. A slow connection or a partition without a leader must not hold them all.
+pub const RECORD_REQUESTS_PER_SESSION: usize = 2;
 /// The size of a record that is copied into the produce form.
 pub const EDITED_BYTES: usize = 1 << 20;
 /// The size of a downloaded record.

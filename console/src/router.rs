@@ -89,15 +89,12 @@ async fn route(
         return serve(visit, body, limits::FORM_BYTES).await;
     }
     let busy = || Problem::unavailable("The console is busy with other records. Try again.");
-    let permit = timeout(
-        limits::CALL_TIMEOUT,
-        visit.app.record_requests.clone().acquire_owned(),
-    );
-    let permit = permit.await.ok().and_then(Result::ok).ok_or_else(busy)?;
+    let permits = timeout(limits::CALL_TIMEOUT, visit.await_record_permits()).await;
+    let [own, shared] = permits.ok().flatten().ok_or_else(busy)?;
     // The task outlives a browser that leaves: dropping an open producer would block this thread.
     let task = spawn_local(async move {
         let response = serve(visit, body, limits::PRODUCE_FORM_BYTES).await?;
-        Ok(response.map(|body| body.holding(permit)))
+        Ok(response.map(|body| body.holding(own).holding(shared)))
     });
     task.await.map_err(|_| busy())?
 }
@@ -133,6 +130,9 @@ fn guard(app: &App, head: &Parts) -> Result<(), Problem> {
     match head.method {
         Method::GET | Method::HEAD => Ok(()),
         Method::POST if app.site.accepts_origin(text_of(head, "origin"), host) => Ok(()),
+        Method::POST if !head.headers.contains_key(header::ORIGIN) => Err(Problem::forbidden(
+            "The request has no Origin header. Send the console's URL in it, without a path.",
+        )),
         Method::POST => Err(Problem::forbidden(
             "The form is from another origin. Behind a proxy, declare the console's URL with \
              --console-url (--url for `ottla console`).",

@@ -49,6 +49,8 @@ pub struct Session {
     pub receipt: Cell<Option<Receipt>>,
     /// Permits for searches and live tails. Closed when the session ends, which stops them.
     pub scans: Arc<Semaphore>,
+    /// Permits for requests that produce or return a complete record.
+    pub record_requests: Arc<Semaphore>,
     /// Identifies the sessions of one user: the name, or else the OAuth token.
     owner: String,
     started: Instant,
@@ -87,6 +89,7 @@ impl Sessions {
             monitor,
             receipt: Cell::new(None),
             scans: Arc::new(Semaphore::new(limits::SCANS_PER_SESSION)),
+            record_requests: Arc::new(Semaphore::new(limits::RECORD_REQUESTS_PER_SESSION)),
             owner: owner.to_owned(),
             started: Instant::now(),
             last_used: Cell::new(Instant::now()),
@@ -124,6 +127,7 @@ impl Sessions {
     fn close_if(&self, ends: impl Fn(&Session) -> bool) {
         for session in self.0.borrow_mut().extract_if(.., |it| ends(it)) {
             session.scans.close();
+            session.record_requests.close();
         }
     }
 }

@@ -52,6 +52,15 @@ impl Visit {
         }
     }
 
+    /// Waits for its turn to handle a complete record. `None` if the session has ended.
+    pub async fn await_record_permits(&self) -> Option<[OwnedSemaphorePermit; 2]> {
+        // The session's permit comes first, so that its backlog does not queue ahead of others.
+        let own = self.session.record_requests.clone().acquire_owned().await;
+        let own = own.ok()?;
+        let shared = self.app.record_requests.clone().acquire_owned().await;
+        Some([own, shared.ok()?])
+    }
+
     /// Reserves one of the session's and one of the console's scans.
     pub fn reserve_scan(&self) -> Result<[OwnedSemaphorePermit; 2], Problem> {
         let permits = [&self.session.scans, &self.app.scans];
