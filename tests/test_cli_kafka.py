@@ -106,7 +106,7 @@ def test_mirror_follows_and_cuts_over_from_kafka_with_zookeeper(old_kafka: Broke
     assert (plan["configs"]["retention.ms"], plan["configs"]["segment.ms"]) == ("-1", "600000")
 
     running = pair.start()
-    pair.await_value("3")
+    pair.new("consume", topic, "--count", 16)
     admin.create_partitions([NewPartitions(topic, 3)])[topic].result(SECONDS)
     for codec in ("gzip", "snappy", "lz4", "zstd"):
         producer = Producer({"bootstrap.servers": old_kafka.address, "compression.type": codec})
