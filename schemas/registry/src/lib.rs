@@ -1,26 +1,18 @@
-//! The Schema Registry: Confluent's REST API, with its state in the topic _schemas.
+//! The Schema Registry: Confluent's REST API, with its state in the topic `_schemas`.
+//!
+//! `model` replays the topic's records, and `rules` decides requests; both are pure. `store` reads
+//! and writes the topic through a listener, like any client, and `routes` connects them to HTTP.
 #![forbid(unsafe_code)]
 
-use ottla_web::{Api, ApiError, Request, Response, Server, Service};
+mod error;
+mod limits;
+mod listings;
+mod model;
+mod responses;
+mod routes;
+mod rules;
+mod service;
+mod store;
 
-/// The topic that holds the registry's state.
-pub const TOPIC: &str = "_schemas";
-
-/// Starts to serve.
-pub fn serve(
-    api: Api,
-    _store: ottla_operations::connection::Connection,
-) -> std::io::Result<Server> {
-    api.serve(|_| Routes)
-}
-
-struct Routes;
-
-impl Service for Routes {
-    const NAME: &'static str = "ottla-registry";
-    const CONTENT_TYPE: &'static str = "application/vnd.schemaregistry.v1+json";
-
-    async fn respond(&self, request: &Request) -> Result<Response, ApiError> {
-        Err(request.not_found())
-    }
-}
+pub use service::serve;
+pub use store::TOPIC;

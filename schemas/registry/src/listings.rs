@@ -1,0 +1,119 @@
+//! The routes that return lists, with their filters and pagination.
+
+use std::collections::BTreeSet;
+
+use ottla_web::{ApiError, Request, Response};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::model::{State, Version};
+use crate::responses::SchemaResponse;
+use crate::rules::select::{self, unqualified};
+
+type Reply = Result<Response, ApiError>;
+
+/// Applies `offset` and `limit`. A limit that is not positive means all.
+fn page<T, R: Serialize>(
+    request: &Request,
+    all: impl IntoIterator<Item = T>,
+    show: impl Fn(T) -> R,
+) -> Reply {
+    let offset = request.number::<usize>("offset")?.unwrap_or(0);
+    let limit = request.number::<isize>("limit")?.filter(|it| 0 < *it);
+    let page = all
+        .into_iter()
+        .skip(offset)
+        .take(limit.map_or(usize::MAX, isize::unsigned_abs));
+    Ok(request.reply(&page.map(show).collect::<Vec<_>>()))
+}
+
+/// The versions that `subjectPrefix` selects, grouped by subject.
+fn by_subject<'a>(request: &'a Request, state: &'a State) -> Vec<Vec<&'a Version>> {
+    let prefix = request.query("subjectPrefix").unwrap_or_default();
+    let prefix = prefix.strip_prefix(":*:").unwrap_or(unqualified(prefix));
+    let all: Vec<_> = state.with_prefix(prefix).collect();
+    all.chunk_by(|a, b| a.subject == b.subject)
+        .map(<[_]>::to_vec)
+        .collect()
+}
+
+/// Which of the live and the soft-deleted entries a request lists.
+fn filter(request: &Request) -> Result<impl Fn(bool) -> bool, ApiError> {
+    let (also, only) = (request.flag("deleted")?, request.flag("deletedOnly")?);
+    Ok(move |is_deleted: bool| {
+        if only {
+            is_deleted
+        } else {
+            also || !is_deleted
+        }
+    })
+}
+
+pub fn subjects(request: &Request, state: &State) -> Reply {
+    let (mut subjects, is_listed) = (by_subject(request, state), filter(request)?);
+    subjects.retain(|versions| is_listed(versions.iter().all(|it| it.deleted)));
+    page(request, subjects, |versions| {
+        versions[0].subject.to_string()
+    })
+}
+
+pub fn schemas(request: &Request, state: &State) -> Reply {
+    let (is_listed, latest_only) = (filter(request)?, request.flag("latestOnly")?);
+    let versions = by_subject(request, state)
+        .into_iter()
+        .flat_map(|mut versions| {
+            versions.retain(|it| is_listed(it.deleted));
+            versions.split_off(if latest_only {
+                versions.len().saturating_sub(1)
+            } else {
+                0
+            })
+        });
+    page(request, versions, |it| SchemaResponse::of(&it.entry).at(it))
+}
+
+pub fn versions(request: &Request, state: &State, subject: &str) -> Reply {
+    let (is_listed, negative) = (filter(request)?, request.flag("deletedAsNegative")?);
+    let mut versions = select::versions(state, subject, negative || is_listed(true))?;
+    versions.retain(|it| negative || is_listed(it.deleted));
+    page(request, versions, |it| {
+        if negative && it.deleted {
+            -it.number
+        } else {
+            it.number
+        }
+    })
+}
+
+/// The subjects that have an id, optionally with their versions.
+pub fn uses(request: &Request, state: &State, id: &str, with_versions: bool) -> Reply {
+    let is_listed = filter(request)?;
+    let uses = state
+        .uses_of(select::id(state, id)?.id)
+        .filter(|it| is_listed(it.deleted));
+    match with_versions {
+        true => page(
+            request,
+            uses,
+            |it| json!({"subject": &*it.subject, "version": it.number}),
+        ),
+        false => page(
+            request,
+            uses.map(|it| &*it.subject).collect::<BTreeSet<_>>(),
+            |it| it,
+        ),
+    }
+}
+
+/// The ids of the schemas that reference a version.
+pub fn referrers(request: &Request, state: &State, version: &Version) -> Reply {
+    let is_listed = filter(request)?;
+    let referrers = state
+        .referrers(&version.subject)
+        .filter(|(it, number)| *number == version.number && is_listed(it.deleted));
+    page(
+        request,
+        referrers.map(|it| it.0.entry.id).collect::<BTreeSet<_>>(),
+        |it| it,
+    )
+}

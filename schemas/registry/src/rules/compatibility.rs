@@ -1,0 +1,90 @@
+//! Applies a subject's compatibility level to a new schema.
+
+use ottla_schemas::limits::INCOMPATIBILITIES;
+
+use super::parser::Parser;
+use super::request::{Candidate, SchemaRequest};
+use super::select::Selector;
+use crate::error::{Code, Result, quoted};
+use crate::model::{Content, State, Version};
+
+/// Why the schema is incompatible with one version, or with those that a registration would check.
+pub fn test(
+    state: &State,
+    parser: &Parser,
+    subject: &str,
+    selector: Option<Selector>,
+    request: &SchemaRequest,
+) -> Result<Vec<String>> {
+    let mut versions: Vec<_> = state.live(subject).collect();
+    match selector {
+        None => {}
+        Some(Selector::Latest) => versions = versions.pop().into_iter().collect(),
+        Some(Selector::Number(number)) => {
+            versions.retain(|it| it.number == number);
+            if versions.is_empty() {
+                let message = format!("Version {number} not found in subject {}.", quoted(subject));
+                return Err(Code::VersionNotFound.with(message));
+            }
+        }
+    }
+    let candidate = Candidate::new(state, parser, subject, request)?;
+    Ok(reasons(state, parser, &candidate, &versions))
+}
+
+/// The reasons against the newest of `versions` that the candidate is incompatible with.
+pub(super) fn reasons(
+    state: &State,
+    parser: &Parser,
+    candidate: &Candidate,
+    versions: &[&Version],
+) -> Vec<String> {
+    let level = candidate.config.compatibility_level.unwrap_or_default();
+    if !level.is_backward() && !level.is_forward() {
+        return Vec::new();
+    }
+    let group = |content: &Content| {
+        let property = candidate.config.compatibility_group.as_ref()?;
+        content.metadata.as_ref()?.properties.get(property).cloned()
+    };
+    let own = group(&candidate.content);
+    let versions = versions
+        .iter()
+        .rev()
+        .filter(|it| group(&it.entry.content) == own);
+    for version in versions.take(if level.is_transitive() { usize::MAX } else { 1 }) {
+        let (new, number) = (&candidate.parsed, version.number);
+        let old = match parser.parse(state, &version.entry.content) {
+            Ok(old) => old,
+            Err(why) => {
+                let advice = "set the level to NONE to register without a check";
+                return vec![format!(
+                    "version {number} cannot be compared ({}): {advice}",
+                    why.message
+                )];
+            }
+        };
+        let mut found = Vec::new();
+        if level.is_backward() {
+            let what = format!("the new schema cannot read data written with version {number}");
+            found.extend(
+                new.incompatibilities(&old)
+                    .iter()
+                    .map(|it| format!("{what}: {it}")),
+            );
+        }
+        if level.is_forward() {
+            let what = format!("version {number} cannot read data written with the new schema");
+            found.extend(
+                old.incompatibilities(new)
+                    .iter()
+                    .map(|it| format!("{what}: {it}")),
+            );
+        }
+        if !found.is_empty() {
+            found.truncate(INCOMPATIBILITIES);
+            return found;
+        }
+    }
+    Vec::new()
+}

@@ -1,0 +1,223 @@
+//! The body of a registration, a lookup or a compatibility check, and the schema that it stands for.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_schemas::Format;
+use ottla_schemas::limits::SCHEMA_BYTES;
+use serde::{Deserialize, Serialize};
+
+use super::parser::{Parsed, Parser, invalid, missing};
+use super::select::unqualified;
+use crate::error::{Code, Result, quoted};
+use crate::limits::{CONTRACT_BYTES, SUBJECT_BYTES};
+use crate::model::{Config, Content, Metadata, Reference, RuleSet, State, Version};
+
+/// Unknown fields are ignored.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SchemaRequest {
+    pub schema: Option<String>,
+    pub schema_type: Option<String>,
+    pub references: Option<Vec<Reference>>,
+    pub metadata: Option<Metadata>,
+    pub rule_set: Option<RuleSet>,
+    pub id: Option<i32>,
+    pub version: Option<i32>,
+    pub guid: Option<String>,
+    /// The query parameter of the same name.
+    #[serde(skip)]
+    pub normalize: bool,
+    /// The query parameter that lets an import store a schema that does not parse.
+    #[serde(skip)]
+    pub force: bool,
+}
+
+impl SchemaRequest {
+    /// The id to import the schema with. Clients send -1 for none.
+    pub fn explicit_id(&self) -> Option<i32> {
+        self.id.filter(|it| 0 <= *it)
+    }
+
+    /// The schema as it was sent, with references to the latest version pinned to its number.
+    pub(super) fn content(&self, state: &State) -> Result<Content> {
+        let format = self.schema_type.as_deref().filter(|it| !it.is_empty());
+        let format = format.map_or(Ok(Format::Avro), str::parse).map_err(|_| {
+            let name = quoted(format.unwrap_or_default());
+            invalid(format!(
+                "unknown schemaType {name}: use AVRO, PROTOBUF or JSON"
+            ))
+        })?;
+        let text = self.schema.clone().unwrap_or_default();
+        check_size("The schema", text.len(), SCHEMA_BYTES)?;
+        let mut references = self.references.clone().unwrap_or_default();
+        let mut seen = BTreeSet::new();
+        for reference in &mut references {
+            check_size("A reference's name", reference.name.len(), SUBJECT_BYTES)?;
+            reference.subject = unqualified(&reference.subject).into();
+            if reference.version == -1 {
+                let latest = state.live(&reference.subject).next_back();
+                reference.version = latest.ok_or_else(|| missing(reference))?.number;
+            }
+        }
+        // Some serializers list a reference once for each use.
+        references.retain(|it| seen.insert((it.name.clone(), it.subject.clone(), it.version)));
+        let mut names = BTreeSet::new();
+        if let Some(twice) = references.iter().find(|it| !names.insert(&it.name)) {
+            return Err(invalid(format!(
+                "two references have the name {}",
+                quoted(&twice.name)
+            )));
+        }
+        check_contract_size(
+            "The metadata with the rules",
+            &(&self.metadata, &self.rule_set),
+        )?;
+        let (metadata, rules) = (self.metadata.clone(), self.rule_set.clone());
+        Ok(Content {
+            format,
+            references,
+            metadata,
+            rules,
+            text,
+        })
+    }
+}
+
+fn check_size(what: &str, size: usize, limit: usize) -> Result<()> {
+    match size <= limit {
+        true => Ok(()),
+        false => Err(Code::TooLarge.with(format!(
+            "{what} has {size} bytes, and the limit is {limit}: shorten it"
+        ))),
+    }
+}
+
+pub(super) fn check_contract_size(what: &str, value: &impl Serialize) -> Result<()> {
+    let json = serde_json::to_vec(value).expect("the maps in a contract have string keys");
+    check_size(what, json.len(), CONTRACT_BYTES)
+}
+
+/// A valid schema as a subject would store it.
+pub(super) struct Candidate {
+    /// The canonical text, with the metadata and rules after inheritance.
+    pub content: Content,
+    pub parsed: Arc<Parsed>,
+    pub config: Config,
+    /// The metadata and rules of the request itself.
+    sent: (Option<Metadata>, Option<RuleSet>),
+    normalize: bool,
+}
+
+impl Candidate {
+    /// A request inherits what it leaves out from the latest version: its metadata, its rules, and
+    /// even the schema if it only changes those.
+    pub fn new(
+        state: &State,
+        parser: &Parser,
+        subject: &str,
+        request: &SchemaRequest,
+    ) -> Result<Candidate> {
+        let config = state.effective_config(&Some(subject.into()));
+        let normalize = request.normalize || config.normalize == Some(true);
+        let latest = state.live(subject).next_back().map(|it| &*it.entry.content);
+        let mut content = request.content(state)?;
+        let sent = (content.metadata.take(), content.rules.take());
+        if content.text.trim().is_empty() {
+            let latest = latest.filter(|_| sent != (None, None));
+            content = latest
+                .ok_or_else(|| invalid("the field schema is empty"))?
+                .clone();
+        }
+        let parsed = parser.parse(state, &content)?;
+        content.text = parsed.text(normalize).into();
+        check_size(
+            "The schema in its canonical form",
+            content.text.len(),
+            SCHEMA_BYTES,
+        )?;
+        if normalize {
+            content.references.sort_by(|a, b| a.name.cmp(&b.name));
+        }
+        let metadata = sent.0.clone().or_else(|| latest?.metadata.clone());
+        let rules = sent.1.clone().or_else(|| latest?.rules.clone());
+        content.metadata = Metadata::merge([
+            &config.default_metadata,
+            &metadata,
+            &config.override_metadata,
+        ]);
+        content.rules =
+            RuleSet::merge([&config.default_rule_set, &rules, &config.override_rule_set]);
+        check_contract_size(
+            "The metadata with the rules",
+            &(&content.metadata, &content.rules),
+        )?;
+        Ok(Candidate {
+            content,
+            parsed,
+            config,
+            sent,
+            normalize,
+        })
+    }
+
+    /// The newest of `versions` that is this schema, with the request's own metadata and rules if
+    /// `as_sent`, or else with the inherited ones.
+    pub fn find<'a>(
+        &self,
+        state: &State,
+        parser: &Parser,
+        versions: &[&'a Version],
+        as_sent: bool,
+    ) -> Option<&'a Version> {
+        let (metadata, rules) = match as_sent {
+            true => (&self.sent.0, &self.sent.1),
+            false => (&self.content.metadata, &self.content.rules),
+        };
+        let is_inherited = !as_sent && self.sent.0.is_none();
+        let mut metadata = metadata.clone();
+        if let Some(metadata) = metadata
+            .as_mut()
+            .filter(|it| is_inherited && it.has_version())
+        {
+            metadata.set_version(0);
+        }
+        let rules = rules.clone().unwrap_or_default();
+        let mut similar = versions.iter().rev().copied().filter(|version| {
+            let stored = &version.entry.content;
+            stored.format == self.content.format
+                && Metadata::finds(&metadata, &stored.metadata)
+                && stored.rules.clone().unwrap_or_default() == rules
+        });
+        let is_identical = |it: &&Version| {
+            it.entry.content.text == self.content.text && self.has_references(&it.entry.content)
+        };
+        let identical = similar.clone().find(is_identical);
+        identical
+            .or_else(|| similar.find(|it| self.is_equivalent(state, parser, &it.entry.content)))
+    }
+
+    fn has_references(&self, stored: &Content) -> bool {
+        let own = &self.content.references;
+        own.len() == stored.references.len() && own.iter().all(|it| stored.references.contains(it))
+    }
+
+    /// Whether a stored text is this schema in another layout, as after an import, or is the same
+    /// Avro schema with references where this one has their definitions.
+    fn is_equivalent(&self, state: &State, parser: &Parser, stored: &Content) -> bool {
+        let has_references = self.has_references(stored);
+        if !has_references && (stored.format != Format::Avro || !self.content.references.is_empty())
+        {
+            return false;
+        }
+        // A stored schema that does not parse cannot equal one that does.
+        parser
+            .parse(state, stored)
+            .is_ok_and(|parsed| match has_references {
+                true => parsed.text(self.normalize) == self.content.text,
+                false => {
+                    parsed.schema.formatted("resolved").as_deref() == Some(self.parsed.text(false))
+                }
+            })
+    }
+}
