@@ -92,7 +92,7 @@ impl Value {
         }
     }
 
-    fn fits(&self, levels: usize) -> bool {
+    pub(crate) fn fits(&self, levels: usize) -> bool {
         match self {
             Value::Array(items) => levels > 0 && items.iter().all(|it| it.fits(levels - 1)),
             Value::Object(members) => levels > 0 && members.iter().all(|it| it.1.fits(levels - 1)),

@@ -181,7 +181,8 @@ impl Check {
             };
             let path = format!("{}.{}", local_name(oneof.parent_message()), oneof.name());
             let reason = format!(
-                "the writer can set both {first} and {second}, and the reader's oneof holds only one"
+                "the writer can set both {first} and {second}, and the reader's oneof holds \
+                 only one"
             );
             self.report(kind, path, reason);
         }

@@ -28,7 +28,7 @@ pub fn message(
             .and_then(|it| Field::by_name(descriptor, it))
         {
             return field(&holder, value, path, out);
-        } else if special == WellKnown::Any && value.get("@type").is_some() {
+        } else if special == WellKnown::Any && *value != Value::Object(Vec::new()) {
             return any(descriptor, value, path, out);
         }
         expanded = special.expand(value).map_err(|it| path.error(it))?;
@@ -197,7 +197,7 @@ fn any(
     out: &mut Vec<u8>,
 ) -> Outcome {
     let (Value::Object(members), Some(Value::String(url))) = (value, value.get("@type")) else {
-        return Err(path.error("expected a type URL in \"@type\""));
+        return Err(path.expected("an object with a type URL in \"@type\"", value));
     };
     write_key(1, wire::DELIMITED, out);
     write_bytes(url.as_bytes(), out);
@@ -224,7 +224,8 @@ fn any(
         }
         (None, None) => {
             return Err(path.error(format!(
-                "the schema does not import the type {url:?}: put the encoded message into \"value\""
+                "the schema does not import the type {url:?}: put the encoded message into \
+                 \"value\""
             )));
         }
     }

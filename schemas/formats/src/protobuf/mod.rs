@@ -1,7 +1,7 @@
 //! Protobuf: `.proto` files and descriptors, their evolution, and messages in Confluent's framing.
 //!
-//! Parsing goes through `scan`, `source`, `validate` and `link`. `print` then produces the canonical
-//! text, which is parsed again: a schema behaves the same before and after a registry stores it.
+//! Parsing goes through `scan`, `source`, `validate` and `link`. `print` then produces the
+//! canonical text, which is parsed again: a schema behaves the same before and after it is stored.
 
 mod builtin;
 mod compatibility;
@@ -28,7 +28,7 @@ use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use self::link::{Linked, Visibility};
 use crate::error::{Error, Incompatibility};
-use crate::limits::SCHEMA_BYTES;
+use crate::limits::{SCHEMA_BYTES, VALUE_DEPTH};
 use crate::path::Path;
 use crate::reference::Dependency;
 use crate::value::Value;
@@ -47,8 +47,8 @@ impl Protobuf {
         let canonical = print::print(&linked, false);
         if canonical.len() > SCHEMA_BYTES {
             return Err(Error::new(format!(
-                "the schema has {} bytes as formatted .proto text, and the limit is {SCHEMA_BYTES}: \
-                 split it",
+                "the schema has {} bytes as formatted .proto text, and the limit is \
+                 {SCHEMA_BYTES}: split it",
                 canonical.len()
             )));
         }
@@ -104,6 +104,11 @@ impl Protobuf {
             Value::Bytes(bytes) => decode::validate(&message, bytes).map(|()| out.extend(bytes)),
             _ => encode::message(&message, value, Path::root(message.name()), out),
         };
+        // A level of a `Struct` is two messages, so a deep value can exceed the decoder's limit.
+        let result = result.and_then(|()| match value.fits(VALUE_DEPTH / 3) {
+            true => Ok(()),
+            false => self.decode(&out[start..]).map(drop),
+        });
         result.inspect_err(|_| out.truncate(start))
     }
 

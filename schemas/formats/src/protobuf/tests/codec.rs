@@ -133,6 +133,14 @@ fn invalid_values_name_the_field() {
             r#"{"p":{"map":{"1":"","01":""}}}"#,
             "the map has this key twice",
         ),
+        (
+            r#"{"any":{"type_url":"x/t.M","value":"AA=="}}"#,
+            "M.any: expected an object with a type URL",
+        ),
+        (
+            &format!(r#"{{"json":{}{}}}"#, "[".repeat(60), "]".repeat(60)),
+            "limit of 100 levels",
+        ),
         (r#"{"span":"1.-5s"}"#, "M.span: expected a duration"),
         (
             r#"{"at":"0000-01-01T00:00:00Z"}"#,
