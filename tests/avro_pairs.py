@@ -126,6 +126,12 @@ class Generator:
             definition["aliases"] = [definition["name"]]
         definition["name"] = name
 
+    def borrow_name(self, fields: list[dict[str, Any]]) -> None:
+        """Gives a field the name of another as its alias. Java throws an exception if it is the field's own name."""
+        if len(fields) > 1:
+            first, second = self.random.sample(fields, 2)
+            first["aliases"] = [second["name"]]
+
     def changes(self, kind: Any) -> list[Callable[[], Any]]:
         """The changes that keep a type's kind."""
         pick = self.random.choice
@@ -137,7 +143,7 @@ class Generator:
         if fields := kind.get("fields"):
             found += [lambda: fields.append(self.field(1))] * 3
             found += [lambda: fields.remove(pick(fields)), fields.reverse, lambda: self.rename(pick(fields), self.name("f")),
-                      lambda: pick(fields).pop("default", None), lambda: pick(fields).update(aliases=[pick(fields)["name"]])]
+                      lambda: pick(fields).pop("default", None), lambda: self.borrow_name(fields)]
         if symbols := kind.get("symbols"):
             found += [lambda: symbols.append(self.name("S")), lambda: symbols[-1] != "A" and symbols.pop(), symbols.reverse, lambda: kind.update(default="A")]
         return found + [lambda: kind.update(size=3)] * ("size" in kind)

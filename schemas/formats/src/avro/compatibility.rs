@@ -17,7 +17,7 @@ use crate::path::Path;
 
 /// The cost of a pair of types in the budget, which is about its size in memory.
 const PAIR_COST: usize = 256;
-/// Doubles the budget of a small value, which allows about 250,000 pairs.
+/// Doubles the budget of a small value, which allows about 200,000 pairs.
 const ALLOWANCE: usize = 128 << 10;
 /// The steps that a very long path shows at each end.
 const PATH_END: usize = 12;

@@ -2,6 +2,8 @@
 //!
 //! Memory is allocated only for values that were decoded, never for a count in the input.
 
+use std::collections::BTreeMap;
+
 use super::binary::{self, Input, malformed};
 use super::budget::{Budget, VALUE_COST, check_depth};
 use super::types::{Field, Id, Kind, Record, Type};
@@ -164,18 +166,11 @@ impl<'a> Decoder<'a> {
         reader: &Record,
         path: &Path,
     ) -> Result<Value, Error> {
-        // Through aliases, several of the reader's fields can have the same source.
-        let sources = reader.fields.iter().map(|it| writer.sources(it).next());
-        let mut targets: Vec<_> = sources
-            .zip(0..)
-            .filter_map(|(a, b)| a.zip(Some(b)))
-            .collect();
-        targets.sort_unstable();
-        let mut targets = targets.into_iter().peekable();
+        let mut targets = targets(writer, reader).into_iter().peekable();
         let mut values = vec![None; reader.fields.len()];
         for (position, source) in writer.fields.iter().enumerate() {
             let (start, mut is_read) = (self.input.0, false);
-            while let Some((_, target)) = targets.next_if(|it: &(usize, usize)| it.0 == position) {
+            while let Some((_, target)) = targets.next_if(|it| it.0 == position) {
                 let field = &reader.fields[target];
                 if is_read {
                     self.budget.spend(start.len() - self.input.0.len(), path)?;
@@ -220,4 +215,28 @@ impl<'a> Decoder<'a> {
         };
         decoder.all(field.id, field.id, path)
     }
+}
+
+/// The positions of each writer's field and the reader's field that gets its value, in order.
+///
+/// As in Java, an alias takes a field away from the reader's field with the same name, which then
+/// uses its default. Without a default, both get the value, because the schemas are compatible.
+fn targets(writer: &Record, reader: &Record) -> Vec<(usize, usize)> {
+    let mut renamed = BTreeMap::new();
+    for (target, field) in reader.fields.iter().enumerate() {
+        let sources = field
+            .aliases
+            .iter()
+            .filter_map(|it| writer.positions.get(it));
+        renamed.extend(sources.map(|it| (*it, target)));
+    }
+    let mut targets = Vec::new();
+    for (target, field) in reader.fields.iter().enumerate() {
+        let is_taken = |source: &usize| renamed.get(source).is_some_and(|it| *it != target);
+        let mut sources = writer.sources(field);
+        let source = sources.find(|it| field.default.is_none() || !is_taken(it));
+        targets.extend(source.map(|it| (it, target)));
+    }
+    targets.sort_unstable();
+    targets
 }

@@ -100,10 +100,9 @@ impl<'a> Encoder<'a> {
     }
 
     fn scalar(&mut self, of: &Type, value: &Value, path: &Path) -> Result<(), Error> {
-        let padding = if let Kind::Fixed(size) = of.kind {
-            size
-        } else {
-            0
+        let padding = match of.kind {
+            Kind::Fixed(size) => size,
+            _ => 0,
         };
         self.budget.spend(size(value) + padding, path)?;
         let encoded = match self.in_default {
@@ -165,10 +164,21 @@ impl<'a> Encoder<'a> {
             let path = path.field(&field.name);
             match value {
                 Some(value) => self.any(field.id, value, &path)?,
+                None if self.is_implicitly_null(field) => {
+                    self.any(field.id, &Value::Null, &path)?
+                }
                 None => self.default(field, &path)?,
             }
         }
         Ok(())
+    }
+
+    /// As in Confluent's Python serializer, a value may omit a nullable field that has no default.
+    fn is_implicitly_null(&self, field: &Field) -> bool {
+        let is_null = |it: &Id| matches!(self.types[*it].kind, Kind::Null);
+        !self.in_default
+            && field.default.is_none()
+            && matches!(&self.types[field.id].kind, Kind::Union(it) if it.iter().any(is_null))
     }
 
     fn default(&mut self, field: &'a Field, path: &Path) -> Result<(), Error> {

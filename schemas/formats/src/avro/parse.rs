@@ -84,14 +84,17 @@ impl Parser {
         if let Some(id) = known.or_else(|| self.names.get(&Name::new(text, &"".into()))) {
             return Ok(*id);
         }
+        if self.undefined.len() == FORWARD_REFERENCES {
+            return Err(path.error(format_args!(
+                "more than {FORWARD_REFERENCES} names are used before their definitions: define \
+                 each type at its first use"
+            )));
+        }
         let error = path.error(format_args!(
             "unknown type {}: define it, add a reference to it, or use null, boolean, int, long, \
              float, double, bytes or string",
             quoted(&name.to_string())
         ));
-        if self.undefined.len() == FORWARD_REFERENCES {
-            return Err(error);
-        }
         let id = self.reserve(name);
         self.undefined.insert(id, error);
         self.has_forward_references = true;

@@ -84,3 +84,79 @@ fn resolution_keeps_the_writers_unit_and_scale() {
         );
     }
 }
+
+#[test]
+fn alias_takes_the_field_from_its_namesake() {
+    let writer = record("R", "{'name':'a','type':'int'}");
+    for (default, expected) in [(",'default':0", "{'a':0,'b':1}"), ("", "{'a':1,'b':1}")] {
+        let fields = format!(
+            "{{'name':'a','type':'int'{default}}},{{'name':'b','type':'int','aliases':['a']}}"
+        );
+        let reader = record("R", &fields);
+        assert!(reasons(&reader, &writer).is_empty());
+        let value = schema(&writer).decode(&[2], Some(&schema(&reader)));
+        assert_eq!(value, Ok(json(expected)));
+    }
+}
+
+/// Java throws an exception in both cases.
+#[test]
+fn alias_is_ambiguous_only_if_it_names_another_field() {
+    let reader = |alias| {
+        record(
+            "R",
+            &format!("{{'name':'a','type':'int','aliases':['{alias}']}}"),
+        )
+    };
+    let writer = record("R", "{'name':'a','type':'int'},{'name':'b','type':'int'}");
+    assert!(reasons(&reader("a"), &writer).is_empty());
+    assert_eq!(
+        reasons(&reader("b"), &writer),
+        ["R.a AMBIGUOUS_FIELD_ALIAS"]
+    );
+}
+
+#[test]
+fn example_of_the_manual_has_the_documented_reason() {
+    let order = |fields| {
+        schema(&record(
+            "Order",
+            &format!(
+                "{{'name':'to','type':['null',{}]}}",
+                record("Address", fields)
+            ),
+        ))
+    };
+    let found = order("{'name':'zip','type':'string'}").incompatibilities(&order(""));
+    assert_eq!(
+        found[0].to_string(),
+        "Order.to.zip: the writer does not have this field, and the reader's field has no \
+         default: add one (READER_FIELD_MISSING_DEFAULT_VALUE)"
+    );
+}
+
+/// A field before and after a change, and the reasons against it, backward and forward.
+#[rustfmt::skip]
+const CHANGES: &[(&str, &str, &str, &str)] = &[
+    ("", "{'name':'a','type':'int','default':0}", "", ""),
+    ("", "{'name':'a','type':'int'}", "R.a READER_FIELD_MISSING_DEFAULT_VALUE", ""),
+    ("{'name':'a','type':'int'}", "{'name':'b','type':'int','aliases':['a']}", "", "R.a READER_FIELD_MISSING_DEFAULT_VALUE"),
+    ("{'name':'a','type':'int','default':0}", "{'name':'b','type':'int','aliases':['a']}", "", ""),
+    ("{'name':'a','type':{'type':'fixed','name':'F','size':1}}", "{'name':'a','type':{'type':'fixed','name':'G','size':1,'aliases':['F']}}", "", "R.a NAME_MISMATCH"),
+    ("{'name':'a','type':{'type':'fixed','name':'F','size':1}}", "{'name':'a','type':{'type':'fixed','name':'n.F','size':1}}", "", ""),
+    ("{'name':'a','type':{'type':'fixed','name':'F','size':1}}", "{'name':'a','type':{'type':'fixed','name':'F','size':2}}", "R.a FIXED_SIZE_MISMATCH", "R.a FIXED_SIZE_MISMATCH"),
+    ("{'name':'a','type':'long'}", "{'name':'a','type':'float'}", "", "R.a TYPE_MISMATCH"),
+    ("{'name':'a','type':'string'}", "{'name':'a','type':'bytes'}", "", ""),
+    ("{'name':'a','type':'string'}", "{'name':'a','type':'int'}", "R.a TYPE_MISMATCH", "R.a TYPE_MISMATCH"),
+    ("{'name':'a','type':'int'}", "{'name':'a','type':['null','int']}", "", "R.a TYPE_MISMATCH"),
+    ("{'name':'a','type':['null','int']}", "{'name':'a','type':['null','int','string']}", "", "R.a MISSING_UNION_BRANCH"),
+];
+
+#[test]
+fn changes_have_the_documented_verdicts() {
+    for (old, new, backward, forward) in CHANGES {
+        let (old, new) = (record("R", old), record("R", new));
+        assert_eq!(reasons(&new, &old).concat(), *backward, "{new}");
+        assert_eq!(reasons(&old, &new).concat(), *forward, "{new}");
+    }
+}

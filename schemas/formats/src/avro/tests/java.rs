@@ -80,6 +80,9 @@ fn replay(case: &Case) -> Result<(), String> {
     let value = writer.decode_lossless(&data).map_err(|it| it.to_string())?;
     let value = Value::from_json(value.to_json().as_bytes()).unwrap();
     same("bytes", &encoded(&writer, &value)?, &data)?;
+    if let Some((_, shorter)) = data.split_last().filter(|_| !writer.is_raw()) {
+        same("truncated", writer.decode(shorter, None).ok(), None)?;
+    }
     if let Some(resolved) = &case.resolved {
         let own = writer.decode(&data, Some(&reader));
         let java = reader.decode(&payload(&reader, resolved), None);

@@ -116,6 +116,20 @@ fn nested_unions_of_similar_records_take_polynomial_time() {
 }
 
 #[test]
+fn names_and_forward_references_are_bounded() {
+    schema(&record(&"R".repeat(1_000), ""));
+    assert_contains(
+        rejection(&record(&"R".repeat(1_001), "")),
+        "longer than 1000 bytes",
+    );
+    let names: Vec<_> = (0..=5_000).map(|it| format!("'T{it}'")).collect();
+    assert_contains(
+        rejection(&format!("[{}]", names.join(","))),
+        "more than 5000 names",
+    );
+}
+
+#[test]
 fn malformed_bytes_are_errors() {
     for (kind, hex, expected) in [
         (

@@ -167,6 +167,14 @@ fn missing_fields_take_their_defaults() {
 }
 
 #[test]
+fn missing_nullable_field_is_null() {
+    let optional = with_field("['int','null']");
+    assert_eq!(encoded(&optional, &json("{}")), Ok(unhex("02")));
+    let error = encoded(&with_field("['int','string']"), &json("{}")).unwrap_err();
+    assert_contains(error, "R.a: the field is missing, and has no default");
+}
+
+#[test]
 fn errors_name_the_field() {
     let item = record("Item", "{'name':'price','type':'int'}");
     let items = format!("['null',{{'type':'array','items':{item}}}]");
