@@ -1,9 +1,12 @@
 //! Has `apache-avro` parse each definition of a schema: its names, symbols and logical type.
 //!
-//! The library gets one definition at a time, without nested types or defaults. Given a complete
-//! schema, it rejects `error` records, forward references and recursive defaults, and it can take
-//! exponential time to check a default. Its name validators are process-wide settings, which an
-//! application that embeds Ottla may set itself, so this module leaves them alone.
+//! The library gets one definition at a time, without nested types or defaults, and `parse` links
+//! the definitions. Given a complete schema, the library drops the properties of primitive types
+//! and reorders the others, so different schemas would get the same id. It also rejects schemas
+//! that Java accepts, such as those with forward references. `tests/library.rs` shows each case.
+//!
+//! Its name validators are process-wide settings, which an application that embeds Ottla may set
+//! itself, so this module leaves them alone.
 
 use apache_avro::Schema;
 use apache_avro::schema::{DecimalSchema, UuidSchema};

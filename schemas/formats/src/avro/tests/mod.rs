@@ -2,7 +2,9 @@
 
 mod evolution;
 mod java;
+mod library;
 mod limits;
+mod reports;
 mod schemas;
 mod values;
 
