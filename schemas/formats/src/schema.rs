@@ -72,11 +72,15 @@ impl Schema {
     pub fn parse(format: Format, text: &str, dependencies: &[Dependency]) -> Result<Schema, Error> {
         check_sizes(text, dependencies)?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        Ok(Schema(match format {
+        let schema = Schema(match format {
             Format::Avro => Parsed::Avro(Avro::parse(text, dependencies)?.into()),
             Format::Protobuf => Parsed::Protobuf(Protobuf::parse(text, dependencies)?.into()),
             Format::Json => Parsed::Json(JsonSchema::parse(text, dependencies)?.into()),
-        }))
+        });
+        // A registry stores the canonical text, which can be longer, and must parse it again.
+        check_sizes(schema.canonical(), &[])
+            .map_err(|error| Error::new(format!("in its canonical form, {error}")))?;
+        Ok(schema)
     }
 
     /// The schema's format.
