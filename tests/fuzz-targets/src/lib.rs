@@ -22,6 +22,7 @@ mod record_input;
 mod regexes;
 mod requests;
 mod sasl;
+mod schemas;
 mod session;
 mod share;
 mod share_state;
@@ -83,6 +84,11 @@ pub const TARGETS: &[Target] = &[
         name: "record-input",
         run: record_input::text,
         memory: |len| 65_536 + 256 * len as u64,
+    },
+    Target {
+        name: "schema",
+        run: schemas::schema,
+        memory: |len| (128 << 20) + 4_096 * len as u64,
     },
     Target {
         name: "jks",
