@@ -51,6 +51,13 @@
 // A flag of `OttlaOptions`: serve the web console on a free port. See `ottla_console_url`.
 #define OTTLA_CONSOLE 2
 
+// A flag of `OttlaOptions`: serve the Schema Registry on a free port. See
+// `ottla_schema_registry_url`.
+#define OTTLA_SCHEMA_REGISTRY 4
+
+// A flag of `OttlaOptions`: serve the HTTP API on a free port. See `ottla_http_url`.
+#define OTTLA_HTTP 8
+
 // A flag of `OttlaClientOptions`: the client does not print warnings to standard error.
 #define OTTLA_CLIENT_QUIET 1
 
@@ -250,7 +257,7 @@ typedef struct OttlaOptions {
   const char *const *super_users;
   // The number of super users.
   size_t super_users_len;
-  // Any of `OTTLA_TLS` and `OTTLA_CONSOLE`, or 0.
+  // Any of `OTTLA_TLS`, `OTTLA_CONSOLE`, `OTTLA_SCHEMA_REGISTRY` and `OTTLA_HTTP`, or 0.
   uint32_t flags;
 } OttlaOptions;
 
@@ -553,6 +560,14 @@ const char *ottla_bootstrap(const struct OttlaBroker *broker);
 // Returns the URL of the web console, with its access token, or NULL unless the broker was started
 // with `OTTLA_CONSOLE`. The broker owns the string.
 const char *ottla_console_url(const struct OttlaBroker *broker);
+
+// Returns the URL of the Schema Registry, or NULL unless the broker was started with
+// `OTTLA_SCHEMA_REGISTRY`. The broker owns the string.
+const char *ottla_schema_registry_url(const struct OttlaBroker *broker);
+
+// Returns the URL of the HTTP API, or NULL unless the broker was started with `OTTLA_HTTP`. The
+// broker owns the string.
+const char *ottla_http_url(const struct OttlaBroker *broker);
 
 // Returns the settings with which Ottla's client or librdkafka connects and logs in.
 //

@@ -540,6 +540,10 @@ public:
     const char *bootstrap() const noexcept { return ottla_bootstrap(get()); }
     // Null unless the options have the flag OTTLA_CONSOLE.
     const char *console_url() const noexcept { return ottla_console_url(get()); }
+    // Null unless the options have the flag OTTLA_SCHEMA_REGISTRY.
+    const char *schema_registry_url() const noexcept { return ottla_schema_registry_url(get()); }
+    // Null unless the options have the flag OTTLA_HTTP.
+    const char *http_url() const noexcept { return ottla_http_url(get()); }
 };
 
 } // namespace ottla

@@ -118,6 +118,8 @@ const BROKER_OPTIONS = {
   users,
   superUsers: names,
   console: optional(boolean),
+  schemaRegistry: optional(boolean),
+  http: optional(boolean),
 }
 const requests = object({ times: optional(count), topic: optional(string), clientId: optional(string) })
 

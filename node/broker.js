@@ -79,6 +79,14 @@ class Broker {
     return this.#native.consoleUrl
   }
 
+  get schemaRegistryUrl() {
+    return this.#native.schemaRegistryUrl
+  }
+
+  get httpUrl() {
+    return this.#native.httpUrl
+  }
+
   get caCertificate() {
     return this.#native.caCertificate
   }

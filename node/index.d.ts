@@ -44,6 +44,10 @@ export interface BrokerOptions {
   superUsers?: readonly string[]
   /** Serves the web console on a free port. See `Broker.consoleUrl`. */
   console?: boolean
+  /** Serves the Schema Registry on a free port. See `Broker.schemaRegistryUrl`. */
+  schemaRegistry?: boolean
+  /** Serves the HTTP API on a free port. See `Broker.httpUrl`. */
+  http?: boolean
 }
 
 export interface LoginOptions {
@@ -178,6 +182,10 @@ export class Broker {
   readonly bootstrap: string
   /** The URL of the web console, with its access token, if the broker was started with `console`. */
   readonly consoleUrl: string | null
+  /** The URL of the Schema Registry, if the broker was started with `schemaRegistry`. */
+  readonly schemaRegistryUrl: string | null
+  /** The URL of the HTTP API, if the broker was started with `http`. */
+  readonly httpUrl: string | null
   /** The certificate that clients must trust, in PEM, if the broker was started with `tls`. */
   readonly caCertificate: string | null
   /** The settings with which Ottla's client or a client built on librdkafka logs in. The default `user` is the first. */

@@ -17,7 +17,11 @@ public sealed unsafe class Broker : IDisposable
             Listen: 0, Topics: 0, TopicCount: 0, arguments.Settings(settings), settings?.Count ?? 0, nodes);
         Interop.Check(Native.ottla_new(options, out handle));
         BootstrapServers = Interop.Read(Native.ottla_bootstrap(handle));
-        ConsoleUrl = Interop.Read(Native.ottla_console_url(handle)) is { Length: > 0 } url ? url : null;
+        ConsoleUrl = Url(Native.ottla_console_url(handle));
+        SchemaRegistryUrl = Url(Native.ottla_schema_registry_url(handle));
+        HttpUrl = Url(Native.ottla_http_url(handle));
+
+        static string? Url(nint text) => text == 0 ? null : Interop.Read(text);
     }
 
     /// <summary>The value for <c>bootstrap.servers</c>.</summary>
@@ -25,6 +29,12 @@ public sealed unsafe class Broker : IDisposable
 
     /// <summary>The URL of the web console, if the settings have <c>console</c>, such as <c>127.0.0.1:0</c>.</summary>
     public string? ConsoleUrl { get; }
+
+    /// <summary>The URL of the Schema Registry, if the settings have <c>schema-registry</c>, such as <c>127.0.0.1:0</c>.</summary>
+    public string? SchemaRegistryUrl { get; }
+
+    /// <summary>The URL of the HTTP API, if the settings have <c>http</c>, such as <c>127.0.0.1:0</c>.</summary>
+    public string? HttpUrl { get; }
 
     /// <summary>Creates a topic.</summary>
     public void CreateTopic(string topic, int partitions = 1) => Interop.Check(Native.ottla_create_topic(handle, Interop.Text(topic), partitions, null, 0));

@@ -54,6 +54,10 @@ internal static unsafe partial class Native
     public static partial nint ottla_bootstrap(BrokerHandle broker);
     [LibraryImport(Library)]
     public static partial nint ottla_console_url(BrokerHandle broker);
+    [LibraryImport(Library)]
+    public static partial nint ottla_schema_registry_url(BrokerHandle broker);
+    [LibraryImport(Library)]
+    public static partial nint ottla_http_url(BrokerHandle broker);
     [LibraryImport(Library, StringMarshalling = Utf8)]
     public static partial nint ottla_create_topic(BrokerHandle broker, string topic, int partitions, Setting* configs, nuint count);
     [LibraryImport(Library)]

@@ -39,6 +39,8 @@ class Broker(Kafka):
     :param users: requires clients to log in, with PLAIN or SCRAM. It maps each name to a password.
     :param super_users: enables ACLs, and names the users that may do everything. The broker's own methods are exempt.
     :param console: serves the web console on a free port. See `console_url`.
+    :param schema_registry: serves the Schema Registry on a free port. See `schema_registry_url`.
+    :param http: serves the HTTP API on a free port. See `http_url`.
 
     A method with a `node` parameter applies to all nodes by default.
 
@@ -63,6 +65,8 @@ class Broker(Kafka):
         users: Mapping[str, str] | None = None,
         super_users: Iterable[str] = (),
         console: bool = False,
+        schema_registry: bool = False,
+        http: bool = False,
     ) -> None:
         # Imported here to keep `import ottla` fast. The log thread must not import it: a child that
         # is forked meanwhile would inherit the held import lock and hang.
@@ -74,7 +78,7 @@ class Broker(Kafka):
             check.topics(topics),
             [("listen", check.string("listen", listen)), *check.settings(settings)],
             check.security(tls, users, super_users),
-            check.boolean("console", console),
+            (check.boolean("console", console), check.boolean("schema_registry", schema_registry), check.boolean("http", http)),
         )
         forwarding = (self._native, logging.getLogger("ottla").log)
         threading.Thread(target=_forward_log, args=forwarding, name="ottla-log", daemon=True).start()
@@ -95,6 +99,16 @@ class Broker(Kafka):
     def console_url(self) -> str | None:
         """The URL of the web console, with its access token, if the broker was started with ``console=True``."""
         return self._native.console_url
+
+    @property
+    def schema_registry_url(self) -> str | None:
+        """The URL of the Schema Registry, if the broker was started with ``schema_registry=True``."""
+        return self._native.schema_registry_url
+
+    @property
+    def http_url(self) -> str | None:
+        """The URL of the HTTP API, if the broker was started with ``http=True``."""
+        return self._native.http_url
 
     @property
     def ca_certificate(self) -> str | None:

@@ -29,7 +29,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Registers the marker."""
-    config.addinivalue_line("markers", "kafka(topics=..., settings=..., nodes=..., console=..., tls=..., users=..., super_users=...): configure the broker of the kafka fixture")
+    config.addinivalue_line("markers", "kafka(topics=..., settings=..., nodes=..., console=..., schema_registry=..., http=..., tls=..., users=..., super_users=...): configure the broker of the kafka fixture")
 
 
 class _Marker(NamedTuple):
@@ -42,6 +42,13 @@ class _Marker(NamedTuple):
     users: Mapping[str, str] | None = None
     super_users: Iterable[str] = ()
     console: bool = False
+    schema_registry: bool = False
+    http: bool = False
+
+    @property
+    def servers(self) -> list[str]:
+        """The arguments that turn a server on."""
+        return [name for name in ("console", "schema_registry", "http") if check.boolean(name, getattr(self, name))]
 
     @property
     def is_secured(self) -> bool:
@@ -54,7 +61,7 @@ class _Marker(NamedTuple):
             return cls()
         unknown = [*map(repr, marker.args), *(f"{name}=" for name in marker.kwargs if name not in cls._fields)]
         if unknown:
-            known = "topics=, settings=, nodes=, console=, tls=, users= and super_users="
+            known = "topics=, settings=, nodes=, console=, schema_registry=, http=, tls=, users= and super_users="
             raise pytest.UsageError(f"{test.nodeid}: @pytest.mark.kafka takes {known}, not {', '.join(unknown)}")
         return cls(**marker.kwargs)
 
@@ -67,10 +74,11 @@ class _Brokers:
 
     def of(self, marker: _Marker) -> Broker:
         tls, users, super_users = check.security(marker.tls, marker.users, marker.super_users)
-        key = (check.integer("nodes", marker.nodes), check.boolean("console", marker.console), tls, tuple(users), frozenset(super_users), *sorted(check.settings(marker.settings)))
+        key = (check.integer("nodes", marker.nodes), tuple(marker.servers), tls, tuple(users), frozenset(super_users), *sorted(check.settings(marker.settings)))
         broker = self._brokers.get(key)
         if broker is None or broker.closed:
-            broker = Broker(settings=marker.settings, nodes=marker.nodes, tls=tls, users=dict(users), super_users=super_users, console=marker.console)
+            broker = Broker(settings=marker.settings, nodes=marker.nodes, tls=tls, users=dict(users), super_users=super_users,
+                            console=marker.console, schema_registry=marker.schema_registry, http=marker.http)
             self._brokers[key] = broker
         return broker
 
@@ -131,8 +139,8 @@ def kafka(request: pytest.FixtureRequest, kafka_brokers: _Brokers) -> Iterator[B
             pytest.skip(f"the test needs a broker with {', '.join(marker.settings)}, but --kafka names a cluster")
         if marker.is_secured:
             pytest.skip("the test needs a secured embedded broker, but --kafka names a cluster")
-        if marker.console:
-            pytest.skip("the test needs the console of an embedded broker, but --kafka names a cluster")
+        if marker.servers:
+            pytest.skip(f"the test needs an embedded broker with {marker.servers[0]}=True, but --kafka names a cluster")
         if isinstance(shared, Broker | _External):
             pytest.skip("resetting kafka_broker needs an embedded broker, but --kafka names a cluster")
         yield from _external(address, marker.topics)
@@ -142,8 +150,8 @@ def kafka(request: pytest.FixtureRequest, kafka_brokers: _Brokers) -> Iterator[B
             raise pytest.UsageError(f"{request.node.nodeid}: settings= and nodes= do not apply to kafka_broker: override that fixture instead")
         if marker.is_secured:
             raise pytest.UsageError(f"{request.node.nodeid}: tls=, users= and super_users= do not apply to kafka_broker: override that fixture instead")
-        if marker.console:
-            raise pytest.UsageError(f"{request.node.nodeid}: console= does not apply to kafka_broker: override that fixture instead")
+        if marker.servers:
+            raise pytest.UsageError(f"{request.node.nodeid}: {marker.servers[0]}= does not apply to kafka_broker: override that fixture instead")
         shared.begin_test(marker.topics)
         yield shared
         if not shared.closed:

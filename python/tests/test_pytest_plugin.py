@@ -125,7 +125,7 @@ def test_every_test_has_a_clean_broker(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(TESTS)
     found = pytester.runpytest_subprocess("--strict-markers")
     found.assert_outcomes(passed=5, errors=1)
-    found.stdout.fnmatch_lines(["*takes topics=, settings=, nodes=, console=, tls=, users= and super_users=, not topic=*"])
+    found.stdout.fnmatch_lines(["*takes topics=, settings=, nodes=, console=, schema_registry=, http=, tls=, users= and super_users=, not topic=*"])
 
 
 def test_the_same_tests_run_on_a_cluster(pytester: pytest.Pytester) -> None:

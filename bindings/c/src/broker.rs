@@ -17,6 +17,8 @@ pub struct OttlaBroker {
     broker: ottla::Broker,
     bootstrap: CString,
     console_url: Option<CString>,
+    schema_registry_url: Option<CString>,
+    http_url: Option<CString>,
     log: Arc<LogLines>,
 }
 
@@ -59,6 +61,13 @@ pub const OTTLA_TLS: u32 = 1;
 /// A flag of `OttlaOptions`: serve the web console on a free port. See `ottla_console_url`.
 pub const OTTLA_CONSOLE: u32 = 2;
 
+/// A flag of `OttlaOptions`: serve the Schema Registry on a free port. See
+/// `ottla_schema_registry_url`.
+pub const OTTLA_SCHEMA_REGISTRY: u32 = 4;
+
+/// A flag of `OttlaOptions`: serve the HTTP API on a free port. See `ottla_http_url`.
+pub const OTTLA_HTTP: u32 = 8;
+
 /// The options of a new broker.
 #[repr(C)]
 #[derive(Clone, Copy)]
@@ -91,7 +100,7 @@ pub struct OttlaOptions {
     pub super_users: *const *const c_char,
     /// The number of super users.
     pub super_users_len: usize,
-    /// Any of `OTTLA_TLS` and `OTTLA_CONSOLE`, or 0.
+    /// Any of `OTTLA_TLS`, `OTTLA_CONSOLE`, `OTTLA_SCHEMA_REGISTRY` and `OTTLA_HTTP`, or 0.
     pub flags: u32,
 }
 
@@ -148,6 +157,8 @@ pub unsafe extern "C" fn ottla_new(
         Ok(OttlaBroker {
             bootstrap: text(broker.bootstrap()),
             console_url: broker.console_url().map(text),
+            schema_registry_url: broker.schema_registry_url().map(text),
+            http_url: broker.http_url().map(text),
             broker,
             log,
         })
@@ -185,9 +196,10 @@ unsafe fn builder(options: &OttlaOptions) -> Result<ottla::Builder, OttlaError> 
         builder = builder.super_user(name.read("a super user's name")?);
     }
     let flags = options.flags;
-    if flags & !(OTTLA_TLS | OTTLA_CONSOLE) != 0 {
+    if flags & !(OTTLA_TLS | OTTLA_CONSOLE | OTTLA_SCHEMA_REGISTRY | OTTLA_HTTP) != 0 {
         return Err(OttlaError::invalid(format!(
-            "OttlaOptions.flags is {flags}: set it to any of OTTLA_TLS and OTTLA_CONSOLE, or 0"
+            "OttlaOptions.flags is {flags}: set it to any of OTTLA_TLS, OTTLA_CONSOLE, \
+             OTTLA_SCHEMA_REGISTRY and OTTLA_HTTP, or 0"
         )));
     }
     if flags & OTTLA_TLS != 0 {
@@ -195,6 +207,12 @@ unsafe fn builder(options: &OttlaOptions) -> Result<ottla::Builder, OttlaError> 
     }
     if flags & OTTLA_CONSOLE != 0 {
         builder = builder.console();
+    }
+    if flags & OTTLA_SCHEMA_REGISTRY != 0 {
+        builder = builder.schema_registry();
+    }
+    if flags & OTTLA_HTTP != 0 {
+        builder = builder.http();
     }
     Ok(builder)
 }
@@ -239,8 +257,25 @@ pub extern "C" fn ottla_bootstrap(broker: Option<&OttlaBroker>) -> *const c_char
 /// with `OTTLA_CONSOLE`. The broker owns the string.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_console_url(broker: Option<&OttlaBroker>) -> *const c_char {
-    let url = broker.and_then(|broker| broker.console_url.as_ref());
-    url.map_or(ptr::null(), |url| url.as_ptr())
+    nullable(broker.and_then(|broker| broker.console_url.as_ref()))
+}
+
+/// Returns the URL of the Schema Registry, or NULL unless the broker was started with
+/// `OTTLA_SCHEMA_REGISTRY`. The broker owns the string.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_schema_registry_url(broker: Option<&OttlaBroker>) -> *const c_char {
+    nullable(broker.and_then(|broker| broker.schema_registry_url.as_ref()))
+}
+
+/// Returns the URL of the HTTP API, or NULL unless the broker was started with `OTTLA_HTTP`. The
+/// broker owns the string.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_http_url(broker: Option<&OttlaBroker>) -> *const c_char {
+    nullable(broker.and_then(|broker| broker.http_url.as_ref()))
+}
+
+fn nullable(text: Option<&CString>) -> *const c_char {
+    text.map_or(ptr::null(), |text| text.as_ptr())
 }
 
 /// Returns the settings with which Ottla's client or librdkafka connects and logs in.

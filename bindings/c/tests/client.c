@@ -318,8 +318,10 @@ static void producer_logs_in_with_the_settings_of_a_secured_broker(void) {
     options.size = sizeof options;
     options.users = &user, options.users_len = 1;
     options.super_users = &user.name, options.super_users_len = 1;
-    options.flags = OTTLA_TLS;
+    options.flags = OTTLA_TLS | OTTLA_SCHEMA_REGISTRY | OTTLA_HTTP;
     OK(ottla_new(&options, &secured));
+    EXPECT(strncmp(ottla_schema_registry_url(secured), "https://", 8) == 0 && !ottla_schema_registry_url(broker));
+    EXPECT(strcmp(ottla_http_url(secured), ottla_schema_registry_url(secured)) != 0 && !ottla_http_url(broker));
     OK(ottla_create_topic(secured, "orders", 1, NULL, 0));
     FAILS(INVALID, "there is no user", ottla_client_settings(secured, "bob", NULL, &settings));
     OK(ottla_client_settings(secured, "alice", "SCRAM-SHA-256", &settings));

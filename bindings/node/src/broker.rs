@@ -64,6 +64,18 @@ impl Broker {
         self.broker.console_url().map(str::to_owned)
     }
 
+    /// The URL of the Schema Registry.
+    #[napi(getter)]
+    pub fn schema_registry_url(&self) -> Option<String> {
+        self.broker.schema_registry_url().map(str::to_owned)
+    }
+
+    /// The URL of the HTTP API.
+    #[napi(getter)]
+    pub fn http_url(&self) -> Option<String> {
+        self.broker.http_url().map(str::to_owned)
+    }
+
     /// The certificate that clients must trust.
     #[napi(getter)]
     pub fn ca_certificate(&self) -> Option<String> {

@@ -112,6 +112,10 @@ pub struct Options {
     pub super_users: Vec<String>,
     /// Whether to serve the web console.
     pub console: Option<bool>,
+    /// Whether to serve the Schema Registry.
+    pub schema_registry: Option<bool>,
+    /// Whether to serve the HTTP API.
+    pub http: Option<bool>,
 }
 
 impl From<Options> for ottla::Builder {
@@ -128,6 +132,12 @@ impl From<Options> for ottla::Builder {
         }
         if options.console == Some(true) {
             builder = builder.console();
+        }
+        if options.schema_registry == Some(true) {
+            builder = builder.schema_registry();
+        }
+        if options.http == Some(true) {
+            builder = builder.http();
         }
         if options.tls == Some(true) {
             builder = builder.tls();

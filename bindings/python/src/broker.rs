@@ -65,7 +65,7 @@ impl Broker {
         topics: Vec<NewTopic>,
         settings: Vec<(String, String)>,
         security: (bool, Vec<(String, String)>, Vec<String>),
-        console: bool,
+        servers: (bool, bool, bool),
     ) -> PyResult<Broker> {
         let log = Arc::new(LogLines::default());
         let lines = log.clone();
@@ -80,8 +80,15 @@ impl Broker {
         for (key, value) in settings {
             builder = builder.set(&key, &value);
         }
+        let (console, schema_registry, http) = servers;
         if console {
             builder = builder.console();
+        }
+        if schema_registry {
+            builder = builder.schema_registry();
+        }
+        if http {
+            builder = builder.http();
         }
         let (tls, users, super_users) = security;
         if tls {
@@ -110,6 +117,16 @@ impl Broker {
     #[getter]
     fn console_url(&self) -> Option<&str> {
         self.broker.console_url()
+    }
+
+    #[getter]
+    fn schema_registry_url(&self) -> Option<&str> {
+        self.broker.schema_registry_url()
+    }
+
+    #[getter]
+    fn http_url(&self) -> Option<&str> {
+        self.broker.http_url()
     }
 
     #[getter]
