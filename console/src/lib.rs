@@ -35,4 +35,4 @@ mod view;
 mod visit;
 
 pub use server::{Console, Listener};
-pub use target::{RegistryAccess, Target};
+pub use target::Target;

@@ -1,26 +1,9 @@
 //! The cluster that a console shows, and the connection that a login opens to it.
 
-use std::fmt;
-
 use ottla_client::Error;
 use ottla_operations::connection::Connection;
 use ottla_runtime::console::ClientRoute;
-use ottla_web::{OAUTH, PASSWORD_MECHANISMS};
-
-/// How a console reaches the cluster's Schema Registry. Each user logs in with their own credentials.
-#[derive(Clone)]
-pub struct RegistryAccess {
-    /// The registry's URL.
-    pub url: String,
-    /// The `ssl.*` settings that verify its certificate.
-    pub settings: Vec<(String, String)>,
-}
-
-impl fmt::Debug for RegistryAccess {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "RegistryAccess({})", self.url)
-    }
-}
+use ottla_web::{OAUTH, PASSWORD_MECHANISMS, RegistryAccess};
 
 /// The cluster that a console shows. It holds no SASL credentials.
 #[derive(Clone, Debug)]

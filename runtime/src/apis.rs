@@ -113,6 +113,8 @@ pub struct ApiRoute {
     pub client: ClientRoute,
     /// The position of the listener whose keys serve HTTPS.
     pub https: Option<usize>,
+    /// `auto.create.topics.enable`.
+    pub creates_topics: bool,
     allows_plaintext: bool,
 }
 
@@ -149,6 +151,8 @@ impl ApiRoute {
         Ok(ApiRoute {
             client: ClientRoute::to(chosen, node.listeners, node.security, node.statics),
             https: with_tls.find(|at| !plaintext && node.protocol(*at).uses_tls()),
+            creates_topics: (node.statics.text("auto.create.topics.enable"))
+                .is_none_or(|it| it.trim().eq_ignore_ascii_case("true")),
             allows_plaintext: plaintext,
         })
     }

@@ -5,14 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_cli::encoding;
-use ottla_console::RegistryAccess;
 use ottla_machine::Note;
 use ottla_metadata::config::properties;
 use ottla_operations::connection::{BOOTSTRAP, Connection};
 use ottla_runtime::apis::ApiRoute;
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::node::{Failure, Node};
-use ottla_web::{BoundApi, Server};
+use ottla_web::{BoundApi, RegistryAccess, Server};
 
 use crate::logging;
 
@@ -85,12 +84,13 @@ impl NodeApis {
             server.map_err(|why| broken("schema registry", why))
         });
         let registry = registry.transpose()?;
-        let proxy = self.proxy.map(|bound| ottla_proxy::serve(attach(bound)?));
+        let access = registry.as_ref().map(|it| RegistryAccess {
+            url: it.url().to_owned(),
+            settings: self.trust,
+        });
+        let proxy = (self.proxy).map(|bound| ottla_proxy::serve(attach(bound)?, access.clone()));
         Ok(RunningApis {
-            access: registry.as_ref().map(|it| RegistryAccess {
-                url: it.url().to_owned(),
-                settings: self.trust,
-            }),
+            access,
             registry,
             proxy: proxy.transpose().map_err(|why| broken("HTTP API", why))?,
         })

@@ -4,12 +4,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ottla_cli::{Context, Error, Flags};
-use ottla_console::{Console, Listener, RegistryAccess, Target};
+use ottla_console::{Console, Listener, Target};
 use ottla_runtime::address::Address;
 use ottla_runtime::binding::Told;
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::console::{ClientRoute, ConsoleSettings};
 use ottla_runtime::node::Failure;
+use ottla_web::RegistryAccess;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -10,7 +10,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
 use hyper::header;
 use hyper::http::request::Parts;
@@ -20,13 +19,14 @@ use ottla_runtime::address::Address;
 use ottla_runtime::apis::ApiRoute;
 use ottla_runtime::security::ServerKeys;
 use tokio::task::spawn_local;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::body::Response;
 use crate::error::ApiError;
 use crate::logins::Logins;
 use crate::request::{Request, Unread};
 use crate::server::{Handler, Server, Socket};
+use crate::upload::discard;
 use crate::{guard, limits};
 
 /// Receives the log lines of an API.
@@ -104,6 +104,11 @@ impl BoundApi {
 }
 
 impl Api {
+    /// Whether the node creates a missing topic for a producer.
+    pub fn creates_topics(&self) -> bool {
+        self.bound.route.creates_topics
+    }
+
     /// Starts the API's thread, which calls `make` for the service.
     pub fn serve<S: Service>(
         mut self,
@@ -213,10 +218,4 @@ impl<S: Service> Handler for Guarded<S> {
 fn text(head: &Parts, name: header::HeaderName) -> &str {
     let value = head.headers.get(name).and_then(|it| it.to_str().ok());
     value.unwrap_or_default()
-}
-
-/// Closing a socket with unread bytes resets it, and the peer would lose the response.
-async fn discard(mut body: Incoming) {
-    let all = async { while let Some(Ok(_)) = body.frame().await {} };
-    let _late = timeout(limits::READ_TIMEOUT, all).await;
 }

@@ -3,14 +3,16 @@
 //! An open Kafka connection outlives a changed password, so [`Caller::verify`] logs in again on a
 //! new one after [`limits::LOGIN_VALIDITY`].
 
-use std::cell::{Cell, RefCell};
+use std::any::Any;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use ottla_client::{Admin, Blocking, Builder, Consumer, Error, ErrorCode, ErrorKind, Producer};
 use ottla_operations::connection::Probe;
 use tokio::sync::Mutex;
 
-use crate::credentials::Clients;
+use crate::credentials::{Clients, Credentials};
 use crate::error::ApiError;
 use crate::limits;
 use crate::permission::{HasPermission, Permission};
@@ -30,6 +32,7 @@ pub struct Caller {
     login: Option<Mutex<Option<Login>>>,
     admin: RefCell<Option<Admin>>,
     producer: RefCell<Option<Producer>>,
+    state: OnceCell<Rc<dyn Any>>,
     pub(crate) last_used: Cell<Instant>,
 }
 
@@ -44,6 +47,7 @@ impl Caller {
             login: user.map(|_| Mutex::new(None)),
             admin: RefCell::default(),
             producer: RefCell::default(),
+            state: OnceCell::new(),
             last_used: Cell::new(Instant::now()),
         }
     }
@@ -138,9 +142,15 @@ impl Caller {
         })
     }
 
-    /// Makes later requests start a new producer, after an error that this one cannot recover from.
-    pub fn discard_producer(&self) {
-        self.producer.take();
+    /// The service's own state for this caller, which `make` creates on first use.
+    pub fn state<T: 'static>(&self, make: impl FnOnce() -> T) -> Rc<T> {
+        let state = self.state.get_or_init(|| Rc::new(make())).clone();
+        state.downcast().expect("a service has one type of state")
+    }
+
+    /// The caller's credentials, for a request to the node's own Schema Registry.
+    pub fn with_credentials<T>(&self, read: impl FnOnce(Option<Credentials<'_>>) -> T) -> T {
+        read(self.clients.borrow()[0].credentials())
     }
 
     /// Configures a new consumer.

@@ -7,8 +7,9 @@
 //! |---|---|
 //! | Sockets, TLS and connection limits | `server`, `body`, `limits` |
 //! | Guards against pages of other sites | `site` for pages, `guard` for APIs |
-//! | JSON APIs | `api`, `request`, `error` |
+//! | JSON APIs | `api`, `request`, `upload`, `error` |
 //! | Logins through Kafka's SASL | `logins`, `caller`, `credentials`, `throttle`, `permission` |
+//! | The way to a node's own registry | `registry_access` |
 //!
 //! Invariant: a caller reaches the cluster only through a listener, with their own credentials.
 #![forbid(unsafe_code)]
@@ -22,10 +23,12 @@ mod guard;
 pub mod limits;
 mod logins;
 mod permission;
+mod registry_access;
 mod request;
 mod server;
 mod site;
 mod throttle;
+mod upload;
 
 pub use api::{Api, BoundApi, Context, Log, Service};
 pub use body::{Body, Response, complete, streamed};
@@ -33,7 +36,9 @@ pub use caller::Caller;
 pub use credentials::{Clients, Credentials, OAUTH, PASSWORD_MECHANISMS};
 pub use error::ApiError;
 pub use permission::Permission;
+pub use registry_access::RegistryAccess;
 pub use request::Request;
 pub use server::{Handler, Server, Socket};
 pub use site::Site;
 pub use throttle::{LoginLimiter, Throttled};
+pub use upload::Upload;

@@ -6,7 +6,6 @@ use std::rc::Rc;
 use std::str::FromStr;
 
 use bytes::{Buf, Bytes};
-use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, StatusCode};
@@ -19,6 +18,7 @@ use crate::body::{Response, complete};
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::limits;
+use crate::upload::{Share, Upload, next_part};
 
 /// The body of a request until a service takes it. The server discards what is left.
 pub(crate) type Unread = Rc<RefCell<Option<Incoming>>>;
@@ -35,8 +35,7 @@ pub struct Request {
     /// The content type of the response.
     content_type: &'static str,
     body: Unread,
-    /// The buffered bytes of all requests, and this one's share.
-    buffered: (Rc<Cell<usize>>, Cell<usize>),
+    buffered: Share,
 }
 
 impl Request {
@@ -63,7 +62,7 @@ impl Request {
             headers: head.headers,
             content_type,
             body,
-            buffered: (buffered, Cell::new(0)),
+            buffered: Share::of(buffered),
         })
     }
 
@@ -107,7 +106,7 @@ impl Request {
 
     /// Reads the body, without a byte order mark. Fails with 413 if it exceeds `limit` bytes.
     pub async fn bytes(&self, limit: usize) -> Result<Bytes, ApiError> {
-        let Some(mut body) = self.take_body() else {
+        let Some(mut body) = self.body.take() else {
             return Ok(Bytes::new());
         };
         let read = timeout(limits::READ_TIMEOUT, self.read(&mut body, limit)).await;
@@ -123,21 +122,13 @@ impl Request {
     }
 
     async fn read(&self, body: &mut Incoming, limit: usize) -> Result<Bytes, ApiError> {
-        let (mut bytes, (all, own)) = (Vec::new(), &self.buffered);
+        let mut bytes = Vec::new();
         while (bytes.len() as u64).saturating_add(body.size_hint().lower()) <= limit as u64 {
-            let Some(frame) = body.frame().await else {
+            let Some(part) = next_part(body).await? else {
                 return Ok(bytes.into());
             };
-            let frame = frame.map_err(|why| format!("cannot read the body: {why}"));
-            let data = frame.map_err(|why| ApiError::new(400, why))?.into_data();
-            let data = data.unwrap_or_default();
-            if limits::BUFFERED_BYTES < all.get() + data.len() {
-                let why = "the server is busy with other large requests: try again";
-                return Err(ApiError::new(503, why));
-            }
-            all.set(all.get() + data.len());
-            own.set(own.get() + data.len());
-            bytes.extend_from_slice(&data);
+            self.buffered.resize(bytes.len() + part.len())?;
+            bytes.extend_from_slice(&part);
         }
         let why = format!("the body is larger than the limit of {limit} bytes");
         Err(ApiError::new(413, why))
@@ -151,9 +142,9 @@ impl Request {
         })
     }
 
-    /// Takes the body, for a service that reads it as a stream and applies its own limits.
-    pub fn take_body(&self) -> Option<Incoming> {
-        self.body.take()
+    /// Takes the body, for a service that processes it as it arrives.
+    pub fn upload(&self) -> Option<Upload> {
+        Some(Upload::new(self.body.take()?, self.buffered.another()))
     }
 
     /// A successful response.
@@ -174,13 +165,6 @@ impl Request {
     pub fn method_not_allowed(&self) -> ApiError {
         let (method, path) = (&self.method, self.segments.join("/"));
         ApiError::new(405, format!("/{path} does not support {method}"))
-    }
-}
-
-impl Drop for Request {
-    fn drop(&mut self) {
-        let (all, own) = &self.buffered;
-        all.set(all.get() - own.get());
     }
 }
 

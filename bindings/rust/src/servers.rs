@@ -5,11 +5,11 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use ottla_broker::FAULT_EXEMPT_CLIENT_ID;
-use ottla_console::{Listener, RegistryAccess, Target};
+use ottla_console::{Listener, Target};
 use ottla_operations::connection::Connection;
 use ottla_runtime::apis::ApiRoute;
 use ottla_runtime::console::ClientRoute;
-use ottla_web::{BoundApi, Server};
+use ottla_web::{BoundApi, RegistryAccess, Server};
 
 use crate::embedded_node::EmbeddedNode;
 use crate::error::{Error, ErrorKind};
@@ -98,10 +98,12 @@ impl Backend<'_> {
             let url = server.url().to_owned();
             Ok::<_, Error>((server, RegistryAccess { url, settings }))
         });
+        let registry = registry.transpose()?;
         let proxy = node.apis.proxy.as_ref().map(|address| {
-            ottla_proxy::serve(attach(address)?).map_err(|why| failed("HTTP API", why))
+            let access = registry.as_ref().map(|it| it.1.clone());
+            ottla_proxy::serve(attach(address)?, access).map_err(|why| failed("HTTP API", why))
         });
-        Ok((registry.transpose()?, proxy.transpose()?))
+        Ok((registry, proxy.transpose()?))
     }
 
     /// The registry connects as the test helpers do, so ACLs and request faults do not affect it.

@@ -1,0 +1,146 @@
+//! `GET /topics/TOPIC/records` returns a page of records, and `GET /topics/TOPIC/events` streams
+//! them as server-sent events. Neither keeps state: a cursor says where to continue.
+//!
+//! | Event | Data |
+//! |---|---|
+//! | `message` | a record |
+//! | `position` | `{}`; sent at the start and when idle, so that the client has a current id |
+//! | `end` | `{}`; the stream has reached `until` |
+//! | `failure` | an error, after which the stream closes |
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use ottla_operations::records::{Limits, Position, Query, Stop};
+use ottla_web::{ApiError, Caller, Request, Response, complete, streamed};
+use serde_json::json;
+use tokio::sync::mpsc;
+use tokio::task::{spawn_local, yield_now};
+
+use crate::backend::Backend;
+use crate::cursor::Cursor;
+use crate::reader::Reader;
+use crate::{errors, limits};
+
+const EVENTS: &str = "text/event-stream";
+
+pub async fn page(backend: &Backend, request: &Request, topic: &str) -> Result<Response, ApiError> {
+    let most = request.number("limit")?.unwrap_or(limits::PAGE_RECORDS);
+    let query = Query {
+        topic: topic.to_owned(),
+        until: Some(Position::End),
+        limits: Limits {
+            matches: Some(most),
+            bytes: None,
+            time: Some(limits::PAGE_TIME),
+        },
+        ..Query::default()
+    };
+    let mut reader = Reader::start(backend, request, query, None).await?;
+    let mut body = b"{\"records\":[".to_vec();
+    let mut separator = "";
+    let has_more = loop {
+        let Some(rows) = reader.next().await? else {
+            let progress = reader.scan.progress();
+            if let Some(error) = reader.scan.obstacle()
+                && (progress.stop, progress.records) == (Some(Stop::Time), 0)
+            {
+                return Err(errors::kafka(error));
+            }
+            break progress.stop != Some(Stop::End) && progress.total != Some(0);
+        };
+        for row in &rows {
+            body.extend_from_slice(std::mem::replace(&mut separator, ",").as_bytes());
+            body.extend_from_slice(&row.json);
+            reader.advance(row);
+        }
+        if limits::PAGE_BYTES <= body.len() {
+            break true;
+        }
+        // A search whose records have all arrived would never let other requests run.
+        yield_now().await;
+    };
+    let cursor = &reader.cursor;
+    body.extend(format!("],\"cursor\":\"{cursor}\",\"more\":{has_more}}}\n").bytes());
+    Ok(complete(StatusCode::OK, "application/json", body))
+}
+
+pub async fn events(
+    backend: &Backend,
+    request: &Request,
+    topic: &str,
+) -> Result<Response, ApiError> {
+    let query = Query {
+        topic: topic.to_owned(),
+        from: match request.query("until") {
+            None | Some("") => Position::End,
+            Some(_) => Position::Start,
+        },
+        ..Query::default()
+    };
+    let resume = request.header("last-event-id").filter(|it| !it.is_empty());
+    let mut reader = match Reader::start(backend, request, query, resume).await {
+        // An EventSource reconnects after a stream has closed, but never after an error status.
+        Err(error) if resume.is_some() && error.status().is_server_error() => {
+            return Ok(complete(StatusCode::OK, EVENTS, failure(&error)));
+        }
+        started => started?,
+    };
+    let ((parts, response), caller) = (streamed(EVENTS), request.caller.clone());
+    spawn_local(async move {
+        let result = tokio::select! {
+            result = follow(&mut reader, &caller, &parts) => result,
+            () = parts.closed() => return,
+        };
+        let last = match result {
+            Ok(()) => marker("end", &reader.cursor),
+            Err(error) => failure(&error),
+        };
+        drop(reader);
+        let _peer_has_left = parts.send(last.into()).await;
+    });
+    Ok(response)
+}
+
+async fn follow(
+    reader: &mut Reader,
+    caller: &Caller,
+    parts: &mpsc::Sender<Bytes>,
+) -> Result<(), ApiError> {
+    let mut part = marker("position", &reader.cursor);
+    let mut last_sent = Instant::now();
+    loop {
+        if !part.is_empty() {
+            let _peer_has_left = parts.send(std::mem::take(&mut part).into()).await;
+            last_sent = Instant::now();
+        }
+        yield_now().await;
+        let Some(rows) = reader.next().await? else {
+            return Ok(());
+        };
+        caller.verify().await?;
+        let is_exact = reader.cursor.offsets.len() <= limits::EXACT_PARTITIONS;
+        for (at, row) in rows.iter().enumerate() {
+            reader.advance(row);
+            if is_exact || at + 1 == rows.len() {
+                part.extend(format!("id: {}\n", reader.cursor).bytes());
+            }
+            part.extend_from_slice(b"data: ");
+            part.extend_from_slice(&row.json);
+            part.extend_from_slice(b"\n\n");
+        }
+        if part.is_empty() && limits::HEARTBEAT <= last_sent.elapsed() {
+            part = marker("position", &reader.cursor);
+        }
+    }
+}
+
+fn marker(name: &str, cursor: &Cursor) -> Vec<u8> {
+    format!("event: {name}\nid: {cursor}\ndata: {{}}\n\n").into_bytes()
+}
+
+/// An EventSource has its own event named `error`.
+fn failure(error: &ApiError) -> Vec<u8> {
+    format!("event: failure\ndata: {}\n\n", json!(error)).into_bytes()
+}

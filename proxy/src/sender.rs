@@ -1,0 +1,123 @@
+//! Converts the keys and values of produce requests to bytes, and hands records to the caller's
+//! producer.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use ottla_client::admin::TopicDescription;
+use ottla_client::{Delivery, ErrorKind, Outgoing, Position, Producer};
+use ottla_schema_client::{Value, Writer};
+use ottla_web::{ApiError, Caller};
+use serde_json::value::RawValue;
+
+use crate::backend::{Backend, describe};
+use crate::errors::{self, DATA_MISMATCH, TOPIC_NOT_FOUND};
+use crate::limits;
+
+/// How the JSON of a key or a value becomes bytes.
+#[derive(Clone)]
+pub enum Encoder {
+    /// A string in Base64.
+    Binary,
+    /// The text of any JSON value, as it was sent.
+    Json,
+    /// A string, as UTF-8.
+    String,
+    Schema(Arc<Writer>),
+}
+
+impl Encoder {
+    pub fn encode(&self, json: &RawValue) -> Result<Vec<u8>, ApiError> {
+        let string = || {
+            let text = serde_json::from_str::<String>(json.get());
+            text.map_err(|why| errors::error(422, why))
+        };
+        match self {
+            Encoder::Binary => base64(&string()?),
+            Encoder::Json => Ok(json.get().into()),
+            Encoder::String => Ok(string()?.into_bytes()),
+            Encoder::Schema(writer) => {
+                let value = Value::from_json(json.get().as_bytes());
+                let value = value.map_err(|why| errors::error(DATA_MISMATCH, why))?;
+                writer.encode(&value).map_err(errors::schema)
+            }
+        }
+    }
+
+    pub fn writer(&self) -> Option<&Writer> {
+        match self {
+            Encoder::Schema(writer) => Some(writer),
+            _ => None,
+        }
+    }
+}
+
+pub fn base64(text: &str) -> Result<Vec<u8>, ApiError> {
+    let bytes = STANDARD_NO_PAD.decode(text.trim_end_matches('='));
+    bytes.map_err(|why| errors::error(422, format!("expected Base64: {why}")))
+}
+
+/// Sends the records of one request, in order.
+pub struct Sender {
+    pub topic: String,
+    /// `None` if the first record will create the topic.
+    pub description: Option<TopicDescription>,
+    producer: Producer,
+    /// Declared after `producer`: the caller closes it without blocking.
+    pub caller: Rc<Caller>,
+    /// The timeout of a record that the producer did not accept.
+    stalled: Option<ApiError>,
+}
+
+/// A record that is on its way, or the reason why it is not.
+pub type Sent = Result<Delivery, ApiError>;
+
+impl Sender {
+    /// Fails if the topic is missing or hidden from the caller. A producer would wait instead.
+    pub async fn open(
+        backend: &Backend,
+        caller: &Rc<Caller>,
+        topic: &str,
+    ) -> Result<Sender, ApiError> {
+        let description = match describe(caller, topic).await {
+            Err(error) if error.code == TOPIC_NOT_FOUND && backend.creates_topics => None,
+            found => Some(found?),
+        };
+        let producer = caller.producer(|it| {
+            // The topic's max.message.bytes is the effective limit.
+            it.set("max.request.size", limits::BODY_BYTES + (1 << 20))
+                .set("allow.auto.create.topics", backend.creates_topics)
+                .set("acks", "all")
+        });
+        let producer = producer.and_then(|it| it.leave_failures_to_caller().map(|()| it));
+        Ok(Sender {
+            topic: topic.to_owned(),
+            description,
+            producer: producer.map_err(errors::kafka)?,
+            caller: caller.clone(),
+            stalled: None,
+        })
+    }
+
+    /// Waits only for metadata and buffer space. After one timeout, all further records fail
+    /// immediately, so that they do not wait in turn.
+    pub async fn send(&mut self, record: &Outgoing<'_>) -> Sent {
+        self.stalled.clone().map_or(Ok(()), Err)?;
+        let sent = self.producer.send_outgoing(&self.topic, record).await;
+        sent.map_err(|why| match why.kind() {
+            ErrorKind::TimedOut => self.stalled.insert(errors::kafka(why)).clone(),
+            _ => errors::kafka(why),
+        })
+    }
+
+    pub fn is_stalled(&self) -> bool {
+        self.stalled.is_some()
+    }
+}
+
+/// Waits for the broker's acknowledgement.
+pub async fn acknowledged(sent: Sent) -> Result<Position, ApiError> {
+    sent?.await.map_err(errors::kafka)
+}
