@@ -147,9 +147,14 @@ impl ApiRoute {
             "the cluster uses ACLs or client certificates, so HTTP callers must log in: add a SASL \
              listener that does not require a client certificate",
         )?;
+        let client = ClientRoute::to(chosen, node.listeners, node.security, node.statics);
+        // An API takes a route without mechanisms for a cluster without logins.
+        if node.protocol(chosen).uses_sasl() && client.mechanisms.is_empty() {
+            return Err("HTTP callers cannot log in: set sasl.enabled.mechanisms".to_owned());
+        }
         let mut with_tls = [chosen].into_iter().chain(usable);
         Ok(ApiRoute {
-            client: ClientRoute::to(chosen, node.listeners, node.security, node.statics),
+            client,
             https: with_tls.find(|at| !plaintext && node.protocol(*at).uses_tls()),
             creates_topics: (node.statics.text("auto.create.topics.enable"))
                 .is_none_or(|it| it.trim().eq_ignore_ascii_case("true")),
