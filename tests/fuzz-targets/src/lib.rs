@@ -12,6 +12,7 @@ mod batches;
 mod client;
 mod directory;
 mod files;
+mod http_input;
 mod messages;
 mod node;
 mod offsets;
@@ -89,6 +90,11 @@ pub const TARGETS: &[Target] = &[
         name: "schema",
         run: schemas::schema,
         memory: |len| (128 << 20) + 4_096 * len as u64,
+    },
+    Target {
+        name: "http-input",
+        run: http_input::text,
+        memory: |len| 65_536 + 256 * len as u64,
     },
     Target {
         name: "jks",
