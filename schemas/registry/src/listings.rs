@@ -69,7 +69,9 @@ pub fn schemas(request: &Request, state: &State) -> Reply {
                 0
             })
         });
-    page(request, versions, |it| SchemaResponse::of(&it.entry).at(it))
+    page(request, versions, |it| {
+        SchemaResponse::of(request, &it.entry).at(request, it)
+    })
 }
 
 pub fn versions(request: &Request, state: &State, subject: &str) -> Reply {

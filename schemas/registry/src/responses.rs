@@ -1,5 +1,9 @@
-//! A schema in a response. It has no field that Confluent's lacks, because some clients reject those.
+//! A schema in a response.
+//!
+//! Older releases of Confluent's Java client fail on any field that they do not know. They get only
+//! the original fields, and all other callers get the newer ones too.
 
+use ottla_web::Request;
 use serde::Serialize;
 
 use crate::model::{Content, Entry, Guid, Version};
@@ -12,22 +16,32 @@ pub struct SchemaResponse {
     pub version: Option<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<i32>,
-    pub guid: Guid,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    guid: Option<Guid>,
     #[serde(flatten)]
     pub content: Content,
     #[serde(rename = "maxId", skip_serializing_if = "Option::is_none")]
     pub max_id: Option<i32>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub deleted: bool,
+    deleted: bool,
+}
+
+/// Whether the caller may be a Java client that rejects unknown fields.
+pub fn is_strict(request: &Request) -> bool {
+    let agent = request.header("user-agent").unwrap_or_default();
+    agent.starts_with("Java/")
+        && request
+            .header("confluent-accept-unknown-properties")
+            .is_none()
 }
 
 impl SchemaResponse {
-    pub fn of(entry: &Entry) -> SchemaResponse {
+    pub fn of(request: &Request, entry: &Entry) -> SchemaResponse {
         SchemaResponse {
             subject: None,
             version: None,
             id: None,
-            guid: entry.guid,
+            guid: Some(entry.guid).filter(|_| !is_strict(request)),
             content: Content::clone(&entry.content),
             max_id: None,
             deleted: false,
@@ -35,12 +49,12 @@ impl SchemaResponse {
     }
 
     /// Adds where the schema is registered.
-    pub fn at(self, version: &Version) -> SchemaResponse {
+    pub fn at(self, request: &Request, version: &Version) -> SchemaResponse {
         SchemaResponse {
             subject: Some(version.subject.to_string()),
             version: Some(version.number),
             id: Some(version.entry.id),
-            deleted: version.deleted,
+            deleted: version.deleted && !is_strict(request),
             ..self
         }
     }

@@ -11,8 +11,8 @@ use tokio::sync::Semaphore;
 use crate::error::{Code, Error, Result};
 use crate::limits::{BODY_BYTES, WORKERS};
 use crate::listings;
-use crate::model::{Entry, Scope, State, Version};
-use crate::responses::SchemaResponse;
+use crate::model::{Content, Entry, Scope, State, Version};
+use crate::responses::{SchemaResponse, is_strict};
 use crate::rules::select::{self, Selector, unqualified};
 use crate::rules::settings::{self, resolve_alias};
 use crate::rules::{Decision, Parser, SchemaRequest, compatibility, delete, register};
@@ -134,7 +134,10 @@ impl Registry {
                 let find = async |state: Arc<State>| Ok((select::id(&state, id)?.clone(), state));
                 let (entry, state) = self.immutable(find).await?;
                 let mut response = self.describe(request, &state, &entry).await?;
-                let subject = request.query("subject").map(unqualified);
+                let subject = request
+                    .query("subject")
+                    .filter(|_| !is_strict(request))
+                    .map(unqualified);
                 let uses = state
                     .uses_of(entry.id)
                     .filter(|it| Some(&*it.subject) == subject);
@@ -271,13 +274,18 @@ impl Registry {
         let version = self
             .decide(move |state, parser| register::register(state, parser, &subject, &body))
             .await?;
-        let response = self
+        // A client that applies metadata and rules needs the inherited ones.
+        let Content {
+            metadata, rules, ..
+        } = &*version.entry.content;
+        if is_strict(request) && metadata.is_none() && rules.is_none() {
+            return Ok(request.reply(&json!({"id": version.entry.id})));
+        }
+        let mut response = self
             .describe_version(request, &self.store.cached(), &version)
             .await?;
-        Ok(request.reply(&SchemaResponse {
-            subject: None,
-            ..response
-        }))
+        response.subject = None;
+        Ok(request.reply(&response))
     }
 
     async fn delete(&self, request: &Request, name: String, version: Option<&str>) -> Reply {
@@ -432,7 +440,7 @@ impl Registry {
         state: &Arc<State>,
         entry: &Entry,
     ) -> Result<SchemaResponse> {
-        let mut response = SchemaResponse::of(entry);
+        let mut response = SchemaResponse::of(request, entry);
         if let Some(output) = request.query("format").filter(|it| !it.is_empty()) {
             let (content, output) = (entry.content.clone(), output.to_owned());
             let job =
@@ -453,6 +461,6 @@ impl Registry {
         Ok(self
             .describe(request, state, &version.entry)
             .await?
-            .at(version))
+            .at(request, version))
     }
 }

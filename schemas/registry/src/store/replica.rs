@@ -165,7 +165,16 @@ impl Replica {
             key if is_void => _ = self.damaged.insert(key),
             key => {
                 self.damaged.remove(&key);
-                Arc::make_mut(&mut self.state).apply(Record::decode(key, record.value)?)?;
+                let state = Arc::make_mut(&mut self.state);
+                let decoded = Record::decode(key, record.value);
+                // Records may carry the id of a schema that this registry cannot read.
+                if decoded.is_err()
+                    && let Ok(id @ Record::HighestId(_)) =
+                        Record::decode(Key::HighestId, record.value)
+                {
+                    state.apply(id)?;
+                }
+                state.apply(decoded?)?;
             }
         }
         Ok(())

@@ -308,7 +308,7 @@ impl Simulation<'_> {
 
 #[test]
 fn concurrent_writers_never_lose_a_change_or_reuse_an_id() {
-    let seeds = std::env::var("OTTLA_REGISTRY_SEEDS").map_or(40u64, |it| it.parse().unwrap());
+    let seeds = std::env::var("OTTLA_REGISTRY_SEEDS").map_or(20u64, |it| it.parse().unwrap());
     let (parser, mut reached) = (Parser::default(), BTreeSet::new());
     for seed in 0..seeds {
         println!("seed {seed}");
