@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -63,8 +64,10 @@ class Clients:
         hold(self.cluster, self.writer)
         expected = sorted(PARTITIONS * list(range(self.commits)))
         wait_until(lambda: sorted(self.cluster.committed("transactional")) == expected, "every transaction to be stable")
-        assert self.group.committed([TopicPartition("plain", 0)], 60)[0].offset == self.commits
         self.group.close()
+        # That consumer has been idle, so it may know only nodes that have left the cluster.
+        with closing(confluent_kafka.Consumer({**self.cluster.servers, "group.id": "group"})) as group:
+            assert group.committed([TopicPartition("plain", 0)], 60)[0].offset == self.commits
 
 
 def all_partitions(cluster: Migration) -> dict[tuple[str, int], Any]:
