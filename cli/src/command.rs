@@ -7,7 +7,8 @@ use crate::error::Result;
 use crate::flags::Flags;
 use crate::records::{consume, produce};
 use crate::{
-    acl, cluster, doctor, group, mirror, profile, quota, ready, token, topic, transaction, user,
+    acl, cluster, doctor, group, mirror, profile, quota, ready, schema, token, topic, transaction,
+    user,
 };
 
 /// The commands that talk to a cluster.
@@ -27,6 +28,8 @@ pub enum Command {
     Topic(Nested<topic::Command>),
     /// Inspect groups and their lag, and reset offsets
     Group(Nested<group::Command>),
+    /// Register, inspect, compare and delete schemas
+    Schema(Nested<schema::Command>),
     /// Inspect and abort transactions
     Transaction(Nested<transaction::Command>),
     /// Allow and deny operations
@@ -41,7 +44,7 @@ pub enum Command {
     Doctor(Single<doctor::Arguments>),
     /// Check that a node or the cluster is healthy, or wait until it is
     Ready(Single<ready::Arguments>),
-    /// Copy topics and group offsets to another cluster
+    /// Copy topics, group offsets and schemas to another cluster
     Mirror(Single<mirror::Arguments>),
     /// Save connections under a name
     Profile(Nested<profile::Command>),
@@ -55,6 +58,7 @@ pub fn run(command: Command) -> u8 {
         Command::Cluster(it) => it.run(cluster::run),
         Command::Topic(it) => it.run(topic::run),
         Command::Group(it) => it.run(group::run),
+        Command::Schema(it) => it.run(schema::run),
         Command::Transaction(it) => it.run(transaction::run),
         Command::Acl(it) => it.run(acl::run),
         Command::User(it) => it.run(user::run),

@@ -35,7 +35,7 @@ pub(crate) type Values = BTreeMap<String, Option<String>>;
 
 impl Edits {
     pub(crate) fn values(&self) -> Result<Values> {
-        if let Some((key, _)) = self.config.iter().find(|it| is_secret(&it.0)) {
+        if let Some((key, _)) = self.config.iter().find(|it| is_secret(&it.0, &it.1)) {
             let why = format!("other users can see arguments: set {key} with --config-file");
             return Err(Error::usage(why));
         }
@@ -129,7 +129,7 @@ pub(crate) fn plan(resources: &[Resource], values: &Values, cx: &Context) -> Res
     for (resource, entries) in current.all()? {
         for (config, new) in values {
             let entry = entries.iter().find(|it| it.name == *config);
-            let is_hidden = is_secret(config) || entry.is_some_and(|it| it.sensitive);
+            let is_hidden = is_secret(config, "") || entry.is_some_and(|it| it.sensitive);
             changes.push(Change {
                 resource: resource.clone(),
                 config: config.clone(),

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A [`Cluster`] has the id that its profile pins.
-//! - Every change passes [`Cluster::check_writable`], which enforces read-only profiles.
+//! - Every change passes [`Resolved::check_writable`], which enforces read-only profiles.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
@@ -16,6 +16,7 @@ use ottla_client::{Admin, Blocking, ErrorKind, Recovery, TopicPartition};
 use ottla_operations::connection::{Connection, Probe};
 use ottla_operations::selection::{self, Selection};
 use ottla_operations::units;
+use ottla_schema_client::Registry;
 
 use crate::error::{Error, Result, exit_code};
 use crate::escape::escape;
@@ -155,6 +156,27 @@ impl Context {
         self.cluster()?.confirm(&self.out, flags, action, plan)
     }
 
+    /// Like [`Context::confirm`], for a change to a registry. It does not contact the cluster.
+    pub fn confirm_in(
+        &self,
+        registry: &Registry,
+        flags: Confirm,
+        action: &str,
+        plan: &Table,
+    ) -> Result<bool> {
+        let resolved = self.resolved()?;
+        let profile = resolved
+            .profile
+            .as_ref()
+            .map(|it| format!(" (profile {it})"));
+        let urls = registry.urls().join(",");
+        let action = format!(
+            "{action} in the registry at {urls}{}",
+            profile.unwrap_or_default()
+        );
+        ask(&self.out, flags, &action, plan, resolved.check_writable())
+    }
+
     /// Makes the first Ctrl-C or SIGTERM notify the command instead of ending the process.
     pub fn interrupt(&self) -> Interrupt {
         self.interrupt.take()
@@ -178,7 +200,7 @@ pub struct Cluster {
     /// The id and the brokers at the time of connecting.
     pub description: ClusterDescription,
     profile: Option<String>,
-    read_only: bool,
+    writable: Result,
 }
 
 impl Cluster {
@@ -203,18 +225,13 @@ impl Cluster {
             admin,
             description,
             profile,
-            read_only: resolved.read_only,
+            writable: resolved.check_writable(),
         })
     }
 
     /// Fails if the profile is read-only.
     pub fn check_writable(&self) -> Result {
-        match self.profile.as_ref().filter(|_| self.read_only) {
-            Some(name) => Err(Error::usage(format!(
-                "profile {name} is read-only, and this command changes the cluster"
-            ))),
-            None => Ok(()),
-        }
+        self.writable.clone()
     }
 
     /// See [`Context::confirm`].
@@ -225,30 +242,38 @@ impl Cluster {
         action: &str,
         plan: &Table,
     ) -> Result<bool> {
-        if flags.dry_run {
-            out.table(plan)?;
-            out.note(format!("Dry run: this would {action} on {self}."));
-            return Ok(false);
-        }
-        self.check_writable()?;
-        if flags.yes {
-            return Ok(true);
-        }
-        if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-            let why = format!("this would {action} on {self}, and there is no terminal to confirm");
-            return Err(
-                Error::usage(why).hint("Add --yes to proceed, or --dry-run to see the change.")
-            );
-        }
-        let question = format!("This will {action} on {self}. Continue? [y/N] ");
-        let mut answer = String::new();
-        write!(io::stderr(), "{}{}", plan.text(), escape(&question))
-            .and_then(|()| io::stdin().read_line(&mut answer))
-            .map_err(|why| Error::failed(why).within("cannot ask for confirmation"))?;
-        match answer.trim().to_ascii_lowercase().as_str() {
-            "y" | "yes" => Ok(true),
-            _ => Err(Error::failed("cancelled; nothing was changed")),
-        }
+        ask(
+            out,
+            flags,
+            &format!("{action} on {self}"),
+            plan,
+            self.check_writable(),
+        )
+    }
+}
+
+fn ask(out: &Output, flags: Confirm, action: &str, plan: &Table, writable: Result) -> Result<bool> {
+    if flags.dry_run {
+        out.table(plan)?;
+        out.note(format!("Dry run: this would {action}."));
+        return Ok(false);
+    }
+    writable?;
+    if flags.yes {
+        return Ok(true);
+    }
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        let why = format!("this would {action}, and there is no terminal to confirm");
+        return Err(Error::usage(why).hint("Add --yes to proceed, or --dry-run to see the change."));
+    }
+    let question = format!("This will {action}. Continue? [y/N] ");
+    let mut answer = String::new();
+    write!(io::stderr(), "{}{}", plan.text(), escape(&question))
+        .and_then(|()| io::stdin().read_line(&mut answer))
+        .map_err(|why| Error::failed(why).within("cannot ask for confirmation"))?;
+    match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => Ok(true),
+        _ => Err(Error::failed("cancelled; nothing was changed")),
     }
 }
 

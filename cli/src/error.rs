@@ -93,6 +93,20 @@ impl From<ottla_client::Error> for Error {
     }
 }
 
+impl From<ottla_schema_client::Error> for Error {
+    fn from(error: ottla_schema_client::Error) -> Error {
+        use ottla_schema_client::ErrorKind::{Data, Settings};
+        match (error.kind, error.status) {
+            (Settings | Data, _) => Error::usage(error),
+            (_, Some(401)) => Error::failed(error).hint(
+                "Set basic.auth.user.info or bearer.auth.token in a profile or a --command-config \
+                 file. -X basic.auth.credentials.source=SASL_INHERIT sends your Kafka password.",
+            ),
+            _ => Error::failed(error),
+        }
+    }
+}
+
 impl Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.message.as_deref().unwrap_or("the command failed"))

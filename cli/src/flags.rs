@@ -27,6 +27,10 @@ pub struct Flags {
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
     pub command_config: Option<PathBuf>,
 
+    /// The URL of the Schema Registry [env: OTTLA_REGISTRY]
+    #[arg(long, value_name = "URL", global = true, help_heading = HEADING)]
+    pub registry: Option<String>,
+
     /// A client setting that is not a secret; repeatable
     #[arg(short = 'X', id = "client_settings", value_name = "KEY=VALUE")]
     #[arg(global = true, help_heading = HEADING)]
@@ -90,6 +94,7 @@ pub fn move_leading_flags(definition: &clap::Command, arguments: &mut [OsString]
         "--bootstrap-server",
         "--profile",
         "--command-config",
+        "--registry",
         "--timeout",
     ];
     let (mut command, mut names, mut at) = (definition, 1, 1);

@@ -7,7 +7,8 @@ use clap::{ArgGroup, Args};
 use indicatif::ProgressBar;
 use ottla_client::Blocking;
 use ottla_operations::mirror::{
-    Action, Cutover, Event, Failure, GroupStatus, Mirror, Options, Pattern,
+    Action, Cutover, Event, Failure, GroupStatus, Mirror, Options, Pattern, SCHEMAS_TOPIC,
+    SchemaCopy, SchemaCutover,
 };
 use ottla_operations::units::{bytes, count};
 
@@ -15,22 +16,23 @@ use crate::context::{Cluster, Context};
 use crate::error::{Error, Result};
 use crate::flags::parse_pair;
 use crate::output::Table;
-use crate::target::Target;
+use crate::target::{Resolved, Target};
 
 /// How often a log gets a line of progress. A change to or from no lag is reported sooner.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 const SHORT_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]
-#[command(group(ArgGroup::new("selection").required(true).multiple(true).args(["topics", "pattern"])))]
+#[command(group(ArgGroup::new("selection").required(true).multiple(true).args(["topics", "pattern", "schemas", "to_registry"])))]
 #[command(group(ArgGroup::new("destination").required(true).multiple(true)
-    .args(["to", "to_profile", "to_command_config"])))]
+    .args(["to", "to_profile", "to_command_config", "to_registry"])))]
 #[command(
     after_help = "The connection flags select the source, which the mirror only reads.
 
 Examples:
   ottla mirror orders payments -b old:9092 --to new:9092
-  ottla mirror --pattern '.*' --profile old --to-profile new --cutover"
+  ottla mirror --pattern '.*' --profile old --to-profile new --schemas --cutover
+  ottla mirror --registry http://old:8081 --to-registry http://new:8081 --cutover"
 )]
 pub(crate) struct Arguments {
     /// The topics to copy
@@ -50,6 +52,12 @@ pub(crate) struct Arguments {
     /// The target's client.properties file
     #[arg(long, value_name = "FILE")]
     to_command_config: Option<PathBuf>,
+    /// The URL of the target's Schema Registry; implies --schemas
+    #[arg(long, value_name = "URL")]
+    to_registry: Option<String>,
+    /// Copy the Schema Registry with its ids; without topics, copy nothing else
+    #[arg(long)]
+    schemas: bool,
     /// Copy the rest, compare both clusters, translate the final group offsets and exit
     #[arg(long)]
     cutover: bool,
@@ -83,16 +91,30 @@ pub(crate) struct Arguments {
     recopy: Vec<String>,
 }
 
+impl Arguments {
+    fn target(&self, cx: &Context) -> Target {
+        Target {
+            bootstrap: self.to.clone(),
+            profile: self.to_profile.clone(),
+            command_config: self.to_command_config.clone(),
+            registry: self.to_registry.clone(),
+            settings: vec![format!("compression.type={}", self.compression)],
+            timeout: cx.flags.timeout,
+            ..Target::default()
+        }
+    }
+}
+
 pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
+    let resolved = arguments
+        .target(cx)
+        .resolve(&cx.out)
+        .map_err(|it| it.within("target"))?;
+    let schemas = schema_copy(&arguments, &resolved, cx)?;
+    if arguments.topics.is_empty() && arguments.pattern.is_empty() {
+        return schemas.map_or(Ok(()), |it| run_schemas(&it, &arguments, &resolved, cx));
+    }
     let source = cx.cluster().map_err(|it| it.within("source"))?;
-    let target = Target {
-        bootstrap: arguments.to,
-        profile: arguments.to_profile,
-        command_config: arguments.to_command_config,
-        settings: vec![format!("compression.type={}", arguments.compression)],
-        timeout: cx.flags.timeout,
-    };
-    let resolved = target.resolve(&cx.out).map_err(|it| it.within("target"))?;
     if resolved.is_default {
         return Err(Error::usage(
             "the target has no bootstrap.servers: add --to HOST:PORT",
@@ -113,6 +135,11 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
     };
     let clients = |it: &Cluster| (it.connection.clone(), it.admin.clone());
     let mirror = Mirror::new(clients(source), clients(&target), options).wait()?;
+    if let Some(schemas) = schemas.as_ref().filter(|_| arguments.dry_run) {
+        show_schema_plan(schemas, cx)?;
+    }
+    let mirror = mirror.with_schemas(schemas);
+    mirror.check_schemas().wait()?.inspect(|it| cx.out.warn(it));
     if arguments.dry_run {
         show_plan(&mirror, cx)?;
         cx.out.note(format!(
@@ -134,6 +161,90 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
         &cutover.ok_or_else(|| Error::failed("interrupted: the cutover is incomplete"))??,
         cx,
     )
+}
+
+/// The copy of the Schema Registry, if the arguments request one and the clusters have two.
+fn schema_copy(
+    arguments: &Arguments,
+    target: &Resolved,
+    cx: &Context,
+) -> Result<Option<SchemaCopy>> {
+    let has_registry = target.connection.registry.url().is_some();
+    if has_registry && arguments.topics.iter().any(|it| it == SCHEMAS_TOPIC) {
+        let why =
+            format!("a copy of topic {SCHEMAS_TOPIC} would corrupt the target's Schema Registry");
+        return Err(Error::usage(why).hint("Leave it out, and copy the schemas with --schemas."));
+    }
+    if !arguments.schemas && arguments.to_registry.is_none() {
+        return Ok(None);
+    }
+    let source = cx.resolved().and_then(Resolved::required_registry);
+    let source = source.map_err(|it| it.within("source"))?;
+    let target = target.registry().map_err(|it| it.within("target"))?;
+    let missing = || Error::usage("the target has no schema.registry.url: add --to-registry URL");
+    let target = target.ok_or_else(missing)?;
+    if let Some(url) = source.urls().iter().find(|it| target.urls().contains(it)) {
+        return Err(Error::usage(format!(
+            "the source and the target have the same Schema Registry, {url}"
+        ))
+        .hint("Clusters can share a registry: leave out --schemas and --to-registry."));
+    }
+    Ok(Some(SchemaCopy::new(source, target)))
+}
+
+/// Copies only the registry, without contacting a broker.
+fn run_schemas(
+    schemas: &SchemaCopy,
+    arguments: &Arguments,
+    target: &Resolved,
+    cx: &Context,
+) -> Result {
+    if arguments.dry_run {
+        return show_schema_plan(schemas, cx);
+    }
+    target.check_writable()?;
+    let observer = &mut |event| match event {
+        Event::Note(text) => cx.out.note(text),
+        Event::Warning(text) => cx.out.warn(text),
+        Event::Copying { .. } | Event::Verifying { .. } => {}
+    };
+    if !arguments.cutover {
+        cx.out.note("Mirroring the Schema Registry. Ctrl-C stops.");
+        let failure = cx.interrupt().until(schemas.run(observer));
+        return failure.map_or(Ok(()), |it| Err(it.into()));
+    }
+    let cutover = cx.interrupt().until(schemas.cut_over(observer));
+    let cutover =
+        cutover.ok_or_else(|| Error::failed("interrupted: the cutover is incomplete"))??;
+    cx.out.object(&serde_json::json!({ "schemas": cutover }))?;
+    report_schemas(&cutover, cx)
+}
+
+fn show_schema_plan(schemas: &SchemaCopy, cx: &Context) -> Result {
+    let plan = schemas.plan().wait()?;
+    let text = match plan.describe() {
+        Some(changes) => format!("Schema Registry: would copy {changes}."),
+        None => "Schema Registry: nothing to copy.".to_owned(),
+    };
+    cx.out.result(&serde_json::json!({ "schemas": plan }), text)
+}
+
+fn report_schemas(cutover: &SchemaCutover, cx: &Context) -> Result {
+    if 0 < cutover.extra_versions {
+        let extra = count(cutover.extra_versions, "schema version");
+        cx.out.warn(format!(
+            "the target has {extra} that the source does not have"
+        ));
+    }
+    for setting in &cutover.ignored_settings {
+        cx.out
+            .warn(format!("the target registry ignores {setting}"));
+    }
+    let versions = count(cutover.versions, "schema version");
+    cx.out.line(format!(
+        "Verified {versions} in {}.",
+        count(cutover.subjects, "subject")
+    ))
 }
 
 impl From<Failure> for Error {
@@ -174,6 +285,10 @@ fn report(cutover: &Cutover, cx: &Context) -> Result {
     );
     cx.out
         .result(cutover, format!("Verified {records} in {topics}."))?;
+    cutover
+        .schemas
+        .iter()
+        .try_for_each(|it| report_schemas(it, cx))?;
     if 0 < cutover.expired {
         let expired = cutover.expired;
         cx.out.warn(format!(

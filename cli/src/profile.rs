@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::path::absolute;
 
 use clap::{Args, Subcommand};
-use ottla_client::Setting;
-use ottla_operations::connection::{BOOTSTRAP, is_secret};
+use ottla_operations::connection::{BOOTSTRAP, is_secret, setting_name};
 use serde::Serialize;
 
 use crate::context::{Cluster, Context};
@@ -13,7 +12,7 @@ use crate::error::{Error, Failures, Result};
 use crate::flags::parse_pair;
 use crate::output::Table;
 use crate::profile_file::{Profile, Source, Store};
-use crate::target::{Target, parse_setting, read_client_properties};
+use crate::target::{Target, parse_settings, read_client_properties};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -26,7 +25,7 @@ pub(crate) enum Command {
         /// The profile [default: the one that other commands would use]
         name: Option<String>,
     },
-    /// Create or change a profile, from -b, --command-config, -X and the options below
+    /// Create or change a profile, from -b, --registry, --command-config, -X and the options below
     Set(Set),
     /// Choose the profile for commands that select no cluster
     #[command(after_help = "Examples:\n  ottla profile use staging\n  ottla profile use --none")]
@@ -48,7 +47,7 @@ pub(crate) enum Command {
 
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
-  ottla profile set dev -b localhost:9092
+  ottla profile set dev -b localhost:9092 --registry http://localhost:8081
   ottla profile set prod --command-config admin.properties --pin --read-only
   ottla profile set cloud -b broker:9093 -X security.protocol=SASL_SSL -X sasl.mechanism=PLAIN \\
       -X sasl.username=alice --from-command sasl.password='pass show kafka'")]
@@ -98,7 +97,7 @@ impl Shown {
         let settings = profile.settings.into_iter().map(|(key, (source, text))| {
             let shown = match source.key() {
                 Some(source) => format!("({source}: {text})"),
-                None if is_secret(key) => "(hidden)".to_owned(),
+                None if is_secret(key, &text) => "(hidden)".to_owned(),
                 None => text,
             };
             (key, shown)
@@ -199,7 +198,7 @@ fn set(store: &Store, arguments: &Set, cx: &Context) -> Result {
         false => Profile::default(),
     };
     for key in &arguments.unset {
-        profile.settings.remove(Setting::find(key)?.name);
+        profile.settings.remove(setting_name(key)?);
     }
     profile.settings.extend(new_settings(arguments, cx)?);
     if profile
@@ -236,9 +235,7 @@ fn new_settings(arguments: &Set, cx: &Context) -> Result<Vec<(&'static str, (Sou
         None => Vec::new(),
     };
     literals.extend(cx.flags.bootstrap.clone().map(|it| (BOOTSTRAP, it)));
-    for pair in &cx.flags.settings {
-        literals.push(parse_setting(pair)?);
-    }
+    literals.extend(parse_settings(&cx.flags.registry, &cx.flags.settings)?);
     let literals = literals
         .into_iter()
         .map(|(key, it)| (key, (Source::Literal, it)));
@@ -249,7 +246,7 @@ fn new_settings(arguments: &Set, cx: &Context) -> Result<Vec<(&'static str, (Sou
         (Source::Command, &arguments.from_command),
     ] {
         for (key, text) in pairs {
-            settings.push((Setting::find(key)?.name, (source, text.clone())));
+            settings.push((setting_name(key)?, (source, text.clone())));
         }
     }
     // The profile must work from any directory. `probe` is librdkafka's word for the system's CAs.

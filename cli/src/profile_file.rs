@@ -10,9 +10,8 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use ottla_client::Setting;
 use ottla_machine::quoted;
-use ottla_operations::connection::{BOOTSTRAP, is_secret};
+use ottla_operations::connection::{BOOTSTRAP, is_secret, setting_name};
 use toml_writer::ToTomlValue;
 
 use crate::error::{Error, Result};
@@ -99,9 +98,7 @@ impl Profile {
                 Some((name.strip_suffix(key)?.strip_suffix('.')?, *source))
             });
             let (name, source) = reference.unwrap_or((name, Source::Literal));
-            let name = Setting::find(name)
-                .map_err(|why| invalid(why.to_string()))?
-                .name;
+            let name = setting_name(name).map_err(|why| invalid(why.to_string()))?;
             if profile
                 .settings
                 .insert(name, (source, pair.value))
@@ -185,7 +182,7 @@ impl Store {
     pub(crate) fn exposes_secret(&self, name: &str, profile: &Profile) -> bool {
         let mut settings = profile.settings.iter();
         let metadata = self.path(name).ok().and_then(|it| it.metadata().ok());
-        settings.any(|(name, it)| is_secret(name) && it.0 == Source::Literal)
+        settings.any(|(name, it)| is_secret(name, &it.1) && it.0 == Source::Literal)
             && metadata.is_some_and(|it| it.permissions().mode() & 0o044 != 0)
     }
 

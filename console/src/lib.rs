@@ -7,7 +7,7 @@
 //! | Purpose | Modules |
 //! |---|---|
 //! | HTTP and its guards | `server`, `router`, `fields`, `response`, `problem`, `limits` |
-//! | Logins | `target`, `login`, `session`, `app` |
+//! | Logins | `target`, `login`, `session`, `app`, `registry` |
 //! | Samples of the cluster | `monitor`, `sample`, `history`, `series`, `activity` |
 //! | Markup | `visit`, `view`, `pages` |
 //!
@@ -24,6 +24,7 @@ mod login;
 mod monitor;
 mod pages;
 mod problem;
+mod registry;
 mod response;
 mod router;
 mod sample;

@@ -32,6 +32,10 @@ pub const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
 /// The time for a call that a page waits for. An unreachable broker delays a page by this much.
 pub const READ_CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time for one request to the Schema Registry.
+pub const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The threads that wait for the Schema Registry for the pages of one user.
+pub const REGISTRY_CALLS: usize = 4;
 
 /// Searches and live tails of all sessions.
 pub const SCANS: usize = 16;

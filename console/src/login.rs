@@ -14,6 +14,7 @@ use crate::app::App;
 use crate::fields::Fields;
 use crate::monitor::Monitor;
 use crate::problem::Problem;
+use crate::registry::{Schemas, has_own_login};
 use crate::response::{self, Response};
 use crate::session::{LOGIN_REJECTED, Session, is_same_secret};
 use crate::view::widgets::{Tone, notice};
@@ -51,6 +52,12 @@ pub fn page(app: &App, fields: &Fields, problem: Option<Problem>) -> Response {
                     (form::secret(label, "password", "current-password"))
                 }
                 @if mechanisms.len() > 1 { (form::select(fields, "Mechanism", "mechanism", &mechanisms)) }
+                @if has_own_login(&app.target) {
+                    (form::input(fields, "Schema Registry user", "registry-user", "None", ""))
+                    (form::field("Schema Registry password or token", "Only if the registry has its own logins.", html! {
+                        input type="password" name="registry-password" autocomplete="off";
+                    }))
+                }
             }
             button.primary { "Log in" }
         }
@@ -111,7 +118,10 @@ async fn log_in(app: &App, peer: IpAddr, fields: &Fields) -> Result<Rc<Session>,
     // These sessions all have the same identity, so they can share their samples.
     let monitor = match app.sessions.any() {
         Some(session) => session.monitor.clone(),
-        None => Monitor::connect(&app.target, None, &app.clients)?.start(),
+        None => {
+            let schemas = Schemas::connect(&app.target, None)?;
+            Monitor::connect(&app.target, None, schemas, &app.clients)?.start()
+        }
     };
     app.sessions.open("", "", monitor)
 }
@@ -143,7 +153,8 @@ async fn authenticate<'a>(
     if credentials.secret.is_empty() || (user.is_empty() && mechanism != OAUTH) {
         return Err(Problem::invalid("Enter your user name and password."));
     }
-    let monitor = Monitor::connect(&app.target, Some(credentials), &app.clients)?;
+    let schemas = Schemas::connect(&app.target, Some((&credentials, fields)))?;
+    let monitor = Monitor::connect(&app.target, Some(credentials), schemas, &app.clients)?;
     match monitor.admin.run(Probe).await {
         Ok(_) => Ok((user, monitor.start())),
         Err(error) if error.code() == Some(LOGIN_REJECTED) && mechanism != OAUTH => {

@@ -20,6 +20,7 @@ use crate::activity::Activity;
 use crate::history::History;
 use crate::limits::READ_CALL_TIMEOUT;
 use crate::problem::Problem;
+use crate::registry::Schemas;
 use crate::sample::Sample;
 use crate::target::Target;
 
@@ -63,6 +64,7 @@ struct Shared {
 
 pub struct Monitor {
     pub admin: Admin,
+    pub schemas: Option<Schemas>,
     clients: Clients,
     shared: Rc<Shared>,
     task: OnceCell<JoinHandle<()>>,
@@ -73,6 +75,7 @@ impl Monitor {
     pub fn connect(
         target: &Target,
         credentials: Option<Credentials<'_>>,
+        schemas: Option<Schemas>,
         runtime: &Runtime,
     ) -> Result<Monitor, Error> {
         let mut connection = target.connection.clone();
@@ -80,6 +83,7 @@ impl Monitor {
         let clients = Clients::new(connection, credentials, runtime)?;
         Ok(Monitor {
             admin: clients.admin().build()?,
+            schemas,
             clients,
             shared: Rc::new(Shared {
                 state: RefCell::default(),

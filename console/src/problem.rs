@@ -52,3 +52,16 @@ impl From<Error> for Problem {
         Problem::new(status, error.to_string())
     }
 }
+
+impl From<ottla_schema_client::Error> for Problem {
+    fn from(error: ottla_schema_client::Error) -> Problem {
+        use ottla_schema_client::ErrorKind::{Denied, Network, NotFound, Server};
+        let status = match error.kind {
+            Denied => StatusCode::FORBIDDEN,
+            NotFound => StatusCode::NOT_FOUND,
+            Network | Server => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::BAD_REQUEST,
+        };
+        Problem::new(status, error.message)
+    }
+}

@@ -2,6 +2,9 @@
 
 use std::rc::Rc;
 
+use ottla_operations::offload::offload;
+use ottla_operations::records::Codec;
+use ottla_schema_client::Registry;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::app::App;
@@ -9,6 +12,7 @@ use crate::fields::Fields;
 use crate::limits;
 use crate::monitor::Monitor;
 use crate::problem::Problem;
+use crate::registry::Schemas;
 use crate::session::Session;
 
 #[derive(Clone)]
@@ -27,6 +31,31 @@ pub struct Visit {
 impl Visit {
     pub fn monitor(&self) -> &Monitor {
         &self.session.monitor
+    }
+
+    pub fn schemas(&self) -> Result<&Schemas, Problem> {
+        let missing = || Problem::not_found("This console has no Schema Registry.");
+        self.monitor().schemas.as_ref().ok_or_else(missing)
+    }
+
+    pub fn registry(&self) -> Option<Registry> {
+        self.schemas().ok().map(|it| it.registry.clone())
+    }
+
+    /// A codec for the user's registry. Use it only within [`Visit::convert`], or in a scan.
+    pub fn codec(&self) -> Codec {
+        Codec::default().with_registry(self.registry())
+    }
+
+    /// Decodes or encodes records, on another thread if that may block.
+    pub async fn convert<T: Send + 'static>(
+        codec: Codec,
+        work: impl FnOnce(&Codec) -> T + Send + 'static,
+    ) -> Result<T, Problem> {
+        match codec.has_registry() {
+            true => Ok(offload(move || work(&codec)).await?),
+            false => Ok(work(&codec)),
+        }
     }
 
     pub fn can_change(&self) -> bool {
@@ -59,6 +88,20 @@ impl Visit {
         let own = own.ok()?;
         let shared = self.app.record_requests.clone().acquire_owned().await;
         Some([own, shared.ok()?])
+    }
+
+    /// Like [`Visit::command_on`], for a command that uses the Schema Registry.
+    pub fn schema_command(&self, words: &[&str], name: &str, flags: &[String]) -> String {
+        let mut flags = flags.to_vec();
+        let target = &self.app.target;
+        if let Some(node) = &target.registry {
+            flags.push(format!("--registry={}", node.url));
+            if !target.mechanisms.is_empty() {
+                let inherit = ["-X", "basic.auth.credentials.source=SASL_INHERIT"];
+                flags.extend(inherit.map(String::from));
+            }
+        }
+        self.command_on(words, name, &flags)
     }
 
     /// Reserves one of the session's and one of the console's scans.

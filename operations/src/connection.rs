@@ -9,7 +9,9 @@ use ottla_client::admin::{Body, ClusterDescription, DescribeCluster, Operation, 
 use ottla_client::{
     Admin, Builder, Consumer, Error, Producer, Setting, ShareConsumer, TopicPartition,
 };
+use ottla_schema_client::Settings;
 
+use crate::schemas::{self, Access};
 use crate::shell;
 
 /// The setting with the first brokers to contact.
@@ -19,6 +21,8 @@ pub const BOOTSTRAP: &str = "bootstrap.servers";
 #[derive(Clone, PartialEq, Eq)]
 pub struct Connection {
     settings: BTreeMap<&'static str, String>,
+    /// How to reach the cluster's Schema Registry.
+    pub registry: Access,
     /// The arguments that select this connection in a command, such as `--profile prod`.
     pub flags: Vec<String>,
 }
@@ -28,6 +32,7 @@ impl Connection {
     pub fn new(bootstrap: &str) -> Connection {
         Connection {
             settings: BTreeMap::from([(BOOTSTRAP, bootstrap.to_owned())]),
+            registry: Access::default(),
             flags: vec!["-b".to_owned(), bootstrap.to_owned()],
         }
     }
@@ -37,6 +42,27 @@ impl Connection {
         let name = Setting::find(name)?.name;
         self.settings.insert(name, value.to_string());
         Ok(())
+    }
+
+    /// Applies the settings from one source, which may include those of a registry.
+    pub fn overlay(
+        &mut self,
+        settings: impl IntoIterator<Item = (&'static str, String)>,
+    ) -> Result<(), Error> {
+        let mut registry = Access::default();
+        for (name, value) in settings {
+            match Access::find(name) {
+                Some(name) => registry.set(name, value),
+                None => self.set(name, value)?,
+            }
+        }
+        self.registry.overlay(registry);
+        Ok(())
+    }
+
+    /// The settings of a client for the cluster's registry, if it has one.
+    pub fn registry_settings(&self) -> ottla_schema_client::Result<Option<Settings>> {
+        self.registry.settings(&self.settings)
     }
 
     /// The value of a setting, by its name in Kafka. It may be a secret.
@@ -110,11 +136,19 @@ impl fmt::Debug for Connection {
     }
 }
 
-/// Whether a client setting, by its name in Kafka, can contain a password or a key.
-pub fn is_secret(name: &str) -> bool {
-    [".password", ".secret", ".key", ".key.pem", ".jaas.config"]
-        .iter()
-        .any(|end| name.ends_with(end))
+/// The usual name of a setting of the clients or of the registry. An unknown name is an error.
+pub fn setting_name(name: &str) -> Result<&'static str, Error> {
+    Access::find(name).map_or_else(|| Ok(Setting::find(name)?.name), Ok)
+}
+
+/// Whether a setting, by its usual name, contains a password or a key.
+pub fn is_secret(name: &str, value: &str) -> bool {
+    let ends = [".password", ".secret", ".key", ".key.pem", ".jaas.config"];
+    match name {
+        schemas::URL => value.contains('@'),
+        schemas::USER_INFO | schemas::TOKEN => true,
+        _ => ends.iter().any(|end| name.ends_with(end)),
+    }
 }
 
 /// Like [`DescribeCluster`], but fails as soon as every bootstrap address has failed.

@@ -3,11 +3,14 @@
 
 pub mod connection;
 pub mod doctor;
+pub mod indent;
 pub mod mirror;
 pub mod moves;
+pub mod offload;
 pub mod readiness;
 pub mod records;
 pub mod reset;
+pub mod schemas;
 pub mod selection;
 pub mod shell;
 pub mod snapshot;

@@ -49,7 +49,7 @@ const SECTIONS: [(&str, &str); 5] = [
     ("Read and write records", "produce consume mirror"),
     (
         "Manage a cluster",
-        "topic group transaction cluster acl user token quota",
+        "topic group schema transaction cluster acl user token quota",
     ),
     ("Monitor a cluster", "doctor console ready"),
     ("Set up this command", "profile completion"),

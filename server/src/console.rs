@@ -51,6 +51,8 @@ pub fn run(arguments: Arguments) -> u8 {
     ottla_cli::run_with(arguments.flags, |cx: &Context| {
         // The cluster need not be up yet: the pages wait for it.
         let resolved = cx.resolved()?;
+        // A mistake in the registry's settings should fail now, not at each login.
+        resolved.registry()?;
         let mut target = Target::new(resolved.connection.clone());
         (target.read_only, target.cluster_id) = (resolved.read_only, resolved.cluster_id.clone());
         let listener = Listener::bind(&settings, "--").map_err(Error::usage)?;

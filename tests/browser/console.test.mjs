@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, afterEach, before, test } from 'node:test'
 import axe from 'axe-core'
@@ -14,7 +14,7 @@ const MARKUP = '<img src=x onerror=alert(1)>"\'</textarea>'
 const TOPICS = { orders: 6, payments: 3, shipments: 3 }
 const errors = []
 const nodes = {}
-let browser, page, url, bootstrap, traffic, serve
+let browser, page, url, bootstrap, registry, traffic, serve
 
 const open = (path) => page.goto(new URL(path, url).href)
 const sees = (text) => page.getByText(text).filter({ visible: true }).first().waitFor()
@@ -53,18 +53,19 @@ function startTraffic() {
 }
 
 before(async () => {
-  const ports = await freePorts(6)
+  const ports = await freePorts(7)
   const voters = [1, 2, 3].map((id) => `${id}@127.0.0.1:${ports[id + 2]}`)
   serve = (id) => {
     const settings = [`node.id=${id}`, `controller.quorum.voters=${voters}`, 'offsets.topic.num.partitions=3',
       'share.coordinator.state.topic.num.partitions=3',
       `listeners=PLAINTEXT://127.0.0.1:${ports[id - 1]},CONTROLLER://127.0.0.1:${ports[id + 2]}`]
-    const more = id === 1 ? ['--console', '127.0.0.1:0'] : []
+    const more = id === 1 ? ['--console', '127.0.0.1:0', '--schema-registry', `127.0.0.1:${ports[6]}`] : []
     nodes[id] = start('serve', '--data-dir', `node-${id}`, ...settings.flatMap((it) => ['--override', it]), ...more)
     return printed(nodes[id], id === 1 ? 'console on ' : 'listening on ')
   }
   url = (await Promise.all([1, 2, 3].map(serve)))[0]
   bootstrap = `127.0.0.1:${ports[0]}`
+  registry = `http://127.0.0.1:${ports[6]}`
   for (const [topic, partitions] of Object.entries(TOPICS)) await run('topic', 'create', topic, '-p', `${partitions}`, '-r', '3', '-b', bootstrap)
   await run('group', 'reset', 'analytics', '--topic', 'payments', '--to', 'earliest', '--yes', '-b', bootstrap)
   start('consume', 'orders', '--group', 'billing', '-b', bootstrap).stdout.resume()
@@ -117,6 +118,31 @@ test('the live tail shows markup as text, and a record is edited and resent', as
   await audit('produce')
   await press('Produce')
   await page.locator('summary', { hasText: 'edited' }).waitFor()
+})
+
+test('a record is produced with a schema, and leads to its versions', async () => {
+  const fields = [{ name: 'id', type: 'long' }, { name: 'note', type: ['null', 'string'], default: null, doc: MARKUP }]
+  for (const count of [1, 2]) {
+    writeFileSync(join(home, 'invoice.avsc'), JSON.stringify({ type: 'record', name: 'Invoice', fields: fields.slice(0, count) }))
+    await run('schema', 'register', 'invoices-value', 'invoice.avsc', '--registry', registry)
+  }
+  await run('topic', 'create', 'invoices', '-r', '3', '-b', bootstrap)
+  await open('/topic/produce?name=invoices')
+  await fill('value', JSON.stringify({ id: 7, note: MARKUP }))
+  await sees('--value-schema=latest')
+  await audit('encode')
+  await press('Produce')
+  await page.locator('summary', { hasText: '"id":7' }).click()
+  await audit('decoded')
+  await follow('schema 2')
+  await audit('schema')
+  await follow('Compare with version 1')
+  await page.locator('ins', { hasText: '"note"' }).waitFor()
+  await audit('diff')
+  await follow('Schemas')
+  await audit('schemas')
+  await follow('Global compatibility')
+  await audit('level')
 })
 
 test('lists are filtered while typing', async () => {

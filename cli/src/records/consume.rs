@@ -6,7 +6,7 @@ use clap::Args;
 use indicatif::ProgressBar;
 use ottla_client::admin::DescribeTopic;
 use ottla_client::{Blocking, ErrorCode};
-use ottla_operations::records::{Filter, Limits, Position, Query, Scan, Template};
+use ottla_operations::records::{Codec, Filter, Limits, Position, Query, Scan, Template};
 use ottla_operations::units::now_ms;
 
 use super::group;
@@ -50,6 +50,9 @@ pub(crate) struct Arguments {
     /// How to print each record [default: %s\n]
     #[arg(short, long, allow_hyphen_values = true)]
     format: Option<Template>,
+    /// Print the stored bytes, even if a Schema Registry could decode them
+    #[arg(long)]
+    raw: bool,
     /// Join this consumer group, and commit the records that were printed
     #[arg(short, long, conflicts_with_all = ["partition", "filter"])]
     group: Option<String>,
@@ -68,6 +71,12 @@ fn position(text: &str) -> Result<Position, String> {
 
 pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
     check(&arguments, cx)?;
+    let registry = match arguments.raw {
+        true => Ok(None),
+        false => cx.resolved()?.registry(),
+    };
+    let registry = registry.map_err(|it| it.hint("--raw prints records without the registry."))?;
+    let codec = Codec::default().with_registry(registry);
     let isolation = (arguments.isolation.as_deref()).or(cx.connection()?.get("isolation.level"));
     let mut query = Query {
         topic: arguments.topic,
@@ -80,10 +89,11 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
             matches: arguments.count,
             ..Limits::default()
         },
+        codec: codec.clone(),
         ..Query::default()
     };
     let template = arguments.format.map_or_else(|| r"%s\n".parse(), Ok);
-    let printer = &mut Printer::new(cx, template.map_err(Error::usage)?, arguments.count);
+    let printer = &mut Printer::new(cx, template.map_err(Error::usage)?, codec, arguments.count);
     if !await_topic(&mut query, printer, cx)? {
         return Ok(());
     }
@@ -142,6 +152,7 @@ fn await_topic(query: &mut Query, printer: &Printer, cx: &Context) -> Result<boo
 
 fn scan(query: Query, printer: &mut Printer, cx: &Context) -> Result {
     let (topic, follows) = (query.topic.clone(), query.until.is_none());
+    let filtering = (!query.filters.is_empty()).then(|| query.codec.clone());
     let started = Scan::start(cx.admin()?, cx.connection()?.consumer(), query);
     let Some(mut scan) = cx.interrupt().until(started).transpose()? else {
         return Ok(());
@@ -176,6 +187,11 @@ fn scan(query: Query, printer: &mut Printer, cx: &Context) -> Result {
         ))),
         None if !follows && scan.progress().stop.is_none() && cx.interrupt().is_set() => {
             Err(Error::failed("interrupted: the output is incomplete"))
+        }
+        None if !follows && filtering.is_some_and(|it| it.has_missed_schemas()) => {
+            Err(Error::failed(
+                "the output may be incomplete: the filters saw records that were not decoded",
+            ))
         }
         None => Ok(()),
     }

@@ -5,3 +5,4 @@ mod group;
 mod lines;
 mod printer;
 pub(crate) mod produce;
+mod schemas;

@@ -33,11 +33,16 @@ pub(super) struct Printer<'a> {
 }
 
 impl<'a> Printer<'a> {
-    pub(super) fn new(cx: &'a Context, template: Template, count: Option<u64>) -> Printer<'a> {
+    pub(super) fn new(
+        cx: &'a Context,
+        template: Template,
+        codec: Codec,
+        count: Option<u64>,
+    ) -> Printer<'a> {
         Printer {
             cx,
             template,
-            codec: Codec::default(),
+            codec,
             is_terminal: cx.out.is_terminal(),
             interrupt: cx.interrupt(),
             has_no_reader: watch_reader(),
@@ -58,11 +63,11 @@ impl<'a> Printer<'a> {
         let mut text = Vec::new();
         for record in records {
             text.clear();
-            let record = self.codec.decode(record);
             if self.cx.out.is_json() {
-                write_json(&record, &mut text);
+                write_json(&self.codec.export(record), &mut text);
                 text.push(b'\n');
             } else {
+                let record = self.codec.decode(record);
                 self.template.write(&record, self.is_terminal, &mut text);
             }
             self.cx.out.write(&text)?;
@@ -70,6 +75,9 @@ impl<'a> Printer<'a> {
         if !records.is_empty() {
             self.cx.out.flush()?;
             (self.has_printed, self.explains_at) = (true, Instant::now() + PATIENCE);
+        }
+        for warning in self.codec.take_warnings() {
+            self.cx.out.warn(warning);
         }
         self.left = self.left.saturating_sub(records.len() as u64);
         Ok(!self.cx.out.is_closed())

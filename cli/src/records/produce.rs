@@ -18,6 +18,7 @@ use ottla_operations::records::{Codec, Draft, parse_json};
 use ottla_operations::units::count;
 
 use super::lines::Lines;
+use super::schemas::{SchemaFlags, Schemas};
 use crate::context::Context;
 use crate::error::{Error, Result};
 use crate::flags::parse_pair;
@@ -37,6 +38,7 @@ const IDLE_CHECK: Duration = Duration::from_millis(100);
   echo hello | ottla produce orders
   ottla produce orders --key 42 --header source=web --value '{\"total\":9.5}'
   ottla consume orders --until end --json | ottla produce archive --json
+  ottla produce orders --value-schema latest < orders.jsonl
 
 With --json, each line is a record such as {\"key\":\"42\",\"value\":\"paid\"}.")]
 pub(crate) struct Arguments {
@@ -73,6 +75,8 @@ pub(crate) struct Arguments {
     #[arg(short = 'z', long, value_name = "CODEC")]
     #[arg(value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
     compression: Option<String>,
+    #[command(flatten)]
+    schemas: SchemaFlags,
 }
 
 /// Where a record comes from: the index of its file, and its line or 0.
@@ -83,6 +87,7 @@ struct Sender<'a> {
     is_json: bool,
     producer: Producer,
     codec: Codec,
+    schemas: Schemas,
     interrupt: Interrupt,
     progress: ProgressBar,
     pending: VecDeque<(Origin, Delivery)>,
@@ -177,11 +182,17 @@ impl<'a> Sender<'a> {
         if let Some(codec) = &arguments.compression {
             connection.set("compression.type", codec)?;
         }
+        let schemas = arguments.schemas.resolve(&arguments.topic, cx)?;
+        let registry = match cx.flags.json || schemas.has_any() {
+            true => cx.resolved()?.registry()?,
+            false => None,
+        };
         Ok(Sender {
             arguments,
             is_json: cx.flags.json,
             producer: connection.producer().log(|_, _| {}).build()?,
-            codec: Codec::default(),
+            codec: Codec::default().with_registry(registry),
+            schemas,
             interrupt: cx.interrupt(),
             progress: match is_typed {
                 true => ProgressBar::hidden(),
@@ -277,6 +288,9 @@ impl<'a> Sender<'a> {
         draft.key = draft.key.or_else(|| arguments.key.clone().map(Into::into));
         let own = draft.partition.filter(|_| !arguments.repartition);
         draft.partition = arguments.partition.or(own);
+        self.schemas.apply(&mut draft);
+        let encoded = self.codec.encode(draft);
+        let draft = encoded.map_err(|why| Error::from(why).within(self.describe(origin)))?;
         match self
             .codec
             .send(&self.producer, &arguments.topic, &draft)

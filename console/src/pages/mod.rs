@@ -11,6 +11,8 @@ mod produce;
 mod record_row;
 mod records;
 mod scan;
+mod schema;
+mod schemas;
 mod topic;
 mod topic_actions;
 mod topics;
@@ -49,6 +51,11 @@ pub async fn respond(visit: &Visit) -> Result<Response, Problem> {
         "/group" => group::page(visit, sample),
         "/group/reset" => group_actions::reset(visit).await,
         "/group/delete" => group_actions::delete(visit).await,
+        "/schemas" => schemas::list(visit).await,
+        "/schema" => schema::page(visit).await,
+        "/schema/id" => schema::by_id(visit).await,
+        "/schema/diff" => schema::diff(visit).await,
+        "/schema/level" => schemas::set_level(visit).await,
         "/transactions" => transactions::page(visit, sample),
         "/transaction/abort" => transactions::abort(visit, sample).await,
         "/acls" => acls::page(visit).await,

@@ -3,8 +3,10 @@
 
 use maud::{Markup, html};
 use ottla_client::{Error, Producer};
-use ottla_operations::records::{Codec, Draft, Record, parse_json, write_json};
+use ottla_operations::records::{Codec, Draft, Encoding, Form, Record, parse_json, write_json};
+use ottla_operations::schemas::optional;
 use ottla_operations::shell;
+use ottla_schema_client::{Part, Which};
 use std::time::Duration;
 
 use super::scan;
@@ -17,18 +19,27 @@ use crate::view::form;
 use crate::view::format::count;
 use crate::visit::Visit;
 
+const SCHEMA_FIELDS: [(Part, &str); 2] = [(Part::Key, "key-schema"), (Part::Value, "value-schema")];
+
 pub async fn page(visit: &Visit) -> Result<Response, Problem> {
     let mut visit = visit.clone();
     if visit.fields.has("record") && !visit.is_post {
         let record = scan::fetch_one(&visit, EDITED_BYTES).await?;
-        copy(&Codec::default().decode(&record), &mut visit.fields);
+        let mut fields = visit.fields.clone();
+        let copied = Visit::convert(visit.codec(), move |codec| {
+            copy(&codec.export(&record), &mut fields);
+            fields
+        });
+        visit.fields = copied.await?;
+    } else if !visit.is_post && !visit.fields.has("json") {
+        suggest_schemas(&mut visit).await?;
     }
     let (fields, name) = (&visit.fields, visit.fields.required("name")?);
     let action = Action {
         title: "Produce",
         parent: (name, &link("/topic/records", &[("name", name)])),
         identity: &["name", "json"],
-        form: form(fields, name),
+        form: form(fields, name, visit.schemas().is_ok()),
         command: command(&visit, name),
         ..Action::default()
     };
@@ -36,8 +47,12 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
         let drafts = if fields.has("json") {
             parse_lines(fields)?
         } else {
-            vec![draft(fields)?]
+            let mut draft = draft(fields)?;
+            draft.key_schema = encoding(&visit, name, SCHEMA_FIELDS[0]).await?;
+            draft.value_schema = encoding(&visit, name, SCHEMA_FIELDS[1]).await?;
+            vec![draft]
         };
+        let drafts = Visit::convert(visit.codec(), |codec| encode(codec, drafts)).await??;
         let producer = visit.monitor().producer().build()?;
         let _closing = Closing(&producer);
         send(&producer, name, &drafts).await
@@ -45,7 +60,57 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
     action.respond(&visit, perform).await
 }
 
-fn form(fields: &Fields, name: &str) -> Markup {
+/// Selects the latest schemas of the topic's subjects, so that a typed record is encoded too.
+async fn suggest_schemas(visit: &mut Visit) -> Result<(), Problem> {
+    let Ok(schemas) = visit.schemas() else {
+        return Ok(());
+    };
+    let topic = visit.fields.required("name")?.to_owned();
+    let found = schemas.call(move |registry| {
+        let exists = |part: Part| optional(registry.versions(&part.subject(&topic), false));
+        Ok([exists(Part::Key)?, exists(Part::Value)?])
+    });
+    // The form must work without the registry. It reports the failure if a schema is chosen.
+    for (versions, (_, field)) in found.await.unwrap_or_default().iter().zip(SCHEMA_FIELDS) {
+        visit
+            .fields
+            .add([(field, versions.as_ref().map_or("", |_| "latest"))]);
+    }
+    Ok(())
+}
+
+async fn encoding(
+    visit: &Visit,
+    topic: &str,
+    (part, field): (Part, &str),
+) -> Result<Option<Encoding>, Problem> {
+    let id = match visit.fields.text(field) {
+        "latest" => {
+            let subject = part.subject(topic);
+            let latest = visit
+                .schemas()?
+                .call(move |it| it.version(&subject, Which::Latest, false));
+            Some(latest.await?.id)
+        }
+        _ => visit.fields.integer(field, 1)?,
+    };
+    Ok(id.map(|id| Encoding::typed(id, None)))
+}
+
+/// Encodes all records before the first one is sent.
+fn encode(codec: &Codec, drafts: Vec<Draft>) -> Result<Vec<Draft>, Problem> {
+    let is_single = drafts.len() == 1;
+    let encode = |(number, draft)| {
+        let problem = |Problem { status, message }| match is_single {
+            true => Problem::new(status, message),
+            false => Problem::new(status, format!("Record {number}: {message}")),
+        };
+        codec.encode(draft).map_err(|why| problem(why.into()))
+    };
+    (1..).zip(drafts).map(encode).collect()
+}
+
+fn form(fields: &Fields, name: &str, has_registry: bool) -> Markup {
     let is_json = fields.has("json");
     let tab = |json: &str| link("/topic/produce", &[("name", name), ("json", json)]);
     html! {
@@ -62,6 +127,12 @@ fn form(fields: &Fields, name: &str) -> Markup {
                 (form::input(fields, "Partition", "partition", "Chosen by the key", ""))
             }
             (form::text_area(fields, "Value", "value", 8, ""))
+            @if has_registry {
+                .pair {
+                    (form::input(fields, "Key schema", "key-schema", "None", "latest, or a schema id. The key is then JSON."))
+                    (form::input(fields, "Value schema", "value-schema", "None", "latest, or a schema id. The value is then JSON."))
+                }
+            }
             (form::checkbox(fields, "Send a null value (a tombstone)", "tombstone"))
             (form::text_area(fields, "Headers", "headers", 2, "One NAME=VALUE per line."))
         }
@@ -83,9 +154,21 @@ fn copy(record: &Record<'_>, fields: &mut Fields) {
         let name = text(header.key, "").filter(|it| !it.contains('='))?;
         Some(format!("{name}={}\n", text(header.value?, "")?))
     });
-    if let (Some(key), Some(value), Some(headers)) =
-        (key, value, headers.collect::<Option<String>>())
+    let schema = |form: &Form<'_>| match form {
+        Form::Decoded(it) if it.original.is_some() || it.message.is_some() => None,
+        Form::Decoded(it) => it
+            .id
+            .to_string()
+            .parse::<i32>()
+            .ok()
+            .map(|id| id.to_string()),
+        _ => Some(String::new()),
+    };
+    let schemas = schema(&record.key_form).zip(schema(&record.value_form));
+    if let (Some(key), Some(value), Some(headers), Some(schemas)) =
+        (key, value, headers.collect::<Option<String>>(), schemas)
     {
+        fields.add([("key-schema", &*schemas.0), ("value-schema", &schemas.1)]);
         let tombstone = if record.value.is_none() { "on" } else { "" };
         let partition = record.partition.to_string();
         fields.add([("key", &*key), ("value", &value), ("headers", &headers)]);
@@ -116,8 +199,8 @@ fn draft(fields: &Fields) -> Result<Draft, Problem> {
         key: fields.has("key").then(|| fields.raw("key").into()),
         value: (!fields.has("tombstone")).then(|| fields.lines("value").into()),
         headers,
-        timestamp: None,
         partition: fields.integer("partition", 0)?,
+        ..Draft::default()
     })
 }
 
@@ -189,13 +272,15 @@ fn command(visit: &Visit, topic: &str) -> String {
     let inputs = ["lines", "key", "partition", "headers", "value"];
     let is_long = inputs.iter().any(|it| fields.raw(it).len() > INLINE_BYTES);
     if is_long || fields.has("json") {
-        let command = visit.command_on(&["produce"], topic, &["--json".into()]);
+        let command = visit.schema_command(&["produce"], topic, &["--json".into()]);
         return match fields.text("lines") {
             lines if is_long || lines.is_empty() => format!("{command} < records.jsonl"),
             lines => format!("printf '%s\\n' {} | {command}", shell::join(lines.lines())),
         };
     }
-    let given = ["key", "partition"].into_iter().filter(|it| fields.has(it));
+    let given = ["key", "partition", "key-schema", "value-schema"]
+        .into_iter()
+        .filter(|it| fields.has(it));
     let mut flags: Vec<String> = given
         .map(|it| format!("--{it}={}", fields.raw(it)))
         .collect();
@@ -208,5 +293,5 @@ fn command(visit: &Visit, topic: &str) -> String {
         true => "--tombstone".to_owned(),
         false => format!("--value={}", fields.lines("value")),
     });
-    visit.command_on(&["produce"], topic, &flags)
+    visit.schema_command(&["produce"], topic, &flags)
 }

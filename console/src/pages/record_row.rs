@@ -1,13 +1,14 @@
 //! Renders one record: a line in the list, which opens to show all of it.
 
 use maud::{Markup, html};
-use ottla_operations::records::Record;
-use ottla_operations::shell;
+use ottla_operations::indent::indent_json;
+use ottla_operations::records::{Form, Record};
 use ottla_operations::units;
+use ottla_schema_client::SchemaId;
 
 use crate::fields::link;
 use crate::limits::{DECODED_HEADERS, SHOWN_BYTES};
-use crate::view::format::{UNKNOWN, count, indent_json, printable, size};
+use crate::view::format::{UNKNOWN, count, printable, printable_lines, size};
 
 /// More than a line of the list can display.
 const LINE_BYTES: usize = 240;
@@ -31,8 +32,8 @@ pub fn row(record: &Record<'_>, can_produce: bool) -> Markup {
             }
             .stack {
                 dl {
-                    (part("Key", key))
-                    (part("Value", value))
+                    (part("Key", key, &record.key_form))
+                    (part("Value", value, &record.value_form))
                     @if !record.headers.is_empty() {
                         dt { "Headers" }
                         dd { pre {
@@ -73,35 +74,38 @@ fn line(bytes: Option<&[u8]>) -> Markup {
     }
 }
 
-fn part(name: &str, bytes: Option<&[u8]>) -> Markup {
+fn part(name: &str, bytes: Option<&[u8]>, form: &Form<'_>) -> Markup {
     let Some(bytes @ [_, ..]) = bytes else {
         return html! { dt { (name) } dd { (line(bytes)) } };
     };
     let shown = start(bytes, SHOWN_BYTES);
     let (kind, text) = match str::from_utf8(shown).map(|text| (indent_json(text), text)) {
-        Ok((Some(json), _)) => ("JSON", escape_lines(&json)),
-        Ok((None, text)) => ("text", escape_lines(text)),
+        Ok((Some(json), _)) => ("JSON", printable_lines(&json)),
+        Ok((None, text)) => ("text", printable_lines(text)),
         Err(_) => ("binary", hex(shown)),
     };
     html! {
         dt {
-            (name) " · " (kind) ", " (size(bytes.len() as i64))
+            (name) " · "
+            @match form {
+                Form::Decoded(it) => {
+                    (it.format.name()) " "
+                    @match it.id {
+                        SchemaId::Id(id) => { a href=(link("/schema/id", &[("id", &id.to_string())])) { "schema " (id) } }
+                        guid => { "schema " (guid.to_string()) }
+                    }
+                    @if let Some(message) = &it.message { ", message " (printable(message)) }
+                    ", " (size(bytes.len() as i64)) " as JSON"
+                }
+                _ => { (kind) ", " (size(bytes.len() as i64)) }
+            }
             @if shown.len() < bytes.len() { ", of which the first " (size(shown.len() as i64)) " are shown" }
         }
-        dd { pre { "\n" (text) } }
-    }
-}
-
-/// Escapes the unprintable characters, except for line feeds and tabs.
-fn escape_lines(text: &str) -> String {
-    let mut escaped = String::new();
-    for c in text.chars() {
-        match shell::is_control(c) && !matches!(c, '\n' | '\t') {
-            true => escaped.extend(c.escape_default()),
-            false => escaped.push(c),
+        dd {
+            @if let Form::Failed(reason) = form { p.muted { "Not decoded: " (printable(reason)) } }
+            pre { "\n" (text) }
         }
     }
-    escaped
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -1,7 +1,7 @@
 //! The record browser. The page has only the form; `scan.rs` streams the records into it.
 
 use maud::{Markup, html};
-use ottla_operations::records::{Codec, Position, Query, write_json};
+use ottla_operations::records::{Position, Query, write_json};
 
 use super::{scan, topic};
 use crate::limits::DOWNLOADED_BYTES;
@@ -70,19 +70,23 @@ fn consume(visit: &Visit, query: &Query) -> String {
         let value = Some(visit.fields.text(name)).filter(|it| !it.is_empty());
         flags.extend(value.map(|value| format!("--{name}={value}")));
     }
-    visit.command_on(&["consume"], &query.topic, &flags)
+    visit.schema_command(&["consume"], &query.topic, &flags)
 }
 
 /// One record in the format of `ottla consume --json`.
 pub async fn download(visit: &Visit) -> Result<Response, Problem> {
-    let (record, mut json) = (scan::fetch_one(visit, DOWNLOADED_BYTES).await?, Vec::new());
-    write_json(&Codec::default().decode(&record), &mut json);
-    json.push(b'\n');
+    let record = scan::fetch_one(visit, DOWNLOADED_BYTES).await?;
     let name = format!(
         "{}-{}-{}.json",
         record.topic(),
         record.partition(),
         record.offset()
     );
-    Ok(response::download(&name, json))
+    let json = Visit::convert(visit.codec(), move |codec| {
+        let mut json = Vec::new();
+        write_json(&codec.export(&record), &mut json);
+        json.push(b'\n');
+        json
+    });
+    Ok(response::download(&name, json.await?))
 }

@@ -6,6 +6,7 @@
 //! | `progress` | the status line |
 //! | `done` | the final status; the script then closes the stream |
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -129,21 +130,34 @@ pub fn stream(visit: &Visit) -> Response {
     response
 }
 
+/// A record's timestamp, partition and offset.
+type Age = (i64, i32, i64);
+
+fn age(record: &ConsumerRecord) -> Age {
+    (record.timestamp(), record.partition(), record.offset())
+}
+
+async fn render(
+    visit: &Visit,
+    codec: &Codec,
+    records: Vec<ConsumerRecord>,
+) -> Result<Vec<(Age, Markup)>, Problem> {
+    let can_change = visit.can_change();
+    Visit::convert(codec.clone(), move |codec| {
+        let render = |it| (age(it), row(&codec.decode(it), can_change));
+        records.iter().map(render).collect()
+    })
+    .await
+}
+
 /// The newest rows that have not been sent. Rows are kept as markup, because a record would keep
 /// its whole fetch response in memory.
 #[derive(Default)]
-struct Newest(BTreeMap<(i64, i32, i64), Markup>);
+struct Newest(BTreeMap<Age, Markup>);
 
 impl Newest {
-    fn add(
-        &mut self,
-        mut records: Vec<ConsumerRecord>,
-        render: impl Fn(&ConsumerRecord) -> Markup,
-    ) {
-        let age = |it: &ConsumerRecord| (it.timestamp(), it.partition(), it.offset());
-        records.sort_by_key(age);
-        let newest = records.iter().rev().take(PAGE_ROWS);
-        self.0.extend(newest.map(|it| (age(it), render(it))));
+    fn add(&mut self, rows: Vec<(Age, Markup)>) {
+        self.0.extend(rows);
         while self.0.len() > PAGE_ROWS {
             self.0.pop_first();
         }
@@ -154,34 +168,54 @@ impl Newest {
     }
 }
 
+/// A status, and the first reason for which a record was not decoded.
+fn noted(status: Markup, warning: Option<&str>) -> Markup {
+    html! {
+        (status)
+        @if let Some(text) = warning {
+            (notice(Tone::Warn, format!("Some records are shown and searched as stored: {text}")))
+        }
+    }
+}
+
 /// Sends the rows, and returns the final status.
 async fn run(visit: &Visit, events: &Events) -> Result<Markup, Problem> {
     let _permits = visit.reserve_scan()?;
-    let query = query(&visit.fields)?;
+    let mut query = query(&visit.fields)?;
+    query.codec = query.codec.with_registry(visit.registry());
     let (is_tail, is_forward) = (query.until.is_none(), query.limits.matches.is_some());
     let codec = query.codec.clone();
-    let render = |it: &ConsumerRecord| row(&codec.decode(it), visit.can_change());
     let mut scan = start(visit, query).await?;
     let (mut newest, mut updated, mut shown) = (Newest::default(), Instant::now(), 0);
-    while let Some(records) = scan.next().await? {
+    let mut warning = None;
+    while let Some(mut records) = scan.next().await? {
         if visit.session.scans.is_closed() {
             return Err(Problem::forbidden("The session has ended."));
         }
         if !is_forward {
-            newest.add(records, render);
-        } else if !records.is_empty() {
-            events
-                .send("append", html! { @for it in &records { (render(it)) } })
-                .await;
+            records.sort_by_key(|it| Reverse(age(it)));
+            records.truncate(PAGE_ROWS);
         }
+        if !records.is_empty() {
+            let rows = render(visit, &codec, records).await?;
+            if is_forward {
+                let rows = html! { @for it in &rows { (it.1) } };
+                events.send("append", rows).await;
+            } else {
+                newest.add(rows);
+            }
+        }
+        warning = warning.or_else(|| codec.take_warnings().into_iter().next());
         if TICK <= updated.elapsed() {
             if is_tail && !newest.0.is_empty() {
                 shown += newest.0.len() as u64;
                 events.send("prepend", newest.take()).await;
             }
-            events
-                .send("progress", progress(&scan, is_tail.then_some(shown)))
-                .await;
+            let status = noted(
+                progress(&scan, is_tail.then_some(shown)),
+                warning.as_deref(),
+            );
+            events.send("progress", status).await;
             updated = Instant::now();
         }
         // A scan whose records have all arrived would never let other requests run.
@@ -192,7 +226,7 @@ async fn run(visit: &Visit, events: &Events) -> Result<Markup, Problem> {
         true => {
             html! { "A live tail stops after " (span(limits::TAIL_TIME.as_millis() as i64)) ". Reload the page to continue." }
         }
-        false => summary(visit, &scan, is_forward),
+        false => noted(summary(visit, &scan, is_forward), warning.as_deref()),
     })
 }
 

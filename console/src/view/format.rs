@@ -1,7 +1,7 @@
 //! Formats numbers, times and names for people.
 
 use ottla_operations::records::write_printable;
-use ottla_operations::units;
+use ottla_operations::{shell, units};
 
 /// The text for a value that the user may not see, or that no broker has reported.
 pub const UNKNOWN: &str = "–";
@@ -55,6 +55,18 @@ pub fn printable(bytes: impl AsRef<[u8]>) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
+/// Escapes the unprintable characters, except for line feeds and tabs.
+pub fn printable_lines(text: &str) -> String {
+    let mut escaped = String::new();
+    for c in text.chars() {
+        match shell::is_control(c) && !matches!(c, '\n' | '\t') {
+            true => escaped.extend(c.escape_default()),
+            false => escaped.push(c),
+        }
+    }
+    escaped
+}
+
 /// `broker 1`, or `brokers 1, 2`.
 pub fn brokers(ids: impl IntoIterator<Item = i32>) -> String {
     let ids: Vec<String> = ids.into_iter().map(|id| id.to_string()).collect();
@@ -63,35 +75,6 @@ pub fn brokers(ids: impl IntoIterator<Item = i32>) -> String {
         if ids.len() == 1 { "" } else { "s" },
         ids.join(", ")
     )
-}
-
-/// Indents a JSON object or array. It copies each token, so that no number is rounded.
-pub fn indent_json(text: &str) -> Option<String> {
-    // The parser limits the depth, and with it the size of the result.
-    let value: serde_json::Value = serde_json::from_str(text).ok()?;
-    if !value.is_object() && !value.is_array() {
-        return None;
-    }
-    let (mut out, mut depth, mut previous) = (String::new(), 0, ' ');
-    let (mut is_quoted, mut is_escaped) = (false, false);
-    for c in text.chars() {
-        if is_quoted {
-            (is_quoted, is_escaped) = (is_escaped || c != '"', !is_escaped && c == '\\');
-        } else if c.is_ascii_whitespace() {
-            continue;
-        } else {
-            let (has_opened, closes) = (matches!(previous, '{' | '['), matches!(c, '}' | ']'));
-            depth = depth + usize::from(has_opened) - usize::from(closes);
-            if previous == ',' || has_opened != closes {
-                out += &format!("\n{}", "  ".repeat(depth.min(20)));
-            } else if previous == ':' {
-                out.push(' ');
-            }
-            (is_quoted, previous) = (c == '"', c);
-        }
-        out.push(c);
-    }
-    Some(out)
 }
 
 #[cfg(test)]
@@ -107,14 +90,5 @@ mod tests {
         assert_eq!(number(i64::MAX), "9,223,372,036,854,775,807");
         let shortened = [0.0, 0.54, 12.4, 999.9, 12_500.0, 2e6].map(compact);
         assert_eq!(shortened, ["0", "0.5", "12", "1k", "12.5k", "2M"]);
-    }
-
-    #[test]
-    fn indented_json_keeps_every_token() {
-        let text = r#"{"b":9007199254740993123456, "a":[{},"x\\",",{\""]}"#;
-        let indented = "{\n  \"b\": 9007199254740993123456,\n  \"a\": [\n    {},\n    \
-                        \"x\\\\\",\n    \",{\\\"\"\n  ]\n}";
-        assert_eq!(indent_json(text).unwrap(), indented);
-        assert_eq!(["}", "7", "{"].map(indent_json), [None, None, None]);
     }
 }

@@ -13,7 +13,7 @@ use crate::response::{self, Response};
 use crate::visit::Visit;
 
 /// The link, the title and the icon of each section.
-const SECTIONS: [(&str, &str, &str); 7] = [
+const SECTIONS: [(&str, &str, &str); 8] = [
     ("/", "Overview", "M3 12h4l3-8 4 16 3-8h4"),
     (
         "/brokers",
@@ -29,6 +29,11 @@ const SECTIONS: [(&str, &str, &str); 7] = [
         "/groups",
         "Groups",
         "M3 12h6M9 12c5 0 3-7 8-7h4M9 12h12M9 12c5 0 3 7 8 7h4",
+    ),
+    (
+        "/schemas",
+        "Schemas",
+        "M9 4H8C5 4 8 12 4 12c4 0 1 8 4 8h1M15 4h1c3 0 0 8 4 8-4 0-1 8-4 8h-1",
     ),
     ("/transactions", "Transactions", "M4 8h16l-4-4M20 16H4l4 4"),
     (

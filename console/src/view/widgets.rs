@@ -91,6 +91,11 @@ pub fn topic_link(name: &str) -> Markup {
     html! { a href=(link("/topic", &[("name", name)])) { (name) } }
 }
 
+pub fn subject_link(subject: &str, version: Option<i32>) -> Markup {
+    let version = version.map(|it| it.to_string()).unwrap_or_default();
+    html! { a href=(link("/schema", &[("subject", subject), ("version", &version)])) { (printable(subject)) } }
+}
+
 pub fn group_link(id: &str) -> Markup {
     let name = if id.is_empty() {
         "(empty id)".into()

@@ -1,16 +1,20 @@
-//! Copies topics and group offsets from one cluster to another. `docs/mirror.md` is the manual.
+//! Copies topics, group offsets and schemas from one cluster to another. `docs/mirror.md` is the
+//! manual.
 //!
 //! Each transaction on the target writes records together with the mirror's progress. After any
 //! failure, the mirror discards its memory, fences its old producer and loads that progress again,
 //! so it never needs to know whether a commit succeeded.
 
+mod catalog;
 mod clusters;
 mod failure;
 mod groups;
 mod offset_map;
 mod options;
+mod registries;
 mod resume;
 mod run;
+mod schema_copy;
 mod session;
 mod state;
 mod topics;
@@ -18,6 +22,8 @@ mod verify;
 
 pub use failure::Failure;
 pub use groups::{GroupReport, GroupStatus};
-pub use options::{Event, Options, Pattern};
+pub use options::{Event, Options, Pattern, SCHEMAS_TOPIC};
+pub use registries::{SchemaChanges, SchemaCutover};
 pub use run::{Cutover, Mirror};
+pub use schema_copy::SchemaCopy;
 pub use topics::{Action, TopicPlan};

@@ -5,6 +5,10 @@ use std::str::FromStr;
 
 use regex_lite::Regex;
 
+/// The topic in which a Schema Registry stores its state. A copy of it would corrupt a registry on
+/// the target, which a mirror cannot always know of.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
+
 /// A regular expression that has to match a whole name.
 #[derive(Clone, Debug)]
 pub struct Pattern(Regex);
@@ -27,7 +31,7 @@ pub struct Options {
     pub name: Option<String>,
     /// Topics that must exist.
     pub topics: Vec<String>,
-    /// Selects more topics, except those whose names start with two underscores.
+    /// Selects more topics, except [`SCHEMAS_TOPIC`] and names that start with two underscores.
     pub patterns: Vec<Pattern>,
     /// Removes topics from those that `patterns` select.
     pub excluded: Vec<Pattern>,
@@ -51,8 +55,12 @@ fn any(patterns: &[Pattern], name: &str) -> bool {
 
 impl Options {
     pub(super) fn selects_topic(&self, name: &str) -> bool {
-        let is_matched = any(&self.patterns, name) && !any(&self.excluded, name);
-        is_matched && !name.starts_with("__") || self.topics.iter().any(|it| it == name)
+        let is_private = name.starts_with("__") || name == SCHEMAS_TOPIC;
+        self.matches(name) && !is_private || self.topics.iter().any(|it| it == name)
+    }
+
+    pub(super) fn matches(&self, topic: &str) -> bool {
+        any(&self.patterns, topic) && !any(&self.excluded, topic)
     }
 
     pub(super) fn selects_group(&self, name: &str) -> bool {

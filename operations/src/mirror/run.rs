@@ -11,8 +11,10 @@ use serde::Serialize;
 use super::clusters::{Offsets, Side};
 use super::failure::{Failure, Result};
 use super::groups::{self, GroupReport, GroupStatus, Refined, SourceGroups};
-use super::options::{Event, Observer, Options};
+use super::options::{Event, Observer, Options, SCHEMAS_TOPIC};
+use super::registries::SchemaCutover;
 use super::resume::inspect;
+use super::schema_copy::SchemaCopy;
 use super::session::{Session, Setup};
 use super::state::{Owner, State};
 use super::topics::{self, TopicPlan};
@@ -40,6 +42,9 @@ pub struct Cutover {
     pub expired: u64,
     /// The groups that have offsets in the topics.
     pub groups: Vec<GroupReport>,
+    /// The Schema Registry, if the mirror copies it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schemas: Option<SchemaCutover>,
 }
 
 /// Copies from a source to a target. Dropping one of its futures stops it safely.
@@ -98,7 +103,31 @@ impl Mirror {
             source,
             target,
             options,
+            schemas: None,
         }))
+    }
+
+    /// Also copies a Schema Registry, ahead of the records that need its schemas.
+    pub fn with_schemas(mut self, schemas: Option<SchemaCopy>) -> Mirror {
+        self.0.schemas = schemas;
+        self
+    }
+
+    /// A warning if the source seems to have a Schema Registry that the mirror leaves behind.
+    pub async fn check_schemas(&self) -> Result<Option<String>> {
+        let Setup {
+            source,
+            options,
+            schemas,
+            ..
+        } = &self.0;
+        let is_left = schemas.is_none() && !options.selects_topic(SCHEMAS_TOPIC);
+        let has_registry = source.connection.registry.url().is_some()
+            || options.matches(SCHEMAS_TOPIC)
+                && topics::list(source).await?.contains_key(SCHEMAS_TOPIC);
+        let warning =
+            "the source's Schema Registry is not copied: --to-registry or --schemas does that";
+        Ok((is_left && has_registry).then(|| warning.to_owned()))
     }
 
     /// Checks what a run would check first, and returns what it would do. It changes nothing.
@@ -165,6 +194,7 @@ impl Mirror {
         memory: &mut Memory,
         observer: Observer<'_>,
     ) -> Result<Cutover> {
+        self.follow_schemas(observer).await?;
         let session = &mut Session::open(&self.0, &mut memory.was_owner).await?;
         if cuts_over {
             return cut_over(session, memory, observer).await;
@@ -177,6 +207,20 @@ impl Mirror {
                 copy(session, memory, observer).await?;
             }
             memory.failures = 0;
+            // Records with known schemas need not wait for an unavailable registry.
+            match self.follow_schemas(observer).await {
+                Err(failure) if failure.is_transient => {
+                    observer(Event::Warning(format!("schemas are delayed: {failure}")));
+                }
+                result => result?,
+            }
+        }
+    }
+
+    async fn follow_schemas(&self, observer: Observer<'_>) -> Result {
+        match &self.0.schemas {
+            Some(schemas) => schemas.follow(observer).await,
+            None => Ok(()),
         }
     }
 }
@@ -288,6 +332,10 @@ async fn cut_over(
             "Stop the source's clients, and run the cutover again.",
         ));
     }
+    let schemas = match &session.setup.schemas {
+        Some(schemas) => Some(schemas.cut_over(observer).await?),
+        None => None,
+    };
     let mut changes = groups::plan(session, &groups, &verified.refined).await?;
     session.save(std::mem::take(&mut changes.entries)).await?;
     Ok(Cutover {
@@ -295,6 +343,7 @@ async fn cut_over(
         topics: session.topics.len(),
         records: verified.records,
         expired: verified.expired,
+        schemas,
     })
 }
 

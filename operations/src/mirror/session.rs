@@ -19,6 +19,7 @@ use super::clusters::{Offsets, POLL_RECORDS, Side};
 use super::failure::{Failure, Result};
 use super::options::{Event, Observer, Options};
 use super::resume::{inspect, is_replaced};
+use super::schema_copy::SchemaCopy;
 use super::state::{Entry, Key, Owner, Stamp, State};
 use super::topics::{self, Action, TopicPlan};
 
@@ -36,6 +37,7 @@ pub(super) struct Setup {
     pub(super) source: Side,
     pub(super) target: Side,
     pub(super) options: Options,
+    pub(super) schemas: Option<SchemaCopy>,
     /// The topic for the progress, which is also the transactional id.
     pub(super) state_topic: String,
     pub(super) owner: Owner,
@@ -279,6 +281,9 @@ impl<'a> Session<'a> {
 
     async fn commit(&mut self, batch: &Batch, positions: Offsets) -> Result<u64> {
         self.check_source_ids(&positions).await?;
+        if let Some(schemas) = &self.setup.schemas {
+            schemas.cover(batch).await?;
+        }
         let target = &self.setup.target;
         let transaction = target.check(self.producer.begin().await)?;
         let (mut sent, mut bytes) = (BTreeMap::new(), 0);

@@ -10,7 +10,7 @@ use ottla_machine::quoted;
 
 use super::json_text::{elements, members, string};
 use super::position::parse_time;
-use super::record::Record;
+use super::record::{Form, Record};
 
 /// Each step of a path reads the rest of the document again.
 const MAX_PATH: usize = 32;
@@ -146,7 +146,7 @@ impl Filter {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         let text = |bytes: Option<&[u8]>| self.passes(bytes, false);
         let number = |number: i64| self.passes(Some(number.to_string().as_bytes()), true);
-        let nested = |bytes, path| match select(bytes, path) {
+        let nested = |bytes, form, path| match select(bytes, form, path) {
             Some((found, is_number)) => self.passes(Some(&found), is_number),
             None => text(None),
         };
@@ -155,8 +155,8 @@ impl Filter {
             Field::Any => {
                 text(key) || text(value) || headers.any(|it| text(Some(it.key)) || text(it.value))
             }
-            Field::Key(path) => nested(key, path),
-            Field::Value(path) => nested(value, path),
+            Field::Key(path) => nested(key, &record.key_form, path),
+            Field::Value(path) => nested(value, &record.value_form, path),
             Field::Header(name) => {
                 let mut named = headers.filter(|it| it.key == name.as_bytes()).peekable();
                 match named.peek() {
@@ -200,8 +200,12 @@ impl Filter {
 }
 
 /// The part of a JSON document at a path, and whether it is a number. An empty path selects all.
-fn select<'a>(bytes: Option<&'a [u8]>, path: &[String]) -> Option<(Cow<'a, [u8]>, bool)> {
-    if path.is_empty() {
+fn select<'a>(
+    bytes: Option<&'a [u8]>,
+    form: &Form<'_>,
+    path: &[String],
+) -> Option<(Cow<'a, [u8]>, bool)> {
+    if path.is_empty() && !matches!(form, Form::Decoded(_)) {
         return Some((bytes?.into(), false));
     }
     let mut text = str::from_utf8(bytes?).ok()?;

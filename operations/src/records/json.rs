@@ -1,21 +1,25 @@
 //! The JSON form of a record: one object on one line.
 //!
 //! Invariant: parsing a written record gives the same key, value, headers, timestamp and partition.
-//! Bytes that are not UTF-8 go into a field whose name ends in `_base64`.
+//! Bytes that are not UTF-8 go into a field whose name ends in `_base64`. A decoded key or value is
+//! nested JSON, next to fields such as `value_schema_id` that say how to encode it again.
 
 use std::io::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_machine::quoted;
+use ottla_schema_client::SchemaId;
 use serde::de::IgnoredAny;
 
 use super::json_text::{elements, members, string};
 use super::position::parse_time;
-use super::record::{Draft, Record};
+use super::record::{Decoded, Draft, Encoding, Form, Record};
 use crate::shell::is_control;
 
 type Header = (Vec<u8>, Option<Vec<u8>>);
+/// A key or value that may be null. The outer `None` means that it is missing.
+type Bytes = Option<Option<Vec<u8>>>;
 
 /// Appends a record as a JSON object, without a line break. The text is safe for a terminal.
 pub fn write_json(record: &Record<'_>, out: &mut Vec<u8>) {
@@ -27,11 +31,15 @@ pub fn write_json(record: &Record<'_>, out: &mut Vec<u8>) {
         ",\"partition\":{partition},\"offset\":{offset},\"timestamp\":{timestamp},"
     )
     .expect("a vector accepts every write");
-    write_pair(record.key.as_deref(), record.value.as_deref(), out);
+    write_part("key", record.key.as_deref(), &record.key_form, out);
+    out.push(b',');
+    write_part("value", record.value.as_deref(), &record.value_form, out);
     out.extend_from_slice(b",\"headers\":[");
     for (index, header) in record.headers.iter().enumerate() {
         out.extend_from_slice(if index == 0 { b"{" } else { b",{" });
-        write_pair(Some(header.key), header.value, out);
+        write_bytes("key", Some(header.key), out);
+        out.push(b',');
+        write_bytes("value", header.value, out);
         out.push(b'}');
     }
     out.push(b']');
@@ -41,19 +49,48 @@ pub fn write_json(record: &Record<'_>, out: &mut Vec<u8>) {
     out.push(b'}');
 }
 
-fn write_pair(key: Option<&[u8]>, value: Option<&[u8]>, out: &mut Vec<u8>) {
-    for (name, bytes) in [("\"key", key), (",\"value", value)] {
-        out.extend_from_slice(name.as_bytes());
-        match bytes.map(|it| str::from_utf8(it).map_err(|_| it)) {
-            None => out.extend_from_slice(b"\":null"),
-            Some(Ok(text)) => {
-                out.extend_from_slice(b"\":");
-                write_string(text, out);
-            }
-            Some(Err(binary)) => {
-                out.extend_from_slice(b"_base64\":");
-                write_string(&STANDARD.encode(binary), out);
-            }
+fn write_part(name: &str, bytes: Option<&[u8]>, form: &Form<'_>, out: &mut Vec<u8>) {
+    match (form, bytes) {
+        (Form::Decoded(decoded), Some(json)) => write_decoded(name, json, decoded, out),
+        _ => write_bytes(name, bytes, out),
+    }
+}
+
+fn write_bytes(name: &str, bytes: Option<&[u8]>, out: &mut Vec<u8>) {
+    out.push(b'"');
+    out.extend_from_slice(name.as_bytes());
+    match bytes.map(|it| str::from_utf8(it).map_err(|_| it)) {
+        None => out.extend_from_slice(b"\":null"),
+        Some(Ok(text)) => {
+            out.extend_from_slice(b"\":");
+            write_string(text, out);
+        }
+        Some(Err(binary)) => {
+            out.extend_from_slice(b"_base64\":");
+            write_string(&STANDARD.encode(binary), out);
+        }
+    }
+}
+
+fn write_decoded(name: &str, json: &[u8], decoded: &Decoded<'_>, out: &mut Vec<u8>) {
+    out.extend(format!("\"{name}\":").bytes());
+    // Compact JSON has control characters only within strings.
+    for c in String::from_utf8_lossy(json).chars() {
+        match is_control(c) {
+            true => out.extend(format!("\\u{:04x}", u32::from(c)).bytes()),
+            false => out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
+        }
+    }
+    let id = match decoded.id {
+        SchemaId::Id(id) => id.to_string(),
+        guid => format!("\"{guid}\""),
+    };
+    out.extend(format!(",\"{name}_schema_id\":{id}").bytes());
+    let original = decoded.original.map(|it| STANDARD.encode(it));
+    for (suffix, text) in [("message", &decoded.message), ("original", &original)] {
+        if let Some(text) = text {
+            out.extend(format!(",\"{name}_{suffix}\":").bytes());
+            write_string(text, out);
         }
     }
 }
@@ -80,7 +117,7 @@ fn write_string(text: &str, out: &mut Vec<u8>) {
 /// value that is not a string stands for its own JSON text.
 pub fn parse_json(text: &str) -> Result<Draft, String> {
     let mut fields = Fields::of(text)?;
-    let (key, value) = (fields.bytes("key")?, fields.bytes("value")?);
+    let ((key, key_schema), (value, value_schema)) = (fields.part("key")?, fields.part("value")?);
     let partition = fields.take("partition").map(|it| {
         let index = it.parse().ok().filter(|index| 0 <= *index);
         index.ok_or_else(|| format!("\"partition\" must be an index from 0, not {}", quoted(it)))
@@ -97,7 +134,18 @@ pub fn parse_json(text: &str) -> Result<Draft, String> {
         headers: headers.transpose()?.unwrap_or_default(),
         timestamp: timestamp.transpose()?.flatten(),
         partition: partition.transpose()?,
+        key_schema,
+        value_schema,
     })
+}
+
+fn parse_schema_id(text: &str) -> Option<SchemaId> {
+    let Some(guid) = string(text) else {
+        return text.parse().ok().filter(|id| 0 < *id).map(SchemaId::Id);
+    };
+    let number = u128::from_str_radix(&guid.replace('-', ""), 16).ok()?;
+    let id = SchemaId::Guid(number.to_be_bytes());
+    id.to_string().eq_ignore_ascii_case(&guid).then_some(id)
 }
 
 fn parse_timestamp(text: &str) -> Result<Option<i64>, String> {
@@ -159,8 +207,32 @@ impl<'a> Fields<'a> {
         self.remove(name).filter(|it| *it != "null")
     }
 
-    /// Takes `name` or its binary form. The outer `None` means that both are missing.
-    fn bytes(&mut self, name: &str) -> Result<Option<Option<Vec<u8>>>, String> {
+    /// Takes the key or the value. With a schema, it is the field's JSON text.
+    fn part(&mut self, name: &str) -> Result<(Bytes, Option<Encoding>), String> {
+        let Some(id) = self.take(&format!("{name}_schema_id")) else {
+            return Ok((self.bytes(name)?, None));
+        };
+        let invalid = |field: &str, expected: &str| format!("\"{name}{field}\" must be {expected}");
+        let id = parse_schema_id(id).ok_or_else(|| invalid("_schema_id", "an id or a GUID"))?;
+        let message = self.take(&format!("{name}_message"));
+        let message = message.map(|it| string(it).ok_or_else(|| invalid("_message", "a string")));
+        let original = self.take(&format!("{name}_original")).map(|it| {
+            let bytes = string(it).and_then(|it| STANDARD.decode(it).ok());
+            bytes.ok_or_else(|| invalid("_original", "a string in padded Base64"))
+        });
+        let json = self.remove(name);
+        let json = json.ok_or_else(|| invalid("", "present if it has a schema id"))?;
+        let encoding = Encoding {
+            id,
+            message: message.transpose()?,
+            original: original.transpose()?,
+            allows_bare_string: false,
+        };
+        Ok((Some(Some(json.into())), Some(encoding)))
+    }
+
+    /// Takes `name` or its binary form.
+    fn bytes(&mut self, name: &str) -> Result<Bytes, String> {
         let binary = format!("{name}_base64");
         match (self.remove(name), self.remove(&binary)) {
             (Some(_), Some(_)) => Err(format!("use either \"{name}\" or \"{binary}\"")),
@@ -211,6 +283,7 @@ mod tests {
                     .collect(),
                 timestamp: Some((rng.next_u64() >> 1) as i64),
                 partition: Some(rng.below(100) as i32),
+                ..Draft::default()
             };
             let headers = draft.headers.iter().map(|(key, value)| RecordHeader {
                 key,
@@ -231,6 +304,30 @@ mod tests {
             assert!(!text.contains(is_control), "{text}");
             serde_json::from_str::<serde_json::Value>(&text).unwrap();
             assert_eq!(parse_json(&text).as_ref(), Ok(&draft), "{text}");
+        }
+    }
+
+    #[test]
+    fn decoded_value_keeps_its_schema() {
+        for id in [SchemaId::Id(7), SchemaId::Guid([0xab; 16])] {
+            let decoded = Decoded {
+                id,
+                format: ottla_schema_client::Format::Protobuf,
+                message: Some("a.B".into()),
+                original: Some(b"\xff"),
+            };
+            let record = Record {
+                value: Some("\"\u{9b}\"".as_bytes().into()),
+                value_form: Form::Decoded(decoded),
+                ..Record::default()
+            };
+            let mut out = Vec::new();
+            write_json(&record, &mut out);
+            let draft = parse_json(str::from_utf8(&out).unwrap()).unwrap();
+            assert_eq!(draft.value.unwrap(), br#""\u009b""#);
+            let it = draft.value_schema.unwrap();
+            let expected = (id, Some("a.B".into()), Some(vec![0xff]));
+            assert_eq!((it.id, it.message, it.original), expected);
         }
     }
 
@@ -256,6 +353,12 @@ mod tests {
             (r#"{"value":"","timestamp":1.5}"#, "\"timestamp\""),
             (r#"{"value":"","headers":[{}]}"#, "in \"headers\""),
             (r#"{"value":"#, "at column 9"),
+            (r#"{"value":1,"value_schema_id":"1"}"#, "an id or a GUID"),
+            (
+                r#"{"value":1,"key_schema_id":1}"#,
+                "\"key\" must be present",
+            ),
+            (r#"{"value":1,"value_original":""}"#, "unknown"),
             ("[]", "JSON object"),
         ] {
             let error = parse_json(text).unwrap_err();

@@ -1,20 +1,24 @@
 //! Records as people read, write and search them: their JSON form, positions in a topic, filters
 //! and scans. `docs/records.md` describes the syntax of each.
 
+mod codec;
 mod ends;
 mod filter;
 mod json;
 mod json_text;
+mod lookups;
 mod position;
 mod record;
 mod scan;
 mod template;
 
+pub use codec::Codec;
+pub(crate) use codec::named_schemas;
 pub use ends::Ends;
 pub use filter::Filter;
 pub use json::{parse_json, write_json};
 pub use position::{Position, format_time, parse_time};
-pub use record::{Codec, Draft, Record, write_printable};
+pub use record::{Decoded, Draft, Encoding, Form, Record, write_printable};
 pub(crate) use scan::size;
 pub use scan::{Limits, Progress, Query, Scan, Stop};
 pub use template::Template;

@@ -1,8 +1,9 @@
-//! A record as people see it, and the only conversion between that and the stored bytes.
+//! A record as people read and write it.
 
 use std::borrow::Cow;
 
-use ottla_client::{ConsumerRecord, Outgoing, RecordHeader};
+use ottla_client::RecordHeader;
+use ottla_schema_client::{Format, SchemaId};
 
 use crate::shell::is_control;
 
@@ -25,6 +26,60 @@ pub struct Record<'a> {
     pub headers: Vec<RecordHeader<'a>>,
     /// How often a share group has delivered the record, or 0 outside a share group.
     pub delivery_count: i16,
+    /// How `key` relates to the stored key.
+    pub key_form: Form<'a>,
+    /// How `value` relates to the stored value.
+    pub value_form: Form<'a>,
+}
+
+/// How a key or value relates to the stored bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Form<'a> {
+    /// It is the stored bytes.
+    #[default]
+    Stored,
+    /// It is the stored bytes, which name a schema but were not decoded for this reason.
+    Failed(String),
+    /// It is JSON.
+    Decoded(Decoded<'a>),
+}
+
+/// The origin of a key or value that was decoded with a schema.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decoded<'a> {
+    /// The schema.
+    pub id: SchemaId,
+    /// The schema's format.
+    pub format: Format,
+    /// The Protobuf message, unless it is the schema's first.
+    pub message: Option<String>,
+    /// The stored bytes, unless encoding the JSON is known to give them again.
+    pub original: Option<&'a [u8]>,
+}
+
+/// How to encode the JSON in a draft's key or value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Encoding {
+    /// The schema.
+    pub id: SchemaId,
+    /// The Protobuf message. The default is the schema's first.
+    pub message: Option<String>,
+    /// The bytes to send if they still decode to the same JSON.
+    pub original: Option<Vec<u8>>,
+    /// Whether a string may come without quotes, as people type a key.
+    pub allows_bare_string: bool,
+}
+
+impl Encoding {
+    /// For text that a person has typed.
+    pub fn typed(id: i32, message: Option<String>) -> Encoding {
+        Encoding {
+            id: SchemaId::Id(id),
+            message,
+            original: None,
+            allows_bare_string: true,
+        }
+    }
 }
 
 /// A record to produce, before it is encoded.
@@ -40,59 +95,10 @@ pub struct Draft {
     pub timestamp: Option<i64>,
     /// The partition. By default the key selects it.
     pub partition: Option<i32>,
-}
-
-/// Converts keys and values between their stored form and the form that people read and write.
-/// Both forms are the same bytes.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Codec {
-    header_limit: Option<usize>,
-}
-
-impl Codec {
-    /// Decodes only the first headers of a record. A small compressed batch can hold millions.
-    pub fn with_header_limit(limit: usize) -> Codec {
-        let header_limit = Some(limit);
-        Codec { header_limit }
-    }
-
-    /// Decodes a fetched record.
-    pub fn decode<'a>(&self, record: &'a ConsumerRecord) -> Record<'a> {
-        let limit = self.header_limit.unwrap_or(usize::MAX);
-        Record {
-            topic: record.topic(),
-            partition: record.partition(),
-            offset: record.offset(),
-            timestamp: record.timestamp(),
-            key: record.key().map(Cow::Borrowed),
-            value: record.value().map(Cow::Borrowed),
-            headers: record.headers().take(limit).collect(),
-            delivery_count: record.delivery_count(),
-        }
-    }
-
-    /// Encodes a draft and hands it to a producer. This waits only for metadata and buffer space.
-    pub async fn send(
-        &self,
-        producer: &ottla_client::Producer,
-        topic: &str,
-        draft: &Draft,
-    ) -> Result<ottla_client::Delivery, ottla_client::Error> {
-        let headers = draft.headers.iter().map(|(key, value)| RecordHeader {
-            key,
-            value: value.as_deref(),
-        });
-        let headers: Vec<_> = headers.collect();
-        let record = Outgoing {
-            key: draft.key.as_deref(),
-            value: draft.value.as_deref(),
-            headers: &headers,
-            timestamp: (draft.timestamp).unwrap_or_else(ottla_client::Producer::now_ms),
-            partition: draft.partition,
-        };
-        producer.send_outgoing(topic, &record).await
-    }
+    /// How to encode the key. Without it, the key is sent as it is.
+    pub key_schema: Option<Encoding>,
+    /// How to encode the value.
+    pub value_schema: Option<Encoding>,
 }
 
 /// Appends bytes as one line of text, with escapes for unprintable characters and invalid UTF-8.

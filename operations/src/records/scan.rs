@@ -12,10 +12,11 @@ use ottla_client::{
     Admin, Batch, Builder, Consumer, ConsumerRecord, Error, Polled, Start, TopicPartition,
 };
 
+use super::codec::Codec;
 use super::ends::Ends;
 use super::filter::Filter;
 use super::position::Position;
-use super::record::Codec;
+use crate::offload::offload;
 
 /// The longest wait for records. A position that moves past markers does not end a poll.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -234,7 +235,8 @@ impl Scan {
             Some(0) => Batch::default(),
             _ => self.poll().await?,
         };
-        for record in &batch {
+        let verdicts = self.filter_in_background(&batch).await?;
+        for (index, record) in batch.iter().enumerate() {
             if self.ends.as_ref().is_some_and(|it| !it.includes(&record)) {
                 continue;
             }
@@ -247,7 +249,9 @@ impl Scan {
             if let Some(position) = self.positions.get_mut(record.topic_partition()) {
                 *position = record.offset().saturating_add(1);
             }
-            if self.is_match(&record) {
+            let verdict = verdicts.get(index).copied();
+            if verdict.unwrap_or_else(|| is_match(&self.query.filters, &self.query.codec, &record))
+            {
                 self.progress.matches += 1;
                 matches.push(record);
             }
@@ -284,11 +288,22 @@ impl Scan {
         self.consumer.check_idle(POLL_TIMEOUT).err()
     }
 
-    fn is_match(&self, record: &ConsumerRecord) -> bool {
-        self.query.filters.is_empty() || {
-            let decoded = self.query.codec.decode(record);
-            self.query.filters.iter().all(|it| it.matches(&decoded))
+    /// Whether each record matches, if finding that out may block. Otherwise the result is empty.
+    async fn filter_in_background(&self, batch: &Batch) -> Result<Vec<bool>, Error> {
+        let Query { filters, codec, .. } = &self.query;
+        if filters.is_empty() || batch.is_empty() || !codec.has_registry() {
+            return Ok(Vec::new());
         }
+        let (filters, codec) = (filters.clone(), codec.clone());
+        // A record outside the range must not cause a warning.
+        let is_included =
+            |it: &ConsumerRecord| self.ends.as_ref().is_none_or(|ends| ends.includes(it));
+        let records: Vec<_> = batch
+            .iter()
+            .map(|it| Some(it).filter(is_included))
+            .collect();
+        let check = move |it: Option<_>| it.is_some_and(|it| is_match(&filters, &codec, &it));
+        offload(move || records.into_iter().map(check).collect()).await
     }
 
     fn exceeded(&self) -> Option<Stop> {
@@ -424,6 +439,13 @@ impl Scan {
             }
         }
         Ok(offsets)
+    }
+}
+
+fn is_match(filters: &[Filter], codec: &Codec, record: &ConsumerRecord) -> bool {
+    filters.is_empty() || {
+        let decoded = codec.decode(record);
+        filters.iter().all(|it| it.matches(&decoded))
     }
 }
 

@@ -1,0 +1,107 @@
+//! The flags with which `ottla produce` selects the schemas of keys and values.
+
+use std::path::Path;
+
+use clap::Args;
+use ottla_machine::quoted;
+use ottla_operations::records::{Draft, Encoding};
+use ottla_schema_client::{Part, Registry, SchemaId, Which};
+
+use crate::context::Context;
+use crate::error::{Error, Result};
+use crate::schema::file::Details;
+
+#[derive(Args, Debug)]
+#[command(about = None, long_about = None, next_help_heading = "Schemas")]
+pub(super) struct SchemaFlags {
+    /// Encode JSON values with `latest`, a schema id, or a file that is registered if it is new
+    #[arg(long, value_name = "SCHEMA")]
+    value_schema: Option<String>,
+    /// The subject of the values' schema, which implies `latest` [default: TOPIC-value]
+    #[arg(long, value_name = "SUBJECT")]
+    value_subject: Option<String>,
+    /// The Protobuf message of the values [default: the schema's first]
+    #[arg(long, value_name = "NAME")]
+    value_message: Option<String>,
+    /// Like --value-schema, for keys
+    #[arg(long, value_name = "SCHEMA")]
+    key_schema: Option<String>,
+    /// The subject of the keys' schema [default: TOPIC-key]
+    #[arg(long, value_name = "SUBJECT")]
+    key_subject: Option<String>,
+    /// The Protobuf message of the keys
+    #[arg(long, value_name = "NAME")]
+    key_message: Option<String>,
+}
+
+/// The schemas that the flags select.
+pub(super) struct Schemas {
+    key: Option<Encoding>,
+    value: Option<Encoding>,
+}
+
+impl SchemaFlags {
+    pub(super) fn resolve(&self, topic: &str, cx: &Context) -> Result<Schemas> {
+        let resolve = |part: Part, [schema, subject, message]: [&Option<String>; 3]| {
+            if schema.is_none() && subject.is_none() && message.is_none() {
+                return Ok::<_, Error>(None);
+            }
+            let registry = cx.resolved()?.required_registry()?;
+            let subject = subject.clone().unwrap_or_else(|| part.subject(topic));
+            let id = find(schema.as_deref().unwrap_or("latest"), &subject, &registry)?;
+            // A schema that cannot be used should fail before any input is read.
+            registry.schema(&SchemaId::Id(id))?;
+            Ok(Some(Encoding::typed(id, message.clone())))
+        };
+        Ok(Schemas {
+            key: resolve(
+                Part::Key,
+                [&self.key_schema, &self.key_subject, &self.key_message],
+            )?,
+            value: resolve(
+                Part::Value,
+                [&self.value_schema, &self.value_subject, &self.value_message],
+            )?,
+        })
+    }
+}
+
+/// The id of a schema.
+fn find(schema: &str, subject: &str, registry: &Registry) -> Result<i32> {
+    if let Ok(id) = schema.parse::<u32>() {
+        return i32::try_from(id).map_err(|_| Error::usage(format!("{id} is not a schema id")));
+    }
+    let within = |error: Error| error.within(format!("subject {}", quoted(subject)));
+    if schema == "latest" {
+        let latest = registry.version(subject, Which::Latest, false);
+        return Ok(latest.map_err(|why| within(why.into()))?.id);
+    }
+    let file = Details::default().read(Path::new(schema), registry)?;
+    file.parsed.map_err(|why| {
+        why.hint("If it has references, add it with `ottla schema register`, and use `latest`.")
+    })?;
+    let registered = registry.register(subject, &file.definition, false);
+    registered.map_err(|why| within(why.into()))
+}
+
+impl Schemas {
+    pub(super) fn has_any(&self) -> bool {
+        self.key.is_some() || self.value.is_some()
+    }
+
+    /// Gives a draft these schemas, in place of those that it names itself.
+    pub(super) fn apply(&self, draft: &mut Draft) {
+        for (own, chosen) in [
+            (&mut draft.key_schema, &self.key),
+            (&mut draft.value_schema, &self.value),
+        ] {
+            match (own, chosen.clone()) {
+                (_, None) => {}
+                (Some(own), Some(chosen)) => {
+                    (own.id, own.message) = (chosen.id, chosen.message.or(own.message.take()));
+                }
+                (own, chosen) => *own = chosen,
+            }
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Reads a schema from a file.
+
+use std::path::Path;
+
+use clap::Args;
+use ottla_machine::quoted;
+use ottla_schema_client::{Definition, ErrorKind, Format, Reference, Registry, Schema, Which};
+use serde_json::Value as Json;
+
+use crate::error::{Error, Result};
+use crate::input;
+
+/// The flags that complete a schema file.
+#[derive(Args, Debug, Default)]
+#[command(about = None, long_about = None)]
+pub(crate) struct Details {
+    /// avro, protobuf or json [default: from the extension .avsc, .proto or .json]
+    #[arg(short = 't', long = "type", value_name = "TYPE")]
+    format: Option<Format>,
+    /// A type, import or $ref, and the subject that defines it; repeatable
+    #[arg(short, long, value_name = "NAME=SUBJECT[@VERSION]", value_parser = parse_reference)]
+    reference: Vec<(String, String, Which)>,
+}
+
+fn parse_reference(text: &str) -> Result<(String, String, Which), String> {
+    let pair = text
+        .rsplit_once('=')
+        .filter(|it| !it.0.is_empty() && !it.1.is_empty());
+    let (name, target) = pair.ok_or("expected NAME=SUBJECT or NAME=SUBJECT@VERSION")?;
+    let (subject, version) = target.rsplit_once('@').unwrap_or((target, "latest"));
+    let which = version.parse::<Which>().map_err(|why| why.message)?;
+    Ok((name.to_owned(), subject.to_owned(), which))
+}
+
+/// A schema from a file.
+pub(crate) struct File {
+    pub(crate) definition: Definition,
+    /// The registry has the last word on validity, because it may know syntax that Ottla does not.
+    pub(crate) parsed: Result<Schema>,
+}
+
+impl Details {
+    /// Reads the file, and looks up the versions that it references.
+    pub(crate) fn read(&self, path: &Path, registry: &Registry) -> Result<File> {
+        let text = input::read_text(path)?;
+        let invalid = |why: &str| Error::usage(why).within(input::name(path));
+        if text.trim().is_empty() {
+            return Err(invalid("it is empty"));
+        }
+        let format = self.format.or_else(|| format_of(path, &text));
+        let format = format.ok_or_else(|| {
+            invalid("cannot tell the schema's type")
+                .hint("Name the file .avsc, .proto or .json, or give `ottla schema` a --type.")
+        })?;
+        let mut definition = Definition::new(format, text);
+        for (name, subject, which) in &self.reference {
+            let found = registry.version(subject, *which, false);
+            let found = found
+                .map_err(|why| Error::from(why).within(format!("reference {}", quoted(name))))?;
+            definition.references.push(Reference {
+                name: name.clone(),
+                subject: subject.clone(),
+                version: found.version,
+            });
+        }
+        let parsed = match registry.parse(&definition) {
+            Err(why) if why.kind == ErrorKind::Schema => Err(invalid(&why.message)),
+            parsed => Ok(parsed?),
+        };
+        Ok(File { definition, parsed })
+    }
+}
+
+impl File {
+    /// Blames the file for a rejection if it is not a valid schema.
+    pub(crate) fn explain(&self, error: ottla_schema_client::Error) -> Error {
+        match &self.parsed {
+            Err(invalid) if matches!(error.status, Some(400 | 413 | 422)) => invalid.clone(),
+            _ => error.into(),
+        }
+    }
+}
+
+fn format_of(path: &Path, text: &str) -> Option<Format> {
+    match &*path.extension()?.to_str()?.to_ascii_lowercase() {
+        "avsc" | "avro" => Some(Format::Avro),
+        "proto" => Some(Format::Protobuf),
+        // People save Avro schemas as .json too. JSON Schema has none of these types.
+        "json" => {
+            let json: Json = serde_json::from_str(text).unwrap_or_default();
+            let is_avro = matches!(
+                json["type"].as_str(),
+                Some("record" | "enum" | "fixed" | "map")
+            );
+            Some(if is_avro { Format::Avro } else { Format::Json })
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reference_names_may_be_urls() {
+        let parsed = parse_reference("https://a/b?v=1=common@2").unwrap();
+        assert_eq!(
+            parsed,
+            ("https://a/b?v=1".into(), "common".into(), Which::Number(2))
+        );
+        assert_eq!(parse_reference("a.proto=a").unwrap().2, Which::Latest);
+        for text in ["a", "=b", "a=", "a=b@0"] {
+            assert!(parse_reference(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! The subcommands of `ottla schema` for compatibility levels and modes.
+
+use clap::Args;
+use ottla_machine::quoted;
+use ottla_operations::schemas::{self, LEVELS, Setting, optional};
+use ottla_schema_client::{Config, Registry};
+use serde_json::json;
+
+use crate::context::Context;
+use crate::error::Result;
+
+const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
+
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  ottla schema compatibility
+  ottla schema compatibility orders-value --set FULL_TRANSITIVE")]
+pub(crate) struct Compatibility {
+    /// The subject [default: the global level]
+    subject: Option<String>,
+    /// The new level
+    #[arg(long, value_name = "LEVEL", value_parser = LEVELS, ignore_case = true)]
+    set: Option<String>,
+    /// Make the subject use the global configuration
+    #[arg(long, requires = "subject", conflicts_with = "set")]
+    unset: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  ottla schema mode
+  ottla schema mode orders-value --set READONLY")]
+pub(crate) struct Mode {
+    /// The subject [default: the global mode]
+    subject: Option<String>,
+    /// The new mode
+    #[arg(long, value_name = "MODE", value_parser = MODES, ignore_case = true)]
+    set: Option<String>,
+    /// Make the subject use the global mode
+    #[arg(long, requires = "subject", conflicts_with = "set")]
+    unset: bool,
+    /// Enter import mode although there are schemas
+    #[arg(long, requires = "set")]
+    force: bool,
+}
+
+pub(super) fn compatibility(arguments: Compatibility, registry: &Registry, cx: &Context) -> Result {
+    let subject = arguments.subject.as_deref();
+    if let Some(level) = arguments.set {
+        cx.resolved()?.check_writable()?;
+        let config = Config {
+            compatibility: Some(level.to_ascii_uppercase()),
+            ..Config::default()
+        };
+        registry.set_config(subject, &config)?;
+    } else if arguments.unset {
+        cx.resolved()?.check_writable()?;
+        optional(registry.delete_config(subject))?;
+    }
+    print(
+        "level",
+        subject,
+        schemas::level(registry, subject)?,
+        registry,
+        cx,
+    )
+}
+
+pub(super) fn mode(arguments: &Mode, registry: &Registry, cx: &Context) -> Result {
+    let subject = arguments.subject.as_deref();
+    if let Some(mode) = &arguments.set {
+        cx.resolved()?.check_writable()?;
+        registry.set_mode(subject, &mode.to_ascii_uppercase(), arguments.force)?;
+    } else if let Some(subject) = subject.filter(|_| arguments.unset) {
+        cx.resolved()?.check_writable()?;
+        optional(registry.delete_mode(subject))?;
+    }
+    print(
+        "mode",
+        subject,
+        schemas::mode(registry, subject)?,
+        registry,
+        cx,
+    )
+}
+
+fn print(
+    name: &str,
+    subject: Option<&str>,
+    setting: Setting,
+    registry: &Registry,
+    cx: &Context,
+) -> Result {
+    // A setting may precede its subject, but the name may also be mistyped.
+    if let Some(subject) = subject
+        && optional(registry.versions(subject, false))?.is_none()
+    {
+        cx.out
+            .warn(format!("subject {} has no versions", quoted(subject)));
+    }
+    let Setting {
+        value,
+        is_inherited,
+    } = setting;
+    let object = json!({"subject": subject, name: value, "inherited": is_inherited});
+    cx.out.result(
+        &object,
+        match is_inherited {
+            true => format!("{value} (the global {name})"),
+            false => value,
+        },
+    )
+}

@@ -1,0 +1,335 @@
+//! Copies a Schema Registry through import mode. Every call here blocks.
+//!
+//! The registries themselves are the only state: each pass compares them and applies the
+//! difference, so a pass may be interrupted anywhere.
+//!
+//! Invariants:
+//! - Nothing is written before the comparison has found no conflict.
+//! - A target that equals the source is not written, even if two URLs lead to one registry.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ottla_machine::quoted;
+use ottla_schema_client::{Config, Definition, Error, ErrorKind, Registry, Version, Which};
+use serde::Serialize;
+
+use super::catalog::{Catalog, Step, name};
+use super::failure::{Failure, Result};
+use crate::schemas::optional;
+use crate::units::count;
+
+const IMPORT: &str = "IMPORT";
+
+/// The changes that a pass has made, or would make.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct SchemaChanges {
+    /// The versions to import.
+    pub imported_versions: usize,
+    /// The versions to soft-delete.
+    pub deleted_versions: usize,
+    /// The subjects whose configuration differs. The global configuration counts as one.
+    pub changed_levels: usize,
+    /// Whether the pass has put the target into import mode.
+    #[serde(skip)]
+    pub(super) has_locked: bool,
+    /// The source's schema ids.
+    #[serde(skip)]
+    pub(super) ids: Vec<i32>,
+}
+
+impl SchemaChanges {
+    /// A list such as "3 schema versions, 1 soft deletion", or `None` if nothing changes.
+    pub fn describe(&self) -> Option<String> {
+        let parts = [
+            (self.imported_versions, "schema version"),
+            (self.deleted_versions, "soft deletion"),
+            (self.changed_levels, "compatibility level"),
+        ];
+        let parts = parts.iter().filter(|it| 0 < it.0);
+        let parts: Vec<_> = parts.map(|it| count(it.0, it.1)).collect();
+        (!parts.is_empty()).then(|| parts.join(", "))
+    }
+}
+
+/// The result of a cutover that found the registries to agree.
+#[derive(Clone, Debug, Serialize)]
+pub struct SchemaCutover {
+    /// The source's subjects.
+    pub subjects: usize,
+    /// Their versions, including the soft-deleted ones.
+    pub versions: usize,
+    /// The live versions that only the target has.
+    pub extra_versions: usize,
+    /// The settings other than levels that the target has not stored.
+    pub ignored_settings: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Registries {
+    pub(super) source: Registry,
+    target: Registry,
+    memory: Mutex<Memory>,
+}
+
+#[derive(Debug, Default)]
+struct Memory {
+    /// Ids whose texts differ only in layout. Finding that out takes two parses.
+    equivalent: BTreeSet<i32>,
+    /// Settings that the target accepts without storing them.
+    ignored: BTreeSet<String>,
+}
+
+/// A subject or the whole registry, and the configuration that it needs.
+type Level = (Option<String>, Option<Config>);
+
+pub(super) fn on_source<T>(result: std::result::Result<T, Error>) -> Result<T> {
+    result.map_err(|error| failure("source", &error))
+}
+
+fn on_target<T>(result: std::result::Result<T, Error>) -> Result<T> {
+    result.map_err(|error| failure("target", &error))
+}
+
+fn failure(side: &str, error: &Error) -> Failure {
+    Failure {
+        message: format!("{side} registry: {error}"),
+        advice: None,
+        is_transient: error.is_retriable(),
+    }
+}
+
+impl Registries {
+    pub(super) fn new(source: Registry, target: Registry) -> Registries {
+        let memory = Mutex::default();
+        Registries {
+            source,
+            target,
+            memory,
+        }
+    }
+
+    fn memory(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn compare(&self) -> Result<(Catalog, Catalog)> {
+        let source = on_source(Catalog::read(&self.source))?;
+        let target = on_target(Catalog::read(&self.target))?;
+        source.check_conflicts(&target, |ours, theirs| self.is_same(ours, theirs))?;
+        Ok((source, target))
+    }
+
+    /// Registries of different makers store the same schema with different layouts.
+    fn is_same(&self, ours: &Version, theirs: &Version) -> Result<bool> {
+        let (id, ours, theirs) = (ours.id, &ours.definition, &theirs.definition);
+        if ours == theirs || self.memory().equivalent.contains(&id) {
+            return Ok(true);
+        }
+        let text = ours.text.clone();
+        if *ours
+            != (Definition {
+                text,
+                ..theirs.clone()
+            })
+        {
+            return Ok(false);
+        }
+        let normalized = |registry: &Registry, definition| match registry.parse(definition) {
+            Err(error) if error.kind == ErrorKind::Schema => Ok(None),
+            parsed => parsed.map(|it| Some(it.normalized())),
+        };
+        let ours = on_source(normalized(&self.source, ours))?;
+        let is_same = ours.is_some() && ours == on_target(normalized(&self.target, theirs))?;
+        self.memory().equivalent.extend(is_same.then_some(id));
+        Ok(is_same)
+    }
+
+    /// The changes that [`Registries::copy`] would make.
+    pub(super) fn plan(&self) -> Result<SchemaChanges> {
+        let (source, target) = self.compare()?;
+        let steps = source.steps(&target);
+        let imports = steps.iter().filter(|it| matches!(it, Step::Import(_)));
+        let imported_versions = imports.count();
+        Ok(SchemaChanges {
+            imported_versions,
+            deleted_versions: steps.len() - imported_versions,
+            changed_levels: self.levels(&source)?.len(),
+            ..SchemaChanges::default()
+        })
+    }
+
+    /// Makes one pass. The levels take two requests for each subject.
+    pub(super) fn copy(&self, with_levels: bool) -> Result<SchemaChanges> {
+        let (source, target) = self.compare()?;
+        let mut changes = SchemaChanges {
+            ids: source.0.values().map(|it| it.id).collect(),
+            ..SchemaChanges::default()
+        };
+        let mut opened = BTreeSet::new();
+        for step in source.steps(&target) {
+            let (Step::Import(version) | Step::Delete(version)) = step;
+            let (subject, which) = (&version.subject, Which::Number(version.version));
+            // A listing in pages can miss a live version, and it may be out of date by now.
+            if (version.deleted || target.0.contains_key(&(subject.clone(), version.version)))
+                && on_source(optional(self.source.version(subject, which, false)))?.is_none()
+                    != version.deleted
+            {
+                return Err(Failure::retry(format!(
+                    "source registry: {} has just changed",
+                    name(version)
+                )));
+            }
+            changes.has_locked |= self.open(Some(subject), &mut opened)?;
+            self.apply(step, &mut changes).map_err(|mut it| {
+                it.message = format!("cannot copy {}: {}", name(version), it.message);
+                it
+            })?;
+        }
+        // This comes last, because deleting a subject's last version deletes its configuration.
+        if with_levels {
+            for (subject, config) in self.levels(&source)? {
+                changes.has_locked |= self.open(subject.as_deref(), &mut opened)?;
+                self.configure(subject.as_deref(), config)?;
+                changes.changed_levels += 1;
+            }
+        }
+        Ok(changes)
+    }
+
+    fn apply(&self, step: Step<'_>, changes: &mut SchemaChanges) -> Result {
+        match step {
+            Step::Import(version) => {
+                let id = on_target(self.target.import(version))?;
+                if id != version.id {
+                    let why = format!("the target has given it id {id} instead of {}", version.id);
+                    return Err(Failure::stop(
+                        why,
+                        "Copy into an empty registry that has import mode.",
+                    ));
+                }
+                changes.imported_versions += 1;
+            }
+            Step::Delete(Version {
+                subject, version, ..
+            }) => {
+                let which = Which::Number(*version);
+                on_target(optional(self.target.delete_version(subject, which, false)))?;
+                changes.deleted_versions += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the target accept imports, and only those: a registration would take an id that the
+    /// source may assign next. Returns whether it has changed the global mode.
+    fn open(&self, subject: Option<&str>, opened: &mut BTreeSet<Option<String>>) -> Result<bool> {
+        let mut has_locked = false;
+        if opened.insert(None) {
+            match on_target(self.target.mode(None, false))?.as_deref() {
+                Some(IMPORT) => {}
+                Some(mode) if mode.starts_with("READONLY") => {
+                    let advice =
+                        "If it is the right one, run `ottla schema mode --set READWRITE` on it.";
+                    return Err(Failure::stop("the target registry is read-only", advice));
+                }
+                // Without `force`, Confluent's registry purges its soft-deleted subjects.
+                _ => {
+                    has_locked =
+                        on_target(self.target.set_mode(None, IMPORT, true)).map(|()| true)?
+                }
+            }
+        }
+        if let Some(subject) = subject.filter(|it| opened.insert(Some((*it).to_owned())))
+            && on_target(self.target.mode(Some(subject), false))?.is_some_and(|it| it != IMPORT)
+        {
+            on_target(self.target.delete_mode(subject))?;
+        }
+        Ok(has_locked)
+    }
+
+    /// The configurations that differ.
+    fn levels(&self, source: &Catalog) -> Result<Vec<Level>> {
+        let mut levels = Vec::new();
+        for subject in source.subjects().into_iter().map(Some).chain([None]) {
+            let ours = on_source(self.source.config(subject, false))?;
+            let theirs = on_target(self.target.config(subject, false))?;
+            let level = |it: &Option<Config>| it.as_ref()?.compatibility.clone();
+            let missing = missing_settings(subject, ours.as_ref(), theirs.as_ref());
+            if level(&ours) != level(&theirs) || !missing.is_subset(&self.memory().ignored) {
+                levels.push((subject.map(String::from), ours));
+            }
+        }
+        Ok(levels)
+    }
+
+    fn configure(&self, subject: Option<&str>, config: Option<Config>) -> Result {
+        if config.as_ref().is_none_or(|it| it.compatibility.is_none()) {
+            on_target(optional(self.target.delete_config(subject)))?;
+        }
+        if let Some(config) = config {
+            on_target(self.target.set_config(subject, &config))?;
+            let stored = on_target(self.target.config(subject, false))?;
+            let missing = missing_settings(subject, Some(&config), stored.as_ref());
+            self.memory().ignored.extend(missing);
+        }
+        Ok(())
+    }
+
+    /// Verifies the copy, gives the subjects their modes, and ends the target's import mode.
+    pub(super) fn finish(&self) -> Result<SchemaCutover> {
+        self.memory().equivalent.clear();
+        let (source, target) = self.compare()?;
+        let step = source.steps(&target).into_iter().next();
+        let version = step.map(|(Step::Import(it) | Step::Delete(it))| name(it));
+        let level = self
+            .levels(&source)?
+            .pop()
+            .map(|it| format!("the configuration of {}", scope(it.0.as_deref())));
+        if let Some(difference) = version.or(level) {
+            return Err(Failure::stop(
+                format!("the registries differ in {difference}"),
+                "Stop the clients that change the source registry, and run the cutover again.",
+            ));
+        }
+        for subject in source.subjects() {
+            let ours = on_source(self.source.mode(Some(subject), false))?;
+            if ours != on_target(self.target.mode(Some(subject), false))? {
+                on_target(match ours {
+                    Some(mode) => self.target.set_mode(Some(subject), &mode, true),
+                    None => self.target.delete_mode(subject),
+                })?;
+            }
+        }
+        // The source's global mode is not copied: it is often read-only for the migration.
+        if on_target(self.target.mode(None, false))?.as_deref() == Some(IMPORT) {
+            on_target(self.target.set_mode(None, "READWRITE", false))?;
+        }
+        let extra = target.0.iter();
+        let extra = extra.filter(|(key, it)| !it.deleted && !source.0.contains_key(*key));
+        Ok(SchemaCutover {
+            subjects: source.subjects().len(),
+            versions: source.0.len(),
+            extra_versions: extra.count(),
+            ignored_settings: self.memory().ignored.iter().cloned().collect(),
+        })
+    }
+}
+
+fn scope(subject: Option<&str>) -> String {
+    subject.map_or("the whole registry".to_owned(), quoted)
+}
+
+/// Describes the settings of `ours`, other than the level, that `theirs` does not have.
+fn missing_settings(
+    subject: Option<&str>,
+    ours: Option<&Config>,
+    theirs: Option<&Config>,
+) -> BTreeSet<String> {
+    let ours = ours.into_iter().flat_map(|it| &it.other);
+    ours.filter(|(name, value)| {
+        !value.is_null() && theirs.and_then(|it| it.other.get(*name)) != Some(value)
+    })
+    .map(|(name, value)| format!("{name}={value} for {}", scope(subject)))
+    .collect()
+}

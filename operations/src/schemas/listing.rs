@@ -1,0 +1,77 @@
+//! Reads what takes more than one call: a subject's history, and the settings that apply to it.
+
+use ottla_schema_client::{ErrorKind, Registry, Result, Version, Which};
+
+/// The compatibility levels.
+pub const LEVELS: [&str; 7] = [
+    "BACKWARD",
+    "BACKWARD_TRANSITIVE",
+    "FORWARD",
+    "FORWARD_TRANSITIVE",
+    "FULL",
+    "FULL_TRANSITIVE",
+    "NONE",
+];
+
+/// A compatibility level or a mode.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setting {
+    /// The value that applies.
+    pub value: String,
+    /// Whether a subject has it from the global setting.
+    pub is_inherited: bool,
+}
+
+/// Turns "not found" into `None`.
+pub fn optional<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// The versions of a subject in ascending order. `deleted` includes the soft-deleted ones.
+pub fn history(registry: &Registry, subject: &str, deleted: bool) -> Result<Vec<Version>> {
+    let mut numbers = registry.versions(subject, deleted)?;
+    numbers.sort_unstable();
+    // Older registries do not mark a deleted version.
+    let live = match deleted {
+        true => optional(registry.versions(subject, false))?.unwrap_or_default(),
+        false => numbers.clone(),
+    };
+    let load = |number| {
+        let mut version = registry.version(subject, Which::Number(number), deleted)?;
+        version.deleted = !live.contains(&number);
+        Ok(version)
+    };
+    numbers.into_iter().map(load).collect()
+}
+
+/// The compatibility level of a subject, or the global one.
+pub fn level(registry: &Registry, subject: Option<&str>) -> Result<Setting> {
+    let read = |subject| {
+        Ok(registry
+            .config(subject, false)?
+            .and_then(|it| it.compatibility))
+    };
+    setting(subject, "BACKWARD", read)
+}
+
+/// The mode of a subject, or the global one.
+pub fn mode(registry: &Registry, subject: Option<&str>) -> Result<Setting> {
+    setting(subject, "READWRITE", |it| registry.mode(it, false))
+}
+
+fn setting<'a>(
+    subject: Option<&'a str>,
+    default: &str,
+    read: impl Fn(Option<&'a str>) -> Result<Option<String>>,
+) -> Result<Setting> {
+    let own = read(subject)?;
+    let is_inherited = subject.is_some() && own.is_none();
+    let value = if is_inherited { read(None)? } else { own };
+    Ok(Setting {
+        value: value.unwrap_or_else(|| default.to_owned()),
+        is_inherited,
+    })
+}

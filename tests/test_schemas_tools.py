@@ -1,0 +1,305 @@
+"""Schemas in `ottla schema`, `produce`, `consume`, `mirror` and the console, checked with Confluent's Python client."""
+
+import json
+import re
+import subprocess
+import urllib.request
+import uuid
+from base64 import b64encode
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+from brokers import free_port, wait_until
+from certificates import Authority, password_of
+from commands import DEADLINE_SECONDS, Cli
+from confluent_kafka.schema_registry import SchemaRegistryClient
+from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
+from confluent_kafka.serialization import MessageField, SerializationContext
+from secured import SMALL_INTERNAL_TOPICS, secure
+from stored_records import stored
+from test_console import MARKUP, Browser
+
+SERVERS = ["--schema-registry", "127.0.0.1:0", "--console", "127.0.0.1:0"]
+ID = {"name": "id", "type": "long"}
+NOTE = {"name": "note", "type": ["null", "string"], "default": None}
+MONEY = 'syntax = "proto3";\npackage shop;\nmessage Money { int64 cents = 1; }\n'
+PAYMENT = 'syntax = "proto3";\npackage shop;\nimport "money.proto";\nmessage Payment { Money amount = 1; }\nmessage Refund { string reason = 1; }\n'
+
+
+def avro(*fields: dict[str, Any], name: str = "Order") -> str:
+    return json.dumps({"type": "record", "name": name, "fields": fields})
+
+
+class Site(Cli):
+    """`ottla` for a node and its registry."""
+
+    def __init__(self, home: Path, node: Any) -> None:
+        self.node, self.url = node, registry_of(node)
+        super().__init__(home, node.address, {"OTTLA_REGISTRY": self.url})
+
+    def file(self, name: str, text: str) -> str:
+        (self.home / name).write_text(text)
+        return name
+
+    def register(self, subject: str, text: str, *flags: object, extension: str = "avsc") -> int:
+        return self.json("schema", "register", subject, self.file(f"schema.{extension}", text), *flags)[0]["id"]
+
+    def get(self, path: str) -> Any:
+        with urllib.request.urlopen(self.url + path, timeout=DEADLINE_SECONDS) as response:
+            return json.load(response)
+
+    def values(self, topic: str) -> list[bytes | None]:
+        return [it.value for it in stored(self.node, topic)[0]]
+
+    def send(self, topic: str, *values: bytes, **fields: object) -> None:
+        """Produces values byte for byte."""
+        self("produce", topic, "--json", stdin="\n".join(json.dumps({"value_base64": base64(it), **fields}) for it in values))
+
+
+def registry_of(node: Any) -> str:
+    return re.findall(r"^schema registry on (\S+)$", node.stdout(), re.MULTILINE)[0]
+
+
+def base64(data: bytes) -> str:
+    return b64encode(data).decode()
+
+
+def framed(schema_id: int, payload: bytes) -> bytes:
+    return b"\0" + schema_id.to_bytes(4) + payload
+
+
+@contextmanager
+def running(cli: Cli, *arguments: object) -> Iterator[subprocess.Popen[bytes]]:
+    with cli.start(*arguments) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+@pytest.fixture(scope="module")
+def main(shared: Callable[..., Any]) -> Any:
+    return shared("main", settings=SMALL_INTERNAL_TOPICS, arguments=SERVERS).start()
+
+
+@pytest.fixture
+def ottla(tmp_path: Path, main: Any) -> Site:
+    return Site(tmp_path, main)
+
+
+@pytest.fixture
+def pair(tmp_path: Path, own: Callable[..., Any]) -> list[Site]:
+    """Two clusters with empty registries."""
+    return [Site(tmp_path, own(it, settings=SMALL_INTERNAL_TOPICS, arguments=SERVERS[:2]).start()) for it in ("old", "new")]
+
+
+def test_schemas_are_registered_shown_and_compared(ottla: Site, name: str) -> None:
+    first, second = ottla.register(name, avro(ID)), ottla.register(name, avro(ID, NOTE), extension="json")
+    assert ottla.json("schema", "register", name, "-", "-t", "avro", stdin=avro(ID)) == [{"subject": name, "version": 1, "id": first, "created": False}]
+    assert ottla("schema", "list", name).split() == ["SUBJECT", "VERSION", "ID", "TYPE", name, "2", str(second), "AVRO"]
+    assert [it["id"] for it in ottla.json("schema", "versions", name)] == [first, second]
+    assert json.loads(ottla("schema", "show", name, 1, "--text")) == json.loads(avro(ID))
+    assert f"{name}, version 2" in ottla("schema", "show", "--id", second)
+    assert re.search(r'^\+ +"name": "note"', ottla("schema", "diff", name), re.MULTILINE)
+    assert re.search(r'^- +"name": "note"', ottla("schema", "diff", name, "--file", ottla.file("old.avsc", avro(ID))), re.MULTILINE)
+    assert ottla("schema", "diff", name, 1, "--file", "old.avsc") == ""
+
+
+def test_check_names_the_field_and_follows_the_level(ottla: Site, name: str) -> None:
+    ottla.register(name, avro(ID))
+    file = ottla.file("new.avsc", avro(ID, {"name": "total", "type": "int"}))
+    assert "total" in ottla("schema", "check", name, file, code=1)
+    assert "total" in ottla.error("schema", "register", name, file)
+    assert ottla("schema", "compatibility", name, "--set", "forward") == "FORWARD\n"
+    assert ottla.json("schema", "check", name, file)[0]["compatible"]
+    assert ottla.json("schema", "compatibility", name, "--unset") == [{"subject": name, "level": "BACKWARD", "inherited": True}]
+    ottla("schema", "mode", name, "--set", "READONLY")
+    ottla.error("schema", "register", name, ottla.file("note.avsc", avro(ID, NOTE)))
+    ottla("schema", "mode", name, "--unset")
+    ottla("schema", "register", name, "note.avsc")
+
+
+def test_files_work_as_people_save_them(ottla: Site, name: str) -> None:
+    expected = ottla.register(name, MONEY, extension="proto")
+    for encoding in ("utf-8-sig", "utf-16"):
+        (ottla.home / "Saved.PROTO").write_bytes(MONEY.replace("\n", "\r\n").encode(encoding))
+        assert ottla.json("schema", "register", name, "Saved.PROTO")[0]["id"] == expected
+    for file, text, reason in (("a.avsc", "{", "a.avsc"), ("b.avsc", " ", "empty"), ("c.txt", "{}", "--type"), ("d.proto", PAYMENT, "money.proto")):
+        for command in ("register", "check"):
+            assert reason in ottla.error("schema", command, f"{name}-new", ottla.file(file, text), code=2)
+
+
+def test_deletion_needs_confirmation(ottla: Site, name: str) -> None:
+    ottla.register(name, avro(ID, name="Deleted"))
+    second = ottla.register(name, avro(ID, NOTE, name="Deleted"))
+    assert "--yes" in ottla.error("schema", "delete", name, code=2)
+    assert len(ottla.json("schema", "delete", name, "--dry-run")) == 2
+    assert ottla.on_terminal("schema", "delete", name, typed="n\n")[0] == 1
+    ottla("profile", "set", "guarded", "-b", ottla.node.address, "--registry", ottla.url, "--read-only")
+    for command in (["delete", name, "--yes"], ["register", name, "schema.avsc"], ["compatibility", "--set", "NONE"], ["mode", "--set", "READONLY"]):
+        assert "read-only" in ottla.error("--profile", "guarded", "schema", *command, code=2)
+    assert "no version 3" in ottla.error("schema", "delete", name, 3, "--yes")
+    assert ottla.on_terminal("schema", "delete", name, "latest", typed="y\n")[0] == 0
+    assert [it["deleted"] for it in ottla.json("schema", "versions", name, "--deleted")] == [False, True]
+    ottla("schema", "show", "--id", second)
+    assert ottla.json("schema", "delete", name, "--permanent", "--yes")[0]["versions"] == [1, 2]
+    assert ottla.json("schema", "list", name, "--deleted") == []
+    ottla.error("schema", "show", "--id", second)
+
+
+def test_terminal_gets_no_control_characters(ottla: Site, name: str) -> None:
+    ottla.register(name, '{"title": "\u009b2J"}', extension="json")
+    ottla("produce", name, "--value-subject", name, "-v", '"\\u001b[2J\u009b"')
+    for command in (["schema", "show", name], ["consume", name, "-n", 1], ["consume", name, "-n", 1, "--json"]):
+        code, shown = ottla.on_terminal(*command)
+        assert code == 0 and "2J" in shown and "\u009b" not in shown and "\x1b[2J" not in shown
+
+
+def test_records_interoperate_with_confluent_serializers(ottla: Site, name: str) -> None:
+    context, schema = SerializationContext(name, MessageField.VALUE), avro(ID, NOTE)
+    client = SchemaRegistryClient({"url": ottla.url})
+    ottla.send(name, AvroSerializer(client, schema)({"id": 2**60 + 1, "note": "é"}, context))
+    ottla("produce", name, "-K", ":", "--key-schema", ottla.file("key.avsc", '"string"'), "--value-schema", "latest", stdin='k-1:{"id": 2}')
+    record = stored(ottla.node, name)[0][1]
+    assert (AvroDeserializer(client)(record.value, context), record.key[5:]) == ({"id": 2, "note": None}, b"\x06k-1")
+    assert ottla("consume", name, "--until", "end") == f'{{"id":{2**60 + 1},"note":"é"}}\n{{"id":2,"note":null}}\n'
+    assert ottla("consume", name, "--until", "end", "--filter", "key=k-1", "--filter", "value.id<3", "-f", "%o") == "1"
+    assert ottla("consume", name, "--from", 1, "-n", 1, "--raw", "-f", "%s").encode() == record.value
+    error = ottla.error("produce", name, "--value-schema", "latest", stdin='{"id": 3}\n{"id": "x"}\n{"id": 4}', code=2)
+    assert "line 2" in error and "Order.id" in error and len(ottla.values(name)) == 3
+
+
+def test_json_round_trip_keeps_every_byte(ottla: Site, name: str) -> None:
+    ottla.register(f"{name}-money", MONEY, extension="proto")
+    payment = ottla.register(f"{name}-proto", PAYMENT, "-r", f"money.proto={name}-money@1", extension="proto")
+    document = ottla.register(f"{name}-json", '{"type": "object"}', extension="json")
+    union = ottla.register(f"{name}-union", '["null", "string", "bytes"]')
+    unknown_field = b"\0\x0a\x02\x08\x05\x78\x01"
+    ottla.send(name, framed(payment, unknown_field), framed(document, b'{ "a": 1.50 }'), framed(union, b"\x04\x02a"), framed(union, b"\0"), b"plain")
+    guid = uuid.UUID(ottla.get(f"/schemas/ids/{union}")["guid"])
+    ottla.send(name, b"\x02\x02h", headers=[{"key": "__value_schema_id", "value_base64": base64(b"\1" + guid.bytes)}])
+    ottla("produce", name, "--value-schema", payment, "--value-message", "Refund", "-v", '{"reason": "late"}')
+    ottla("produce", name, "--value-schema", payment, "--key", "k", "--tombstone")
+    lines = ottla("consume", name, "--until", "end", "--json")
+    records = [json.loads(it) for it in lines.splitlines()]
+    assert [it["value"] for it in records] == [{"amount": {"cents": 5}}, {"a": 1.5}, {"bytes": "YQ=="}, None, "plain", "h", {"reason": "late"}, None]
+    assert records[6]["value_message"] == "shop.Refund" and "value_original" not in records[6]
+    ottla("produce", f"{name}-copy", "--json", stdin=lines)
+    assert stored(ottla.node, f"{name}-copy") == stored(ottla.node, name)
+    ottla("produce", f"{name}-edited", "--json", stdin=json.dumps({**records[0], "value": {"amount": {"cents": 6}}}))
+    assert ottla.values(f"{name}-edited") == [framed(payment, b"\0\x0a\x02\x08\x06")]
+    assert "no Schema Registry" in Cli(ottla.home, ottla.node.address).error("produce", f"{name}-copy", "--json", stdin=lines, code=2)
+
+
+def test_undecodable_records_are_printed_as_stored(ottla: Site, name: str) -> None:
+    values = [framed(999_999, b"a"), framed(999_999, b"b"), framed(ottla.register(name, avro(ID)), b""), (7).to_bytes(8)]
+    ottla.send(name, *values)
+    done = ottla.run("consume", name, "--until", "end", "-f", "%s")
+    assert done.stdout.encode(errors="surrogateescape") == b"".join(values) and done.stderr.count("is not decoded") == 2
+    unreachable = ["consume", name, "--until", "end", "--registry", f"http://127.0.0.1:{free_port()}"]
+    assert "is not decoded" in ottla.run(*unreachable).stderr
+    assert "may be incomplete" in ottla.error(*unreachable, "--filter", "value.id=1")
+
+
+def test_mirror_brings_a_registry_over_with_its_ids(pair: list[Site]) -> None:
+    old, new = pair
+    old.register("gap", '"int"')
+    old("schema", "delete", "gap", "--permanent", "--yes")
+    old.register("z/money", MONEY, extension="proto")
+    old.register("payments", PAYMENT, "-r", "money.proto=z/money", extension="proto")
+    for fields in ([ID], [ID, NOTE]):
+        old.register("orders", avro(*fields))
+    old("schema", "delete", "orders", 1, "--yes")
+    old("schema", "compatibility", "--set", "FULL")
+    old("schema", "compatibility", "orders", "--set", "NONE")
+    old("schema", "mode", "payments", "--set", "READONLY")
+    old("schema", "mode", "--set", "READONLY")
+    mirror = ["mirror", "--to-registry", new.url]
+    assert old.json(*mirror, "--dry-run") == [{"schemas": {"imported_versions": 4, "deleted_versions": 1, "changed_levels": 2}}]
+    assert new.get("/subjects") == []
+    for _ in range(2):
+        assert "Verified 4 schema versions in 3 subjects" in old(*mirror, "--cutover")
+    for path in ("/schemas?deleted=true", "/config", "/config/orders", "/mode/payments"):
+        assert new.get(path) == old.get(path)
+    assert new.register("later", '"long"') == 6
+    assert "same Schema Registry" in old.error("mirror", "--to-registry", old.url, code=2)
+
+    old("schema", "mode", "--set", "READWRITE")
+    old.register("rival", '"string"')
+    assert "schema id 6 names two different schemas" in old.error(*mirror, "--cutover")
+    assert "rival" not in new.get("/subjects") and new.get("/mode") == {"mode": "READWRITE"}
+
+
+def test_mirror_copies_a_schema_before_its_records(pair: list[Site]) -> None:
+    old, new = pair
+    old("produce", "orders", "--value-schema", old.file("1.avsc", avro(ID)), "-v", '{"id": 1}')
+    mirror = ["mirror", "--pattern", ".*", "--to", new.node.address]
+    assert "Schema Registry is not copied" in old.run(*mirror, "--dry-run").stderr
+    mirror += ["--to-registry", new.url]
+    assert "would corrupt" in old.error(*mirror, "_schemas", code=2)
+    with running(old, *mirror):
+        assert new("consume", "orders", "-n", 1) == '{"id":1}\n'
+        new.error("schema", "register", "early", "1.avsc")
+        old("produce", "orders", "--value-schema", old.file("2.avsc", avro(ID, NOTE)), "-v", '{"id": 2}')
+        assert new("consume", "orders", "-n", 2).endswith('{"id":2,"note":null}\n')
+        old.register("unused", '"int"')
+        wait_until(lambda: "unused" in new.get("/subjects"), "the periodic copy", DEADLINE_SECONDS, 0.1)
+    (result,) = old.json(*mirror, "--cutover")
+    assert (result["topics"], result["records"], result["schemas"]["versions"]) == (1, 2, 3)
+    assert new.register("later", '"long"') == 4
+
+
+def test_console_shows_subjects_and_differences_as_text(ottla: Site) -> None:
+    browser, subject = Browser(ottla.node.stdout()).log_in(), MARKUP
+    ottla.register(subject, avro(ID, name="Shown"))
+    second = ottla.register(subject, avro(ID, {**NOTE, "doc": "<x-evil>"}, name="Shown"))
+    assert f"{subject} AVRO 2 {second}" in browser.get("/schemas", q="evil").text
+    assert '"doc": "<x-evil>"' in browser.get("/schema", subject=subject).text
+    assert '"note"' not in browser.get("/schema", subject=subject, version=1).text
+    assert '+ "name": "note"' in browser.get("/schema/diff", subject=subject).text
+    assert browser.get("/schema/id", id=second).headers["Location"].endswith("version=2")
+    assert "FULL Set for this subject" in browser.perform("/schema/level", subject=subject, level="FULL")
+    assert browser.post("/schema/level", confirm="yes", subject=subject, level="other").status == 400
+    for path in ("/schema", "/schema/id", "/schema/diff"):
+        for value in ("missing", "..", "-1", "999999", "9" * 30):
+            assert browser.get(path, subject=subject, **dict.fromkeys(("id", "version", "from"), value)).status in (400, 404)
+
+
+def test_console_decodes_and_encodes_records(ottla: Site, name: str) -> None:
+    browser, schema = Browser(ottla.node.stdout()).log_in(), ottla.register(f"{name}-value", avro(ID, NOTE))
+    browser.perform("/topic/create", name=name)
+    assert 'value="latest"' in browser.get("/topic/produce", name=name).body
+    latest = {"name": name, "value-schema": "latest"}
+    browser.perform("/topic/produce", value=json.dumps({"id": 1, "note": MARKUP}), **latest)
+    assert "Order.id" in browser.post("/topic/produce", confirm="yes", value='{"id": null}', **latest).text
+    ottla.send(name, framed(999_999, b"x"))
+    assert ottla.values(name)[0] == framed(schema, bytes([2, 2, 2 * len(MARKUP)]) + MARKUP.encode())
+    assert "Not decoded" in browser.scan(name=name).text
+    found = browser.scan(name=name, filter="value.id=1").text
+    assert f"AVRO schema {schema}" in found and "<x-evil" in found and "offset 1" not in found.replace("at offset 1", "")
+    assert json.loads(browser.get("/topic/download", name=name, record="0:0").body)["value_schema_id"] == schema
+    assert re.search(rf'name="value-schema"[^>]* value="{schema}"', browser.get("/topic/produce", name=name, record="0:0").body)
+
+
+def test_secured_registry_sees_each_users_own_login(own: Callable[..., Any], authority: Authority, tmp_path: Path) -> None:
+    node = secure(own(arguments=SERVERS), authority).start()
+    ottla, url = Cli(tmp_path, None), registry_of(node)
+    (tmp_path / "a.avsc").write_text(avro(ID))
+    (tmp_path / "admin.properties").write_text(
+        f"bootstrap.servers={node.address}\nsecurity.protocol=SASL_SSL\nssl.ca.location={authority.certificate}\n"
+        f"sasl.mechanism=PLAIN\nsasl.username=admin\nsasl.password={password_of('admin')}\n"
+        f"schema.registry.url={url}\nbasic.auth.credentials.source=SASL_INHERIT\n")
+    ottla("--command-config", "admin.properties", "schema", "register", "orders-value", "a.avsc")
+    flags = ["--registry", url, "-X", f"schema.registry.ssl.ca.location={authority.certificate}"]
+    assert "basic.auth.user.info" in ottla.error("schema", "list", *flags)
+    assert "hunter2" not in ottla.error("schema", "list", "--registry", url.replace("//", "//a:hunter2@"), code=2)
+    alice = Cli(tmp_path, None, {"OTTLA_REGISTRY_USER_INFO": f"alice:{password_of('alice')}"})
+    assert "orders-value" in alice("schema", "list", *flags)
+    alice.error("schema", "delete", "orders-value", "--yes", *flags)
+    for user, status in (("alice", 403), ("admin", 303)):
+        browser = Browser(node.stdout()).log_in(user=user, password=password_of(user), mechanism="PLAIN")
+        assert "orders-value" in browser.get("/schemas").text
+        assert browser.post("/schema/level", confirm="yes", level="NONE").status == status
