@@ -147,6 +147,14 @@ fn invalid_text_is_reported_with_its_position() {
             "\noption (nope) = 1;",
             "line 2, column 1: name 'nope' is not defined",
         ),
+    ] {
+        assert_fails(parse_with(text, &files), expected);
+    }
+}
+
+#[test]
+fn invalid_declarations_are_reported_by_name() {
+    for (text, expected) in [
         (
             "message M { reserved 1 to 5, 3; }",
             "M: the range 3 to 3 is invalid or overlaps",
@@ -173,7 +181,7 @@ fn invalid_text_is_reported_with_its_position() {
             "the message is built in",
         ),
     ] {
-        assert_fails(parse_with(text, &files), expected);
+        assert_fails(parse_with(text, &[]), expected);
     }
 }
 
