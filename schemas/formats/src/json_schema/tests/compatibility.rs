@@ -123,8 +123,8 @@ fn result_that_assumed_a_failed_cycle_is_not_reused() {
             'x':{{'properties':{{'m':{{'$ref':'#/y'}},'n':{{'type':'{kind}'}}}}}}}}"
         ))
     };
-    let writer = schema("{'$ref':'#/x'}", "null");
-    let reader = schema("{'anyOf':[{'$ref':'#/x'},{}]}", "string");
+    let writer = schema("{'items':{'$ref':'#/x'}}", "null");
+    let reader = schema("{'anyOf':[{'items':{'$ref':'#/x'}},{}]}", "string");
     assert_ne!(findings(&writer, &reader), "");
 }
 
