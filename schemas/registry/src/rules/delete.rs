@@ -1,5 +1,5 @@
-//! Soft and permanent deletes. A soft-deleted version keeps its id readable, and only such a version
-//! can be deleted permanently.
+//! Soft and permanent deletes. A soft-deleted version keeps its id readable, and only such a
+//! version can be deleted permanently.
 
 use std::collections::{BTreeMap, BTreeSet};
 

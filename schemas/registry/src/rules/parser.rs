@@ -129,7 +129,7 @@ impl Parser {
         }))
     }
 
-    /// A stored schema in the form that the `format` parameter names, or `None` if that is its text.
+    /// A stored schema in the form that the `format` parameter names. `None` means its own text.
     pub fn formatted(
         &self,
         state: &State,

@@ -1,4 +1,4 @@
-//! The body of a registration, a lookup or a compatibility check, and the schema that it stands for.
+//! The body of a registration, a lookup or a compatibility check, and the schema that it means.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -219,7 +219,7 @@ impl Store {
         is_current.then(|| self.cached())
     }
 
-    /// Decides a change and appends it. `decide` runs again whenever the state has changed meanwhile.
+    /// Decides a change and appends it. `decide` runs again if the state has changed meanwhile.
     pub async fn change<T>(
         &self,
         decide: impl AsyncFn(Arc<State>) -> Result<Decision<T>>,

@@ -140,8 +140,9 @@ impl Simulation<'_> {
         self.rng.below(limit as u64) as usize
     }
 
-    fn step(&mut self) {
-        let node = self.below(NODES);
+    /// Only the first `reachable` nodes act, so the others fall behind compaction.
+    fn step(&mut self, reachable: usize) {
+        let node = self.below(reachable);
         match self.below(100) {
             0..25 => self.write(node),
             25..50 => self.commit(),
@@ -169,9 +170,15 @@ impl Simulation<'_> {
             95.. if self.log.end == self.log.high_watermark
                 && self.log.replay().repair().is_none() =>
             {
-                let count = self.below(self.log.batches.len().max(1));
+                let spared = 1 + self.below(4);
+                let count = self.log.batches.len().saturating_sub(spared);
                 let drops_tombstones = self.below(2) == 0;
                 self.log.compact(count, drops_tombstones);
+                assert_eq!(
+                    *self.log.replay().state,
+                    self.oracle,
+                    "compaction changed the state"
+                );
             }
             _ => {}
         }
@@ -179,10 +186,10 @@ impl Simulation<'_> {
 
     /// The records for a random request, or `None` if the rules reject it.
     fn decide(&mut self, state: &State) -> Option<Vec<Record>> {
-        let subject = ["a", "b", "c"][self.below(3)];
+        let subject = ["a", "b"][self.below(2)];
         let (scope, permanent) = (Some(subject.to_owned()), self.below(2) == 0);
         let number = 1 + self.below(4) as i32;
-        let doc = self.below(12);
+        let doc = self.below(6);
         let mut request = SchemaRequest {
             schema: Some(format!(
                 r#"{{"type":"record","name":"R","doc":"{doc}","fields":[]}}"#
@@ -202,7 +209,10 @@ impl Simulation<'_> {
             }
             kind => {
                 if kind < 8 {
-                    (request.id, request.version) = (Some(self.below(12) as i32), Some(number));
+                    (request.id, request.version) = (
+                        Some(self.below(2 + state.highest_id() as usize) as i32),
+                        Some(number),
+                    );
                 }
                 register::register(state, self.parser, subject, &request)
                     .ok()?
@@ -327,7 +337,7 @@ fn concurrent_writers_never_lose_a_change_or_reuse_an_id() {
             ids: BTreeMap::new(),
             reached: &mut reached,
         };
-        (0..1000).for_each(|_| simulation.step());
+        (0..1200).for_each(|it| simulation.step(NODES - it / 200 % 2));
         assert_eq!(*simulation.log.replay().state, simulation.oracle);
     }
     let all = ["gap", "lost", "retired id", "unknown", "void batch", "won"];
