@@ -123,7 +123,13 @@ impl Caller {
             return Ok(());
         }
         let topic: String = topic.chars().take(TOPIC_BYTES).collect();
-        let why = format!("this request needs an ACL that allows {permission:?} on topic {topic}");
+        // Unlike Read and Write, AlterConfigs does not imply the Describe that the check needs.
+        let also = match permission {
+            Permission::AlterConfigs => "Describe and ",
+            Permission::Read | Permission::Write => "",
+        };
+        let why =
+            format!("this request needs ACLs that allow {also}{permission:?} on topic {topic}");
         Err(ApiError::new(40301, why))
     }
 
