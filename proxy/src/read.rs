@@ -120,6 +120,10 @@ async fn follow(
             return Ok(());
         };
         caller.verify().await?;
+        let is_idle = rows.is_empty() && limits::HEARTBEAT <= last_sent.elapsed();
+        if is_idle || rows.iter().any(|it| reader.is_behind(it)) {
+            reader.check_topic(caller).await?;
+        }
         let is_exact = reader.cursor.offsets.len() <= limits::EXACT_PARTITIONS;
         for (at, row) in rows.iter().enumerate() {
             reader.advance(row);
@@ -130,7 +134,7 @@ async fn follow(
             part.extend_from_slice(&row.json);
             part.extend_from_slice(b"\n\n");
         }
-        if part.is_empty() && limits::HEARTBEAT <= last_sent.elapsed() {
+        if is_idle {
             part = marker("position", &reader.cursor);
         }
     }

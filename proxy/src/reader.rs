@@ -10,13 +10,13 @@ use ottla_client::admin::TopicDescription;
 use ottla_machine::quoted;
 use ottla_operations::records::{Codec, Position, Query, Scan, write_json};
 use ottla_operations::units::now_ms;
-use ottla_web::{ApiError, Request};
+use ottla_web::{ApiError, Caller, Request};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 
 use crate::backend::{Backend, describe, partition};
 use crate::cursor::Cursor;
-use crate::errors::{self, RETRIABLE};
+use crate::errors::{self, RETRIABLE, TOPIC_NOT_FOUND};
 use crate::limits;
 
 /// [`Reader::next`] returns after the record that exceeds this size.
@@ -33,6 +33,7 @@ pub struct Reader {
     pub scan: Scan,
     /// The place after the rows that have been passed to [`Reader::advance`].
     pub cursor: Cursor,
+    topic: String,
     codec: Codec,
     /// Matches that have not become rows yet.
     matches: VecDeque<ConsumerRecord>,
@@ -86,6 +87,7 @@ impl Reader {
                 topic_id: Some(topic.id),
             },
             scan,
+            topic: topic.name,
             codec,
             matches: VecDeque::new(),
             _permit: permit,
@@ -110,6 +112,24 @@ impl Reader {
             (rows, self.matches) = done.map_err(|why| errors::error(500, why))?;
         }
         Ok(Some(rows))
+    }
+
+    /// Whether a row is before the cursor, as in a topic that has been recreated.
+    pub fn is_behind(&self, row: &Row) -> bool {
+        let next = self.cursor.offsets.get(&row.partition);
+        next.is_some_and(|it| row.offset < *it)
+    }
+
+    /// Fails if the cursor belongs to a deleted topic. The consumer reports all other failures.
+    pub async fn check_topic(&self, caller: &Caller) -> Result<(), ApiError> {
+        match describe(caller, &self.topic).await {
+            Ok(topic) if self.cursor.topic_id.as_ref() != Some(&topic.id) => {
+                let why = format!("topic {} has been recreated: reconnect", self.topic);
+                Err(ApiError::new(RETRIABLE, why))
+            }
+            Err(error) if error.code == TOPIC_NOT_FOUND => Err(error),
+            _ => Ok(()),
+        }
     }
 
     pub fn advance(&mut self, row: &Row) {
