@@ -71,7 +71,11 @@ impl Reader {
                 query.resume = cursor.offsets;
             }
         }
-        let codec = Codec::with_header_limit(limits::RECORD_HEADERS);
+        let registry = match request.flag("raw")? {
+            true => None,
+            false => backend.schemas(caller).registry()?,
+        };
+        let codec = Codec::with_header_limit(limits::RECORD_HEADERS).with_registry(registry);
         query.codec = codec.clone();
         let consumer = (caller.consumer()).set("buffer.memory", limits::PREFETCHED_BYTES);
         let scan = async { Scan::start(&caller.admin()?, consumer, query).await };
@@ -111,6 +115,12 @@ impl Reader {
             let done = spawn_blocking(move || (render(&codec, &mut matches), matches)).await;
             (rows, self.matches) = done.map_err(|why| errors::error(500, why))?;
         }
+        // Otherwise the form of a record, and the result of a filter, would depend on an outage.
+        if self.codec.has_missed_schemas() {
+            let cause = self.codec.take_warnings().pop().unwrap_or_default();
+            let why = format!("the Schema Registry failed: try again, or set raw=true. {cause}");
+            return Err(errors::error(RETRIABLE, why));
+        }
         Ok(Some(rows))
     }
 
@@ -145,7 +155,7 @@ fn render(codec: &Codec, matches: &mut VecDeque<ConsumerRecord>) -> Vec<Row> {
         && let Some(record) = matches.pop_front()
     {
         let mut json = Vec::new();
-        write_json(&codec.decode(&record), &mut json);
+        write_json(&codec.export(&record), &mut json);
         bytes += json.len();
         rows.push(Row {
             partition: record.partition(),
