@@ -18,11 +18,12 @@ from commands import DEADLINE_SECONDS, Cli
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
+from registries import WITH_REGISTRY, registry_url
 from secured import SMALL_INTERNAL_TOPICS, secure
 from stored_records import stored
 from test_console import MARKUP, Browser
 
-SERVERS = ["--schema-registry", "127.0.0.1:0", "--console", "127.0.0.1:0"]
+SERVERS = [*WITH_REGISTRY, "--console", "127.0.0.1:0"]
 ID = {"name": "id", "type": "long"}
 NOTE = {"name": "note", "type": ["null", "string"], "default": None}
 MONEY = 'syntax = "proto3";\npackage shop;\nmessage Money { int64 cents = 1; }\n'
@@ -37,7 +38,7 @@ class Site(Cli):
     """`ottla` for a node and its registry."""
 
     def __init__(self, home: Path, node: Any) -> None:
-        self.node, self.url = node, registry_of(node)
+        self.node, self.url = node, registry_url(node)
         super().__init__(home, node.address, {"OTTLA_REGISTRY": self.url})
 
     def file(self, name: str, text: str) -> str:
@@ -57,10 +58,6 @@ class Site(Cli):
     def send(self, topic: str, *values: bytes, **fields: object) -> None:
         """Produces values byte for byte."""
         self("produce", topic, "--json", stdin="\n".join(json.dumps({"value_base64": base64(it), **fields}) for it in values))
-
-
-def registry_of(node: Any) -> str:
-    return re.findall(r"^schema registry on (\S+)$", node.stdout(), re.MULTILINE)[0]
 
 
 def base64(data: bytes) -> str:
@@ -93,7 +90,7 @@ def ottla(tmp_path: Path, main: Any) -> Site:
 @pytest.fixture
 def pair(tmp_path: Path, own: Callable[..., Any]) -> list[Site]:
     """Two clusters with empty registries."""
-    return [Site(tmp_path, own(it, settings=SMALL_INTERNAL_TOPICS, arguments=SERVERS[:2]).start()) for it in ("old", "new")]
+    return [Site(tmp_path, own(it, settings=SMALL_INTERNAL_TOPICS, arguments=WITH_REGISTRY).start()) for it in ("old", "new")]
 
 
 def test_schemas_are_registered_shown_and_compared(ottla: Site, name: str) -> None:
@@ -118,6 +115,7 @@ def test_check_names_the_field_and_follows_the_level(ottla: Site, name: str) -> 
     assert ottla.json("schema", "compatibility", name, "--unset") == [{"subject": name, "level": "BACKWARD", "inherited": True}]
     ottla("schema", "mode", name, "--set", "READONLY")
     ottla.error("schema", "register", name, ottla.file("note.avsc", avro(ID, NOTE)))
+    assert "--force" in ottla.error("schema", "mode", name, "--set", "IMPORT")
     ottla("schema", "mode", name, "--unset")
     ottla("schema", "register", name, "note.avsc")
 
@@ -144,7 +142,7 @@ def test_deletion_needs_confirmation(ottla: Site, name: str) -> None:
     assert "no version 3" in ottla.error("schema", "delete", name, 3, "--yes")
     assert ottla.on_terminal("schema", "delete", name, "latest", typed="y\n")[0] == 0
     assert [it["deleted"] for it in ottla.json("schema", "versions", name, "--deleted")] == [False, True]
-    ottla("schema", "show", "--id", second)
+    assert "version 2 (deleted)" in ottla("schema", "show", "--id", second)
     assert ottla.json("schema", "delete", name, "--permanent", "--yes")[0]["versions"] == [1, 2]
     assert ottla.json("schema", "list", name, "--deleted") == []
     ottla.error("schema", "show", "--id", second)
@@ -168,6 +166,8 @@ def test_records_interoperate_with_confluent_serializers(ottla: Site, name: str)
     assert ottla("consume", name, "--until", "end") == f'{{"id":{2**60 + 1},"note":"é"}}\n{{"id":2,"note":null}}\n'
     assert ottla("consume", name, "--until", "end", "--filter", "key=k-1", "--filter", "value.id<3", "-f", "%o") == "1"
     assert ottla("consume", name, "--from", 1, "-n", 1, "--raw", "-f", "%s").encode() == record.value
+    assert "only Protobuf" in ottla.error("produce", name, "--value-message", "Order", code=2)
+    assert "has no schema" in ottla.error("produce", f"{name}-new", "--value-schema", "latest")
     error = ottla.error("produce", name, "--value-schema", "latest", stdin='{"id": 3}\n{"id": "x"}\n{"id": 4}', code=2)
     assert "line 2" in error and "Order.id" in error and len(ottla.values(name)) == 3
 
@@ -225,6 +225,7 @@ def test_mirror_brings_a_registry_over_with_its_ids(pair: list[Site]) -> None:
     for path in ("/schemas?deleted=true", "/config", "/config/orders", "/mode/payments"):
         assert new.get(path) == old.get(path)
     assert new.register("later", '"long"') == 6
+    assert "no topics" in old.error(*mirror, "--to", new.node.address, "--cutover", code=2)
     assert "same Schema Registry" in old.error("mirror", "--to-registry", old.url, code=2)
 
     old("schema", "mode", "--set", "READWRITE")
@@ -286,7 +287,7 @@ def test_console_decodes_and_encodes_records(ottla: Site, name: str) -> None:
 
 def test_secured_registry_sees_each_users_own_login(own: Callable[..., Any], authority: Authority, tmp_path: Path) -> None:
     node = secure(own(arguments=SERVERS), authority).start()
-    ottla, url = Cli(tmp_path, None), registry_of(node)
+    ottla, url = Cli(tmp_path, None), registry_url(node)
     (tmp_path / "a.avsc").write_text(avro(ID))
     (tmp_path / "admin.properties").write_text(
         f"bootstrap.servers={node.address}\nsecurity.protocol=SASL_SSL\nssl.ca.location={authority.certificate}\n"

@@ -23,7 +23,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 const SHORT_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]
-#[command(group(ArgGroup::new("selection").required(true).multiple(true).args(["topics", "pattern", "schemas", "to_registry"])))]
+#[command(group(ArgGroup::new("selection").required(true).multiple(true)
+    .args(["topics", "pattern", "schemas", "to_registry"])))]
 #[command(group(ArgGroup::new("destination").required(true).multiple(true)
     .args(["to", "to_profile", "to_command_config", "to_registry"])))]
 #[command(
@@ -112,6 +113,13 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
         .map_err(|it| it.within("target"))?;
     let schemas = schema_copy(&arguments, &resolved, cx)?;
     if arguments.topics.is_empty() && arguments.pattern.is_empty() {
+        // A successful cutover must not suggest that forgotten topics were copied.
+        if arguments.to.is_some() {
+            let hint = "Name topics or add --pattern. To copy only schemas, leave out --to.";
+            return Err(Error::usage("no topics are selected").hint(hint));
+        }
+        cx.out
+            .note("No topics are selected, so only the Schema Registry is copied.");
         return schemas.map_or(Ok(()), |it| run_schemas(&it, &arguments, &resolved, cx));
     }
     let source = cx.cluster().map_err(|it| it.within("source"))?;
@@ -209,7 +217,7 @@ fn run_schemas(
         Event::Copying { .. } | Event::Verifying { .. } => {}
     };
     if !arguments.cutover {
-        cx.out.note("Mirroring the Schema Registry. Ctrl-C stops.");
+        cx.out.note("Ctrl-C stops the mirror.");
         let failure = cx.interrupt().until(schemas.run(observer));
         return failure.map_or(Ok(()), |it| Err(it.into()));
     }

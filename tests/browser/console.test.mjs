@@ -129,7 +129,7 @@ test('a record is produced with a schema, and leads to its versions', async () =
   await run('topic', 'create', 'invoices', '-r', '3', '-b', bootstrap)
   await open('/topic/produce?name=invoices')
   await fill('value', JSON.stringify({ id: 7, note: MARKUP }))
-  await sees('--value-schema=latest')
+  await sees('--value-schema latest')
   await audit('encode')
   await press('Produce')
   await page.locator('summary', { hasText: '"id":7' }).click()

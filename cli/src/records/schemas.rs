@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use ottla_machine::quoted;
 use ottla_operations::records::{Draft, Encoding};
-use ottla_schema_client::{Part, Registry, SchemaId, Which};
+use ottla_schema_client::{ErrorKind, Format, Part, Registry, SchemaId, Which};
 
 use crate::context::Context;
 use crate::error::{Error, Result};
@@ -50,7 +50,11 @@ impl SchemaFlags {
             let subject = subject.clone().unwrap_or_else(|| part.subject(topic));
             let id = find(schema.as_deref().unwrap_or("latest"), &subject, &registry)?;
             // A schema that cannot be used should fail before any input is read.
-            registry.schema(&SchemaId::Id(id))?;
+            let format = registry.schema(&SchemaId::Id(id))?.schema.format();
+            if message.is_some() && format != Format::Protobuf {
+                let why = format!("schema {id} is {format}, and only Protobuf has messages");
+                return Err(Error::usage(why).hint("Leave out --key-message and --value-message."));
+            }
             Ok(Some(Encoding::typed(id, message.clone())))
         };
         Ok(Schemas {
@@ -71,17 +75,21 @@ fn find(schema: &str, subject: &str, registry: &Registry) -> Result<i32> {
     if let Ok(id) = schema.parse::<u32>() {
         return i32::try_from(id).map_err(|_| Error::usage(format!("{id} is not a schema id")));
     }
-    let within = |error: Error| error.within(format!("subject {}", quoted(subject)));
     if schema == "latest" {
-        let latest = registry.version(subject, Which::Latest, false);
-        return Ok(latest.map_err(|why| within(why.into()))?.id);
+        return match registry.version(subject, Which::Latest, false) {
+            Err(why) if why.kind == ErrorKind::NotFound => Err(Error::failed(format!(
+                "subject {} has no schema",
+                quoted(subject)
+            ))
+            .hint("Name a schema file instead of `latest`, or another subject.")),
+            latest => Ok(latest?.id),
+        };
     }
     let file = Details::default().read(Path::new(schema), registry)?;
     file.parsed.map_err(|why| {
         why.hint("If it has references, add it with `ottla schema register`, and use `latest`.")
     })?;
-    let registered = registry.register(subject, &file.definition, false);
-    registered.map_err(|why| within(why.into()))
+    Ok(registry.register(subject, &file.definition, false)?)
 }
 
 impl Schemas {

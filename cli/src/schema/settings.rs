@@ -7,8 +7,10 @@ use ottla_schema_client::{Config, Registry};
 use serde_json::json;
 
 use crate::context::Context;
-use crate::error::Result;
+use crate::error::{Error, Result};
 
+/// The code with which a registry rejects import mode if it has schemas.
+const NOT_PERMITTED: i32 = 42205;
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 
 #[derive(Args, Debug)]
@@ -70,7 +72,13 @@ pub(super) fn mode(arguments: &Mode, registry: &Registry, cx: &Context) -> Resul
     let subject = arguments.subject.as_deref();
     if let Some(mode) = &arguments.set {
         cx.resolved()?.check_writable()?;
-        registry.set_mode(subject, &mode.to_ascii_uppercase(), arguments.force)?;
+        let (mode, force) = (mode.to_ascii_uppercase(), arguments.force);
+        match registry.set_mode(subject, &mode, force) {
+            Err(why) if mode == "IMPORT" && !force && why.code == Some(NOT_PERMITTED) => {
+                return Err(Error::from(why).hint("Add --force to keep the existing schemas."));
+            }
+            result => result?,
+        }
     } else if let Some(subject) = subject.filter(|_| arguments.unset) {
         cx.resolved()?.check_writable()?;
         optional(registry.delete_mode(subject))?;

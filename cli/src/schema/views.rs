@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ottla_machine::quoted;
-use ottla_operations::schemas::{differences, history, readable};
+use ottla_operations::schemas::{differences, history, optional, readable};
 use ottla_schema_client::{Definition, Listing, Reference, Registry, SchemaId, Version, Which};
 use serde::Serialize;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
 use super::file::Details;
 use crate::context::Context;
@@ -160,7 +160,8 @@ pub(super) fn show(arguments: &Show, registry: &Registry, cx: &Context) -> Resul
             (id, definition, registry.uses(id, true)?)
         }
     };
-    let used = |it: &(String, i32)| json!({"subject": it.0, "version": it.1});
+    let live = optional(registry.uses(id, false))?.unwrap_or_default();
+    let used = |it: &(String, i32)| json!({"subject": it.0, "version": it.1, "deleted": !live.contains(it)});
     cx.out.object(&json!({
         "id": id, "type": definition.format.name(), "schema": definition.text,
         "versions": uses.iter().map(used).collect::<Vec<_>>(), "references": definition.references,
@@ -171,23 +172,16 @@ pub(super) fn show(arguments: &Show, registry: &Registry, cx: &Context) -> Resul
             ("Id", id.to_string()),
             ("Type", definition.format.to_string()),
         ];
-        let uses = uses.iter().map(|it| format!("{}, version {}", it.0, it.1));
-        fields.extend(uses.map(|it| ("Subject", it)));
-        let references = definition.references.iter();
-        fields.extend(references.map(|it| {
-            (
-                "Reference",
-                format!("{}={}@{}", it.name, it.subject, it.version),
-            )
-        }));
-        fields.push((
-            "Metadata",
-            cell(definition.metadata.as_ref().map(Json::to_string)),
-        ));
-        fields.push((
-            "Rules",
-            cell(definition.rule_set.as_ref().map(Json::to_string)),
-        ));
+        for it in &uses {
+            let state = if live.contains(it) { "" } else { " (deleted)" };
+            fields.push(("Subject", format!("{}, version {}{state}", it.0, it.1)));
+        }
+        for it in &definition.references {
+            let text = format!("{}={}@{}", it.name, it.subject, it.version);
+            fields.push(("Reference", text));
+        }
+        fields.push(("Metadata", cell(definition.metadata.as_ref())));
+        fields.push(("Rules", cell(definition.rule_set.as_ref())));
         cx.out.fields(&fields)?;
         cx.out.line("")?;
     }
@@ -238,7 +232,8 @@ pub(super) fn diff(arguments: &Diff, registry: &Registry, cx: &Context) -> Resul
             None => {
                 let earlier = registry.versions(subject, false)?.into_iter();
                 let previous = earlier.filter(|it| *it < new.version).max();
-                let why = || format!("subject {} has only one version", quoted(subject));
+                let (name, number) = (quoted(subject), new.version);
+                let why = || format!("subject {name} has no live version before {number}");
                 Which::Number(previous.ok_or_else(|| Error::failed(why()))?)
             }
         };
