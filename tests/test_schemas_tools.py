@@ -3,11 +3,14 @@
 import json
 import re
 import subprocess
+import threading
+import urllib.error
 import urllib.request
 import uuid
 from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -75,6 +78,32 @@ def running(cli: Cli, *arguments: object) -> Iterator[subprocess.Popen[bytes]]:
             yield process
         finally:
             process.kill()
+
+
+@contextmanager
+def minimal_registry(site: Site) -> Iterator[str]:
+    """A read-only view of a registry without the list of schemas, modes, GUIDs and deletion marks."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            status, body = 404, {"message": "Not found"}
+            if not self.path.startswith(("/schemas?", "/mode")):
+                try:
+                    status, body = 200, site.get(self.path)
+                except urllib.error.HTTPError as error:
+                    status, body = error.code, json.load(error)
+            if isinstance(body, dict):
+                body = {name: value for name, value in body.items() if name not in ("guid", "deleted")}
+            self.send_response(status)
+            self.end_headers()
+            self.wfile.write(json.dumps(body).encode())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.02]).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
 
 
 @pytest.fixture(scope="module")
@@ -191,6 +220,8 @@ def test_json_round_trip_keeps_every_byte(ottla: Site, name: str) -> None:
     assert stored(ottla.node, f"{name}-copy") == stored(ottla.node, name)
     ottla("produce", f"{name}-edited", "--json", stdin=json.dumps({**records[0], "value": {"amount": {"cents": 6}}}))
     assert ottla.values(f"{name}-edited") == [framed(payment, b"\0\x0a\x02\x08\x06")]
+    ottla("produce", f"{name}-other", "--json", "--value-schema", document, stdin=lines.splitlines()[0])
+    assert ottla.values(f"{name}-other") == [framed(document, b'{"amount":{"cents":5}}')]
     assert "no Schema Registry" in Cli(ottla.home, ottla.node.address).error("produce", f"{name}-copy", "--json", stdin=lines, code=2)
 
 
@@ -234,6 +265,21 @@ def test_mirror_brings_a_registry_over_with_its_ids(pair: list[Site]) -> None:
     assert "rival" not in new.get("/subjects") and new.get("/mode") == {"mode": "READWRITE"}
 
 
+def test_mirror_follows_a_registry_with_a_minimal_api(pair: list[Site]) -> None:
+    old, new = pair
+    for fields in ([ID], [ID, NOTE]):
+        old.register("orders", avro(*fields))
+    old("schema", "delete", "orders", 2, "--yes")
+    with minimal_registry(old) as url:
+        assert [it["version"] for it in old.json("schema", "list", "--registry", url)] == [1]
+        mirror = ["mirror", "--registry", url, "--to-registry", new.url]
+        with running(old, *mirror):
+            wait_until(lambda: len(new.get("/schemas?deleted=true")) == 2, "the copy", DEADLINE_SECONDS, 0.1)
+        old.register("later", '"int"')
+        assert "Verified 3 schema versions" in old(*mirror, "--cutover")
+    assert new.get("/schemas?deleted=true") == old.get("/schemas?deleted=true")
+
+
 def test_mirror_copies_a_schema_before_its_records(pair: list[Site]) -> None:
     old, new = pair
     old("produce", "orders", "--value-schema", old.file("1.avsc", avro(ID)), "-v", '{"id": 1}')
@@ -244,6 +290,7 @@ def test_mirror_copies_a_schema_before_its_records(pair: list[Site]) -> None:
     with running(old, *mirror):
         assert new("consume", "orders", "-n", 1) == '{"id":1}\n'
         new.error("schema", "register", "early", "1.avsc")
+        assert not new.json("schema", "register", "orders-value", "1.avsc")[0]["created"]
         old("produce", "orders", "--value-schema", old.file("2.avsc", avro(ID, NOTE)), "-v", '{"id": 2}')
         assert new("consume", "orders", "-n", 2).endswith('{"id":2,"note":null}\n')
         old.register("unused", '"int"')
@@ -304,3 +351,12 @@ def test_secured_registry_sees_each_users_own_login(own: Callable[..., Any], aut
         browser = Browser(node.stdout()).log_in(user=user, password=password_of(user), mechanism="PLAIN")
         assert "orders-value" in browser.get("/schemas").text
         assert browser.post("/schema/level", confirm="yes", level="NONE").status == status
+    # A console of its own sends neither the file's password nor the user's Kafka password.
+    properties = (tmp_path / "admin.properties").read_text().replace("basic.auth.credentials.source=SASL_INHERIT", "")
+    (tmp_path / "own.properties").write_text(f"{properties}basic.auth.user.info=admin:{password_of('admin')}\n")
+    with running(ottla, "console", "--listen", "127.0.0.1:0", "--command-config", "own.properties", *flags) as process:
+        assert process.stdout
+        output, login = process.stdout.readline().decode(), {"user": "alice", "password": password_of("alice"), "mechanism": "PLAIN"}
+        assert Browser(output).log_in(**login).get("/schemas").status == 403
+        login |= {"registry-user": "bob", "registry-password": password_of("bob")}
+        assert "orders-value" in Browser(output).log_in(**login).get("/schemas").text

@@ -147,7 +147,9 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
         show_schema_plan(schemas, cx)?;
     }
     let mirror = mirror.with_schemas(schemas);
-    mirror.check_schemas().wait()?.inspect(|it| cx.out.warn(it));
+    if let Some(warning) = mirror.check_schemas().wait()? {
+        cx.out.warn(warning);
+    }
     if arguments.dry_run {
         show_plan(&mirror, cx)?;
         cx.out.note(format!(

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_operations::offload::offload;
+use ottla_operations::schemas::list;
 use ottla_schema_client::{Credentials, Error, Listing, Registry, Settings, Version};
 use ottla_web::OAUTH;
 use tokio::sync::Semaphore;
@@ -108,7 +109,7 @@ impl Schemas {
             latest_only: true,
             ..Listing::default()
         };
-        let mut versions = self.call(move |it| it.schemas(&listing)).await?;
+        let mut versions = self.call(move |it| list(it, &listing)).await?;
         versions
             .iter_mut()
             .for_each(|it| it.definition.text = String::new());

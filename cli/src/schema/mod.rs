@@ -43,7 +43,7 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
         Command::Check(it) => changes::check(&it, registry, cx),
         Command::Register(it) => changes::register(&it, registry, cx),
         Command::Delete(it) => changes::delete(&it, registry, cx),
-        Command::Compatibility(it) => settings::compatibility(it, registry, cx),
+        Command::Compatibility(it) => settings::compatibility(&it, registry, cx),
         Command::Mode(it) => settings::mode(&it, registry, cx),
     }
 }

@@ -3,7 +3,7 @@
 use clap::Args;
 use ottla_machine::quoted;
 use ottla_operations::schemas::{self, LEVELS, Setting, optional};
-use ottla_schema_client::{Config, Registry};
+use ottla_schema_client::Registry;
 use serde_json::json;
 
 use crate::context::Context;
@@ -46,18 +46,15 @@ pub(crate) struct Mode {
     force: bool,
 }
 
-pub(super) fn compatibility(arguments: Compatibility, registry: &Registry, cx: &Context) -> Result {
+pub(super) fn compatibility(
+    arguments: &Compatibility,
+    registry: &Registry,
+    cx: &Context,
+) -> Result {
     let subject = arguments.subject.as_deref();
-    if let Some(level) = arguments.set {
+    if arguments.set.is_some() || arguments.unset {
         cx.resolved()?.check_writable()?;
-        let config = Config {
-            compatibility: Some(level.to_ascii_uppercase()),
-            ..Config::default()
-        };
-        registry.set_config(subject, &config)?;
-    } else if arguments.unset {
-        cx.resolved()?.check_writable()?;
-        optional(registry.delete_config(subject))?;
+        schemas::set_level(registry, subject, arguments.set.as_deref())?;
     }
     print(
         "level",

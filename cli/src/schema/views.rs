@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ottla_machine::quoted;
-use ottla_operations::schemas::{differences, history, optional, readable};
+use ottla_operations::schemas::{self, differences, history, optional, readable};
 use ottla_schema_client::{Definition, Listing, Reference, Registry, SchemaId, Version, Which};
 use serde::Serialize;
 use serde_json::json;
@@ -123,10 +123,10 @@ pub(super) fn list(arguments: List, registry: &Registry, cx: &Context) -> Result
         deleted: false,
         latest_only: true,
     };
-    let mut versions = registry.schemas(&listing)?;
+    let mut versions = schemas::list(registry, &listing)?;
     if arguments.deleted {
         listing.deleted = true;
-        let all = registry.schemas(&listing)?.into_iter();
+        let all = schemas::list(registry, &listing)?.into_iter();
         versions.extend(all.map(|it| Version {
             deleted: true,
             ..it

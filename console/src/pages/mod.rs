@@ -55,7 +55,7 @@ pub async fn respond(visit: &Visit) -> Result<Response, Problem> {
         "/schema" => schema::page(visit).await,
         "/schema/id" => schema::by_id(visit).await,
         "/schema/diff" => schema::diff(visit).await,
-        "/schema/level" => schemas::set_level(visit).await,
+        "/schema/level" => schemas::change_level(visit).await,
         "/transactions" => transactions::page(visit, sample),
         "/transaction/abort" => transactions::abort(visit, sample).await,
         "/acls" => acls::page(visit).await,

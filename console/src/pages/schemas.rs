@@ -1,8 +1,8 @@
 //! The list of the Schema Registry's subjects, and the form that changes a compatibility level.
 
 use maud::{Markup, html};
-use ottla_operations::schemas::{LEVELS, level, optional};
-use ottla_schema_client::{Config, Version};
+use ottla_operations::schemas::{LEVELS, level, set_level};
+use ottla_schema_client::Version;
 
 use crate::fields::link;
 use crate::problem::Problem;
@@ -77,7 +77,7 @@ fn cells(row: &&Version) -> Markup {
 }
 
 /// Changes the level of a subject, or the global one.
-pub async fn set_level(visit: &Visit) -> Result<Response, Problem> {
+pub async fn change_level(visit: &Visit) -> Result<Response, Problem> {
     let (schemas, mut fields) = (visit.schemas()?, visit.fields.clone());
     let subject = fields
         .has("subject")
@@ -87,14 +87,8 @@ pub async fn set_level(visit: &Visit) -> Result<Response, Problem> {
         let current = schemas
             .call(move |it| level(it, subject.as_deref()))
             .await?;
-        fields.add([(
-            "level",
-            if current.is_inherited {
-                INHERIT
-            } else {
-                &current.value
-            },
-        )]);
+        let own = (!current.is_inherited).then_some(&*current.value);
+        fields.add([("level", own.unwrap_or(INHERIT))]);
     }
     let chosen = fields.raw("level");
     let options: Vec<&str> = subject.iter().map(|_| INHERIT).chain(LEVELS).collect();
@@ -125,20 +119,9 @@ pub async fn set_level(visit: &Visit) -> Result<Response, Problem> {
                 LEVELS.join(", ")
             )));
         }
-        let (name, compatibility) = (
-            subject.clone(),
-            (chosen != INHERIT).then(|| chosen.to_owned()),
-        );
-        let change = schemas.call(move |registry| match compatibility {
-            Some(_) => registry.set_config(
-                name.as_deref(),
-                &Config {
-                    compatibility,
-                    ..Config::default()
-                },
-            ),
-            None => optional(registry.delete_config(name.as_deref())).map(drop),
-        });
+        let name = subject.clone();
+        let level = (chosen != INHERIT).then(|| chosen.to_owned());
+        let change = schemas.call(move |it| set_level(it, name.as_deref(), level.as_deref()));
         change.await?;
         let name = subject
             .as_ref()

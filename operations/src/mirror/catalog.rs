@@ -6,6 +6,7 @@ use ottla_machine::quoted;
 use ottla_schema_client::{Error, Listing, Registry, Version};
 
 use super::failure::{Failure, Result};
+use crate::schemas;
 
 /// A subject and a version number.
 pub(super) type Key = (String, i32);
@@ -44,10 +45,11 @@ pub(super) fn name(version: &Version) -> String {
 impl Catalog {
     pub(super) fn read(registry: &Registry) -> std::result::Result<Catalog, Error> {
         let list = |deleted| {
-            registry.schemas(&Listing {
+            let listing = Listing {
                 deleted,
                 ..Listing::default()
-            })
+            };
+            schemas::list(registry, &listing)
         };
         // Older registries do not mark deleted versions. In this order of the two listings, a new
         // version cannot look deleted.

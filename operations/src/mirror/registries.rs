@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::catalog::{Catalog, Step, name};
 use super::failure::{Failure, Result};
-use crate::schemas::optional;
+use crate::schemas::{if_served, optional};
 use crate::units::count;
 
 const IMPORT: &str = "IMPORT";
@@ -293,7 +293,7 @@ impl Registries {
             ));
         }
         for subject in source.subjects() {
-            let ours = on_source(self.source.mode(Some(subject), false))?;
+            let ours = on_source(if_served(self.source.mode(Some(subject), false)))?.flatten();
             if ours != on_target(self.target.mode(Some(subject), false))? {
                 on_target(match ours {
                     Some(mode) => self.target.set_mode(Some(subject), &mode, true),

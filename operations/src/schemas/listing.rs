@@ -1,6 +1,7 @@
-//! Reads what takes more than one call: a subject's history, and the settings that apply to it.
+//! The operations that take more than one call, or that differ between registries: listings, a
+//! subject's history, and the settings that apply to it.
 
-use ottla_schema_client::{ErrorKind, Registry, Result, Version, Which};
+use ottla_schema_client::{Config, ErrorKind, Listing, Registry, Result, Version, Which};
 
 /// The compatibility levels.
 pub const LEVELS: [&str; 7] = [
@@ -30,6 +31,39 @@ pub fn optional<T>(result: Result<T>) -> Result<Option<T>> {
     }
 }
 
+/// Like [`optional`], for a route that some registries do not have. Their 404 may have no code.
+pub(crate) fn if_served<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.status == Some(404) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Like [`Registry::schemas`], but also for a registry without that route. There, it takes a
+/// request for each version.
+pub fn list(registry: &Registry, listing: &Listing) -> Result<Vec<Version>> {
+    if let Some(versions) = if_served(registry.schemas(listing))? {
+        return Ok(versions);
+    }
+    let mut versions = Vec::new();
+    // A subject or a version may be deleted meanwhile.
+    for subject in registry.subjects(listing)? {
+        let mut numbers =
+            optional(registry.versions(&subject, listing.deleted))?.unwrap_or_default();
+        if listing.latest_only {
+            numbers = numbers.into_iter().max().into_iter().collect();
+        }
+        for which in numbers.into_iter().map(Which::Number) {
+            versions.extend(optional(registry.version(
+                &subject,
+                which,
+                listing.deleted,
+            ))?);
+        }
+    }
+    Ok(versions)
+}
+
 /// The versions of a subject in ascending order. `deleted` includes the soft-deleted ones.
 pub fn history(registry: &Registry, subject: &str, deleted: bool) -> Result<Vec<Version>> {
     let mut numbers = registry.versions(subject, deleted)?;
@@ -57,9 +91,22 @@ pub fn level(registry: &Registry, subject: Option<&str>) -> Result<Setting> {
     setting(subject, "BACKWARD", read)
 }
 
+/// Sets a compatibility level. `None` makes a subject use the global configuration.
+pub fn set_level(registry: &Registry, subject: Option<&str>, level: Option<&str>) -> Result<()> {
+    let Some(level) = level else {
+        return optional(registry.delete_config(subject)).map(drop);
+    };
+    let config = Config {
+        compatibility: Some(level.to_ascii_uppercase()),
+        ..Config::default()
+    };
+    registry.set_config(subject, &config)
+}
+
 /// The mode of a subject, or the global one.
 pub fn mode(registry: &Registry, subject: Option<&str>) -> Result<Setting> {
-    setting(subject, "READWRITE", |it| registry.mode(it, false))
+    let read = |subject| Ok(if_served(registry.mode(subject, false))?.flatten());
+    setting(subject, "READWRITE", read)
 }
 
 fn setting<'a>(

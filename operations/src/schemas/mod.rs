@@ -5,5 +5,6 @@ mod listing;
 mod text;
 
 pub use access::{Access, TOKEN, URL, USER_INFO};
-pub use listing::{LEVELS, Setting, history, level, mode, optional};
+pub(crate) use listing::if_served;
+pub use listing::{LEVELS, Setting, history, level, list, mode, optional, set_level};
 pub use text::{Hunk, Line, differences, readable};

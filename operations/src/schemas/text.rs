@@ -37,12 +37,9 @@ pub fn readable(definition: &Definition) -> String {
 }
 
 /// Everything that distinguishes two schemas. The text comes first, so its line numbers are right.
-fn complete(definition: &Definition) -> String {
-    let mut text = format!(
-        "{}\n\n# type: {}\n",
-        readable(definition),
-        definition.format
-    );
+fn complete(definition: &Definition, with_format: bool) -> String {
+    let mut text = readable(definition) + "\n";
+    text.extend(with_format.then(|| format!("# type: {}\n", definition.format)));
     for it in &definition.references {
         text += &format!("# reference: {}={}@{}\n", it.name, it.subject, it.version);
     }
@@ -57,7 +54,8 @@ fn complete(definition: &Definition) -> String {
 
 /// The changes from `old` to `new`, each with `context` lines before and after it.
 pub fn differences(old: &Definition, new: &Definition, context: usize) -> Vec<Hunk> {
-    let (old, new) = (complete(old), complete(new));
+    let with_format = old.format != new.format;
+    let (old, new) = (complete(old, with_format), complete(new, with_format));
     let diff = TextDiff::configure()
         .timeout(DIFF_TIME)
         .diff_lines(&old, &new);
