@@ -148,6 +148,23 @@ impl Deserializer {
         Ok(Decoded { id, format, value })
     }
 
+    /// The encoded Protobuf message in a payload from [`SchemaId::split`], for generated code to
+    /// decode. It fails unless the message has the full name `expected`.
+    pub fn message<'a>(
+        id: SchemaId,
+        writer: &Resolved,
+        payload: &'a [u8],
+        expected: &str,
+    ) -> Result<&'a [u8]> {
+        let why = match writer.schema.split_message(payload) {
+            Ok((name, bytes)) if name == expected.trim_start_matches('.') => return Ok(bytes),
+            Ok((name, _)) => format!("its message is {name}, not {expected}"),
+            Err(error) => error.to_string(),
+        };
+        let message = format!("cannot decode the record with schema {id}: {why}");
+        Err(Error::new(ErrorKind::Data, message))
+    }
+
     fn unparsed_reader(&self) -> Option<&Reader> {
         self.reader
             .as_deref()

@@ -33,9 +33,7 @@ impl Registry {
         let result = result.map_err(|error| error.context(format_args!("cannot load schema {id}")));
         let (bytes, ttl) = match &result {
             Ok(resolved) => (resolved.bytes, Duration::MAX),
-            Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Schema) => {
-                (error.message.len(), FAILURE_TTL)
-            }
+            Err(error) if error.concerns_record() => (error.message.len(), FAILURE_TTL),
             Err(_) => return result,
         };
         self.0.schemas.insert(*id, result.clone(), bytes, ttl);
@@ -45,6 +43,12 @@ impl Registry {
     /// Like [`Registry::schema`], but returns `None` instead of making a request.
     pub fn try_schema(&self, id: &SchemaId) -> Result<Option<Arc<Resolved>>> {
         self.0.schemas.get(id).transpose()
+    }
+
+    /// The result of the last request for this id, even if it is a failure that has expired. It
+    /// lets an event loop decode records some time after it has loaded their schemas.
+    pub fn last_schema(&self, id: &SchemaId) -> Result<Option<Arc<Resolved>>> {
+        self.0.schemas.stale(id).transpose()
     }
 
     /// Parses a schema, and requests the schemas that it references.
