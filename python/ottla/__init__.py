@@ -15,12 +15,13 @@ connects to the broker by setting its ``bootstrap.servers`` to ``kafka.bootstrap
 import importlib
 from typing import TYPE_CHECKING
 
-from ottla._ottla import Batch, ConsumerRecord, Delivery, KafkaError
+from ottla._ottla import Batch, ConsumerRecord, Delivery, KafkaError, SchemaError
 from ottla.admin import Admin
 from ottla.broker import Broker
 from ottla.consumer import Consumer
 from ottla.kafka import Cluster
 from ottla.producer import Producer, Transaction
+from ottla.schemas import Deserializer, Schema, SchemaRegistry, Serializer
 from ottla.share_consumer import ShareConsumer
 from ottla.snapshot import read_topic
 from ottla.values import (
@@ -47,6 +48,7 @@ __all__ = [
     "Consumer",
     "ConsumerRecord",
     "Delivery",
+    "Deserializer",
     "Group",
     "KafkaError",
     "Member",
@@ -56,6 +58,10 @@ __all__ = [
     "Producer",
     "Record",
     "RecordState",
+    "Schema",
+    "SchemaError",
+    "SchemaRegistry",
+    "Serializer",
     "ShareConsumer",
     "Status",
     "Timestamp",

@@ -116,6 +116,13 @@ class Lifetime:
             self._finalizer.detach()
 
 
+def transient(kind: str, message: str) -> _ottla.KafkaError:
+    """An error after which the caller may repeat a call that has written nothing."""
+    error = _ottla.KafkaError(message)
+    error.kind, error.code, error.recovery, error.outcome = kind, None, "retry", "not-written"
+    return error
+
+
 def flush_at_worker_exit(producer: _ottla.Producer) -> None:
     """A `multiprocessing` worker ends with `os._exit`, which skips `atexit`."""
     util, process = sys.modules.get("multiprocessing.util"), os.getpid()

@@ -4,20 +4,23 @@ It uses no thread pool and never blocks the event loop. A cancelled poll takes n
 """
 
 import asyncio
+import contextlib
 import functools
 import inspect
 import math
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
 from ottla import _arguments as check
 from ottla import _operations, _ottla, _runtime
+from ottla._backlog import Backlog
 from ottla._event_loop import run
 from ottla._ottla import Batch, ConsumerRecord, Delivery, KafkaError
 from ottla.admin import BaseAdmin
 from ottla.consumer import BaseConsumer, K, V
 from ottla.producer import BaseProducer, BaseTransaction
+from ottla.schemas import Pending
 from ottla.share_consumer import BaseShareConsumer
 from ottla.values import ArrowTable, Duration, Offsets, TopicPartition
 
@@ -25,6 +28,7 @@ __all__ = ["Admin", "Consumer", "Producer", "ShareConsumer", "Transaction"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Taken = TypeVar("Taken", bound=ConsumerRecord[Any, Any] | Batch[Any, Any])
 
 
 class Producer(_ottla.AsyncProducer, BaseProducer):
@@ -33,6 +37,10 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
     _is_async = True
 
     _queue: tuple[asyncio.AbstractEventLoop, asyncio.Lock] | None = None
+
+    @functools.cached_property
+    def _backlog(self) -> Backlog:
+        return Backlog()
 
     async def send_arrow(
         self,
@@ -48,6 +56,7 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
         """See `ottla.Producer.send_arrow`."""
         topic, total = check.string("topic", topic), 0
         rows = self._rows(table, value=value, key=key, headers=headers, timestamp=timestamp, partition=partition)
+        await self._backlog.wait(math.inf)
         while count := await run(self._send_rows(topic, rows)):
             total += count
             await asyncio.sleep(0)
@@ -55,7 +64,8 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
 
     async def flush(self, timeout: Duration | None = None) -> None:
         """See `ottla.Producer.flush`."""
-        await run(self._flush(check.optional_timeout(timeout)))
+        seconds = await self._backlog.wait(check.optional_timeout(timeout))
+        await run(self._flush(seconds))
 
     def transaction(self, batch: Batch[Any, Any] | None = None) -> "Transaction":
         """Returns a transaction for an ``async with`` block. It also commits the offsets of `batch`."""
@@ -66,6 +76,12 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
         seconds = check.timeout(timeout)
         if self._lifetime.needs_close:
             with self._lifetime:
+                try:
+                    seconds = await self._backlog.wait(seconds)
+                except KafkaError:
+                    self._backlog.cancel()
+                    await run(self._close(0))
+                    raise
                 await run(self._close(seconds))
 
     async def __aenter__(self) -> Self:
@@ -74,6 +90,28 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         with _runtime.Cleanup("close the producer", error) as timeout:
             await self.close(timeout)
+
+    def _serialize_and_send(
+        self, topic: object, value: object, key: object, headers: object, timestamp: object, partition: object
+    ) -> Coroutine[Any, Any, Delivery]:
+        """The native `send` calls this if there is a serializer."""
+        key, value = self._start_serializing(check.string("topic", topic), key, value)
+        if not (self._backlog or isinstance(key, Pending) or isinstance(value, Pending)):
+            return self._send_serialized(topic, value, key, headers, timestamp, partition)
+        # The caller may change its objects once this returns.
+        parts = [it if isinstance(it, Pending) else check.data(name, it) for name, it in (("value", value), ("key", key))]
+        pairs = check.headers(headers)
+
+        async def send() -> Delivery:
+            value, key = [await it.wait_async() if isinstance(it, Pending) else it for it in parts]
+            return await self._send_serialized(topic, value, key, pairs, timestamp, partition)
+
+        return self._backlog.add(send)
+
+    def _try_serialize(self, topic: str, key: object, value: object) -> tuple[object, object]:
+        if self._backlog:
+            raise _runtime.transient("full", f"cannot send to {topic} yet: earlier records are waiting for the Schema Registry")
+        return super()._try_serialize(topic, key, value)
 
     async def _after_yield(self, delivery: Delivery) -> Delivery:
         """The native `send` continues here to let other tasks run."""
@@ -97,24 +135,47 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
 class Transaction(BaseTransaction):
     """See `ottla.Transaction`."""
 
+    _producer: Producer
+
     async def begin(self) -> Self:
         """Begins the transaction without an ``async with`` block."""
+        await self._producer._backlog.wait(math.inf)
         self._native = await run(self._begin())
+        self._producer._backlog.failure = None
         return self
 
     async def commit(self) -> bool:
         """Delivers the records and commits. Returns ``False`` if a rebalance has aborted the transaction."""
+        backlog = self._producer._backlog
+        try:
+            await backlog.wait(math.inf)
+        except asyncio.CancelledError as cancelled:
+            self._discard_backlog()
+            self._remains_open(cancelled)
+            raise
+        if self._begun().is_open and backlog.failure is not None:
+            error = _runtime.transient("schema", f"cannot commit the transaction, because a record failed: {backlog.failure}")
+            error.recovery = "abort"
+            await self.abort()
+            raise error
         self.committed = await run(self._begun().commit())
         return self.committed
 
     async def abort(self) -> None:
         """Aborts the transaction and rewinds the consumer."""
+        self._discard_backlog()
         await run(self._begun().abort())
+
+    def _discard_backlog(self) -> None:
+        if self._begun().is_open:
+            self._producer._backlog.cancel()
 
     async def __aenter__(self) -> Self:
         return await self.begin()
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if error is not None:
+            self._discard_backlog()
         if not self._remains_open(error):
             return
         if error is None:
@@ -173,13 +234,19 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
             raise StopAsyncIteration
         return record
 
-    async def _wait_for(self, take: Callable[[], T | None], seconds: float) -> T | None:
+    async def _wait_for(self, take: Callable[[], Taken | None], seconds: float) -> Taken | None:
         deadline = time.monotonic() + seconds
         with self._polling():
             # A consumer that always has records must not starve other tasks. Nothing suspends after the take.
             await asyncio.sleep(0)
-            while (taken := take()) is None:
-                if rebalance := self._rebalance():
+            loaded: set[tuple[int, bytes]] = set()
+            while (taken := take()) is None or (missing := taken._missing_schemas() - loaded):
+                if taken is not None:
+                    # A cancellation or a commit during the request must not finish these records.
+                    self._repeat_unfinished()
+                    await _load(self._deserializers, missing)
+                    loaded |= missing
+                elif rebalance := self._rebalance():
                     with self._handling_rebalance():
                         if inspect.isawaitable(result := self._call_back(*rebalance)):
                             await result
@@ -192,6 +259,8 @@ class ShareConsumer(BaseShareConsumer[K, V]):
     """See `ottla.ShareConsumer`. Acknowledging never waits, so `accept`, `release`, `reject` and `renew` are not awaited."""
 
     _is_async = True
+    _held: Iterable[ConsumerRecord[K, V]] | None = None
+    """The records that wait for their schemas."""
 
     async def __aiter__(self) -> AsyncIterator[ConsumerRecord[K, V]]:
         self._start_loop()
@@ -211,6 +280,7 @@ class ShareConsumer(BaseShareConsumer[K, V]):
 
     async def commit(self) -> dict[TopicPartition, KafkaError]:
         """See `ottla.ShareConsumer.commit`."""
+        self._release_held()
         return self._failures(await run(self._commit()))
 
     async def ready(self, timeout: Duration = 60) -> None:
@@ -220,6 +290,7 @@ class ShareConsumer(BaseShareConsumer[K, V]):
     async def close(self, timeout: Duration = _runtime.CLOSE_SECONDS) -> None:
         """See `ottla.ShareConsumer.close`."""
         seconds = check.timeout(timeout)
+        self._release_held()
         if self._lifetime.needs_close:
             with self._lifetime:
                 await run(self._close(seconds))
@@ -231,16 +302,46 @@ class ShareConsumer(BaseShareConsumer[K, V]):
         with _runtime.Cleanup("close the share consumer", error) as timeout:
             await self.close(timeout)
 
-    async def _wait_for(self, take: Callable[[], T | None], seconds: float) -> T | None:
+    async def _wait_for(self, take: Callable[[], Taken | None], seconds: float) -> Taken | None:
         deadline = time.monotonic() + seconds
         with self._polling():
             # The last records are finished even if the task is cancelled in the next line.
             self._finish()
             await asyncio.sleep(0)
-            while (taken := take()) is None:
+            while (taken := take()) is None or not await self._hold(taken):
                 if self.stopped or not await run(self._readable(max(0, deadline - time.monotonic()))):
                     return None
             return taken
+
+    async def _hold(self, taken: ConsumerRecord[K, V] | Batch[K, V]) -> bool:
+        """Loads the records' schemas, and returns whether the consumer still has the records."""
+        if not (missing := taken._missing_schemas()):
+            return True
+        self._held = taken if isinstance(taken, Batch) else [taken]
+        try:
+            await _load(self._deserializers, missing)
+            return self._held is not None
+        except BaseException:
+            self._release_held()
+            raise
+        finally:
+            self._held = None
+
+    def _release_held(self) -> None:
+        """A share consumer cannot put records back, and a commit or the next poll would accept them."""
+        held, self._held = self._held, None
+        # This fails only if the consumer is closing, which releases them too.
+        with contextlib.suppress(KafkaError):
+            for record in held or ():
+                self.release(record)
+
+
+async def _load(deserializers: list[Any], missing: set[tuple[int, bytes]]) -> None:
+    """Requests schemas, so that reading a record's key or value does not block the event loop."""
+    for index, schema_id in missing:
+        load = deserializers[index].load(schema_id)
+        await run(load.ended())
+        load.result()
 
 
 def _method(

@@ -10,6 +10,7 @@ from ottla import _arguments as check
 from ottla import _ottla, _runtime
 from ottla._ottla import Batch, ConsumerRecord
 from ottla._settings import Settings
+from ottla.schemas import Deserializer, native_deserializers
 from ottla.values import Assignment, ClientSetting, ClientSettings, Duration, Offsets, Partitions, Servers, Start, Status, TopicPartition
 
 if TYPE_CHECKING:
@@ -43,16 +44,17 @@ class BaseConsumer(_ottla.Consumer[K, V]):
         topics: Iterable[str] | None = None,
         pattern: str | None = None,
         assign: Assignment | None = None,
-        key_deserializer: Callable[[bytes], K] | None = None,
-        value_deserializer: Callable[[bytes], V] | None = None,
+        key_deserializer: Callable[[bytes], K] | Deserializer[K] | None = None,
+        value_deserializer: Callable[[bytes], V] | Deserializer[V] | None = None,
         on_assigned: RebalanceCallback | None = None,
         on_revoked: RebalanceCallback | None = None,
         on_lost: RebalanceCallback | None = None,
         **keywords: ClientSetting,
     ) -> None:
         self._callbacks = {"on_assigned": on_assigned, "on_revoked": on_revoked, "on_lost": on_lost}
-        for name, function in {**self._callbacks, "key_deserializer": key_deserializer, "value_deserializer": value_deserializer}.items():
+        for name, function in self._callbacks.items():
             check.optional_function(name, function)
+        self._deserializers = native_deserializers(key_deserializer, value_deserializer, self._is_async)
         if topics is not None and assign is not None:
             raise TypeError("a consumer takes either topics= or assign=, not both")
         if pattern is not None and (topics is not None or assign is not None):
@@ -60,7 +62,7 @@ class BaseConsumer(_ottla.Consumer[K, V]):
         given = Settings(servers, settings, {"group.id": check.optional_string("group", group), **keywords})
         listens = any(it is not None for it in self._callbacks.values())
         with given.starting(self._is_async) as native:
-            self._start(_runtime.current(), native, [key_deserializer, value_deserializer], listens)
+            self._start(_runtime.current(), native, self._deserializers, listens)
         self._lifetime = _runtime.Lifetime(self, self._close(_runtime.HURRIED_CLOSE_SECONDS))
         if topics is not None:
             self.subscribe(topics)
@@ -135,7 +137,7 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
     :param topics: the topics to subscribe to, which needs a group.
     :param pattern: a regular expression for the topics to subscribe to instead.
     :param assign: the ``(topic, partition)`` pairs to read instead, or a mapping of them to their starts.
-    :param key_deserializer: converts a key that is not ``None``, when it is first read.
+    :param key_deserializer: converts a key that is not ``None``, when it is first read. It is a function or a `Deserializer`.
     :param value_deserializer: the same for values, such as `json.loads`.
     :param on_assigned: runs inside a poll, before the first record of new partitions.
     :param on_revoked: runs inside a poll, while the partitions' offsets can still be committed.

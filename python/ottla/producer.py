@@ -4,12 +4,12 @@ from collections.abc import Callable
 from typing import Any, Self
 
 from ottla import _arguments as check
-from ottla import _ottla, _runtime
+from ottla import _ottla, _runtime, schemas
 from ottla._ottla import Batch
 from ottla._settings import Settings
 from ottla.values import ArrowTable, ClientSetting, ClientSettings, Data, Duration, Servers, Status
 
-Serializer = Callable[[Any], Data | None]
+Serializer = Callable[[Any], Data | None] | schemas.Serializer
 
 
 class BaseProducer(_ottla.Producer):
@@ -26,9 +26,12 @@ class BaseProducer(_ottla.Producer):
         value_serializer: Serializer | None = None,
         **keywords: ClientSetting,
     ) -> None:
-        check.optional_function("key_serializer", key_serializer)
-        check.optional_function("value_serializer", value_serializer)
+        for name, serializer in ("key_serializer", key_serializer), ("value_serializer", value_serializer):
+            if not isinstance(serializer, schemas.Serializer):
+                check.optional_function(name, serializer)
         self._serializers = key_serializer, value_serializer
+        self._tried: dict[str, list[schemas.Pending]] = {}
+        """The requests for schemas that `try_send` has started, by topic."""
         self._settings = Settings(servers, settings, keywords)
         self._open()
 
@@ -49,10 +52,29 @@ class BaseProducer(_ottla.Producer):
             if self._lifetime.is_inherited and not self._lifetime.is_closed and not is_transactional:
                 self._open()
 
-    def _serialize(self, key: object, value: object) -> tuple[object, object]:
-        """The native class calls this if there is a serializer."""
-        for_key, for_value = self._serializers
-        return key if for_key is None or key is None else for_key(key), value if for_value is None or value is None else for_value(value)
+    def _start_serializing(self, topic: str, key: object, value: object) -> list[object]:
+        """Returns the serialized key and value. One whose schema is not cached is a `Pending`."""
+        results = [key, value]
+        for index, serializer in enumerate(self._serializers):
+            if serializer is not None and (it := results[index]) is not None:
+                results[index] = serializer._start(topic, it, index == 0) if isinstance(serializer, schemas.Serializer) else serializer(it)
+        return results
+
+    def _serialize(self, topic: str, key: object, value: object) -> tuple[object, object]:
+        """The native `send` calls this if there is a serializer."""
+        key, value = self._start_serializing(topic, key, value)
+        return key.wait() if isinstance(key, schemas.Pending) else key, value.wait() if isinstance(value, schemas.Pending) else value
+
+    def _try_serialize(self, topic: str, key: object, value: object) -> tuple[object, object]:
+        """The same for `try_send`, which reports the failure of a request that an earlier call has started."""
+        for earlier in self._tried.pop(topic, ()):
+            if earlier.load.has_ended:
+                earlier.load.result()
+        key, value = self._start_serializing(topic, key, value)
+        if pending := [it for it in (key, value) if isinstance(it, schemas.Pending)]:
+            self._tried[topic] = pending
+            raise _runtime.transient("full", f"cannot send to {topic} yet: the producer is waiting for the Schema Registry")
+        return key, value
 
     @staticmethod
     def _rows(table: ArrowTable, **columns: str | None) -> _ottla.ArrowRows:
@@ -67,7 +89,7 @@ class Producer(_ottla.BlockingProducer, BaseProducer):
 
     :param servers: ``"HOST:PORT,HOST:PORT"``, a list of addresses, a `Broker` or a `Cluster`.
     :param settings: settings with Kafka's names, such as ``{"linger.ms": 5}``.
-    :param key_serializer: converts each key except ``None`` to `bytes` or a `str`.
+    :param key_serializer: converts each key except ``None`` to `bytes` or a `str`. It is a function or a `ottla.Serializer`.
     :param value_serializer: the same for values, such as `json.dumps`.
     :param keywords: settings with underscores, such as ``linger_ms=5``. ``token_provider`` is a function that returns an OAuth token.
     """

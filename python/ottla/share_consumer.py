@@ -10,6 +10,7 @@ from ottla import _ottla, _runtime
 from ottla._ottla import Batch, ConsumerRecord, KafkaError
 from ottla._settings import Settings
 from ottla.consumer import K, V
+from ottla.schemas import Deserializer, native_deserializers
 from ottla.values import ClientSetting, ClientSettings, Duration, Servers, Status, TopicPartition
 
 T = TypeVar("T")
@@ -27,15 +28,14 @@ class BaseShareConsumer(_ottla.ShareConsumer[K, V]):
         *,
         group: str | None = None,
         topics: Iterable[str] | None = None,
-        key_deserializer: Callable[[bytes], K] | None = None,
-        value_deserializer: Callable[[bytes], V] | None = None,
+        key_deserializer: Callable[[bytes], K] | Deserializer[K] | None = None,
+        value_deserializer: Callable[[bytes], V] | Deserializer[V] | None = None,
         **keywords: ClientSetting,
     ) -> None:
-        check.optional_function("key_deserializer", key_deserializer)
-        check.optional_function("value_deserializer", value_deserializer)
+        self._deserializers = native_deserializers(key_deserializer, value_deserializer, self._is_async)
         given = Settings(servers, settings, {"group.id": check.optional_string("group", group), **keywords})
         with given.starting(self._is_async) as native:
-            self._start(_runtime.current(), native, [key_deserializer, value_deserializer])
+            self._start(_runtime.current(), native, self._deserializers)
         self._lifetime = _runtime.Lifetime(self, self._close(_runtime.HURRIED_CLOSE_SECONDS))
         if topics is not None:
             self.subscribe(topics)
@@ -72,7 +72,7 @@ class ShareConsumer(BaseShareConsumer[K, V]):
     :param settings: settings with Kafka's names, such as ``{"max.poll.records": 10}``.
     :param group: the ``group.id``.
     :param topics: the topics to subscribe to.
-    :param key_deserializer: converts a key that is not ``None``, when it is first read.
+    :param key_deserializer: converts a key that is not ``None``, when it is first read. It is a function or a `Deserializer`.
     :param value_deserializer: the same for values, such as `json.loads`.
     :param keywords: settings with underscores, such as ``max_poll_records=10``.
     """

@@ -4,6 +4,7 @@ import time
 
 from ottla import _arguments as check
 from ottla._ottla import Batch, KafkaError
+from ottla._runtime import transient
 from ottla._settings import Settings
 from ottla.admin import Admin
 from ottla.consumer import Consumer
@@ -46,6 +47,4 @@ def read_topic(servers: Servers, topic: str, *, start: Start = "earliest", timeo
 def _stalled(consumer: Consumer, topic: str, partition: int, seconds: float) -> KafkaError:
     status = consumer.status()
     cause = status.waiting or next(it.waiting for it in status.partitions if it.partition == partition)
-    error = KafkaError(f"cannot read {topic}-{partition} within {seconds} seconds: {cause}")
-    error.kind, error.code, error.recovery, error.outcome = "timed-out", None, "retry", "not-written"
-    return error
+    return transient("timed-out", f"cannot read {topic}-{partition} within {seconds} seconds: {cause}")

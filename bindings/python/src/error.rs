@@ -22,3 +22,32 @@ pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
         .and_then(|()| value.setattr("outcome", error.outcome().name()));
     described.err().unwrap_or(raised)
 }
+
+pyo3::create_exception!(
+    ottla,
+    SchemaError,
+    KafkaError,
+    "A failure of a serializer, a deserializer or the Schema Registry. `reason` classifies it."
+);
+
+/// The `SchemaError` for an error, with its attributes.
+#[cold]
+pub fn schema_exception(error: ottla::schemas::Error) -> PyErr {
+    Python::attach(|py| {
+        let raised = SchemaError::new_err(error.to_string());
+        let value = raised.value(py);
+        let recovery = if error.is_retriable() {
+            "retry"
+        } else {
+            "fatal"
+        };
+        let described = value
+            .setattr("kind", "schema")
+            .and_then(|()| value.setattr("code", py.None()))
+            .and_then(|()| value.setattr("recovery", recovery))
+            .and_then(|()| value.setattr("outcome", "not-written"))
+            .and_then(|()| value.setattr("reason", error.kind.name()))
+            .and_then(|()| value.setattr("registry_code", error.code));
+        described.err().unwrap_or(raised)
+    })
+}

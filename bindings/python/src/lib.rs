@@ -22,7 +22,8 @@ mod _ottla {
     #[pymodule_export]
     use super::client::{
         Admin, ArrowRows, AsyncConsumer, AsyncProducer, Batch, BlockingConsumer, BlockingProducer,
-        Call, Consumer, ConsumerRecord, Delivery, Polling, Producer, Runtime, ShareConsumer,
+        Call, Consumer, ConsumerRecord, Delivery, Polling, Producer, Runtime, SchemaDeserializer,
+        SchemaLoad, SchemaRegistry, SchemaSerializer, SchemaValue, SchemaWriter, ShareConsumer,
         Signal, TokenRequests, Transaction,
     };
     #[pymodule_export]
@@ -30,7 +31,7 @@ mod _ottla {
     #[pymodule_export]
     use super::command_line::command_line;
     #[pymodule_export]
-    use super::error::KafkaError;
+    use super::error::{KafkaError, SchemaError};
     #[pymodule_export]
     use super::wait::Wait;
 }

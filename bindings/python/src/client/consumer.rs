@@ -140,6 +140,10 @@ impl Consumer {
 
     fn _start_loop(&self) -> PyResult<()> {
         self.check_not_polling()?;
+        self._repeat_unfinished()
+    }
+
+    fn _repeat_unfinished(&self) -> PyResult<()> {
         self.with(|it| it.client.repeat_unfinished(None))
     }
 
@@ -370,8 +374,15 @@ fn next_record(object: &Bound<'_, PyAny>) -> PyResult<Step> {
             _ => it.take_record(),
         }
     })?;
-    Ok(match record {
-        Some(record) => Step::Return(record.into_py_any(py)?),
-        None => Step::Delegate(object.call_method0(intern!(py, "_next"))?.unbind()),
-    })
+    match record {
+        Some(it) if it._missing_schemas(py).is_empty() => {
+            return it.into_py_any(py).map(Step::Return);
+        }
+        // `_next` takes the record again, and waits for its schema.
+        Some(_) => consumer._repeat_unfinished()?,
+        None => {}
+    }
+    Ok(Step::Delegate(
+        object.call_method0(intern!(py, "_next"))?.unbind(),
+    ))
 }

@@ -18,6 +18,7 @@ mod outgoing;
 mod producer;
 mod records;
 mod runtime;
+mod schemas;
 mod share_consumer;
 mod signal;
 mod tokens;
@@ -32,6 +33,9 @@ pub use delivery::Delivery;
 pub use producer::{AsyncProducer, BlockingProducer, Producer};
 pub use records::{Batch, ConsumerRecord};
 pub use runtime::Runtime;
+pub use schemas::{
+    SchemaDeserializer, SchemaLoad, SchemaRegistry, SchemaSerializer, SchemaValue, SchemaWriter,
+};
 pub use share_consumer::ShareConsumer;
 pub use signal::Signal;
 pub use tokens::TokenRequests;

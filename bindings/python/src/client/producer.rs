@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use ottla::client::{self, Error};
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyTuple};
+use pyo3::types::{PyDict, PyString, PyTuple};
 use pyo3::{IntoPyObjectExt, intern};
 
 use super::arrow::ArrowRows;
@@ -94,10 +94,12 @@ fn client_of(slf: &Bound<'_, Producer>) -> PyResult<client::Producer> {
     with_started(slf, |it| Ok(it.client.clone()))
 }
 
-/// Serializes and checks the arguments, and calls `send` with the topic and the record.
+/// Serializes and checks the arguments, and calls `send` with the topic and the record. `serialize`
+/// names the method that runs the serializers.
 #[inline]
 fn with_record<'py, T>(
     slf: &Bound<'py, Producer>,
+    serialize: &Bound<'py, PyString>,
     arguments: Arguments<'_, 'py>,
     send: impl FnOnce(&str, Record<'_>) -> PyResult<T>,
 ) -> PyResult<T> {
@@ -105,8 +107,8 @@ fn with_record<'py, T>(
     if !slf.get().serializes.load(Ordering::Relaxed) {
         return send(topic, arguments.record()?);
     }
-    let name = intern!(slf.py(), "_serialize");
-    let serialized = slf.call_method1(name, (arguments.key, arguments.value))?;
+    let serialized =
+        slf.call_method1(serialize, (arguments.topic, arguments.key, arguments.value))?;
     let (key, value): (Bound<'py, PyAny>, Bound<'py, PyAny>) = serialized.extract()?;
     let arguments = Arguments {
         key: Some(&key),
@@ -137,12 +139,17 @@ impl Producer {
             timestamp,
             partition,
         };
-        with_record(slf, arguments, |topic, record| {
-            with_started(slf, |it| {
-                let accepted = it.offer(slf.py(), topic, &record)?;
-                accepted.ok_or_else(|| it.client.full(topic))
-            })
-        })
+        with_record(
+            slf,
+            intern!(slf.py(), "_try_serialize"),
+            arguments,
+            |topic, record| {
+                with_started(slf, |it| {
+                    let accepted = it.offer(slf.py(), topic, &record)?;
+                    accepted.ok_or_else(|| it.client.full(topic))
+                })
+            },
+        )
     }
 
     fn _start(&self, runtime: Py<Runtime>, settings: Settings, serializes: bool) -> PyResult<()> {
@@ -236,15 +243,20 @@ impl BlockingProducer {
             timestamp,
             partition,
         };
-        with_record(slf, arguments, |topic, record| {
-            if let Some(delivery) = with_started(slf, |it| it.offer(py, topic, &record))? {
-                return Ok(delivery);
-            }
-            block(
-                py,
-                with_started(slf, |it| it.queue(py, topic, &record, false))?,
-            )
-        })
+        with_record(
+            slf,
+            intern!(py, "_serialize"),
+            arguments,
+            |topic, record| {
+                if let Some(delivery) = with_started(slf, |it| it.offer(py, topic, &record))? {
+                    return Ok(delivery);
+                }
+                block(
+                    py,
+                    with_started(slf, |it| it.queue(py, topic, &record, false))?,
+                )
+            },
+        )
     }
 }
 
@@ -276,6 +288,25 @@ impl AsyncProducer {
         timestamp: Option<Object<'_, 'py>>,
         partition: Option<Object<'_, 'py>>,
     ) -> PyResult<Py<PyAny>> {
+        if !slf.as_super().get().serializes.load(Ordering::Relaxed) {
+            return Self::_send_serialized(slf, topic, value, key, headers, timestamp, partition);
+        }
+        let arguments = (topic, value, key, headers, timestamp, partition);
+        Ok(slf
+            .call_method1(intern!(slf.py(), "_serialize_and_send"), arguments)?
+            .unbind())
+    }
+
+    #[inline]
+    fn _send_serialized<'py>(
+        slf: &Bound<'py, Self>,
+        topic: Object<'_, 'py>,
+        value: Object<'_, 'py>,
+        key: Option<Object<'_, 'py>>,
+        headers: Option<Object<'_, 'py>>,
+        timestamp: Option<Object<'_, 'py>>,
+        partition: Option<Object<'_, 'py>>,
+    ) -> PyResult<Py<PyAny>> {
         let (py, slf) = (slf.py(), slf.as_super());
         let arguments = Arguments {
             topic,
@@ -285,28 +316,27 @@ impl AsyncProducer {
             timestamp,
             partition,
         };
-        with_record(slf, arguments, |topic, record| {
-            let (accepted, yields) = with_started(slf, |it| {
-                it.streak = (it.streak + 1) % RECORDS_PER_YIELD;
-                match 1 < Arc::strong_count(&it.queued) {
-                    true => Ok((None, false)),
-                    false => Ok((it.offer(py, topic, &record)?, it.streak == 0)),
-                }
-            })?;
-            let step = match accepted {
-                Some(delivery) if yields => {
-                    let name = intern!(py, "_after_yield");
-                    Step::Delegate(slf.call_method1(name, (delivery,))?.unbind())
-                }
-                Some(delivery) => Step::Return(delivery.into_py_any(py)?),
-                None => {
-                    let send = with_started(slf, |it| it.queue(py, topic, &record, true))?;
-                    let call = Py::new(py, Call::new(send))?;
-                    let coroutine = slf.call_method1(intern!(py, "_send_queued"), (&call,))?;
-                    Step::Run(coroutine.unbind(), call)
-                }
-            };
-            Awaitable::from(step).into_py_any(py)
-        })
+        let (topic, record) = (arguments.topic()?, arguments.record()?);
+        let (accepted, yields) = with_started(slf, |it| {
+            it.streak = (it.streak + 1) % RECORDS_PER_YIELD;
+            match 1 < Arc::strong_count(&it.queued) {
+                true => Ok((None, false)),
+                false => Ok((it.offer(py, topic, &record)?, it.streak == 0)),
+            }
+        })?;
+        let step = match accepted {
+            Some(delivery) if yields => {
+                let name = intern!(py, "_after_yield");
+                Step::Delegate(slf.call_method1(name, (delivery,))?.unbind())
+            }
+            Some(delivery) => Step::Return(delivery.into_py_any(py)?),
+            None => {
+                let send = with_started(slf, |it| it.queue(py, topic, &record, true))?;
+                let call = Py::new(py, Call::new(send))?;
+                let coroutine = slf.call_method1(intern!(py, "_send_queued"), (&call,))?;
+                Step::Run(coroutine.unbind(), call)
+            }
+        };
+        Awaitable::from(step).into_py_any(py)
     }
 }

@@ -1,15 +1,18 @@
 //! `ottla.ConsumerRecord` and `ottla.Batch`: views of fetched data that create Python objects only
 //! for the fields that the application reads.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use ottla::client;
+use ottla::schemas::Part;
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::{PyIndexError, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyCapsule};
 
 use super::arrow;
+use super::schemas::SchemaDeserializer;
 use super::values::locked;
 
 /// The functions that convert keys and values, indexed by [`Field`].
@@ -19,6 +22,30 @@ pub type Deserializers = Arc<[Option<Py<PyAny>>; 2]>;
 enum Field {
     Key,
     Value,
+}
+
+/// The schemas that deserializers have yet to request: the index of a [`Field`], and an encoded id.
+type Missing = BTreeSet<(usize, Vec<u8>)>;
+
+fn schema_header(record: &client::ConsumerRecord, field: Field) -> Option<&[u8]> {
+    let name = [Part::Key, Part::Value][field as usize].header().as_bytes();
+    record.headers().filter(|it| it.key == name).last()?.value
+}
+
+fn add_missing(
+    py: Python<'_>,
+    record: &client::ConsumerRecord,
+    functions: &Deserializers,
+    missing: &mut Missing,
+) {
+    for (field, data) in [(Field::Key, record.key()), (Field::Value, record.value())] {
+        if let (Some(function), Some(data)) = (&functions[field as usize], data)
+            && let Ok(it) = function.bind(py).cast::<SchemaDeserializer>()
+            && let Some(id) = it.get().missing(data, schema_header(record, field))
+        {
+            missing.insert((field as usize, id));
+        }
+    }
 }
 
 /// The deserializers of a record and their results so far.
@@ -60,7 +87,12 @@ impl ConsumerRecord {
         if let Some(result) = &locked(&state.results)[field as usize] {
             return Ok(result.clone_ref(py));
         }
-        let result = function.call1(py, (data,));
+        let result = match function.bind(py).cast::<SchemaDeserializer>() {
+            Ok(it) => it
+                .get()
+                .decode(py, data, schema_header(&self.record, field)),
+            Err(_) => function.call1(py, (data,)),
+        };
         let result = result.map_err(|error| self.name_record(py, field, error))?;
         let raced = locked(&state.results)[field as usize].replace(result.clone_ref(py));
         drop(raced);
@@ -141,6 +173,15 @@ impl ConsumerRecord {
         headers.collect()
     }
 
+    #[inline]
+    pub(super) fn _missing_schemas(&self, py: Python<'_>) -> Missing {
+        let mut missing = Missing::new();
+        if let Some(state) = &self.deserialized {
+            add_missing(py, &self.record, &state.functions, &mut missing);
+        }
+        missing
+    }
+
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
         let reprlib = py.import("reprlib")?;
         let shown = |data: Option<&[u8]>| reprlib.call_method1("repr", (data,));
@@ -195,6 +236,16 @@ impl Batch {
             records: Mutex::new(self.batch.iter().collect::<Vec<_>>().into_iter()),
             deserializers: self.deserializers.clone(),
         }
+    }
+
+    fn _missing_schemas(&self, py: Python<'_>) -> Missing {
+        let mut missing = Missing::new();
+        if let Some(functions) = &self.deserializers {
+            for record in self.batch.iter() {
+                add_missing(py, &record, functions, &mut missing);
+            }
+        }
+        missing
     }
 
     /// Exports the records through the Arrow PyCapsule interface. The schema is fixed, which the

@@ -1,0 +1,116 @@
+//! Decodes the keys and values of records.
+
+use std::sync::Arc;
+
+use ottla::schemas::{Deserializer, Registry, Resolved, SchemaId};
+use pyo3::prelude::*;
+
+use super::background::Background;
+use super::registry::{Bundle, SchemaRegistry, definitions};
+use super::serializer::SchemaLoad;
+use super::value::to_python;
+use crate::client::call::block;
+use crate::error::schema_exception;
+
+/// A deserializer. A consumer passes it the record's schema id header too.
+#[pyclass(frozen, module = "ottla._ottla")]
+pub struct SchemaDeserializer {
+    deserializer: Deserializer,
+    /// Takes the decoded value, or with `message` the encoded message.
+    convert: Option<Py<PyAny>>,
+    /// The full name of a generated Protobuf class.
+    message: Option<String>,
+    registry: Registry,
+    /// Whether the consumer loads the schemas before it returns records.
+    is_preloaded: bool,
+}
+
+#[pymethods]
+impl SchemaDeserializer {
+    #[new]
+    fn new(
+        registry: &SchemaRegistry,
+        reader: Option<Bundle>,
+        convert: Option<Py<PyAny>>,
+        message: Option<String>,
+    ) -> PyResult<Self> {
+        let mut deserializer = Deserializer::new(&registry.0);
+        if let Some((reader, referenced)) = reader.map(definitions).transpose()? {
+            deserializer = deserializer.with_local_reader(reader, referenced);
+        }
+        Ok(SchemaDeserializer {
+            deserializer,
+            convert,
+            message,
+            registry: registry.0.clone(),
+            is_preloaded: false,
+        })
+    }
+
+    /// The same for an asyncio consumer. Its `decode` does not repeat a request that has failed.
+    fn preloaded(&self, py: Python<'_>) -> Self {
+        SchemaDeserializer {
+            deserializer: self.deserializer.clone(),
+            convert: self.convert.as_ref().map(|it| it.clone_ref(py)),
+            message: self.message.clone(),
+            registry: self.registry.clone(),
+            is_preloaded: true,
+        }
+    }
+
+    /// Waits without the GIL if the schema is not cached.
+    pub fn decode(
+        &self,
+        py: Python<'_>,
+        data: &[u8],
+        header: Option<&[u8]>,
+    ) -> PyResult<Py<PyAny>> {
+        let (id, payload) = SchemaId::split(data, header).map_err(schema_exception)?;
+        let writer = self.writer(py, id)?;
+        if let (Some(expected), Some(parse)) = (&self.message, &self.convert) {
+            let bytes =
+                Deserializer::message(id, &writer, &payload, expected).map_err(schema_exception)?;
+            return parse.call1(py, (bytes,));
+        }
+        let decoded = self.deserializer.decode_with(id, &writer, &payload);
+        let value = to_python(py, &decoded.map_err(schema_exception)?.value)?;
+        match &self.convert {
+            Some(convert) => convert.call1(py, (value,)),
+            None => Ok(value.unbind()),
+        }
+    }
+
+    /// The encoded id of the schema, if `decode` would have to request it.
+    pub fn missing(&self, data: &[u8], header: Option<&[u8]>) -> Option<Vec<u8>> {
+        let id = SchemaId::of(data, header)?;
+        matches!(self.deserializer.try_load(&id), Ok(None)).then(|| id.to_bytes())
+    }
+
+    /// Requests a schema that `missing` has named. An error that concerns only the records with
+    /// this id is left to `decode`.
+    fn load(&self, id: Vec<u8>) -> PyResult<SchemaLoad> {
+        let deserializer = self.deserializer.clone();
+        SchemaLoad::start(
+            move || match deserializer.load(&SchemaId::split(&id, None)?.0) {
+                Err(error) if !error.concerns_record() => Err(error),
+                _ => Ok(None),
+            },
+        )
+    }
+}
+
+impl SchemaDeserializer {
+    fn writer(&self, py: Python<'_>, id: SchemaId) -> PyResult<Arc<Resolved>> {
+        let cached = match self.is_preloaded {
+            true => self.registry.last_schema(&id),
+            false => self.deserializer.try_load(&id),
+        };
+        if let Some(cached) = cached.map_err(schema_exception)? {
+            return Ok(cached);
+        }
+        let deserializer = self.deserializer.clone();
+        let request = Background::start(move || deserializer.load(&id))?;
+        block(py, request.ended())?;
+        request.result()
+    }
+}

@@ -1,0 +1,235 @@
+"""Serializers and deserializers in producers and consumers. tests/test_schemas_interop.py compares them with other libraries."""
+
+import asyncio
+import contextlib
+import enum
+import functools
+import os
+import re
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Callable, Coroutine
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import pytest
+
+import ottla
+from ottla import Schema, SchemaError, SchemaRegistry, aio
+
+pytestmark = pytest.mark.kafka(topics=["t", "orders"], schema_registry=True)
+
+T0 = ("t", 0)
+ID = {"name": "id", "type": "long"}
+EXAMPLES = dict(re.findall(r"```python (\S+)\n(.*?)```", (Path(__file__).parents[2] / "docs" / "serializers.md").read_text(), re.S))
+
+
+def order(*fields: dict[str, Any]) -> Schema:
+    return Schema.avro({"type": "record", "name": "Order", "namespace": "shop", "fields": [ID, *fields]})
+
+
+def fill(kafka: ottla.Broker, *ids: int) -> None:
+    with ottla.Producer(kafka, value_serializer=SchemaRegistry(kafka).serializer(order())) as producer:
+        for it in ids:
+            producer.send("t", {"id": it})
+
+
+def stored(kafka: ottla.Broker) -> list[Any]:
+    deserializer = SchemaRegistry(kafka).deserializer()
+    return [deserializer.deserialize(it.value) for it in kafka.records("t")]
+
+
+def committed(kafka: ottla.Broker) -> list[int]:
+    with ottla.Admin(kafka) as admin:
+        return [it.offset for it in admin.list_group_offsets("g") if it.offset]
+
+
+def test_keys_values_and_tombstones_round_trip(kafka: ottla.Broker) -> None:
+    registry = SchemaRegistry(kafka)
+    with ottla.Producer(kafka, key_serializer=registry.serializer(Schema.avro('"string"')), value_serializer=registry.serializer(order())) as producer:
+        producer.send("t", {"id": 1}, key="a")
+        producer.send("t", None, key="a")
+    with ottla.Consumer(kafka, assign=[T0], key_deserializer=registry.deserializer(), value_deserializer=registry.deserializer()) as consumer:
+        assert [(it.key, it.value) for _ in range(2) for it in consumer.poll(60, max_records=1)] == [("a", {"id": 1}), ("a", None)]
+    assert registry.serializer().serialize("t", "a", is_key=True) == kafka.records("t")[0].key
+
+
+class State(enum.Enum):
+    NEW = 0
+    PAID = 1
+
+
+@dataclass
+class Line:
+    item: str
+
+
+@dataclass
+class Order:
+    id: int
+    state: State
+    lines: list[Line] | None
+
+
+def test_dataclasses_round_trip(kafka: ottla.Broker) -> None:
+    line = {"type": "record", "name": "Line", "fields": [{"name": "item", "type": "string"}]}
+    schema = order({"name": "state", "type": {"type": "enum", "name": "State", "symbols": ["NEW", "PAID"]}}, {"name": "lines", "type": ["null", {"type": "array", "items": line}]})
+    registry, value = SchemaRegistry(kafka), Order(1, State.PAID, [Line("a")])
+    assert registry.deserializer(Order).deserialize(registry.serializer(schema).serialize("t", value)) == value
+
+
+def test_serializer_selects_the_schema_and_the_subject(kafka: ottla.Broker) -> None:
+    registry, newer = SchemaRegistry(kafka), order({"name": "note", "type": "string", "default": "none"})
+    first, second = registry.register("t-value", order()), registry.register("t-value", newer)
+
+    def id_of(*schema: Schema, **options: Any) -> int:
+        return int.from_bytes((registry.serializer(*schema, **options).serialize("t", {"id": 1}) or b"")[1:5])
+
+    assert [id_of(), id_of(version=1), id_of(id=first), id_of(newer, register=False)] == [second, first, first, second]
+    assert id_of(order(), strategy="record") == id_of(subject="shop.Order") == id_of(order(), strategy="topic-record") == id_of(subject="t-shop.Order")
+    assert registry.deserializer(reader=newer).deserialize(registry.serializer(version=1).serialize("t", {"id": 1})) == {"id": 1, "note": "none"}
+    with pytest.raises(SchemaError, match="email") as incompatible:
+        id_of(order({"name": "email", "type": "string"}))
+    with pytest.raises(SchemaError, match="other") as missing:
+        id_of(order(), subject="other", register=False)
+    assert (incompatible.value.reason, missing.value.reason, missing.value.registry_code) == ("incompatible", "not-found", 40401)
+
+
+def test_invalid_values_are_not_sent(kafka: ottla.Broker) -> None:
+    cycle: dict[str, object] = {}
+    cycle["id"] = cycle
+    with ottla.Producer(kafka, value_serializer=SchemaRegistry(kafka).serializer(order())) as producer:
+        for value, why in ({"id": "one"}, r"Order\.id"), ({"id": 2**200}, "128 bits"), (cycle, "cycle"):
+            with pytest.raises(SchemaError, match=why):
+                producer.send("t", value)
+        with pytest.raises(TypeError, match="not object"):
+            producer.send("t", {"id": object()})
+    assert stored(kafka) == []
+
+
+@pytest.mark.parametrize(("data", "reason"), [(b"{}", "data"), (b"\0\0\0\0\1", "data"), (b"\0\0\0\7\7\2", "not-found")])
+def test_undecodable_record_raises_and_is_not_committed(kafka: ottla.Broker, data: bytes, reason: str) -> None:
+    fill(kafka, 1)
+    kafka.produce("t", data)
+    seen = []
+    with pytest.raises(SchemaError) as raised, ottla.Consumer(kafka, group="g", topics=["t"], value_deserializer=SchemaRegistry(kafka).deserializer()) as consumer:
+        for record in consumer:
+            seen.append(record.value)
+    assert (seen, raised.value.reason, committed(kafka)) == ([{"id": 1}], reason, [1])
+    assert raised.value.__notes__ == ["while deserializing the value of t-0 at offset 1"]
+
+
+@pytest.mark.kafka(schema_registry=True, tls=True, users={"ada": "secret-password"})
+def test_secured_broker_supplies_its_ca_and_user(kafka: ottla.Broker) -> None:
+    assert SchemaRegistry(kafka).register("t-value", order()) > 0
+    with pytest.raises(SchemaError) as denied:
+        SchemaRegistry(kafka, basic_auth_user_info="ada:wrong-password").register("t-value", order())
+    assert denied.value.reason == "denied" and "wrong-password" not in str(denied.value)
+
+
+class Gate:
+    """A proxy for the registry that runs in the test's event loop, so a client that blocks the loop gets no response."""
+
+    def __init__(self, kafka: ottla.Broker) -> None:
+        self.target = urlsplit(kafka.schema_registry_url or "")
+        self.reached, self.opened, self.is_broken = asyncio.Event(), asyncio.Event(), False
+
+    @contextlib.asynccontextmanager
+    async def registry(self) -> AsyncIterator[SchemaRegistry]:
+        server = await asyncio.start_server(self._forward, "127.0.0.1", 0)
+        with contextlib.closing(server):
+            yield SchemaRegistry(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}", max_retries=0)
+
+    async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
+            with contextlib.closing(sink):
+                while data := await source.read(65536):
+                    sink.write(data)
+
+        self.reached.set()
+        with contextlib.closing(writer), contextlib.suppress(asyncio.CancelledError):
+            await self.opened.wait()
+            if not self.is_broken:
+                responses, requests = await asyncio.open_connection(self.target.hostname, self.target.port)
+                await asyncio.gather(copy(reader, requests), copy(responses, writer))
+
+
+def gated(test: Callable[[ottla.Broker, Gate, SchemaRegistry], Coroutine[Any, Any, None]]) -> Callable[[ottla.Broker], None]:
+    async def main(kafka: ottla.Broker) -> None:
+        gate = Gate(kafka)
+        async with gate.registry() as registry:
+            await asyncio.wait_for(test(kafka, gate, registry), 120)
+
+    def run(kafka: ottla.Broker) -> None:
+        asyncio.run(main(kafka))
+
+    return run
+
+
+@gated
+async def test_sends_keep_their_order_and_values_while_the_schema_loads(kafka: ottla.Broker, gate: Gate, registry: SchemaRegistry) -> None:
+    async with aio.Producer(kafka, value_serializer=registry.serializer(order())) as producer:
+        value = {"id": 1}
+        sends = [producer.send("t", value), producer.send("t", None), producer.send("t", {"id": 3})]
+        value["id"] = 2
+        await gate.reached.wait()
+        with pytest.raises(ottla.KafkaError, match="Schema Registry"):
+            await producer.flush(0)
+        gate.opened.set()
+        await producer.flush()
+        assert stored(kafka) == [{"id": 1}, None, {"id": 3}]
+        await asyncio.gather(*sends)
+
+
+@gated
+async def test_transaction_fails_if_a_record_got_no_schema(kafka: ottla.Broker, gate: Gate, registry: SchemaRegistry) -> None:
+    gate.is_broken = True
+    gate.opened.set()
+    async with aio.Producer(kafka, transactional_id="x", value_serializer=registry.serializer(order())) as producer:
+        with pytest.raises(ottla.KafkaError, match="a record failed"):
+            async with producer.transaction():
+                send = asyncio.ensure_future(producer.send("t", {"id": 1}))
+        with pytest.raises(SchemaError):
+            await send
+
+
+@gated
+async def test_outage_or_cancellation_finishes_no_record(kafka: ottla.Broker, gate: Gate, registry: SchemaRegistry) -> None:
+    fill(kafka, 1, 2)
+    async with aio.Consumer(kafka, group="g", topics=["t"], value_deserializer=registry.deserializer()) as consumer:
+        poll = asyncio.ensure_future(consumer.poll())
+        await gate.reached.wait()
+        await consumer.commit()
+        poll.cancel()
+        await asyncio.wait([poll])
+        gate.is_broken = True
+        gate.opened.set()
+        with pytest.raises(SchemaError) as raised:
+            await consumer.poll()
+        assert (raised.value.reason, raised.value.recovery) == ("network", "retry")
+        await consumer.commit()
+        assert committed(kafka) == []
+        gate.is_broken = False
+        assert [(await anext(consumer)).value for _ in range(2)] == [{"id": 1}, {"id": 2}]
+
+
+@gated
+async def test_commit_accepts_no_record_that_waits_for_its_schema(kafka: ottla.Broker, gate: Gate, registry: SchemaRegistry) -> None:
+    with ottla.Admin(kafka) as admin:
+        admin.alter_configs({"share.auto.offset.reset": "earliest"}, group="g")
+    fill(kafka, 1)
+    async with aio.ShareConsumer(kafka, group="g", topics=["t"], value_deserializer=registry.deserializer()) as consumer:
+        poll = asyncio.ensure_future(consumer.poll())
+        await gate.reached.wait()
+        assert await consumer.commit() == {}
+        gate.opened.set()
+        assert [(it.value, it.delivery_count) for it in await poll] == [({"id": 1}, 2)]
+
+
+def test_examples_run_in_order(kafka: ottla.Broker) -> None:
+    environment = {**os.environ, "KAFKA": kafka.bootstrap, "REGISTRY": kafka.schema_registry_url or ""}
+    run = functools.partial(subprocess.check_output, env=environment, text=True, timeout=120)
+    printed = {name: run([sys.executable, "-c", source]) for name, source in EXAMPLES.items()}
+    assert printed == {"orders.py": "Order(id=7, customer='Ada')\n", "skip.py": "{'id': 7, 'customer': 'Ada'}\n", "references.py": "{'amount': {'cents': 250}}\n"}
