@@ -4,6 +4,7 @@ export * from './client/admin.js'
 export * from './client/consumer.js'
 export * from './client/options.js'
 export * from './client/producer.js'
+export * from './client/schemas.js'
 export * from './client/share-consumer.js'
 
 /** A key, a value or a header value. A string is stored as UTF-8. */
@@ -154,13 +155,22 @@ export interface AssignmentOptions extends WaitOptions {
 
 /** A failed operation of a client or a broker. A wrong argument is a `TypeError` or a `RangeError` instead. */
 export class KafkaError extends Error {
-  readonly kind: 'invalid' | 'stopped' | 'kafka' | 'timed-out' | 'broken' | 'network' | 'full' | 'authentication'
+  readonly kind: 'invalid' | 'stopped' | 'kafka' | 'timed-out' | 'broken' | 'network' | 'full' | 'authentication' | 'schema'
   /** The Kafka error name, such as `TOPIC_ALREADY_EXISTS`, if the broker responded with one. */
   readonly code: string | null
   /** Whether to repeat the call, abort the transaction and start another, or give up. */
   readonly recovery: 'retry' | 'abort' | 'fatal'
   /** Whether a client's failed write may have taken effect. */
   readonly outcome: 'not-written' | 'unknown'
+}
+
+/** A failure of a serializer, a deserializer or the Schema Registry. */
+export class SchemaError extends KafkaError {
+  readonly kind: 'schema'
+  /** The cause. `data` means that this one value or record is invalid. */
+  readonly reason: 'settings' | 'network' | 'denied' | 'not-found' | 'incompatible' | 'rejected' | 'server' | 'schema' | 'data'
+  /** The registry's `error_code`, such as 40401, if it responded with one. */
+  readonly registryCode: number | null
 }
 
 /**

@@ -2,7 +2,8 @@ const { Broker } = require('./broker.js')
 const { Admin } = require('./client/admin.js')
 const { Consumer } = require('./client/consumer.js')
 const { Producer } = require('./client/producer.js')
+const { Schema, SchemaRegistry } = require('./client/schemas.js')
 const { ShareConsumer } = require('./client/share-consumer.js')
-const { KafkaError } = require('./errors.js')
+const { KafkaError, SchemaError } = require('./errors.js')
 
-module.exports = { Admin, Broker, Consumer, KafkaError, Producer, ShareConsumer }
+module.exports = { Admin, Broker, Consumer, KafkaError, Producer, Schema, SchemaError, SchemaRegistry, ShareConsumer }

@@ -1,4 +1,5 @@
 import type { ConsumerSettings, PartitionOffset, Servers, SignalOptions, Start, Status, TimeoutOptions, TopicPartition } from './options.js'
+import type { Deserializers } from './schemas.js'
 
 export interface Assignment extends TopicPartition {
   /** The default is `committed`. */
@@ -8,7 +9,7 @@ export interface Assignment extends TopicPartition {
 /** The loop calls and awaits a rebalance callback between records. An error ends the loop. */
 export type RebalanceCallback = (partitions: TopicPartition[]) => unknown
 
-export interface ConsumerOptions extends ConsumerSettings {
+export interface ConsumerOptions<K = Buffer, V = Buffer> extends ConsumerSettings, Deserializers<K, V> {
   /** The same as `groupId`. */
   group?: string
   /** The topics to subscribe to, which needs a group. */
@@ -29,12 +30,16 @@ export interface ConsumerOptions extends ConsumerSettings {
  * A fetched record. Its buffers are views of one buffer for the whole batch, so copy those that you
  * retain for long. `key`, `value` and the headers are getters, which `{ ...record }` does not copy.
  */
-export interface ConsumerRecord extends Readonly<PartitionOffset> {
+export interface ConsumerRecord<K = Buffer, V = Buffer> extends Readonly<PartitionOffset> {
   /** Milliseconds since the epoch. */
   readonly timestamp: number
-  readonly key: Buffer | null
-  /** `null` is a tombstone. */
-  readonly value: Buffer | null
+  readonly key: K | null
+  /** `null` is a tombstone. Reading the key or the value throws if its deserializer fails. */
+  readonly value: V | null
+  /** The key without deserialization. */
+  readonly rawKey: Buffer | null
+  /** The value without deserialization. */
+  readonly rawValue: Buffer | null
   /** The last value of each header. */
   readonly headers: Record<string, Buffer | null>
   /** All headers, in their original order. */
@@ -44,7 +49,7 @@ export interface ConsumerRecord extends Readonly<PartitionOffset> {
 declare const fromConsumer: unique symbol
 
 /** The records of one poll, in offset order within each partition. It is never empty. */
-export interface Batch extends ReadonlyArray<ConsumerRecord> {
+export interface Batch<K = Buffer, V = Buffer> extends ReadonlyArray<ConsumerRecord<K, V>> {
   readonly [fromConsumer]: true
 }
 
@@ -64,17 +69,17 @@ export interface PollOptions extends BatchOptions {
  * with the unfinished records. Only one loop may read at a time. The consumer keeps the process
  * alive only while a call is waiting.
  */
-export class Consumer implements AsyncIterable<ConsumerRecord> {
+export class Consumer<K = Buffer, V = Buffer> implements AsyncIterable<ConsumerRecord<K, V>> {
   /** Returns immediately and connects in the background. */
-  constructor(servers: Servers, options?: ConsumerOptions)
+  constructor(servers: Servers, options?: ConsumerOptions<K, V>)
   /** The same as `records()`. */
-  [Symbol.asyncIterator](): AsyncIterableIterator<ConsumerRecord>
+  [Symbol.asyncIterator](): AsyncIterableIterator<ConsumerRecord<K, V>>
   /** Iterates over single records until `stop` or `close`. */
-  records(options?: SignalOptions): AsyncIterableIterator<ConsumerRecord>
+  records(options?: SignalOptions): AsyncIterableIterator<ConsumerRecord<K, V>>
   /** Iterates over batches until `stop` or `close`. */
-  batches(options?: BatchOptions): AsyncIterableIterator<Batch>
+  batches(options?: BatchOptions): AsyncIterableIterator<Batch<K, V>>
   /** Resolves to the next batch, or to `null` after the timeout, `stop` or `close`. */
-  poll(options?: PollOptions): Promise<Batch | null>
+  poll(options?: PollOptions): Promise<Batch<K, V> | null>
   /** Ends the loop when it next asks for records, so that `close` commits all that it has processed. */
   stop(): void
   /** Joins the group with these topics, or replaces the subscription. */

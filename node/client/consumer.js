@@ -7,6 +7,7 @@ const { Iteration } = require('./iteration.js')
 const { Link, disposeWith } = require('./link.js')
 const options = require('./options.js')
 const { Reader } = require('./reader.js')
+const { DESERIALIZER_OPTIONS } = require('./serializers.js')
 
 const { callback, list, signal, signalOptions, topicPartition } = options
 
@@ -27,6 +28,7 @@ const CONSUMER_OPTIONS = {
   topics: optional(topics),
   pattern: optional(string),
   assign: optional(targets),
+  ...DESERIALIZER_OPTIONS,
   onAssigned: optional(callback),
   onRevoked: optional(callback),
   onLost: optional(callback),
@@ -48,7 +50,8 @@ class Consumer {
   #isIterating = false
 
   constructor(...given) {
-    const { logger, tokenProvider, servers, settings, group, topics, pattern, assign, ...callbacks } = options.clientOptions('Consumer', given, CONSUMER_OPTIONS)
+    const { logger, tokenProvider, servers, settings, group, topics, pattern, assign, ...functions } = options.clientOptions('Consumer', given, CONSUMER_OPTIONS)
+    const { keyDeserializer, valueDeserializer, ...callbacks } = functions
     if (topics && assign) throw new TypeError('options has both topics and assign: a consumer either joins a group or is assigned partitions')
     if (pattern !== undefined && (topics || assign)) throw new TypeError('options has pattern, so it can have neither topics nor assign')
     if (group !== undefined) settings.push({ name: 'group.id', value: group })
@@ -65,7 +68,7 @@ class Consumer {
       }
       return consumer
     })
-    this.#reader = new Reader(this.#link, callbacks)
+    this.#reader = new Reader(this.#link, callbacks, { keyDeserializer, valueDeserializer })
   }
 
   #checkIdle() {

@@ -2,7 +2,7 @@
 // looking ends the linger, and a failure that no caller has seen is reported by `flush` or `close`.
 // A record that is never awaited costs no native promise.
 
-const { KafkaError } = require('../errors.js')
+const { errorOf } = require('../errors.js')
 
 /** Bounds the failed deliveries that are retained to find an unseen error. */
 const MAX_SAMPLES = 64
@@ -33,7 +33,7 @@ class Failures {
     if (this.#count === 0) return undefined
     const [error = this.#last] = this.#samples.values()
     const what = this.#count === 1 ? '1 record was not delivered' : `${this.#count} records were not delivered; the first error`
-    return new KafkaError({ ...error, message: `${what}: ${error.message}`, outcome: this.#unknown > 0 ? 'unknown' : 'not-written' })
+    return errorOf({ ...error, message: `${what}: ${error.message}`, outcome: this.#unknown > 0 ? 'unknown' : 'not-written' })
   }
 }
 
@@ -72,6 +72,10 @@ class Delivery {
     if (delivery.#left === 0) delivery.#end()
   }
 
+  static isAwaited(delivery) {
+    return delivery.#resolve !== undefined
+  }
+
   /** Makes the delivery reject when the signal is aborted. Its records are still sent. */
   static abortOn(delivery, signal) {
     delivery.#signal = signal
@@ -84,7 +88,7 @@ class Delivery {
       const total = this.#result.length
       // Sending all of them again is safe only if none of them is stored.
       const outcome = mayBeWritten || count < total ? 'unknown' : 'not-written'
-      failure.error = new KafkaError({ ...error, message: `${count} of ${total} records failed: ${error.message}`, outcome })
+      failure.error = errorOf({ ...error, message: `${count} of ${total} records failed: ${error.message}`, outcome })
     }
     if (this.#resolve) this.#resolve(this.#outcome())
     else if (failure) failure.retract = this.#owner.onUnseenFailure(this, failure)

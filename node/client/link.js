@@ -1,10 +1,14 @@
 // Connects one native client to the event loop. The client's thread calls back when anything may
 // have changed, and the link then polls the native tasks that callers are waiting for.
 
+const { clearTimeout, setTimeout } = require('node:timers')
+
 const { attempt, closed } = require('../errors.js')
 const native = require('../native.js')
 const { LEVELS } = require('./options.js')
 const { provideToken } = require('./security.js')
+
+const MAX_TIMER_MS = 2 ** 31 - 1
 
 const camelCase = (name) => name.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase())
 
@@ -27,6 +31,7 @@ class Link {
   #isBusy = false
   #keepsAlive = false
   #closing
+  #onClose
   #lastStatus
 
   /** `start` creates the native client. */
@@ -109,6 +114,31 @@ class Link {
     })
   }
 
+  /** Resolves to whether `promise` has resolved within `ms`. An abort ends only the wait. */
+  static within(promise, ms, signal) {
+    return new Promise((resolve, reject) => {
+      const end = (settle) => (value) => {
+        clearTimeout(timer)
+        signal?.removeEventListener('abort', abort)
+        settle(value)
+      }
+      const abort = () => end(reject)(signal.reason)
+      const timer = ms <= MAX_TIMER_MS ? setTimeout(end(resolve), ms, false) : undefined
+      promise.then(() => end(resolve)(true), end(reject))
+      if (signal?.aborted) abort()
+      else signal?.addEventListener('abort', abort)
+    })
+  }
+
+  /** Waits for a request to the Schema Registry, or until the client is closed. */
+  async loaded(request, signal) {
+    const untilClosed = new Promise((resolve, reject) => {
+      this.#onClose = resolve
+      request.then(resolve, reject)
+    })
+    await Link.within(untilClosed, Number.POSITIVE_INFINITY, signal)
+  }
+
   /** Calls the native client synchronously. */
   call(method) {
     return attempt(() => method(this.client))
@@ -129,6 +159,7 @@ class Link {
     this.#closing = new Promise((resolve) => {
       done = resolve
     })
+    this.#onClose?.()
     return close().finally(() => {
       done()
       this.#release()

@@ -102,6 +102,7 @@ module.exports = {
   callback,
   clientOptions,
   closeOptions: orTimeout(object({ timeout })),
+  kafkaName,
   list,
   offset,
   signal,

@@ -3,8 +3,9 @@
 
 const { setImmediate } = require('node:timers')
 
-const { string } = require('../arguments.js')
-const { KafkaError, closed } = require('../errors.js')
+const { reject, string } = require('../arguments.js')
+const { KafkaError, SchemaError, closed } = require('../errors.js')
+const { Backlog } = require('./backlog.js')
 const { Delivery, Failures } = require('./delivery.js')
 const { list, signalOptions } = require('./options.js')
 const { Stage, measure, toMessage } = require('./stage.js')
@@ -21,7 +22,9 @@ const newFlight = () => ({ deliveries: [], indexes: [], left: 0 })
 
 class Outbox {
   /** The memory of the records that wait for metadata or for `buffer.memory`. */
-  queuedBytes = 0
+  #nativeBytes = 0
+  /** Only a producer with a serializer has one. */
+  backlog
   #link
   #maxQueuedBytes
   #stage = new Stage()
@@ -38,15 +41,23 @@ class Outbox {
   #unlogged
   #fullError
 
-  constructor(link, maxQueuedBytes) {
+  constructor(link, maxQueuedBytes, serializers) {
     this.#link = link
     this.#maxQueuedBytes = maxQueuedBytes
     link.onWake = () => this.collect()
+    if (serializers.keySerializer ?? serializers.valueSerializer) {
+      this.backlog = new Backlog(serializers, this.#writeAll.bind(this), this.#reject.bind(this))
+    }
+  }
+
+  get queuedBytes() {
+    return this.#nativeBytes + (this.backlog?.bytes ?? 0)
   }
 
   send(topic, given, options) {
     try {
       string('topic', topic)
+      if (this.backlog) return this.#serializeAndSend(topic, [given], options, undefined)
       const message = toMessage(given)
       const size = measure('message', message)
       const delivery = this.#delivery(options, undefined)
@@ -60,15 +71,40 @@ class Outbox {
   sendAll(topic, given, options) {
     try {
       string('topic', topic)
-      const messages = measureAll(given)
+      const all = toArray(given)
+      if (this.backlog) return this.#serializeAndSend(topic, all, options, all.length)
+      const messages = measureAll(all)
       const delivery = this.#delivery(options, messages.length)
-      if (messages.length > 0 && this.#admits(delivery, messages.length)) {
-        for (let index = 0; index < messages.length; index++) this.#write(topic, messages[index].message, messages[index].size, delivery, index)
-      }
+      if (messages.length > 0 && this.#admits(delivery, messages.length)) this.#writeAll(topic, messages, delivery)
       return delivery
     } catch (error) {
       return Promise.reject(error)
     }
+  }
+
+  /** A value that does not match its schema fails the delivery, whether or not the schema is cached. */
+  #serializeAndSend(topic, messages, options, count) {
+    const delivery = this.#delivery(options, count)
+    if (messages.length === 0 || !this.#admits(delivery, messages.length)) return delivery
+    try {
+      const prepared = Array.from(messages, (it, index) => this.backlog.prepare(count === undefined ? 'message' : `messages[${index}]`, topic, it))
+      this.backlog.add(topic, prepared, delivery)
+    } catch (error) {
+      if (!(error instanceof SchemaError)) throw error
+      this.#reject(delivery, error, messages.length)
+    }
+    return delivery
+  }
+
+  #writeAll(topic, messages, delivery) {
+    for (let index = 0; index < messages.length; index++) this.#write(topic, messages[index].message, messages[index].size, delivery, index)
+    // The caller has awaited the delivery while its records were in the backlog.
+    if (Delivery.isAwaited(delivery)) this.onAwaited()
+  }
+
+  #reject(delivery, error, count) {
+    this.#onRejected(error)
+    Delivery.fail(delivery, error, count)
   }
 
   #delivery(options, count) {
@@ -89,14 +125,13 @@ class Outbox {
     // The caller may have kept the event loop from applying the latest progress.
     this.collect()
     if (this.queuedBytes < this.#maxQueuedBytes) return true
-    const waiting = this.#fullError ? undefined : this.#link.status().waiting
+    const waiting = this.#fullError ? undefined : this.backlog?.bytes ? 'waiting for the Schema Registry' : this.#link.status().waiting
     this.#fullError ??= new KafkaError({
       kind: 'full',
       recovery: 'retry',
       message: `cannot queue more than ${this.#maxQueuedBytes} bytes of records (maxQueuedBytes)${waiting ? `: ${waiting}` : ''}; await send() or drain()`,
     })
-    this.#onRejected(this.#fullError)
-    Delivery.fail(delivery, this.#fullError, count)
+    this.#reject(delivery, this.#fullError, count)
     return false
   }
 
@@ -149,7 +184,7 @@ class Outbox {
       flight.left -= count
       if (flight.left === 0) this.#flights.delete(runs[at])
     }
-    this.queuedBytes = queuedBytes
+    this.#nativeBytes = queuedBytes
     if (queuedBytes === 0) this.#fullError = undefined
     this.#link.setBusy(this.#flights.size > 0)
   }
@@ -167,7 +202,7 @@ class Outbox {
   #endLingerIfAwaited() {
     if (!this.#isAwaited || this.#staged.deliveries.length > 0) return
     // The awaited record may still be queued, and then its batch does not exist yet.
-    this.#isAwaited = this.queuedBytes > 0
+    this.#isAwaited = this.#nativeBytes > 0
     if (this.#flights.size > 0) this.#link.call((producer) => producer.endLinger())
   }
 
@@ -214,16 +249,20 @@ class Outbox {
   }
 }
 
-/** Validates all messages before any of them is sent. */
-function measureAll(messages) {
+function toArray(messages) {
   const isIterable = typeof messages === 'object' && typeof messages?.[Symbol.iterator] === 'function' && !ArrayBuffer.isView(messages)
-  const all = isIterable && !Array.isArray(messages) ? Array.from(messages) : messages
+  if (!isIterable) reject('messages', 'an array', messages)
+  return Array.isArray(messages) ? messages : Array.from(messages)
+}
+
+/** Validates all messages before any of them is sent. */
+function measureAll(all) {
   const measured = (name, given) => {
     const message = toMessage(given)
     return { message, size: measure(name, message) }
   }
   try {
-    if (isIterable) return Array.from(all, (it) => measured('message', it))
+    return Array.from(all, (it) => measured('message', it))
   } catch {
     // The slower check below throws the same error, with the index of the message.
   }

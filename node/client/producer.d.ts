@@ -1,22 +1,26 @@
 import type { Data, Message, Position } from '../index.js'
 import type { Batch } from './consumer.js'
 import type { ProducerSettings, Servers, SignalOptions, Status, TimeoutOptions } from './options.js'
+import type { Serializers } from './schemas.js'
 
-export interface ProducerOptions extends ProducerSettings {
+export interface ProducerOptions<K = Data, V = Data> extends ProducerSettings, Serializers<K, V> {
   /**
-   * The limit for records that wait for metadata or for space in `bufferMemory`. Beyond it, `send`
+   * The limit for records that wait for a schema, metadata or space in `bufferMemory`. Beyond it, `send`
    * fails with the kind `full`. The default is 32 MiB.
    */
   maxQueuedBytes?: number
 }
 
-export interface ProducerMessage extends Omit<Message, 'headers'> {
+export interface ProducerMessage<K = Data, V = Data> extends Omit<Message, 'key' | 'value' | 'headers'> {
+  key?: K | null
+  /** `null` is a tombstone. */
+  value: V | null
   /** Use pairs to repeat a name. */
   headers?: Record<string, Data | null | undefined> | readonly (readonly [string, Data | null])[]
 }
 
-/** A message, or only its value. */
-export type Sendable = ProducerMessage | Data | null
+/** A message, or only its value if that is a string or bytes. */
+export type Sendable<K = Data, V = Data> = ProducerMessage<K, V> | (V & Data) | null
 
 /**
  * The result of a send. Awaiting it ends the linger. If it fails and no caller has looked at it,
@@ -24,17 +28,17 @@ export type Sendable = ProducerMessage | Data | null
  */
 export interface Delivery<T> extends Promise<T> {}
 
-export interface Sender {
+export interface Sender<K = Data, V = Data> {
   /** Copies a record and resolves when it is acknowledged. Records keep the order of the calls. */
-  send(topic: string, message: Sendable, options?: SignalOptions): Delivery<Position>
+  send(topic: string, message: Sendable<K, V>, options?: SignalOptions): Delivery<Position>
   /** Sends several records. If only some of them fail, the error's outcome is `unknown`. */
-  sendAll(topic: string, messages: Iterable<Sendable>, options?: SignalOptions): Delivery<Position[]>
+  sendAll(topic: string, messages: Iterable<Sendable<K, V>>, options?: SignalOptions): Delivery<Position[]>
 }
 
 /** `rebalanced` means that the transaction was aborted, and that its batch will be read again. */
 export type TransactionResult = 'committed' | 'rebalanced'
 
-export interface Transaction extends Sender {
+export interface Transaction<K = Data, V = Data> extends Sender<K, V> {
   /** Delivers the records and commits. If any record has failed, it aborts and rejects. */
   commit(): Promise<TransactionResult>
   /** Aborts and rewinds the consumer, unless the transaction has already ended. */
@@ -47,14 +51,14 @@ export interface Transaction extends Sender {
  * Sends records. By default it is idempotent and waits for all in-sync replicas. It keeps the process
  * alive only while records are unacknowledged.
  */
-export class Producer implements Sender {
+export class Producer<K = Data, V = Data> implements Sender<K, V> {
   /** Returns immediately and connects in the background. */
-  constructor(servers: Servers, options?: ProducerOptions)
-  send: Sender['send']
-  sendAll: Sender['sendAll']
-  /** Whether records are waiting for metadata or buffer space. If so, await `drain`. */
+  constructor(servers: Servers, options?: ProducerOptions<K, V>)
+  send: Sender<K, V>['send']
+  sendAll: Sender<K, V>['sendAll']
+  /** Whether records are waiting for a schema, metadata or buffer space. If so, await `drain`. */
   readonly needsDrain: boolean
-  /** Waits until none of the records sent so far is waiting for metadata or buffer space. */
+  /** Waits until none of the records sent so far is waiting for a schema, metadata or buffer space. */
   drain(options?: SignalOptions): Promise<void>
   /** Waits for all records sent so far. Rejects if any has failed without a caller seeing that. */
   flush(options?: number | (TimeoutOptions & SignalOptions)): Promise<void>
@@ -63,11 +67,11 @@ export class Producer implements Sender {
    * If `work` throws or the commit fails, the consumer returns the batch's records again. The signal
    * applies until the transaction has begun.
    */
-  transaction(batch: Batch, work: (transaction: Sender) => unknown, options?: SignalOptions): Promise<TransactionResult>
+  transaction(batch: Batch<unknown, unknown>, work: (transaction: Sender<K, V>) => unknown, options?: SignalOptions): Promise<TransactionResult>
   /** Runs `work` in a transaction, which is aborted if `work` throws. */
-  transaction(work: (transaction: Sender) => unknown, options?: SignalOptions): Promise<TransactionResult>
+  transaction(work: (transaction: Sender<K, V>) => unknown, options?: SignalOptions): Promise<TransactionResult>
   /** Begins a transaction that the caller has to end. */
-  begin(batch?: Batch, options?: SignalOptions): Promise<Transaction>
+  begin(batch?: Batch<unknown, unknown>, options?: SignalOptions): Promise<Transaction<K, V>>
   status(): Status
   /**
    * Delivers the remaining records, aborts an open transaction and closes the connections. It ends

@@ -1,16 +1,25 @@
 // The classes Producer and Transaction. producer.d.ts documents them.
 
+const { performance } = require('node:perf_hooks')
+
 const { optional, parameters, positive } = require('../arguments.js')
-const { KafkaError, closed, invalid } = require('../errors.js')
+const { KafkaError, closed, errorOf, invalid } = require('../errors.js')
 const native = require('../native.js')
 const { consumerOf } = require('./consumer.js')
 const { Link, disposeWith } = require('./link.js')
 const { callback, clientOptions, closeOptions, signalOptions, waitOptions, withGivenNames } = require('./options.js')
 const { Outbox } = require('./outbox.js')
+const { SERIALIZER_OPTIONS } = require('./serializers.js')
 
 const DEFAULT_MAX_QUEUED_BYTES = 32 * 1024 * 1024
 
 const ended = () => invalid('the transaction has already ended')
+
+/** Waits for the records that need the Schema Registry. Resolves to the time that remains, or after the timeout to undefined. */
+async function serialized({ backlog }, timeout = Number.POSITIVE_INFINITY, signal = undefined) {
+  const deadline = performance.now() + timeout
+  return (await Link.within(backlog.settled(), timeout, signal)) ? Math.max(0, deadline - performance.now()) : undefined
+}
 
 class Transaction {
   #link
@@ -37,12 +46,13 @@ class Transaction {
     if (!this.#state.isOpen) throw ended()
     this.#state.isOpen = false
     try {
+      if (this.#outbox.backlog?.bytes) await serialized(this.#outbox)
       this.#outbox.cross()
       await this.#link.run((producer) => producer.drain())
       const { error } = this.#state
       if (error) {
         const recovery = error.recovery === 'retry' ? 'abort' : error.recovery
-        throw new KafkaError({ ...error, recovery, message: `cannot commit the transaction, because a record failed: ${error.message}` })
+        throw errorOf({ ...error, recovery, message: `cannot commit the transaction, because a record failed: ${error.message}` })
       }
     } catch (error) {
       await this.#abortAfter()
@@ -59,6 +69,7 @@ class Transaction {
   }
 
   #abort() {
+    this.#outbox.backlog?.discard('invalid', 'its transaction was aborted')
     this.#outbox.cross()
     this.#link.client.discardQueued()
     this.#outbox.collect()
@@ -90,9 +101,10 @@ class Producer {
   #outbox
 
   constructor(...given) {
-    const { logger, tokenProvider, servers, settings, maxQueuedBytes } = clientOptions('Producer', given, { maxQueuedBytes: optional(positive) })
+    const own = { maxQueuedBytes: optional(positive), ...SERIALIZER_OPTIONS }
+    const { logger, tokenProvider, servers, settings, maxQueuedBytes, ...serializers } = clientOptions('Producer', given, own)
     this.#link = new Link(logger, tokenProvider, (wakeup) => withGivenNames(settings, () => new native.Producer(wakeup, servers, settings)))
-    this.#outbox = new Outbox(this.#link, maxQueuedBytes ?? DEFAULT_MAX_QUEUED_BYTES)
+    this.#outbox = new Outbox(this.#link, maxQueuedBytes ?? DEFAULT_MAX_QUEUED_BYTES, serializers)
   }
 
   send(topic, message, options) {
@@ -109,14 +121,17 @@ class Producer {
 
   async drain(...given) {
     const [{ signal }] = parameters('drain', given, { options: signalOptions })
+    if (this.#outbox.backlog?.bytes) await serialized(this.#outbox, undefined, signal)
     this.#outbox.cross()
     await this.#link.run((producer) => producer.drain(), signal)
   }
 
   async flush(...given) {
     const [{ timeout, signal }] = parameters('flush', given, { options: waitOptions })
+    const left = this.#outbox.backlog?.bytes ? await serialized(this.#outbox, timeout, signal) : timeout
+    if (left === undefined) throw new KafkaError({ kind: 'timed-out', recovery: 'retry', outcome: 'unknown', message: `records are still waiting for the Schema Registry after ${timeout} ms` })
     this.#outbox.cross()
-    await this.#link.run((producer) => producer.flush(timeout), signal)
+    await this.#link.run((producer) => producer.flush(left), signal)
     const undelivered = this.#outbox.takeFailures()
     if (undelivered) throw undelivered
   }
@@ -125,6 +140,7 @@ class Producer {
     const [consumer, { signal }] = parameters('begin', given, { batch: optional(consumerOf), options: signalOptions })
     if (this.#link.isClosed) throw closed()
     // Records from before the transaction must not become part of it.
+    while (this.#outbox.backlog?.bytes) await serialized(this.#outbox, undefined, signal)
     this.#outbox.cross()
     const transaction = new native.Transaction(this.#link.client)
     await this.#link.run((producer) => transaction.begin(producer, consumer), signal)
@@ -148,8 +164,10 @@ class Producer {
   async close(...given) {
     const [{ timeout }] = parameters('close', given, { options: closeOptions })
     return this.#link.close(async () => {
+      const left = this.#outbox.backlog?.bytes ? await serialized(this.#outbox, timeout) : timeout
+      this.#outbox.backlog?.discard('timed-out', 'the producer was closed')
       this.#outbox.cross()
-      const failure = await this.#link.run((producer) => producer.close(timeout)).catch((error) => error)
+      const failure = await this.#link.run((producer) => producer.close(left ?? 0)).catch((error) => error)
       const error = this.#outbox.takeFailures() ?? failure
       if (error) throw error
     })

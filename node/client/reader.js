@@ -8,6 +8,7 @@ const { performance } = require('node:perf_hooks')
 const { setImmediate } = require('node:timers')
 
 const { invalid } = require('../errors.js')
+const { Decoding } = require('./decoding.js')
 const { unpack } = require('./fetched.js')
 
 /**
@@ -21,6 +22,7 @@ const NONE = Object.freeze([])
 class Reader {
   #link
   #callbacks
+  #deserializers
   #maxRecords
   #isPolling = false
   /** When the event loop last ran, as far as the reader knows. */
@@ -35,9 +37,10 @@ class Reader {
   /** The last batch that the application has got. */
   batch
 
-  constructor(link, callbacks) {
+  constructor(link, callbacks, deserializers) {
     this.#link = link
     this.#callbacks = callbacks
+    this.#deserializers = deserializers
     this.#maxRecords = link.call((consumer) => consumer.maxPollRecords())
   }
 
@@ -109,12 +112,20 @@ class Reader {
       this.#finish()
       const deadline = performance.now() + timeout
       if (performance.now() - this.#yieldedAt > SLICE_MS) await this.#yield(new Promise((resolve) => setImmediate(resolve)))
+      const decoding = Decoding.of(this.#deserializers)
       while (!this.#link.isClosed) {
         signal?.throwIfAborted()
         const taken = this.#link.call((consumer) => consumer.take(most))
         if (taken.kind === 'records') {
           this.batch = undefined
-          return hand(unpack(taken))
+          const records = unpack(taken, decoding)
+          const request = decoding?.load(records)
+          if (request === undefined) return hand(records)
+          // A failure, an abort or a commit during the request must not finish these records.
+          this.#link.call((consumer) => consumer.putBack(0))
+          this.#next = 0
+          await this.#yield(this.#link.loaded(request, signal))
+          continue
         }
         if (taken.kind === 'stopped') break
         if (taken.kind !== 'empty') await this.#callbacks[taken.kind]?.(taken.partitions)

@@ -1,15 +1,16 @@
 import type { KafkaError } from '../index.js'
 import type { BatchOptions, ConsumerRecord, PollOptions } from './consumer.js'
 import type { PartitionOffset, Servers, ShareConsumerSettings, SignalOptions, Status, TimeoutOptions, TopicPartition } from './options.js'
+import type { Deserializers } from './schemas.js'
 
-export interface ShareConsumerOptions extends ShareConsumerSettings {
+export interface ShareConsumerOptions<K = Buffer, V = Buffer> extends ShareConsumerSettings, Deserializers<K, V> {
   /** The same as `groupId`. */
   group?: string
   /** The topics to subscribe to. */
   topics?: readonly string[]
 }
 
-export interface ShareRecord extends ConsumerRecord {
+export interface ShareRecord<K = Buffer, V = Buffer> extends ConsumerRecord<K, V> {
   /** How often the group has delivered the record, including this time. */
   readonly deliveryCount: number
 }
@@ -25,17 +26,17 @@ export interface CommitFailure extends TopicPartition {
  * `shareAcknowledgementMode: 'explicit'`, records stay with the application until it acknowledges
  * them. Only one loop may read at a time.
  */
-export class ShareConsumer implements AsyncIterable<ShareRecord> {
+export class ShareConsumer<K = Buffer, V = Buffer> implements AsyncIterable<ShareRecord<K, V>> {
   /** Returns immediately and connects in the background. */
-  constructor(servers: Servers, options?: ShareConsumerOptions)
+  constructor(servers: Servers, options?: ShareConsumerOptions<K, V>)
   /** The same as `records()`. */
-  [Symbol.asyncIterator](): AsyncIterableIterator<ShareRecord>
+  [Symbol.asyncIterator](): AsyncIterableIterator<ShareRecord<K, V>>
   /** Iterates over single records until `stop` or `close`. */
-  records(options?: SignalOptions): AsyncIterableIterator<ShareRecord>
+  records(options?: SignalOptions): AsyncIterableIterator<ShareRecord<K, V>>
   /** Iterates over batches until `stop` or `close`. */
-  batches(options?: BatchOptions): AsyncIterableIterator<readonly ShareRecord[]>
+  batches(options?: BatchOptions): AsyncIterableIterator<readonly ShareRecord<K, V>[]>
   /** Resolves to the next batch, or to `null` after the timeout, `stop` or `close`. */
-  poll(options?: PollOptions): Promise<readonly ShareRecord[] | null>
+  poll(options?: PollOptions): Promise<readonly ShareRecord<K, V>[] | null>
   /** Marks a record as processed. */
   accept(record: PartitionOffset): void
   /** Makes the group deliver a record again, unless it has reached the delivery limit. */

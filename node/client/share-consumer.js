@@ -6,11 +6,13 @@ const { setImmediate } = require('node:timers')
 const { object, optional, parameters, positive, string, timeout } = require('../arguments.js')
 const { KafkaError, closed, invalid } = require('../errors.js')
 const native = require('../native.js')
+const { Decoding } = require('./decoding.js')
 const { unpack } = require('./fetched.js')
 const { Iteration } = require('./iteration.js')
 const { Link, disposeWith } = require('./link.js')
 const options = require('./options.js')
 const { SLICE_MS } = require('./reader.js')
+const { DESERIALIZER_OPTIONS } = require('./serializers.js')
 
 const { list, signal, signalOptions, topicPartition } = options
 
@@ -21,22 +23,26 @@ const batchOptions = object({ maxRecords: optional(positive), signal })
 const pollOptions = object({ maxRecords: optional(positive), signal, timeout: optional(timeout) })
 const record = (name, value) => ({ ...topicPartition(name, value), offset: options.offset(`${name}.offset`, value.offset) })
 
-function withDeliveryCounts(taken) {
-  const records = unpack(taken)
+function withDeliveryCounts(taken, decoding) {
+  const records = unpack(taken, decoding)
   for (const [index, it] of records.entries()) it.deliveryCount = taken.deliveryCounts[index]
   return records
 }
 
 class ShareConsumer {
   #link
+  #deserializers
+  /** The records that wait for their schemas. */
+  #held
   #isIterating = false
   #isPolling = false
   /** When the event loop last ran, as far as the consumer knows. */
   #yieldedAt = 0
 
   constructor(...given) {
-    const own = { group: optional(string), topics: optional(topics) }
-    const { logger, tokenProvider, servers, settings, group, topics: subscription } = options.clientOptions('ShareConsumer', given, own)
+    const own = { group: optional(string), topics: optional(topics), ...DESERIALIZER_OPTIONS }
+    const { logger, tokenProvider, servers, settings, group, topics: subscription, ...deserializers } = options.clientOptions('ShareConsumer', given, own)
+    this.#deserializers = deserializers
     if (group !== undefined) settings.push({ name: 'group.id', value: group })
     this.#link = new Link(logger, tokenProvider, (wakeup) => {
       const consumer = options.withGivenNames(settings, () => new native.ShareConsumer(wakeup, servers, settings))
@@ -80,10 +86,16 @@ class ShareConsumer {
       // The last records are finished even if the wait is aborted.
       this.#link.call((consumer) => consumer.finish())
       if (performance.now() - this.#yieldedAt > SLICE_MS) await this.#yield(new Promise((resolve) => setImmediate(resolve)))
+      const decoding = Decoding.of(this.#deserializers)
       while (!this.#link.isClosed) {
         signal?.throwIfAborted()
         const taken = this.#link.call((consumer) => consumer.take(most))
-        if (taken.kind === 'records') return withDeliveryCounts(taken)
+        if (taken.kind === 'records') {
+          const records = withDeliveryCounts(taken, decoding)
+          const request = decoding?.load(records)
+          if (request === undefined || (await this.#hold(records, request, signal))) return records
+          continue
+        }
         const left = deadline - performance.now()
         if (taken.kind === 'stopped' || left <= 0 || !(await this.#yield(this.#readable(left, signal)))) break
       }
@@ -91,6 +103,27 @@ class ShareConsumer {
     } finally {
       this.#isPolling = false
     }
+  }
+
+  /** Resolves to whether the consumer still has the records after the request for their schemas. */
+  async #hold(records, request, signal) {
+    this.#held = records
+    try {
+      await this.#yield(this.#link.loaded(request, signal))
+      return this.#held !== undefined && !this.#link.isClosed
+    } catch (error) {
+      this.#releaseHeld()
+      throw error
+    } finally {
+      this.#held = undefined
+    }
+  }
+
+  /** A share consumer cannot put records back, and a commit or the next poll would accept them. */
+  #releaseHeld() {
+    const held = this.#link.isClosed ? undefined : this.#held
+    this.#held = undefined
+    for (const it of held ?? []) this.release(it)
   }
 
   async #readable(ms, signal) {
@@ -152,6 +185,7 @@ class ShareConsumer {
 
   async commit(...given) {
     const [{ signal }] = parameters('commit', given, { options: signalOptions })
+    this.#releaseHeld()
     const failures = await this.#link.run((consumer) => consumer.commit(), signal)
     return failures.map(({ topic, partition, error }) => ({ topic, partition, error: new KafkaError(JSON.parse(error)) }))
   }

@@ -1,6 +1,6 @@
 // Only type-checked: the declarations must fit how the clients are used.
 
-import { Admin, Consumer, type ConsumerRecord, KafkaError, type Position, Producer, ShareConsumer } from 'ottla'
+import { Admin, Consumer, type ConsumerRecord, KafkaError, type Position, Producer, Schema, SchemaError, SchemaRegistry, ShareConsumer } from 'ottla'
 
 await using producer = new Producer(['a:9092'], { transactionalId: 't', 'linger.ms': 1, compressionType: 'zstd', logger: console })
 await using consumer = new Consumer('a:9092', { group: 'g', topics: ['in'], onRevoked: (): Promise<void> => consumer.commit() })
@@ -31,3 +31,19 @@ new Producer('a:9092', { lingrMs: 1 })
 await producer.send('out', { key: 'k' })
 // @ts-expect-error The field is `partitions`.
 await admin.createTopic({ topic: 'out', numPartitions: 3 })
+
+interface Order {
+  id: number
+}
+const registry = new SchemaRegistry('http://a:8081', { timeoutMs: 1000 })
+const orders = new Producer('a:9092', { valueSerializer: registry.serializer<Order>(Schema.avro('"int"')) })
+await orders.send('out', { key: 'k', value: { id: 1 } })
+// @ts-expect-error The value is not an order.
+await orders.send('out', { value: { id: 'one' } })
+// @ts-expect-error An object is a message, so an order has to be its value.
+await orders.send('out', { id: 1 })
+const typed = new Consumer('a:9092', { keyDeserializer: (key) => key.toString(), valueDeserializer: registry.deserializer<Order>() })
+for await (const batch of typed.batches()) await orders.transaction(batch, (tx) => tx.sendAll('out', batch.map(({ key, value }) => ({ key, value }))))
+const sizes = new ShareConsumer('a:9092', { valueDeserializer: registry.deserializer({ message: 'A', into: (bytes) => bytes.length }) })
+export const size: number | null | undefined = (await sizes.poll())?.[0]?.value
+export const isInvalid = (error: unknown) => error instanceof SchemaError && error.reason === 'data'

@@ -10,6 +10,7 @@ mod fetched;
 mod handle;
 pub mod outbox;
 pub mod producer;
+pub mod schemas;
 pub mod share_consumer;
 mod staged;
 pub mod task;

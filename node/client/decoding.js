@@ -1,0 +1,70 @@
+// Applies a consumer's deserializers. The schemas of a batch are loaded before the application
+// gets it, so that reading a key or a value never waits.
+
+const { KafkaError, errorOf } = require('../errors.js')
+const { Deserializer, headerName } = require('./serializers.js')
+
+/** Decodes the keys or the values of the records of one poll. */
+class Field {
+  #deserializer
+  #isKey
+  #decoders = new Map()
+
+  constructor(deserializer, isKey) {
+    this.#deserializer = deserializer
+    this.#isKey = isKey
+  }
+
+  #header(record) {
+    return record.headerList.findLast(([name]) => name === headerName(this.#isKey))?.[1] ?? undefined
+  }
+
+  /** Returns a promise if the record's schema needs a request. */
+  find(record) {
+    const data = this.#isKey ? record.rawKey : record.rawValue
+    if (data === null || typeof this.#deserializer === 'function') return undefined
+    return Deserializer.find(this.#deserializer, this.#decoders, this.#header(record) ?? data)
+  }
+
+  decode(record, data) {
+    const deserializer = this.#deserializer
+    if (typeof deserializer === 'function') return deserializer(data)
+    try {
+      return Deserializer.decode(deserializer, this.#decoders, data, this.#header(record))
+    } catch (error) {
+      if (!(error instanceof KafkaError)) throw error
+      const place = `${record.topic}-${record.partition} at offset ${record.offset}`
+      throw errorOf({ ...error, message: `cannot deserialize the ${this.#isKey ? 'key' : 'value'} of ${place}: ${error.message}` })
+    }
+  }
+}
+
+/** The deserializers for the records of one poll. */
+class Decoding {
+  constructor({ keyDeserializer, valueDeserializer }) {
+    this.key = keyDeserializer && new Field(keyDeserializer, true)
+    this.value = valueDeserializer && new Field(valueDeserializer, false)
+  }
+
+  /** Returns undefined for a consumer without deserializers. */
+  static of(deserializers) {
+    return (deserializers.keyDeserializer ?? deserializers.valueDeserializer) && new Decoding(deserializers)
+  }
+
+  /** Returns undefined if all schemas are at hand, and otherwise a promise that requests them one by one. */
+  load(records) {
+    let index = 0
+    const nextRequest = () => {
+      for (; index < records.length; index++) {
+        const request = this.key?.find(records[index]) ?? this.value?.find(records[index])
+        if (request) return request
+      }
+      return undefined
+    }
+    return nextRequest()?.then(async () => {
+      for (let request = nextRequest(); request; request = nextRequest()) await request
+    })
+  }
+}
+
+module.exports = { Decoding }
