@@ -50,7 +50,7 @@ async function start(t, options) {
   }
 }
 
-describe('serializers', { concurrency: true }, () => {
+describe('serializers', { concurrency: true, timeout: 300_000 }, () => {
   test('keys, values, tombstones and functions round-trip', async (t) => {
     const { producer, consumer, registry } = await start(t)
     const messages = [{ key: [1], value: { id: 1 } }, { key: [2], value: null }]
