@@ -16,6 +16,10 @@ pub const BATCH_BYTES: usize = 8 << 20;
 pub const CACHE_BYTES: usize = 16 << 20;
 /// What a cached schema counts as at least, which bounds their number.
 pub const CACHE_ENTRY_BYTES: usize = 8 << 10;
+/// The fingerprints of stored schemas, and the results of compatibility checks, that are remembered.
+pub const REMEMBERED: usize = 100_000;
+/// How long one request may compare its schema with stored versions.
+pub const COMPARE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The threads that parse and compare schemas at the same time, for each kind of request.
 pub const WORKERS: usize = 2;
 

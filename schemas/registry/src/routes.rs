@@ -1,6 +1,7 @@
 //! The routes of Confluent's REST API: their parameters, permissions and freshness.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use hyper::Method;
 use ottla_web::{ApiError, Permission, Request, Response};
@@ -9,7 +10,7 @@ use serde_json::{Map, Value, json};
 use tokio::sync::Semaphore;
 
 use crate::error::{Code, Error, Result};
-use crate::limits::{BODY_BYTES, WORKERS};
+use crate::limits::{BODY_BYTES, COMPARE_TIMEOUT, WORKERS};
 use crate::listings;
 use crate::model::{Content, Entry, Scope, State, Version};
 use crate::responses::{SchemaResponse, is_strict};
@@ -32,8 +33,8 @@ pub struct Registry {
     pub store: Store,
     parser: Arc<Parser>,
     /// Formatting has its own workers, so that deserializers never wait for compatibility checks.
-    deciders: Semaphore,
-    formatters: Semaphore,
+    deciders: Arc<Semaphore>,
+    formatters: Arc<Semaphore>,
 }
 
 #[derive(Deserialize)]
@@ -82,8 +83,8 @@ impl Registry {
         Registry {
             store,
             parser: Arc::default(),
-            deciders: Semaphore::new(WORKERS),
-            formatters: Semaphore::new(WORKERS),
+            deciders: Semaphore::new(WORKERS).into(),
+            formatters: Semaphore::new(WORKERS).into(),
         }
     }
 
@@ -398,12 +399,17 @@ impl Registry {
     /// Runs work that may parse schemas on another thread.
     async fn compute<T: Send + 'static>(
         &self,
-        workers: &Semaphore,
+        workers: &Arc<Semaphore>,
         state: Arc<State>,
         job: impl FnOnce(&State, &Parser) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (_permit, parser) = (workers.acquire().await, self.parser.clone());
-        let result = tokio::task::spawn_blocking(move || job(&state, &parser)).await;
+        let (permit, parser) = (workers.clone().acquire_owned().await, self.parser.clone());
+        let work = move || {
+            // The job outlives a caller that disconnects, and still occupies a worker.
+            let _permit = permit;
+            parser.until(Instant::now() + COMPARE_TIMEOUT, |it| job(&state, it))
+        };
+        let result = tokio::task::spawn_blocking(work).await;
         result
             .map_err(|why| Code::Store.with(format!("Internal error, please report it: {why}")))?
     }

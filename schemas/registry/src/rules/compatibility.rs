@@ -2,7 +2,7 @@
 
 use ottla_schemas::limits::INCOMPATIBILITIES;
 
-use super::parser::Parser;
+use super::parser::{Parser, Role};
 use super::request::{Candidate, SchemaRequest};
 use super::select::Selector;
 use crate::error::{Code, Result, quoted};
@@ -53,33 +53,30 @@ pub(super) fn reasons(
         .rev()
         .filter(|it| group(&it.entry.content) == own);
     for version in versions.take(if level.is_transitive() { usize::MAX } else { 1 }) {
-        let (new, number) = (&candidate.parsed, version.number);
-        let old = match parser.parse(state, &version.entry.content) {
-            Ok(old) => old,
-            Err(why) => {
-                let advice = "set the level to NONE to register without a check";
-                return vec![format!(
-                    "version {number} cannot be compared ({}): {advice}",
-                    why.message
-                )];
+        let (number, mut found) = (version.number, Vec::new());
+        let roles = [
+            level.is_backward().then_some(Role::Reader),
+            level.is_forward().then_some(Role::Writer),
+        ];
+        for role in roles.into_iter().flatten() {
+            let describe = |why| match role {
+                Role::Reader => {
+                    format!("the new schema cannot read data written with version {number}: {why}")
+                }
+                Role::Writer => {
+                    format!("version {number} cannot read data written with the new schema: {why}")
+                }
+            };
+            match parser.incompatibilities(state, &candidate.parsed, role, &version.entry) {
+                Ok(reasons) => found.extend(reasons.into_iter().map(describe)),
+                Err(why) => {
+                    let advice = "set the level to NONE to register without a check";
+                    return vec![format!(
+                        "version {number} cannot be compared ({}): {advice}",
+                        why.message
+                    )];
+                }
             }
-        };
-        let mut found = Vec::new();
-        if level.is_backward() {
-            let what = format!("the new schema cannot read data written with version {number}");
-            found.extend(
-                new.incompatibilities(&old)
-                    .iter()
-                    .map(|it| format!("{what}: {it}")),
-            );
-        }
-        if level.is_forward() {
-            let what = format!("version {number} cannot read data written with the new schema");
-            found.extend(
-                old.incompatibilities(new)
-                    .iter()
-                    .map(|it| format!("{what}: {it}")),
-            );
         }
         if !found.is_empty() {
             found.truncate(INCOMPATIBILITIES);

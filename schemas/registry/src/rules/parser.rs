@@ -1,28 +1,45 @@
 //! Parses schemas on demand, with their references, and caches the results.
 //!
 //! The cache's key is all the text that a result depends on, so no change invalidates an entry.
+//! A subject's history can be larger than the cache, so the results of comparisons are remembered
+//! separately. Otherwise each request would parse the history again, and a change that has lost a
+//! race would do so while it holds up all others.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::hash::{BuildHasher, Hash, Hasher, RandomState};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Instant;
 
 use ottla_schemas::limits::{DEPENDENCIES, DEPENDENCY_BYTES, REFERENCE_DEPTH};
 use ottla_schemas::{Dependency, Format, Incompatibility, Schema};
 
 use crate::error::{Code, Error, Result, quoted};
-use crate::limits::{CACHE_BYTES, CACHE_ENTRY_BYTES};
-use crate::model::{Content, Reference, State};
-
-/// The results of compatibility checks that one schema remembers.
-const REMEMBERED_WRITERS: usize = 1024;
+use crate::limits::{CACHE_BYTES, CACHE_ENTRY_BYTES, REMEMBERED};
+use crate::model::{Content, Entry, Reference, State};
 
 pub struct Parsed {
     pub schema: Schema,
-    serial: u64,
+    /// The fingerprint of its [`Source`].
+    source: u64,
     normalized: OnceLock<String>,
-    /// The serials of the writers that it can read. A registration that has lost a race is decided
-    /// again, and could never win if that took as long as the first time.
-    reads: Mutex<BTreeSet<u64>>,
+}
+
+/// A text of a schema.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Form {
+    Canonical,
+    Normalized,
+    /// An Avro schema with its references inlined.
+    Resolved,
+}
+
+/// The role of a new schema in a compatibility check.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Role {
+    Reader,
+    Writer,
 }
 
 impl Parsed {
@@ -34,16 +51,11 @@ impl Parsed {
         }
     }
 
-    pub fn incompatibilities(&self, writer: &Parsed) -> Vec<Incompatibility> {
-        if locked(&self.reads).contains(&writer.serial) {
-            return Vec::new();
+    fn form(&self, form: Form) -> Cow<'_, str> {
+        match form {
+            Form::Resolved => self.schema.formatted("resolved").unwrap_or_default().into(),
+            _ => self.text(form == Form::Normalized).into(),
         }
-        let found = self.schema.incompatibilities(&writer.schema);
-        let mut reads = locked(&self.reads);
-        if found.is_empty() && reads.insert(writer.serial) && REMEMBERED_WRITERS < reads.len() {
-            reads.pop_first();
-        }
-        found
     }
 }
 
@@ -83,13 +95,127 @@ impl Cache {
     }
 }
 
+/// A stored schema, by its address, which the weak pointer keeps from being reused. The versions
+/// that an entry references cannot change while it exists.
+struct Stored(Weak<Entry>);
+
+impl PartialEq for Stored {
+    fn eq(&self, other: &Stored) -> bool {
+        self.0.ptr_eq(&other.0)
+    }
+}
+
+impl Eq for Stored {}
+
+impl Hash for Stored {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0.as_ptr().hash(hasher);
+    }
+}
+
+#[derive(Default)]
+struct Shared {
+    cache: Mutex<Cache>,
+    /// Makes fingerprints. Its random key keeps a caller from constructing a collision.
+    hasher: RandomState,
+    fingerprints: Mutex<HashMap<(Stored, Form), u64>>,
+    /// The checks that have passed, by the new schema's source.
+    compatible: Mutex<HashSet<(u64, Role, Stored)>>,
+}
+
 #[derive(Default)]
 pub struct Parser {
-    cache: Mutex<Cache>,
-    serials: AtomicU64,
+    shared: Arc<Shared>,
+    deadline: Option<Instant>,
+    has_timed_out: AtomicBool,
+}
+
+fn timed_out() -> Error {
+    Code::Timeout.with(
+        "Timed out comparing the schema with the subject's versions: send the request again, \
+         which continues the comparison",
+    )
 }
 
 impl Parser {
+    /// Runs a job that parses no stored versions after the deadline, and fails if it needed to.
+    pub fn until<T>(&self, deadline: Instant, job: impl FnOnce(&Parser) -> Result<T>) -> Result<T> {
+        let parser = Parser {
+            shared: self.shared.clone(),
+            deadline: Some(deadline),
+            has_timed_out: AtomicBool::new(false),
+        };
+        let result = job(&parser);
+        match parser.has_timed_out.into_inner() {
+            true => Err(timed_out()),
+            false => result,
+        }
+    }
+
+    fn parse_stored(&self, state: &State, entry: &Entry) -> Result<Arc<Parsed>> {
+        if self.deadline.is_some_and(|it| it <= Instant::now()) {
+            self.has_timed_out.store(true, Ordering::Relaxed);
+            return Err(timed_out());
+        }
+        self.parse(state, &entry.content)
+    }
+
+    pub fn fingerprint(&self, text: &str) -> u64 {
+        self.shared.hasher.hash_one(text)
+    }
+
+    /// Whether a stored schema parses, and has this text and its fingerprint in this form.
+    pub fn has_text(
+        &self,
+        state: &State,
+        entry: &Arc<Entry>,
+        form: Form,
+        (text, fingerprint): (&str, u64),
+    ) -> bool {
+        let key = (Stored(Arc::downgrade(entry)), form);
+        let known = locked(&self.shared.fingerprints).get(&key).copied();
+        if known.is_some_and(|it| it != fingerprint) {
+            return false;
+        }
+        self.parse_stored(state, entry).is_ok_and(|parsed| {
+            let own = parsed.form(form);
+            let fingerprint = self.fingerprint(&own);
+            let mut fingerprints = locked(&self.shared.fingerprints);
+            if REMEMBERED <= fingerprints.len() {
+                fingerprints.clear();
+            }
+            fingerprints.insert(key, fingerprint);
+            own == text
+        })
+    }
+
+    /// Why a new schema cannot have this role for a stored one. Fails if that does not parse.
+    pub fn incompatibilities(
+        &self,
+        state: &State,
+        new: &Parsed,
+        role: Role,
+        entry: &Arc<Entry>,
+    ) -> Result<Vec<Incompatibility>> {
+        let key = (new.source, role, Stored(Arc::downgrade(entry)));
+        if locked(&self.shared.compatible).contains(&key) {
+            return Ok(Vec::new());
+        }
+        let old = self.parse_stored(state, entry)?;
+        let found = match role {
+            Role::Reader => new.schema.incompatibilities(&old.schema),
+            Role::Writer => old.schema.incompatibilities(&new.schema),
+        };
+        if found.is_empty() {
+            let mut compatible = locked(&self.shared.compatible);
+            if REMEMBERED <= compatible.len() {
+                compatible.clear();
+            }
+            compatible.insert(key);
+        }
+        Ok(found)
+    }
+
     pub fn parse(&self, state: &State, content: &Content) -> Result<Arc<Parsed>> {
         let mut resolver = Resolver {
             state,
@@ -105,14 +231,14 @@ impl Parser {
             dependencies: resolver.found,
         };
         let old = {
-            let mut cache = locked(&self.cache);
+            let mut cache = locked(&self.shared.cache);
             if let Some(parsed) = cache.young.get(&source) {
                 return Ok(parsed.clone());
             }
             cache.old.remove(&source)
         };
         let parsed = old.map_or_else(|| self.parse_source(&source), Ok)?;
-        locked(&self.cache).insert(source, parsed.clone());
+        locked(&self.shared.cache).insert(source, parsed.clone());
         Ok(parsed)
     }
 
@@ -123,9 +249,8 @@ impl Parser {
             .collect();
         Ok(Arc::new(Parsed {
             schema: Schema::parse(source.format, &source.text, &dependencies).map_err(invalid)?,
-            serial: self.serials.fetch_add(1, Ordering::Relaxed),
+            source: self.shared.hasher.hash_one(source),
             normalized: OnceLock::new(),
-            reads: Mutex::default(),
         }))
     }
 

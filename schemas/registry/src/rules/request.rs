@@ -7,11 +7,11 @@ use ottla_schemas::Format;
 use ottla_schemas::limits::SCHEMA_BYTES;
 use serde::{Deserialize, Serialize};
 
-use super::parser::{Parsed, Parser, invalid, missing};
+use super::parser::{Form, Parsed, Parser, invalid, missing};
 use super::select::unqualified;
 use crate::error::{Code, Result, quoted};
 use crate::limits::{CONTRACT_BYTES, SUBJECT_BYTES};
-use crate::model::{Config, Content, Metadata, Reference, RuleSet, State, Version};
+use crate::model::{Config, Content, Entry, Metadata, Reference, RuleSet, State, Version};
 
 /// Unknown fields are ignored.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -193,31 +193,34 @@ impl Candidate {
             it.entry.content.text == self.content.text && self.has_references(&it.entry.content)
         };
         let identical = similar.clone().find(is_identical);
-        identical
-            .or_else(|| similar.find(|it| self.is_equivalent(state, parser, &it.entry.content)))
+        identical.or_else(|| {
+            let is_equivalent = self.equivalence(state, parser);
+            similar.find(|it| is_equivalent(&it.entry))
+        })
     }
 
+    /// An imported schema may list a reference twice.
     fn has_references(&self, stored: &Content) -> bool {
-        let own = &self.content.references;
-        own.len() == stored.references.len() && own.iter().all(|it| stored.references.contains(it))
+        let (own, stored) = (&self.content.references, &stored.references);
+        own.iter().all(|it| stored.contains(it)) && stored.iter().all(|it| own.contains(it))
     }
 
-    /// Whether a stored text is this schema in another layout, as after an import, or is the same
-    /// Avro schema with references where this one has their definitions.
-    fn is_equivalent(&self, state: &State, parser: &Parser, stored: &Content) -> bool {
-        let has_references = self.has_references(stored);
-        if !has_references && (stored.format != Format::Avro || !self.content.references.is_empty())
-        {
-            return false;
+    /// Tests whether a stored text is this schema in another layout, as after an import, or is the
+    /// same Avro schema with references where this one has their definitions.
+    fn equivalence(&self, state: &State, parser: &Parser) -> impl Fn(&Arc<Entry>) -> bool {
+        let [own, canonical] =
+            [&*self.content.text, self.parsed.text(false)].map(|it| (it, parser.fingerprint(it)));
+        let form = match self.normalize {
+            true => Form::Normalized,
+            false => Form::Canonical,
+        };
+        move |stored| match self.has_references(&stored.content) {
+            true => parser.has_text(state, stored, form, own),
+            false => {
+                stored.content.format == Format::Avro
+                    && self.content.references.is_empty()
+                    && parser.has_text(state, stored, Form::Resolved, canonical)
+            }
         }
-        // A stored schema that does not parse cannot equal one that does.
-        parser
-            .parse(state, stored)
-            .is_ok_and(|parsed| match has_references {
-                true => parsed.text(self.normalize) == self.content.text,
-                false => {
-                    parsed.schema.formatted("resolved").as_deref() == Some(self.parsed.text(false))
-                }
-            })
     }
 }

@@ -171,3 +171,19 @@ fn stored_reference_cycle_is_an_error() {
         Code::InvalidSchema
     );
 }
+
+#[test]
+fn comparison_stops_at_the_deadline_and_is_not_repeated() {
+    let mut registry = Registry::default();
+    registry.set_level("BACKWARD_TRANSITIVE");
+    for letters in ["A", "AB"] {
+        registry.register("s", symbols(letters)).unwrap();
+    }
+    let Registry { state, parser } = &registry;
+    let request = serde_json::from_value(symbols("ABC")).unwrap();
+    let job = |parser: &Parser| register(state, parser, "s", &request);
+    let past = std::time::Instant::now();
+    assert_eq!(parser.until(past, job).unwrap_err().code, Code::Timeout);
+    job(parser).unwrap();
+    assert_eq!(parser.until(past, job).unwrap().response.number, 3);
+}
