@@ -302,11 +302,11 @@ def test_confluents_client_manages_a_new_registry(own):
 def test_topic_is_recreated_after_it_was_deleted(own):
     node = own(arguments=WITH_REGISTRY).start()
     registry = Registry(node)
-    registry.register("old", avro(ID))
+    old = registry.register("old", avro(ID))
     with node.connect() as raw:
         raw.ask("DeleteTopics", 6, timeout_ms=30_000, topics=[{"name": TOPIC, "topic_id": None}])
         wait_until(lambda: registry.get("/subjects") == [], "the registry to notice")
-        registry.register("new", avro(NOTE))
+        assert registry.register("new", avro(NOTE))["id"] > old["id"]
         assert registry.get("/subjects") == ["new"]
         raw.ask("DeleteTopics", 6, timeout_ms=30_000, topics=[{"name": TOPIC, "topic_id": None}])
         raw.create(TOPIC, 2)

@@ -112,7 +112,7 @@ impl State {
                     self.remove(&version.subject, version.number);
                 }
             }
-            Record::HighestId(id) => self.highest_id = self.highest_id.max(id),
+            Record::HighestId(id) => self.reserve_ids(id),
             Record::RetiredId(id, digest) => _ = self.retired.insert(id, digest),
             Record::Tombstone(Key::Schema(subject, version)) => self.remove(&subject, version),
             Record::Tombstone(Key::Config(scope)) => drop(self.configs.remove(&scope)),
@@ -122,9 +122,14 @@ impl State {
         Ok(())
     }
 
+    /// Keeps new schemas from getting an id up to this one.
+    pub fn reserve_ids(&mut self, highest: i32) {
+        self.highest_id = self.highest_id.max(highest);
+    }
+
     fn insert(&mut self, version: Version) {
         let (entry, id) = (&version.entry, version.entry.id);
-        self.highest_id = self.highest_id.max(id);
+        self.reserve_ids(id);
         self.entries.insert(id, entry.clone());
         self.hashes.extend([(entry.guid, id), (entry.digest, id)]);
         self.uses

@@ -139,7 +139,7 @@ pub async fn catch_up(
     if !read(admin, view, &fresh).await? {
         return Err(unavailable("was truncated while it was read"));
     }
-    replica.replace(fresh.into_inner());
+    replica.borrow_mut().replace(fresh.into_inner());
     Ok(())
 }
 

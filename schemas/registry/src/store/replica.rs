@@ -28,6 +28,8 @@ pub const PRODUCER_ID: i64 = 1 << 62;
 const WRITE_HEADER: &[u8] = b"ottla.write";
 /// The batches whose tokens are remembered, for writers that have yet to learn their outcome.
 const RECENT_BATCHES: usize = 4096;
+/// The records in one repair. Their keys fit into a batch of the default size.
+const REPAIRS: usize = 200;
 /// The size of a batch after decompression.
 const DECOMPRESSED_BYTES: usize = 256 << 20;
 
@@ -84,7 +86,7 @@ pub struct Replica {
     pub skipped: Option<(usize, String)>,
     /// The offsets and tokens of the last batches.
     recent: VecDeque<(i64, Option<u64>)>,
-    /// The keys whose last record is void.
+    /// The keys whose last record is void, or is a version that was removed without a tombstone.
     damaged: BTreeSet<Key>,
 }
 
@@ -97,6 +99,13 @@ impl Replica {
             },
             ..Replica::default()
         }
+    }
+
+    /// Continues with another replay. Clients may still know the ids of a log that was deleted or
+    /// truncated, so this node does not assign them again.
+    pub fn replace(&mut self, mut fresh: Replica) {
+        Arc::make_mut(&mut fresh.state).reserve_ids(self.state.highest_id());
+        *self = fresh;
     }
 
     /// Applies the batches of a fetch from `position`. The last one may be incomplete.
@@ -165,6 +174,12 @@ impl Replica {
             key if is_void => _ = self.damaged.insert(key),
             key => {
                 self.damaged.remove(&key);
+                // These versions would return once compaction removes the record that soft-deleted
+                // them, and their ids may name other schemas by then.
+                if let (Key::ClearSubject(scope), Some(_)) = (&key, record.value) {
+                    let deleted = self.state.in_scope(scope).filter(|it| it.deleted);
+                    self.damaged.extend(deleted.map(|it| it.key()));
+                }
                 let state = Arc::make_mut(&mut self.state);
                 let decoded = Record::decode(key, record.value);
                 // Records may carry the id of a schema that this registry cannot read.
@@ -180,9 +195,18 @@ impl Replica {
         Ok(())
     }
 
-    /// A record that replaces a void one, if there is any.
-    pub fn repair(&self) -> Option<Record> {
-        self.damaged.first().map(|key| self.state.record(key))
+    /// The next batch of records for damaged keys, if there are any. Only the first may be large.
+    pub fn repair(&self) -> Option<Vec<Record>> {
+        let mut records = self.damaged.iter().map(|key| self.state.record(key));
+        let first = records.next()?;
+        let tombstones = records.take_while(|it| matches!(it, Record::Tombstone(_)));
+        Some(
+            [first]
+                .into_iter()
+                .chain(tombstones)
+                .take(REPAIRS)
+                .collect(),
+        )
     }
 
     pub fn outcome(&self, proposal: &Proposal) -> Outcome {

@@ -135,7 +135,7 @@ impl Store {
             let found = partition::locate(&self.admin).await?;
             match &found {
                 Some(found) => partition::catch_up(&self.admin, found, &self.replica).await?,
-                None => drop(self.replica.take()),
+                None => self.replica.borrow_mut().replace(Replica::default()),
             }
             self.location.replace(found);
         }
@@ -252,7 +252,7 @@ impl Store {
                 );
                 let state = self.cached();
                 if let Some(repair) = repair {
-                    self.append(propose(state, position, &[repair])?, &cause)
+                    self.append(propose(state, position, &repair)?, &cause)
                         .await?;
                     continue;
                 }

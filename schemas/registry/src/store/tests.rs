@@ -227,7 +227,7 @@ impl Simulation<'_> {
             let replica = &self.nodes[node].replica;
             let (state, position, repair) =
                 (replica.state.clone(), replica.position, replica.repair());
-            let records = repair.map(|it| vec![it]).or_else(|| self.decide(&state));
+            let records = repair.or_else(|| self.decide(&state));
             let Some(records) = records.filter(|it| !it.is_empty()) else {
                 return;
             };
@@ -342,4 +342,46 @@ fn concurrent_writers_never_lose_a_change_or_reuse_an_id() {
     }
     let all = ["gap", "lost", "retired id", "unknown", "void batch", "won"];
     assert_eq!(reached, all.into());
+}
+
+#[test]
+fn version_that_confluent_has_cleared_does_not_return_after_compaction() {
+    let schema = |subject: &str, version, id| Record::Schema {
+        subject: subject.into(),
+        version,
+        id,
+        guid: None,
+        content: Arc::new(Content {
+            text: format!("{subject}{id}"),
+            ..Content::default()
+        }),
+        deleted: false,
+    };
+    let mut log = Log::default();
+    for record in [
+        schema("old", 1, 1),
+        schema("old", 2, 2),
+        Record::DeleteSubject("old".into(), 2),
+        Record::ClearSubject(None),
+        schema("imported", 1, 2),
+        schema("old", 1, 3),
+        Record::DeleteSubject("old".into(), 1),
+    ] {
+        let mut records = log.replay().repair().unwrap_or_default();
+        records.push(record);
+        for it in records {
+            let mut builder = Builder::new(BuilderSettings::default());
+            builder.append(
+                0,
+                Some(&it.key().encode()),
+                it.encode_value().as_deref(),
+                &[],
+            );
+            log.append(&builder.finish(), None);
+        }
+        log.high_watermark = log.end;
+    }
+    let before = log.replay().state;
+    log.compact(log.batches.len(), true);
+    assert_eq!(log.replay().state, before);
 }
