@@ -255,13 +255,6 @@ fn imported_entry(
     if let Some(existing) = existing.filter(|it| *it.content == content) {
         return Ok(existing.clone());
     }
-    if let Some(it) = content
-        .references
-        .iter()
-        .find(|it| state.version(&it.subject, it.version).is_none())
-    {
-        return Err(missing(it));
-    }
     let parsed = match parser.parse(state, &content) {
         Err(_) if request.force && !content.text.trim().is_empty() => None,
         parsed => Some(parsed?),

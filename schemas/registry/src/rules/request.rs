@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_schemas::Format;
-use ottla_schemas::limits::SCHEMA_BYTES;
+use ottla_schemas::limits::{DEPENDENCIES, SCHEMA_BYTES};
 use serde::{Deserialize, Serialize};
 
 use super::parser::{Form, Parsed, Parser, invalid, missing};
@@ -28,7 +28,8 @@ pub struct SchemaRequest {
     /// The query parameter of the same name.
     #[serde(skip)]
     pub normalize: bool,
-    /// The query parameter that lets an import store a schema that does not parse.
+    /// The query parameter that lets an import store a schema that does not parse, or whose
+    /// references have been deleted.
     #[serde(skip)]
     pub force: bool,
 }
@@ -51,23 +52,26 @@ impl SchemaRequest {
         let text = self.schema.clone().unwrap_or_default();
         check_size("The schema", text.len(), SCHEMA_BYTES)?;
         let mut references = self.references.clone().unwrap_or_default();
-        let mut seen = BTreeSet::new();
         for reference in &mut references {
             check_size("A reference's name", reference.name.len(), SUBJECT_BYTES)?;
+            check_size(
+                "A reference's subject",
+                reference.subject.len(),
+                SUBJECT_BYTES,
+            )?;
             reference.subject = unqualified(&reference.subject).into();
             if reference.version == -1 {
                 let latest = state.live(&reference.subject).next_back();
                 reference.version = latest.ok_or_else(|| missing(reference))?.number;
             }
         }
-        // Some serializers list a reference once for each use.
-        references.retain(|it| seen.insert((it.name.clone(), it.subject.clone(), it.version)));
-        let mut names = BTreeSet::new();
-        if let Some(twice) = references.iter().find(|it| !names.insert(&it.name)) {
-            return Err(invalid(format!(
-                "two references have the name {}",
-                quoted(&twice.name)
-            )));
+        // An import keeps the list as the other registry has it.
+        if self.explicit_id().is_none() {
+            remove_duplicates(&mut references)?;
+        }
+        if DEPENDENCIES < references.len() {
+            let why = format!("it references more than {DEPENDENCIES} schemas");
+            return Err(invalid(why));
         }
         check_contract_size(
             "The metadata with the rules",
@@ -82,6 +86,17 @@ impl SchemaRequest {
             text,
         })
     }
+}
+
+/// Some serializers list a reference once for each use.
+fn remove_duplicates(references: &mut Vec<Reference>) -> Result<()> {
+    let (mut seen, mut names) = (BTreeSet::new(), BTreeSet::new());
+    references.retain(|it| seen.insert((it.name.clone(), it.subject.clone(), it.version)));
+    let twice = references.iter().find(|it| !names.insert(&it.name));
+    twice.map_or(Ok(()), |it| {
+        let name = quoted(&it.name);
+        Err(invalid(format!("two references have the name {name}")))
+    })
 }
 
 fn check_size(what: &str, size: usize, limit: usize) -> Result<()> {

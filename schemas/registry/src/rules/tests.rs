@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::register::register;
 use super::select::Selector;
-use super::{Decision, Parser, compatibility, delete, settings};
+use super::{Decision, Parser, SchemaRequest, compatibility, delete, settings};
 use crate::error::{Code, Result};
 use crate::model::{Key, Record, State, Version};
 
@@ -186,4 +186,23 @@ fn comparison_stops_at_the_deadline_and_is_not_repeated() {
     assert_eq!(parser.until(past, job).unwrap_err().code, Code::Timeout);
     job(parser).unwrap();
     assert_eq!(parser.until(past, job).unwrap().response.number, 3);
+}
+
+#[test]
+fn import_keeps_repeated_references_and_can_force_missing_ones() {
+    let mut registry = Registry::default();
+    let reference = json!({"name": "E", "subject": "e", "version": 1});
+    let body =
+        json!({"schema": r#"{"type":"array","items":"E"}"#, "references": [reference, reference]});
+    registry.set_mode("IMPORT");
+    let mut request: SchemaRequest =
+        serde_json::from_value(with(body.clone(), "id", 7.into())).unwrap();
+    let error = register(&registry.state, &registry.parser, "s", &request).unwrap_err();
+    assert!(error.message.contains("register it first"), "{error:?}");
+    request.force = true;
+    let imported = registry.apply(register(&registry.state, &registry.parser, "s", &request));
+    assert_eq!(imported.unwrap().entry.content.references.len(), 2);
+    registry.set_mode("READWRITE");
+    registry.register("e", symbols("A")).unwrap();
+    assert_eq!(registry.register("s", body).unwrap().entry.id, 7);
 }
