@@ -21,7 +21,23 @@ from certificates import password_of
 from commands import DEADLINE_SECONDS
 from launcher import Cluster
 from logins import PLAIN, SCRAM_512
-from secured import AUTHORIZER, SCRAM_CODES, Acl, Operation, Resource, add_scram_user, can_log_in, grant, listen, revoke, sasl_login, sasl_settings, secure
+from secured import (
+    AUTHORIZER,
+    DENY,
+    OTHER_ADDRESS,
+    SCRAM_CODES,
+    Acl,
+    Operation,
+    Resource,
+    add_scram_user,
+    can_log_in,
+    grant,
+    listen,
+    revoke,
+    sasl_login,
+    sasl_settings,
+    secure,
+)
 from wire import Record, batch
 
 APIS = {"schema-registry": "127.0.0.1:0", "http": "127.0.0.1:0"}
@@ -69,10 +85,11 @@ class Client(NamedTuple):
     url: str
     tls: ssl.SSLContext | None = None
     authorization: str = ""
+    source: str = "127.0.0.1"
 
     @classmethod
     def of(cls, node: Any, name: str = "HTTP API", tls: ssl.SSLContext | None = None) -> "Client":
-        return cls(wait_until(lambda: re.findall(f"^{name} on (\\S+)$", node.stdout(), re.M), name)[0], tls)
+        return cls(wait_until(lambda: re.findall(f"^{name} on (\\S+)$", node.stdout(), re.MULTILINE), name)[0], tls)
 
     def as_user(self, user: str, password: str | None = None) -> "Client":
         return self._replace(authorization="Basic " + b64(f"{user}:{password or password_of(user)}".encode()))
@@ -80,7 +97,7 @@ class Client(NamedTuple):
     def connect(self) -> http.client.HTTPConnection:
         address = urlsplit(self.url).netloc
         if self.tls:
-            return http.client.HTTPSConnection(address, timeout=DEADLINE_SECONDS, context=self.tls)
+            return http.client.HTTPSConnection(address, timeout=DEADLINE_SECONDS, context=self.tls, source_address=(self.source, 0))
         return http.client.HTTPConnection(address, timeout=DEADLINE_SECONDS)
 
     def headers(self, more: dict[str, str]) -> dict[str, str]:
@@ -457,6 +474,26 @@ def test_acls_decide_who_produces_and_reads(https, admin, name):
         revoke(admin, allow("bob", Operation.READ, name))
         event = after_positions(events)
         assert (event.name, event.data["error_code"], list(events)) == ("failure", 40301, [])
+
+
+def test_address_of_the_node_does_not_bypass_acls_for_hosts(https, admin, provider, name):
+    api, registry = (it.as_user("bob")._replace(source=OTHER_ADDRESS) for it in https)
+    with_token = api._replace(authorization=f"Bearer {provider.token('bob', password_of('bob'))}")
+    [read], [write] = allow("bob", Operation.READ, name), allow("bob", Operation.WRITE, name)
+    denial = read._replace(permission_type=DENY, host=OTHER_ADDRESS)
+    admin.create(name)
+    grant(admin, [read])
+    with api.events(name) as events:
+        grant(admin, [denial, write._replace(host="127.0.0.1")])
+        assert after_positions(events).data["error_code"] == 40301
+    revoke(admin, [denial])
+    for response in (api.v3(name, text("a")), with_token.v3(name, text("a")), api.as_user("bob ", password_of("bob")).v3(name, text("a")),
+                     registry.post(f"/subjects/{name}-value/versions", {"schema": '"int"'})):
+        assert response.fails(40301, OTHER_ADDRESS)
+    assert api.as_user("alice").get("/topics").status == 200
+    grant(admin, [write._replace(host=OTHER_ADDRESS)])
+    eventually(lambda: api.v3(name, text("b")), 200)
+    assert api.values(name) == ["b"]
 
 
 @pytest.mark.nightly

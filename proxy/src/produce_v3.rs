@@ -12,7 +12,7 @@ use ottla_client::{Outgoing, Producer, RecordHeader};
 use ottla_machine::quoted;
 use ottla_operations::records::{format_time, parse_time};
 use ottla_schema_client::{Definition, Format, Options, Part, Source, Subject};
-use ottla_web::{ApiError, Request, Response, Upload, complete, streamed};
+use ottla_web::{Admission, ApiError, Request, Response, Upload, complete, streamed};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -89,6 +89,7 @@ struct Pending {
 struct Input {
     sender: Sender,
     schemas: Rc<Schemas>,
+    admission: Admission,
 }
 
 /// The cluster and the topic that reports name.
@@ -103,6 +104,7 @@ pub async fn produce(
     let mut input = Input {
         sender: Sender::open(backend, &request.caller, topic).await?,
         schemas: backend.schemas(&request.caller),
+        admission: request.admission.clone(),
     };
     let output = Output(cluster.chars().take(64).collect(), topic.to_owned());
     if request.header("transfer-encoding").is_some()
@@ -194,7 +196,7 @@ impl Input {
     ) -> Result<(), ApiError> {
         let mut splitter = Splitter::new(limits::BODY_BYTES);
         while let Some(bytes) = part {
-            self.sender.caller.verify().await?;
+            self.admission.verify().await?;
             splitter.push(&bytes);
             while let Some(record) = splitter.pop()? {
                 let sent = self.send(&record).await;

@@ -13,7 +13,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use hyper::StatusCode;
 use ottla_operations::records::{Limits, Position, Query, Stop};
-use ottla_web::{ApiError, Caller, Request, Response, complete, streamed};
+use ottla_web::{Admission, ApiError, Caller, Request, Response, complete, streamed};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::{spawn_local, yield_now};
@@ -87,10 +87,11 @@ pub async fn events(
         }
         started => started?,
     };
-    let ((parts, response), caller) = (streamed(EVENTS), request.caller.clone());
+    let (parts, response) = streamed(EVENTS);
+    let (caller, admission) = (request.caller.clone(), request.admission.clone());
     spawn_local(async move {
         let result = tokio::select! {
-            result = follow(&mut reader, &caller, &parts) => result,
+            result = follow(&mut reader, &caller, &admission, &parts) => result,
             () = parts.closed() => return,
         };
         let last = match result {
@@ -106,6 +107,7 @@ pub async fn events(
 async fn follow(
     reader: &mut Reader,
     caller: &Caller,
+    admission: &Admission,
     parts: &mpsc::Sender<Bytes>,
 ) -> Result<(), ApiError> {
     let mut part = marker("position", &reader.cursor);
@@ -119,7 +121,7 @@ async fn follow(
         let Some(rows) = reader.next().await? else {
             return Ok(());
         };
-        caller.verify().await?;
+        admission.verify().await?;
         let is_idle = rows.is_empty() && limits::HEARTBEAT <= last_sent.elapsed();
         if is_idle || rows.iter().any(|it| reader.is_behind(it)) {
             reader.check_topic(caller).await?;

@@ -115,6 +115,8 @@ pub struct ApiRoute {
     pub https: Option<usize>,
     /// `auto.create.topics.enable`.
     pub creates_topics: bool,
+    /// Whether the brokers check ACLs.
+    pub has_acls: bool,
     allows_plaintext: bool,
 }
 
@@ -158,6 +160,7 @@ impl ApiRoute {
             https: with_tls.find(|at| !plaintext && node.protocol(*at).uses_tls()),
             creates_topics: (node.statics.text("auto.create.topics.enable"))
                 .is_none_or(|it| it.trim().eq_ignore_ascii_case("true")),
+            has_acls,
             allows_plaintext: plaintext,
         })
     }

@@ -4,7 +4,7 @@
 //! | Step | Modules |
 //! |---|---|
 //! | Collect raw settings | [`settings`], [`providers`] |
-//! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`], [`console`], [`apis`] |
+//! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`], [`console`], [`apis`], [`host_acls`] |
 //! | Acquire resources | [`binding`], [`directory`] |
 //! | Start and stop the broker | [`node`] |
 //!
@@ -17,6 +17,7 @@ pub mod binding;
 pub mod configuration;
 pub mod console;
 pub mod directory;
+pub mod host_acls;
 pub mod listeners;
 pub mod node;
 pub mod paths;

@@ -71,6 +71,8 @@ impl NodeApis {
             });
             let keys = |listener| node.handle().server_keys(listener);
             let api = bound.attach(&address(self.listener), keys, log);
+            let api =
+                api.map(|it| it.with_host_acls(node.handle(), &node.told[self.listener].name));
             api.map_err(std::io::Error::other)
         };
         let registry = self.registry.map(|(bound, (mut store, listener))| {

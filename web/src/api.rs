@@ -17,10 +17,12 @@ use ottla_client::{Error, Level, Runtime};
 use ottla_operations::connection::Connection;
 use ottla_runtime::address::Address;
 use ottla_runtime::apis::ApiRoute;
+use ottla_runtime::node::NodeHandle;
 use ottla_runtime::security::ServerKeys;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
+use crate::admission::{Admission, Hosts};
 use crate::body::Response;
 use crate::error::ApiError;
 use crate::logins::Logins;
@@ -67,6 +69,8 @@ pub struct Api {
     bound: BoundApi,
     connection: Connection,
     keys: Option<ServerKeys>,
+    /// The node that has the ACLs, and the name of the callers' listener.
+    hosts: Option<(NodeHandle, String)>,
     log: Log,
 }
 
@@ -98,12 +102,19 @@ impl BoundApi {
             bound: self,
             connection,
             keys: keys.transpose()?,
+            hosts: None,
             log,
         })
     }
 }
 
 impl Api {
+    /// Rejects callers who would bypass an ACL for their host. `listener` is the route's.
+    pub fn with_host_acls(mut self, node: NodeHandle, listener: &str) -> Api {
+        self.hosts = (self.bound.route.has_acls).then(|| (node, listener.to_owned()));
+        self
+    }
+
     /// Whether the node creates a missing topic for a producer.
     pub fn creates_topics(&self) -> bool {
         self.bound.route.creates_topics
@@ -131,6 +142,7 @@ impl Api {
             Guarded {
                 service: make(&context),
                 logins: Logins::new(connection.clone(), mechanisms.clone(), runtime),
+                hosts: self.hosts.clone().map(|it| Rc::new(Hosts::new(it))),
                 is_local,
                 buffered: Rc::default(),
             }
@@ -157,6 +169,7 @@ impl Api {
 struct Guarded<S> {
     service: S,
     logins: Logins,
+    hosts: Option<Rc<Hosts>>,
     is_local: bool,
     /// The bytes of the bodies of all requests in flight.
     buffered: Rc<Cell<usize>>,
@@ -173,7 +186,13 @@ impl<S: Service> Guarded<S> {
         guard::check(&head, has_body, self.is_local)?;
         let authorization = text(&head, header::AUTHORIZATION);
         let caller = self.logins.caller(peer, authorization).await?;
-        let request = Request::new((head, body), caller, content_type, self.buffered.clone())?;
+        let admission = Admission {
+            caller,
+            peer,
+            hosts: self.hosts.clone(),
+        };
+        admission.check_host().await?;
+        let request = Request::new((head, body), admission, content_type, self.buffered.clone())?;
         self.service.respond(&request).await
     }
 }

@@ -1,6 +1,6 @@
 //! The sender of a request, with the Kafka clients that act in their name.
 //!
-//! An open Kafka connection outlives a changed password, so [`Caller::verify`] logs in again on a
+//! An open Kafka connection outlives a changed password, so `Caller::verify` logs in again on a
 //! new one after [`limits::LOGIN_VALIDITY`].
 
 use std::any::Any;
@@ -57,8 +57,8 @@ impl Caller {
         &self.user
     }
 
-    /// Checks that the credentials are still valid. A response that lasts calls this repeatedly.
-    pub async fn verify(&self) -> Result<(), ApiError> {
+    /// Checks that the credentials are still valid.
+    pub(crate) async fn verify(&self) -> Result<(), ApiError> {
         let now = Instant::now();
         self.last_used.set(now);
         let Some(login) = &self.login else {

@@ -8,12 +8,13 @@
 //! | Sockets, TLS and connection limits | `server`, `body`, `limits` |
 //! | Guards against pages of other sites | `site` for pages, `guard` for APIs |
 //! | JSON APIs | `api`, `request`, `upload`, `error` |
-//! | Logins through Kafka's SASL | `logins`, `caller`, `credentials`, `throttle`, `permission` |
+//! | Logins through Kafka's SASL | `logins`, `caller`, `credentials`, `throttle`, `permission`, `admission` |
 //! | The way to a node's own registry | `registry_access` |
 //!
 //! Invariant: a caller reaches the cluster only through a listener, with their own credentials.
 #![forbid(unsafe_code)]
 
+mod admission;
 mod api;
 mod body;
 mod caller;
@@ -30,6 +31,7 @@ mod site;
 mod throttle;
 mod upload;
 
+pub use admission::Admission;
 pub use api::{Api, BoundApi, Context, Log, Service};
 pub use body::{Body, Response, complete, streamed};
 pub use caller::Caller;

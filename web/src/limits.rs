@@ -27,6 +27,8 @@ pub const CALLERS: usize = 256;
 pub const CALLER_IDLE: Duration = Duration::from_secs(300);
 /// How long a login is trusted before the cluster checks the credentials again.
 pub const LOGIN_VALIDITY: Duration = Duration::from_secs(10);
+/// How long a snapshot of the ACLs for hosts is used.
+pub const HOST_ACLS_AGE: Duration = Duration::from_secs(1);
 /// Failed logins of one user from one address within [`LOGIN_WINDOW`].
 pub const LOGIN_FAILURES: usize = 10;
 /// How long a failed login counts.

@@ -146,6 +146,8 @@ fn parse(header: &str) -> Option<(String, String)> {
         .decode(value.trim().trim_end_matches('='))
         .ok()?;
     let (user, password) = str::from_utf8(&decoded).ok()?.split_once(':')?;
+    // The Kafka client trims the name, so all these spellings are one user.
+    let user = user.trim();
     let is_valid = scheme.eq_ignore_ascii_case("basic") && !user.is_empty() && !password.is_empty();
     is_valid.then(|| (user.to_owned(), password.to_owned()))
 }
@@ -159,6 +161,7 @@ mod tests {
         let pair = |user: &str, secret: &str| Some((user.to_owned(), secret.to_owned()));
         assert_eq!(parse("Basic YTpiOmM="), pair("a", "b:c"));
         assert_eq!(parse("basic  YTpiOmM"), pair("a", "b:c"));
+        assert_eq!(parse("Basic IGEgOiBi"), pair("a", " b"));
         assert_eq!(parse("Bearer x.y.z"), pair("", "x.y.z"));
         for header in [
             "",

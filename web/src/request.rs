@@ -14,6 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
+use crate::admission::Admission;
 use crate::body::{Response, complete};
 use crate::caller::Caller;
 use crate::error::ApiError;
@@ -29,6 +30,8 @@ pub struct Request {
     pub method: Method,
     /// The sender.
     pub caller: Rc<Caller>,
+    /// The sender at their address.
+    pub admission: Admission,
     segments: Vec<String>,
     parameters: Vec<(String, String)>,
     headers: HeaderMap,
@@ -41,7 +44,7 @@ pub struct Request {
 impl Request {
     pub(crate) fn new(
         (head, body): (Parts, Unread),
-        caller: Rc<Caller>,
+        admission: Admission,
         content_type: &'static str,
         buffered: Rc<Cell<usize>>,
     ) -> Result<Request, ApiError> {
@@ -56,7 +59,8 @@ impl Request {
                 Method::HEAD => Method::GET,
                 method => method,
             },
-            caller,
+            caller: admission.caller.clone(),
+            admission,
             segments: segments(head.uri.path())?,
             parameters,
             headers: head.headers,
