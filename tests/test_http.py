@@ -252,6 +252,12 @@ def test_bodies_beyond_the_limits_are_rejected(api, raw, topic):
     assert raw.records(topic) == []
 
 
+def test_defaults_of_a_schema_cannot_inflate_a_request(api, raw, topic):
+    schema = {"type": "record", "name": "Large", "fields": [{"name": "a", "type": "string", "default": "x" * 200_000}]}
+    assert api.v2(topic, [{"value": {}}] * 200, "avro", value_schema=json.dumps(schema)).fails(413, "encoded")
+    assert raw.records(topic) == []
+
+
 def test_record_larger_than_a_page_is_written_and_read(api, raw, name):
     raw.create(name, **{"max.message.bytes": str(8 << 20)})
     large = "x" * (5 << 20)

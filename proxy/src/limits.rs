@@ -6,8 +6,14 @@ use std::time::Duration;
 pub const BODY_BYTES: usize = 16 << 20;
 /// The records of a produce request that is not streamed.
 pub const PRODUCED_RECORDS: usize = 100_000;
+/// The encoded keys and values of a v2 request. A schema's defaults can make a small record large.
+pub const ENCODED_BYTES: usize = 32 << 20;
+/// The memory that is counted for the result of each of those records.
+pub const RESULT_BYTES: usize = 256;
 /// The records of a streamed produce request whose reports have not been sent.
 pub const UNREPORTED_RECORDS: usize = 10_000;
+/// How long a request encodes records before it lets others run.
+pub const TIME_SLICE: Duration = Duration::from_millis(10);
 /// Reads, event streams and streamed produce requests in progress.
 pub const STREAMS: usize = 256;
 

@@ -76,6 +76,7 @@ pub async fn produce(
     } else if limits::PRODUCED_RECORDS < batch.records.len() {
         return Err(errors::too_many_records());
     }
+    request.reserve(batch.records.len() * limits::RESULT_BYTES)?;
     if let Some(index) = fixed {
         let index = partition(&describe(&request.caller, topic).await?, index)?.partition;
         (batch.records.iter_mut()).for_each(|it| it.partition = Some(index));
@@ -83,14 +84,15 @@ pub async fn produce(
     let mut sender = Sender::open(backend, &request.caller, topic).await?;
     let keys = encoder(backend, &sender, &batch, format, Part::Key).await?;
     let values = encoder(backend, &sender, &batch, format, Part::Value).await?;
-    let mut encoded = Vec::new();
+    let (mut encoded, mut total) = (Vec::new(), 0);
     for (at, record) in batch.records.iter().enumerate() {
         if let (Some(topic), Some(index)) = (&sender.description, record.partition) {
             let found = partition(topic, &index.to_string());
             found.map_err(|why| within(format!("records[{at}]"), why))?;
         }
-        let encode = |name, encoder: &Encoder, json: Option<&RawValue>| {
-            let bytes = json.map(|it| encoder.encode(it)).transpose();
+        let mut encode = |name, encoder: &Encoder, json: Option<&RawValue>| {
+            let bytes = json.map(|it| count(request, &mut total, encoder.encode(it)?));
+            let bytes = bytes.transpose();
             bytes.map_err(|why| within(format!("records[{at}].{name}"), why))
         };
         let key = encode("key", &keys, record.key)?;
@@ -121,6 +123,17 @@ pub async fn produce(
         *response.status_mut() = error.status();
     }
     Ok(response)
+}
+
+/// Adds an encoded key or value to the memory of its request.
+fn count(request: &Request, total: &mut usize, bytes: Vec<u8>) -> Result<Vec<u8>, ApiError> {
+    *total += bytes.len();
+    if limits::ENCODED_BYTES < *total {
+        let most = limits::ENCODED_BYTES;
+        let why = format!("the encoded records exceed {most} bytes: send fewer in one request");
+        return Err(ApiError::new(413, why));
+    }
+    request.reserve(bytes.len()).map(|()| bytes)
 }
 
 impl Results {

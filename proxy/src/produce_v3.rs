@@ -6,6 +6,8 @@
 
 use std::rc::Rc;
 
+use std::time::Instant;
+
 use bytes::Bytes;
 use hyper::StatusCode;
 use ottla_client::{Outgoing, Producer, RecordHeader};
@@ -17,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
-use tokio::task::spawn_local;
+use tokio::task::{spawn_local, yield_now};
 
 use crate::backend::Backend;
 use crate::errors::{self, BAD_SCHEMA, within};
@@ -90,6 +92,7 @@ struct Input {
     sender: Sender,
     schemas: Rc<Schemas>,
     admission: Admission,
+    yielded: Instant,
 }
 
 /// The cluster and the topic that reports name.
@@ -105,6 +108,7 @@ pub async fn produce(
         sender: Sender::open(backend, &request.caller, topic).await?,
         schemas: backend.schemas(&request.caller),
         admission: request.admission.clone(),
+        yielded: Instant::now(),
     };
     let output = Output(cluster.chars().take(64).collect(), topic.to_owned());
     if request.header("transfer-encoding").is_some()
@@ -124,6 +128,7 @@ pub async fn produce(
     if records.is_empty() {
         return Err(ApiError::new(422, "the body has no record"));
     }
+    request.reserve(records.len() * limits::RESULT_BYTES)?;
     let mut pending = Vec::new();
     for record in records {
         pending.push(input.send(&record).await);
@@ -210,6 +215,11 @@ impl Input {
     }
 
     async fn send(&mut self, json: &[u8]) -> Result<Pending, ApiError> {
+        // Otherwise records that never wait would hold up other requests, and a shutdown.
+        if limits::TIME_SLICE <= self.yielded.elapsed() {
+            yield_now().await;
+            self.yielded = Instant::now();
+        }
         let record: Record<'_> = errors::parse(json)?;
         let timestamp = timestamp(record.timestamp)?;
         let mut headers = Vec::new();

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::body::{Body as _, Incoming};
-use hyper::header;
 use hyper::http::request::Parts;
+use hyper::{Method, header};
 use ottla_client::{Error, Level, Runtime};
 use ottla_operations::connection::Connection;
 use ottla_runtime::address::Address;
@@ -28,6 +28,7 @@ use crate::error::ApiError;
 use crate::logins::Logins;
 use crate::request::{Request, Unread};
 use crate::server::{Handler, Server, Socket};
+use crate::unsent::Unsent;
 use crate::upload::discard;
 use crate::{guard, limits};
 
@@ -145,6 +146,7 @@ impl Api {
                 hosts: self.hosts.clone().map(|it| Rc::new(Hosts::new(it))),
                 is_local,
                 buffered: Rc::default(),
+                unsent: Unsent::default(),
             }
         })
     }
@@ -173,6 +175,7 @@ struct Guarded<S> {
     is_local: bool,
     /// The bytes of the bodies of all requests in flight.
     buffered: Rc<Cell<usize>>,
+    unsent: Unsent,
 }
 
 impl<S: Service> Guarded<S> {
@@ -193,7 +196,12 @@ impl<S: Service> Guarded<S> {
         };
         admission.check_host().await?;
         let request = Request::new((head, body), admission, content_type, self.buffered.clone())?;
-        self.service.respond(&request).await
+        let is_read = request.method == Method::GET;
+        if !is_read {
+            self.unsent.check()?;
+        }
+        let response = self.service.respond(&request).await?;
+        self.unsent.add(response, is_read)
     }
 }
 

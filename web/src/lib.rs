@@ -7,7 +7,7 @@
 //! |---|---|
 //! | Sockets, TLS and connection limits | `server`, `body`, `limits` |
 //! | Guards against pages of other sites | `site` for pages, `guard` for APIs |
-//! | JSON APIs | `api`, `request`, `upload`, `error` |
+//! | JSON APIs | `api`, `request`, `upload`, `unsent`, `error` |
 //! | Logins through Kafka's SASL | `logins`, `caller`, `credentials`, `throttle`, `permission`, `admission` |
 //! | The way to a node's own registry | `registry_access` |
 //!
@@ -29,6 +29,7 @@ mod request;
 mod server;
 mod site;
 mod throttle;
+mod unsent;
 mod upload;
 
 pub use admission::Admission;

@@ -16,6 +16,8 @@ pub const STACK_BYTES: usize = 8 << 20;
 pub const API_CONNECTIONS: usize = 1024;
 /// The bodies of all requests that one API is serving.
 pub const BUFFERED_BYTES: usize = 128 << 20;
+/// The responses that one API's peers have not read. Beyond this, it rejects requests.
+pub const UNSENT_BYTES: usize = 256 << 20;
 /// The parameters of a query string.
 pub const PARAMETERS: usize = 256;
 /// The time for a call to the cluster, and for a login.

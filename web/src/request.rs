@@ -131,7 +131,7 @@ impl Request {
             let Some(part) = next_part(body).await? else {
                 return Ok(bytes.into());
             };
-            self.buffered.resize(bytes.len() + part.len())?;
+            self.buffered.grow(part.len())?;
             bytes.extend_from_slice(&part);
         }
         let why = format!("the body is larger than the limit of {limit} bytes");
@@ -144,6 +144,12 @@ impl Request {
             true => ApiError::new(422, format!("the body is invalid: {why}")),
             false => ApiError::new(400, format!("the body is not valid JSON: {why}")),
         })
+    }
+
+    /// Counts memory that the service derives from the body, until the request ends. Fails with 503
+    /// if all requests together have too much.
+    pub fn reserve(&self, bytes: usize) -> Result<(), ApiError> {
+        self.buffered.grow(bytes)
     }
 
     /// Takes the body, for a service that processes it as it arrives.

@@ -27,6 +27,10 @@ impl Share {
         Share::of(self.all.clone())
     }
 
+    pub fn grow(&self, bytes: usize) -> Result<(), ApiError> {
+        self.resize(self.own.get().saturating_add(bytes))
+    }
+
     pub fn resize(&self, bytes: usize) -> Result<(), ApiError> {
         let all = self.all.get() - self.own.get() + bytes;
         if limits::BUFFERED_BYTES < all {
