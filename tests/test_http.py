@@ -207,6 +207,15 @@ def test_produce_creates_a_missing_topic(api, name):
     assert api.v2("not%20valid", [{"value": 1}]).fails(40002)
 
 
+def test_keys_follow_the_partitions_of_a_recreated_topic(api, raw, name):
+    for count in (3, 1, 2):
+        raw.create(name, count)
+        offsets = api.v2(name, [{"key": it} for it in range(20)]).json["offsets"]
+        assert {it["partition"] for it in offsets} == set(range(count))
+        raw.ask("DeleteTopics", 5, topic_names=[name], timeout_ms=10_000)
+        wait_until(lambda: raw.topic(name).error_code, "the deletion", DEADLINE_SECONDS)
+
+
 def test_v3_reports_each_record_in_order(api, raw, topic):
     first = {"key": {"type": "BINARY", "data": b64(b"\xff")}, "value": {"type": "JSON", "data": [1]}, "timestamp": "2026-01-31T09:00:00Z",
              "headers": [{"name": "a", "value": b64(b"1")}, {"name": "b"}]}

@@ -10,6 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::errors::{self, PARTITION_NOT_FOUND, TOPIC_NOT_FOUND};
 use crate::limits;
+use crate::producers::Producers;
 use crate::schemas::Schemas;
 
 /// Kafka's limit for the name of a topic.
@@ -22,6 +23,12 @@ pub struct Backend {
     streams: Arc<Semaphore>,
 }
 
+/// The clients that one caller's requests share.
+pub struct Clients {
+    pub schemas: Schemas,
+    pub producers: Producers,
+}
+
 impl Backend {
     pub fn new(registry: Option<RegistryAccess>, creates_topics: bool) -> Backend {
         Backend {
@@ -31,8 +38,11 @@ impl Backend {
         }
     }
 
-    pub fn schemas(&self, caller: &Caller) -> Rc<Schemas> {
-        caller.state(|| Schemas::new(self.registry.as_ref(), caller))
+    pub fn clients(&self, caller: &Caller) -> Rc<Clients> {
+        caller.state(|| Clients {
+            schemas: Schemas::new(self.registry.as_ref(), caller),
+            producers: Producers::default(),
+        })
     }
 
     pub fn reserve_stream(&self) -> Result<OwnedSemaphorePermit, ApiError> {

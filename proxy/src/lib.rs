@@ -4,7 +4,7 @@
 //! | Purpose | Modules |
 //! |---|---|
 //! | Clusters, topics and partitions | `listings` |
-//! | Produce | `produce_v2`, `produce_v3`, `splitter`, `sender`, `schemas` |
+//! | Produce | `produce_v2`, `produce_v3`, `splitter`, `sender`, `producers`, `schemas` |
 //! | Pages and streams of records | `read`, `reader`, `cursor` |
 //!
 //! Invariants:
@@ -19,6 +19,7 @@ mod limits;
 mod listings;
 mod produce_v2;
 mod produce_v3;
+mod producers;
 mod read;
 mod reader;
 mod schemas;

@@ -14,6 +14,8 @@ pub const RESULT_BYTES: usize = 256;
 pub const UNREPORTED_RECORDS: usize = 10_000;
 /// How long a request encodes records before it lets others run.
 pub const TIME_SLICE: Duration = Duration::from_millis(10);
+/// A caller's producer is replaced after this many topics.
+pub const PRODUCER_TOPICS: usize = 10_000;
 /// Reads, event streams and streamed produce requests in progress.
 pub const STREAMS: usize = 256;
 

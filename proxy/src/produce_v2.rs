@@ -82,8 +82,8 @@ pub async fn produce(
         (batch.records.iter_mut()).for_each(|it| it.partition = Some(index));
     }
     let mut sender = Sender::open(backend, &request.caller, topic).await?;
-    let keys = encoder(backend, &sender, &batch, format, Part::Key).await?;
-    let values = encoder(backend, &sender, &batch, format, Part::Value).await?;
+    let keys = encoder(&mut sender, &batch, format, Part::Key).await?;
+    let values = encoder(&mut sender, &batch, format, Part::Value).await?;
     let (mut encoded, mut total) = (Vec::new(), 0);
     for (at, record) in batch.records.iter().enumerate() {
         if let (Some(topic), Some(index)) = (&sender.description, record.partition) {
@@ -171,8 +171,7 @@ fn embedded(content_type: &str) -> Result<Embedded, ApiError> {
 }
 
 async fn encoder(
-    backend: &Backend,
-    sender: &Sender,
+    sender: &mut Sender,
     batch: &Batch<'_>,
     embedded: Embedded,
     part: Part,
@@ -216,7 +215,7 @@ async fn encoder(
             ..Options::default()
         },
     };
-    let writer = backend.schemas(&sender.caller).writer(choice).await?;
+    let writer = sender.writer(choice).await?;
     if writer.format() != format {
         let (id, found) = (writer.id, writer.format());
         let why = format!("schema {id} is {found}, but the content type names {format}");

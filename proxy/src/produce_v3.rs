@@ -4,8 +4,6 @@
 //! A chunked request is a stream: reports follow while the records still arrive, and the status is
 //! 200. Otherwise the status is that of the first failure.
 
-use std::rc::Rc;
-
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -24,7 +22,7 @@ use tokio::task::{spawn_local, yield_now};
 use crate::backend::Backend;
 use crate::errors::{self, BAD_SCHEMA, within};
 use crate::limits;
-use crate::schemas::{Choice, Schemas};
+use crate::schemas::Choice;
 use crate::sender::{Encoder, Sender, Sent, acknowledged, base64};
 use crate::splitter::Splitter;
 
@@ -90,7 +88,6 @@ struct Pending {
 /// Turns the JSON of records into pending ones.
 struct Input {
     sender: Sender,
-    schemas: Rc<Schemas>,
     admission: Admission,
     yielded: Instant,
 }
@@ -106,7 +103,6 @@ pub async fn produce(
 ) -> Result<Response, ApiError> {
     let mut input = Input {
         sender: Sender::open(backend, &request.caller, topic).await?,
-        schemas: backend.schemas(&request.caller),
         admission: request.admission.clone(),
         yielded: Instant::now(),
     };
@@ -252,7 +248,7 @@ impl Input {
     }
 
     async fn encode(
-        &self,
+        &mut self,
         part: Part,
         data: Option<Data<'_>>,
     ) -> Result<Option<(Vec<u8>, Encoded)>, ApiError> {
@@ -267,7 +263,7 @@ impl Input {
             kind => {
                 let format = kind.map(format).transpose()?;
                 let choice = data.choice(&self.sender.topic, part, format)?;
-                let writer = self.schemas.writer(choice).await?;
+                let writer = self.sender.writer(choice).await?;
                 let found = type_name(writer.format());
                 if format.is_some_and(|it| it != writer.format()) {
                     let why = format!("schema {} has the type {found}", writer.id);

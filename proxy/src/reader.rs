@@ -73,7 +73,7 @@ impl Reader {
         }
         let registry = match request.flag("raw")? {
             true => None,
-            false => backend.schemas(caller).registry()?,
+            false => backend.clients(caller).schemas.registry()?,
         };
         let codec = Codec::with_header_limit(limits::RECORD_HEADERS).with_registry(registry);
         query.codec = codec.clone();

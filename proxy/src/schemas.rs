@@ -53,12 +53,12 @@ impl Schemas {
             let why = "this node has no Schema Registry: start it with --schema-registry";
             ApiError::new(BAD_SCHEMA, why)
         })?;
-        let (started, it) = (Instant::now(), choice.clone());
+        let it = choice.clone();
         let find = move || Serializer::new(&registry, it.source, it.options)?.writer(&it.topic);
         let found = spawn_blocking(find).await;
         let writer = (found.map_err(|why| errors::error(500, why))?).map_err(errors::schema)?;
         let mut writers = self.writers.borrow_mut();
-        writers.push_front((started, choice, writer.clone()));
+        writers.push_front((Instant::now(), choice, writer.clone()));
         writers.truncate(limits::WRITERS);
         Ok(writer)
     }

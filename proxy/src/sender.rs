@@ -3,18 +3,21 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Instant;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use ottla_client::admin::TopicDescription;
-use ottla_client::{Delivery, ErrorKind, Outgoing, Position, Producer};
+use ottla_client::{Delivery, ErrorKind, Outgoing, Position};
 use ottla_schema_client::{Value, Writer};
 use ottla_web::{ApiError, Caller};
 use serde_json::value::RawValue;
 
-use crate::backend::{Backend, describe};
-use crate::errors::{self, DATA_MISMATCH, TOPIC_NOT_FOUND};
+use crate::backend::{Backend, Clients, describe};
+use crate::errors::{self, DATA_MISMATCH, RETRIABLE, TOPIC_NOT_FOUND};
 use crate::limits;
+use crate::producers::Shared;
+use crate::schemas::Choice;
 
 /// How the JSON of a key or a value becomes bytes.
 #[derive(Clone)]
@@ -64,11 +67,12 @@ pub struct Sender {
     pub topic: String,
     /// `None` if the first record will create the topic.
     pub description: Option<TopicDescription>,
-    producer: Producer,
-    /// Declared after `producer`: the caller closes it without blocking.
-    pub caller: Rc<Caller>,
-    /// The timeout of a record that the producer did not accept.
+    producer: Rc<Shared>,
+    clients: Rc<Clients>,
+    /// The timeout of a record that the producer did not accept, or an outage of the registry.
     stalled: Option<ApiError>,
+    /// The last schema that the registry rejected.
+    rejected: Option<(Instant, Choice, ApiError)>,
 }
 
 /// A record that is on its way, or the reason why it is not.
@@ -76,28 +80,45 @@ pub type Sent = Result<Delivery, ApiError>;
 
 impl Sender {
     /// Fails if the topic is missing or hidden from the caller. A producer would wait instead.
-    pub async fn open(
-        backend: &Backend,
-        caller: &Rc<Caller>,
-        topic: &str,
-    ) -> Result<Sender, ApiError> {
+    pub async fn open(backend: &Backend, caller: &Caller, topic: &str) -> Result<Sender, ApiError> {
         let description = match describe(caller, topic).await {
             Err(error) if error.code == TOPIC_NOT_FOUND && backend.creates_topics => None,
             found => Some(found?),
         };
-        let producer = caller.producer(|it| {
+        let build = || {
             // The topic's max.message.bytes is the effective limit.
-            it.set("max.request.size", limits::BODY_BYTES + (1 << 20))
+            let producer = (caller.producer())
+                .set("max.request.size", limits::BODY_BYTES + (1 << 20))
                 .set("allow.auto.create.topics", backend.creates_topics)
                 .set("acks", "all")
-        });
-        let producer = producer.and_then(|it| it.leave_failures_to_caller().map(|()| it));
+                .build()?;
+            producer.leave_failures_to_caller().map(|()| producer)
+        };
+        let clients = backend.clients(caller);
+        let producer = clients.producers.get(topic, description.as_ref(), build);
         Ok(Sender {
             topic: topic.to_owned(),
             description,
             producer: producer.map_err(errors::kafka)?,
-            caller: caller.clone(),
+            clients,
             stalled: None,
+            rejected: None,
+        })
+    }
+
+    /// Looks up or registers a schema. The following records do not repeat a failed call.
+    pub async fn writer(&mut self, choice: Choice) -> Result<Arc<Writer>, ApiError> {
+        self.stalled.clone().map_or(Ok(()), Err)?;
+        if let Some((at, rejected, error)) = &self.rejected
+            && at.elapsed() < limits::SCHEMA_AGE
+            && *rejected == choice
+        {
+            return Err(error.clone());
+        }
+        let found = self.clients.schemas.writer(choice.clone()).await;
+        found.inspect_err(|error| match error.code {
+            RETRIABLE => self.stalled = Some(error.clone()),
+            _ => self.rejected = Some((Instant::now(), choice, error.clone())),
         })
     }
 
@@ -105,7 +126,7 @@ impl Sender {
     /// immediately, so that they do not wait in turn.
     pub async fn send(&mut self, record: &Outgoing<'_>) -> Sent {
         self.stalled.clone().map_or(Ok(()), Err)?;
-        let sent = self.producer.send_outgoing(&self.topic, record).await;
+        let sent = self.producer.0.send_outgoing(&self.topic, record).await;
         sent.map_err(|why| match why.kind() {
             ErrorKind::TimedOut => self.stalled.insert(errors::kafka(why)).clone(),
             _ => errors::kafka(why),

@@ -6,9 +6,9 @@
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use ottla_client::{Admin, Blocking, Builder, Consumer, Error, ErrorCode, ErrorKind, Producer};
+use ottla_client::{Admin, Builder, Consumer, Error, ErrorCode, ErrorKind, Producer};
 use ottla_operations::connection::Probe;
 use tokio::sync::Mutex;
 
@@ -31,7 +31,6 @@ pub struct Caller {
     /// When the last login ended, and its result. `None` if the cluster has no logins.
     login: Option<Mutex<Option<Login>>>,
     admin: RefCell<Option<Admin>>,
-    producer: RefCell<Option<Producer>>,
     state: OnceCell<Rc<dyn Any>>,
     pub(crate) last_used: Cell<Instant>,
 }
@@ -46,7 +45,6 @@ impl Caller {
             clients: RefCell::new(clients),
             login: user.map(|_| Mutex::new(None)),
             admin: RefCell::default(),
-            producer: RefCell::default(),
             state: OnceCell::new(),
             last_used: Cell::new(Instant::now()),
         }
@@ -135,17 +133,18 @@ impl Caller {
 
     /// The caller's admin client.
     pub fn admin(&self) -> Result<Admin, Error> {
-        shared(&self.admin, || self.clients.borrow()[0].admin().build())
+        let mut slot = self.admin.borrow_mut();
+        match &*slot {
+            Some(admin) => Ok(admin.clone()),
+            None => Ok(slot
+                .insert(self.clients.borrow()[0].admin().build()?)
+                .clone()),
+        }
     }
 
-    /// The caller's producer, which `configure` sets up on first use.
-    pub fn producer(
-        &self,
-        configure: impl FnOnce(Builder<Producer>) -> Builder<Producer>,
-    ) -> Result<Producer, Error> {
-        shared(&self.producer, || {
-            configure(self.clients.borrow()[0].producer()).build()
-        })
+    /// Configures a new producer.
+    pub fn producer(&self) -> Builder<Producer> {
+        self.clients.borrow()[0].producer()
     }
 
     /// The service's own state for this caller, which `make` creates on first use.
@@ -162,26 +161,6 @@ impl Caller {
     /// Configures a new consumer.
     pub fn consumer(&self) -> Builder<Consumer> {
         self.clients.borrow()[0].consumer()
-    }
-}
-
-impl Drop for Caller {
-    fn drop(&mut self) {
-        // Records remain only if the server stops in mid-request, and none was acknowledged.
-        if let Some(producer) = self.producer.take() {
-            let _unacknowledged = producer.close(Duration::ZERO).wait();
-        }
-    }
-}
-
-fn shared<C: Clone>(
-    slot: &RefCell<Option<C>>,
-    build: impl FnOnce() -> Result<C, Error>,
-) -> Result<C, Error> {
-    let mut slot = slot.borrow_mut();
-    match &*slot {
-        Some(client) => Ok(client.clone()),
-        None => Ok(slot.insert(build()?).clone()),
     }
 }
 
