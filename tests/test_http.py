@@ -388,8 +388,17 @@ def test_event_stream_resumes_after_any_event(api, raw, name):
         assert (last.name, last.id) == ("end", seen[-1].id)
 
 
-def test_event_stream_restarts_in_a_recreated_topic(api, raw, topic):
-    assert api.v3(topic, text("a"), text("b")).status == 200
+def test_event_stream_with_a_cursor_beyond_the_end_repeats_nothing(api, topic):
+    assert api.v3(topic, text("old")).json
+    with api.events(topic, "0:50") as events:
+        assert api.v3(topic, text("new")).json
+        assert after_positions(events).data["value"] == "new"
+
+
+@pytest.mark.parametrize("old", [0, 2])
+def test_event_stream_restarts_in_a_recreated_topic(api, raw, topic, old):
+    for _ in range(old):
+        assert api.v3(topic, text("a")).json
     with api.events(topic) as events:
         last_id = next(events).id
         raw.ask("DeleteTopics", 5, topic_names=[topic], timeout_ms=10_000)

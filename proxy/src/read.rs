@@ -123,7 +123,7 @@ async fn follow(
         };
         admission.verify().await?;
         let is_idle = rows.is_empty() && limits::HEARTBEAT <= last_sent.elapsed();
-        if is_idle || rows.iter().any(|it| reader.is_behind(it)) {
+        if is_idle || rows.iter().any(|it| reader.may_be_recreated(it)) {
             reader.check_topic(caller).await?;
         }
         let is_exact = reader.cursor.offsets.len() <= limits::EXACT_PARTITIONS;

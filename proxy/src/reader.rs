@@ -124,10 +124,10 @@ impl Reader {
         Ok(Some(rows))
     }
 
-    /// Whether a row is before the cursor, as in a topic that has been recreated.
-    pub fn is_behind(&self, row: &Row) -> bool {
+    /// Whether a row can be from a recreated topic: it is a first record, or before the cursor.
+    pub fn may_be_recreated(&self, row: &Row) -> bool {
         let next = self.cursor.offsets.get(&row.partition);
-        next.is_some_and(|it| row.offset < *it)
+        row.offset == 0 || next.is_some_and(|it| row.offset < *it)
     }
 
     /// Fails if the cursor belongs to a deleted topic. The consumer reports all other failures.

@@ -209,9 +209,7 @@ impl Scan {
             discovered: Instant::now(),
         };
         scan.positions = scan.resolve(scan.query.from).await?;
-        for (id, offset) in &mut scan.positions {
-            *offset = *scan.query.resume.get(&id.partition).unwrap_or(offset);
-        }
+        scan.resume().await?;
         let mut starts = scan.positions.clone();
         if let Some(until) = scan.query.until {
             let ends = scan.resolve(until).await?;
@@ -222,6 +220,23 @@ impl Scan {
         }
         scan.assign(&starts)?;
         Ok(scan)
+    }
+
+    /// Applies [`Query::resume`]. Beyond the end of a log, a live tail's consumer would return to
+    /// the start.
+    async fn resume(&mut self) -> Result<(), Error> {
+        let mut ends = Offsets::new();
+        if self.query.until.is_none() && !self.query.resume.is_empty() {
+            let call = ListPartitionOffsets::new(self.online.iter().cloned(), Start::Latest);
+            let found = self.admin.run(call).await?.all()?.into_iter();
+            ends.extend(found.map(|(id, it)| (id, it.offset)));
+        }
+        for (id, offset) in &mut self.positions {
+            if let Some(resumed) = self.query.resume.get(&id.partition) {
+                *offset = *ends.get(id).map_or(resumed, |end| resumed.min(end));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the next matches, which are often none, or `None` once the scan has ended.
