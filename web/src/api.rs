@@ -25,6 +25,7 @@ use tokio::time::sleep;
 use crate::admission::{Admission, Hosts};
 use crate::body::Response;
 use crate::error::ApiError;
+use crate::guard::LocalHosts;
 use crate::logins::Logins;
 use crate::request::{Request, Unread};
 use crate::server::{Handler, Server, Socket};
@@ -135,16 +136,19 @@ impl Api {
         };
         let BoundApi { socket, route } = self.bound;
         let (connection, mechanisms) = (self.connection, route.client.mechanisms);
-        // Neither a certificate nor a login works under a rebound name.
         let is_open = self.keys.is_none() && mechanisms.is_empty();
-        let is_local = is_open && socket.bound.ip().is_loopback();
+        let local_hosts = match (is_open, socket.bound.ip().is_loopback()) {
+            (false, _) => LocalHosts::Never,
+            (true, false) => LocalHosts::Browsers,
+            (true, true) => LocalHosts::Always,
+        };
         socket.serve(url, self.keys, move || {
             let runtime = context.runtime.clone();
             Guarded {
                 service: make(&context),
                 logins: Logins::new(connection.clone(), mechanisms.clone(), runtime),
                 hosts: self.hosts.clone().map(|it| Rc::new(Hosts::new(it))),
-                is_local,
+                local_hosts,
                 buffered: Rc::default(),
                 unsent: Unsent::default(),
             }
@@ -172,7 +176,7 @@ struct Guarded<S> {
     service: S,
     logins: Logins,
     hosts: Option<Rc<Hosts>>,
-    is_local: bool,
+    local_hosts: LocalHosts,
     /// The bytes of the bodies of all requests in flight.
     buffered: Rc<Cell<usize>>,
     unsent: Unsent,
@@ -186,7 +190,7 @@ impl<S: Service> Guarded<S> {
         content_type: &'static str,
     ) -> Result<Response, ApiError> {
         let has_body = body.borrow().as_ref().is_some_and(|it| !it.is_end_stream());
-        guard::check(&head, has_body, self.is_local)?;
+        guard::check(&head, has_body, self.local_hosts)?;
         let authorization = text(&head, header::AUTHORIZATION);
         let caller = self.logins.caller(peer, authorization).await?;
         let admission = Admission {

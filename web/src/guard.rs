@@ -3,7 +3,8 @@
 //! - A browser sends `Origin` with every request that can write. An API serves no pages, so every
 //!   origin is foreign, including a name that a page has rebound to the API's address.
 //! - A form cannot send a JSON content type.
-//! - A rebound name could still read, so an open API on loopback serves only local names.
+//! - A rebound name could still read, so an open API serves only local names to browsers, and on
+//!   loopback to everyone.
 
 use std::net::IpAddr;
 
@@ -13,12 +14,31 @@ use hyper::{Method, header};
 use crate::error::ApiError;
 use crate::site::host_of;
 
-/// Checks a request's headers. `is_local` restricts the `Host`.
-pub(crate) fn check(head: &Parts, has_body: bool, is_local: bool) -> Result<(), ApiError> {
+/// The requests whose `Host` must be local.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LocalHosts {
+    /// Neither a certificate nor a login works under a rebound name.
+    Never,
+    Browsers,
+    Always,
+}
+
+/// Checks a request's headers.
+pub(crate) fn check(head: &Parts, has_body: bool, local: LocalHosts) -> Result<(), ApiError> {
     let text = |name| head.headers.get(name).map(|it| it.to_str().unwrap_or("?"));
-    if is_local && !text(header::HOST).is_none_or(is_local_host) {
+    let is_public = !text(header::HOST).is_none_or(is_local_host);
+    if is_public && local == LocalHosts::Always {
         let why = "this server listens on loopback and serves no public host name: use localhost \
                    or an IP address, or listen on another interface";
+        return Err(ApiError::new(421, why));
+    }
+    // A page can neither remove the first header nor add the second, which browsers omit over plain
+    // HTTP. Node's `fetch` sends both.
+    let is_browser = head.headers.contains_key(header::ACCEPT_LANGUAGE)
+        && !head.headers.contains_key("sec-fetch-mode");
+    if is_public && is_browser && local == LocalHosts::Browsers {
+        let why = "without TLS or logins, browsers cannot use a host name here: use localhost or \
+                   an IP address";
         return Err(ApiError::new(421, why));
     }
     if matches!(head.method, Method::GET | Method::HEAD) {
@@ -73,6 +93,23 @@ mod tests {
         ] {
             assert!(!is_local_host(host), "{host}");
         }
+    }
+
+    #[test]
+    fn browsers_cannot_read_an_open_api_under_a_rebound_name() {
+        let is_served = |host, headers: &[&str]| {
+            let request = hyper::Request::get("/topics").header("host", host);
+            let request = headers.iter().fold(request, |all, it| all.header(*it, "*"));
+            let (head, ()) = request.body(()).unwrap().into_parts();
+            check(&head, false, LocalHosts::Browsers).is_ok()
+        };
+        assert!(!is_served("a.example", &["accept-language"]));
+        assert!(is_served("10.0.0.1", &["accept-language"]));
+        assert!(is_served("a.example", &[]));
+        assert!(is_served(
+            "a.example",
+            &["accept-language", "sec-fetch-mode"]
+        ));
     }
 
     #[test]

@@ -35,5 +35,7 @@ pub const HOST_ACLS_AGE: Duration = Duration::from_secs(1);
 pub const LOGIN_FAILURES: usize = 10;
 /// How long a failed login counts.
 pub const LOGIN_WINDOW: Duration = Duration::from_secs(60);
+/// Failed logins of all users from one address within [`LOGIN_WINDOW`].
+pub const ADDRESS_LOGIN_FAILURES: usize = 200;
 /// Failed logins from all addresses within [`LOGIN_WINDOW`].
-pub const ALL_LOGIN_FAILURES: usize = 200;
+pub const ALL_LOGIN_FAILURES: usize = 2_000;
