@@ -21,7 +21,7 @@ from commands import DEADLINE_SECONDS, Cli
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
-from registries import WITH_REGISTRY, registry_url
+from registries import WITH_REGISTRY, Registry, registry_url
 from secured import SMALL_INTERNAL_TOPICS, secure
 from stored_records import stored
 from test_console import MARKUP, Browser
@@ -278,6 +278,25 @@ def test_mirror_follows_a_registry_with_a_minimal_api(pair: list[Site]) -> None:
         old.register("later", '"int"')
         assert "Verified 3 schema versions" in old(*mirror, "--cutover")
     assert new.get("/schemas?deleted=true") == old.get("/schemas?deleted=true")
+
+
+def test_mirror_handles_aliases_and_reserves_deleted_ids(pair: list[Site]) -> None:
+    old, new = pair
+    source, cutover = Registry(old.node), ["mirror", "--to-registry", new.url, "--cutover"]
+    for subject in ("renamed", "current", "removed"):
+        source.register(subject, {"schema": avro(name=subject)})
+    for path in ("renamed", "removed", "removed?permanent=true"):
+        source.delete(f"/subjects/{path}")
+    source.put("/config/renamed", alias="current", compatibility="FULL")
+    old(*cutover)
+    assert new.get("/schemas?deleted=true") == old.get("/schemas?deleted=true")
+    assert new.get("/schemas/ids/1?fetchMaxId=true")["maxId"] == 3
+    assert new.get("/config/renamed")["alias"] == "current"
+    source.put("/config/renamed", alias=None)
+    source.register("renamed", {"schema": avro(name="again")})
+    old(*cutover)
+    for path in ("/schemas?deleted=true", "/config/renamed"):
+        assert new.get(path) == old.get(path)
 
 
 def test_mirror_copies_a_schema_before_its_records(pair: list[Site]) -> None:

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ottla_machine::quoted;
-use ottla_schema_client::{Config, Definition, Error, ErrorKind, Registry, Version, Which};
+use ottla_schema_client::{Config, Definition, Error, ErrorKind, Format, Registry, Version, Which};
 use serde::Serialize;
 
 use super::catalog::{Catalog, Step, name};
@@ -20,6 +20,8 @@ use crate::schemas::{if_served, optional};
 use crate::units::count;
 
 const IMPORT: &str = "IMPORT";
+/// The subject of a schema that exists only for a moment, to reserve an id.
+const PLACEHOLDER: &str = "_ottla_reserved_id";
 
 /// The changes that a pass has made, or would make.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -169,11 +171,9 @@ impl Registries {
         let mut opened = BTreeSet::new();
         for step in source.steps(&target) {
             let (Step::Import(version) | Step::Delete(version)) = step;
-            let (subject, which) = (&version.subject, Which::Number(version.version));
-            // A listing in pages can miss a live version, and it may be out of date by now.
+            let subject = &version.subject;
             if (version.deleted || target.0.contains_key(&(subject.clone(), version.version)))
-                && on_source(optional(self.source.version(subject, which, false)))?.is_none()
-                    != version.deleted
+                && self.has_changed(version)?
             {
                 return Err(Failure::retry(format!(
                     "source registry: {} has just changed",
@@ -195,6 +195,15 @@ impl Registries {
             }
         }
         Ok(changes)
+    }
+
+    /// Whether the source contradicts its listing, which can miss a live version between two pages
+    /// or be out of date. An alias redirects the request, so the listing has to do for its subject.
+    fn has_changed(&self, version: &Version) -> Result<bool> {
+        let (subject, which) = (&version.subject, Which::Number(version.version));
+        let live = on_source(optional(self.source.version(subject, which, false)))?;
+        Ok(live.is_none() != version.deleted
+            && !has_alias(&on_source(self.source.config(Some(subject), false))?))
     }
 
     fn apply(&self, step: Step<'_>, changes: &mut SchemaChanges) -> Result {
@@ -240,10 +249,15 @@ impl Registries {
                 }
             }
         }
-        if let Some(subject) = subject.filter(|it| opened.insert(Some((*it).to_owned())))
-            && on_target(self.target.mode(Some(subject), false))?.is_some_and(|it| it != IMPORT)
-        {
-            on_target(self.target.delete_mode(subject))?;
+        if let Some(subject) = subject.filter(|it| opened.insert(Some((*it).to_owned()))) {
+            if on_target(self.target.mode(Some(subject), false))?.is_some_and(|it| it != IMPORT) {
+                on_target(self.target.delete_mode(subject))?;
+            }
+            // An alias would redirect imports and deletions to another subject. The comparison of
+            // the levels restores the configuration.
+            if has_alias(&on_target(self.target.config(Some(subject), false))?) {
+                on_target(self.target.delete_config(Some(subject)))?;
+            }
         }
         Ok(has_locked)
     }
@@ -256,7 +270,10 @@ impl Registries {
             let theirs = on_target(self.target.config(subject, false))?;
             let level = |it: &Option<Config>| it.as_ref()?.compatibility.clone();
             let missing = missing_settings(subject, ours.as_ref(), theirs.as_ref());
-            if level(&ours) != level(&theirs) || !missing.is_subset(&self.memory().ignored) {
+            if level(&ours) != level(&theirs)
+                || has_alias(&theirs) && !has_alias(&ours)
+                || !missing.is_subset(&self.memory().ignored)
+            {
                 levels.push((subject.map(String::from), ours));
             }
         }
@@ -272,6 +289,36 @@ impl Registries {
             let stored = on_target(self.target.config(subject, false))?;
             let missing = missing_settings(subject, Some(&config), stored.as_ref());
             self.memory().ignored.extend(missing);
+        }
+        Ok(())
+    }
+
+    /// Keeps the target from assigning the ids that the source has deleted permanently, because
+    /// records may still have them. The API can raise the highest id only through an import.
+    fn reserve_ids(&self, source: &Catalog, target: &Catalog) -> Result {
+        let id = on_source(highest_id(&self.source, source))?;
+        let is_behind = on_target(highest_id(&self.target, target))? < id;
+        // An interrupted cutover may have left the placeholder.
+        let remove = || {
+            [false, true].into_iter().try_for_each(|permanent| {
+                on_target(optional(self.target.delete_subject(PLACEHOLDER, permanent))).map(drop)
+            })
+        };
+        if target.subjects().contains(PLACEHOLDER) {
+            remove()?;
+        }
+        if is_behind {
+            self.open(None, &mut BTreeSet::new())?;
+            let text = format!(r#"{{"type":"fixed","name":"Reserved{id}","size":1}}"#);
+            on_target(self.target.import(&Version {
+                subject: PLACEHOLDER.into(),
+                version: 1,
+                id,
+                guid: None,
+                deleted: false,
+                definition: Definition::new(Format::Avro, text),
+            }))?;
+            remove()?;
         }
         Ok(())
     }
@@ -292,6 +339,7 @@ impl Registries {
                 "Stop the clients that change the source registry, and run the cutover again.",
             ));
         }
+        self.reserve_ids(&source, &target)?;
         for subject in source.subjects() {
             let ours = on_source(if_served(self.source.mode(Some(subject), false)))?.flatten();
             if ours != on_target(self.target.mode(Some(subject), false))? {
@@ -305,7 +353,7 @@ impl Registries {
         if on_target(self.target.mode(None, false))?.as_deref() == Some(IMPORT) {
             on_target(self.target.set_mode(None, "READWRITE", false))?;
         }
-        let extra = target.0.iter();
+        let extra = target.0.iter().filter(|it| it.0.0 != PLACEHOLDER);
         let extra = extra.filter(|(key, it)| !it.deleted && !source.0.contains_key(*key));
         Ok(SchemaCutover {
             subjects: source.subjects().len(),
@@ -313,6 +361,23 @@ impl Registries {
             extra_versions: extra.count(),
             ignored_settings: self.memory().ignored.iter().cloned().collect(),
         })
+    }
+}
+
+fn has_alias(config: &Option<Config>) -> bool {
+    let alias = config
+        .as_ref()
+        .and_then(|it| it.other.get("alias")?.as_str());
+    alias.is_some_and(|it| !it.is_empty())
+}
+
+/// The highest id that a registry has assigned, as far as it reports that.
+fn highest_id(registry: &Registry, catalog: &Catalog) -> std::result::Result<i32, Error> {
+    match catalog.0.values().map(|it| it.id).max() {
+        Some(id) => Ok(if_served(registry.highest_id(id))?
+            .flatten()
+            .map_or(id, |it| it.max(id))),
+        None => Ok(0),
     }
 }
 

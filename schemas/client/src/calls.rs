@@ -20,6 +20,12 @@ struct Id {
 }
 
 #[derive(Deserialize)]
+struct MaxId {
+    #[serde(rename = "maxId")]
+    max_id: Option<i32>,
+}
+
+#[derive(Deserialize)]
 struct Use {
     subject: String,
     version: i32,
@@ -130,6 +136,13 @@ impl Registry {
             SchemaId::Id(_) => format!("/schemas/ids/{id}"),
             SchemaId::Guid(_) => format!("/schemas/guids/{id}"),
         }))
+    }
+
+    /// The highest id that the registry has assigned, if it reports that. The API returns it with a
+    /// schema, so `known` must be an id that exists.
+    pub fn highest_id(&self, known: i32) -> Result<Option<i32>> {
+        let target = Target(format!("/schemas/ids/{known}")).flag("fetchMaxId", true);
+        Ok(self.get::<MaxId>(target)?.max_id)
     }
 
     /// The subjects and versions that have this schema.
