@@ -132,10 +132,17 @@ impl Registry {
 
     /// The schema with this id or GUID.
     pub fn definition(&self, id: &SchemaId) -> Result<Definition> {
-        self.get(Target(match id {
-            SchemaId::Id(_) => format!("/schemas/ids/{id}"),
-            SchemaId::Guid(_) => format!("/schemas/guids/{id}"),
-        }))
+        if let SchemaId::Guid(_) = id {
+            return self.get(Target(format!("/schemas/guids/{id}")));
+        }
+        let mut found = self.get(Target(format!("/schemas/ids/{id}")));
+        // Every registry has this route, so a plain 404 means a wrong URL and not a bad record.
+        if let Err(error) = &mut found
+            && error.code == Some(404)
+        {
+            error.kind = ErrorKind::Server;
+        }
+        found
     }
 
     /// The highest id that the registry has assigned, if it reports that. The API returns it with a

@@ -210,10 +210,14 @@ impl Server {
         } else {
             permanent
         };
-        let url = &self.url;
+        let (url, mut why) = (&self.url, error.to_string());
+        // A server without TLS responds to a handshake with text.
+        if why.contains("InvalidContentType") {
+            why = "the server does not use TLS; check the URL's scheme and port".into();
+        }
         Error::new(
             kind,
-            format!("no usable response from the Schema Registry at {url}: {error}"),
+            format!("no usable response from the Schema Registry at {url}: {why}"),
         )
     }
 
@@ -237,6 +241,12 @@ impl Server {
             _ => "",
         };
         let message = match (body["message"].as_str(), code) {
+            // The code of a missing subject, version or schema has five digits.
+            (Some(message), Some(404)) if status == 404 => format!(
+                "{} (HTTP status 404); check that {} is the URL of a Schema Registry",
+                self.printable(message),
+                self.url
+            ),
             // The message of a 401 response may repeat the credentials.
             (Some(message), Some(code)) if status != 401 => {
                 format!("{} (Schema Registry error {code})", self.printable(message))
