@@ -138,7 +138,7 @@ def test_check_names_the_field_and_follows_the_level(ottla: Site, name: str) -> 
     ottla.register(name, avro(ID))
     file = ottla.file("new.avsc", avro(ID, {"name": "total", "type": "int"}))
     assert "total" in ottla("schema", "check", name, file, code=1)
-    assert "total" in ottla.error("schema", "register", name, file)
+    assert "total" in ottla.error("schema", "register", name, file).splitlines()[1]
     assert ottla("schema", "compatibility", name, "--set", "forward") == "FORWARD\n"
     assert ottla.json("schema", "check", name, file)[0]["compatible"]
     assert ottla.json("schema", "compatibility", name, "--unset") == [{"subject": name, "level": "BACKWARD", "inherited": True}]
@@ -157,6 +157,20 @@ def test_files_work_as_people_save_them(ottla: Site, name: str) -> None:
     for file, text, reason in (("a.avsc", "{", "a.avsc"), ("b.avsc", " ", "empty"), ("c.txt", "{}", "--type"), ("d.proto", PAYMENT, "money.proto")):
         for command in ("register", "check"):
             assert reason in ottla.error("schema", command, f"{name}-new", ottla.file(file, text), code=2)
+
+
+def test_common_mistakes_get_advice(ottla: Site, name: str) -> None:
+    ottla.register(f"{name}-money", MONEY, extension="proto")
+    file, subject = ottla.file("payment.proto", PAYMENT), f"{name}-value"
+    assert "--reference NAME=SUBJECT" in ottla.error("schema", "register", subject, file, code=2)
+    ottla("schema", "register", subject, file, "-r", f"money.proto={name}-money")
+    for command in (["check", subject, file], ["diff", subject, "--file", file]):
+        assert f"--reference money.proto={name}-money@1" in ottla.error("schema", *command, code=2)
+    assert "comes before the file" in ottla.error("schema", "register", file, subject, code=2)
+    assert "TOPIC-value" in ottla.error("schema", "show", name)
+    assert "--value-subject" in ottla.error("produce", name, "--value-schema", subject, code=2)
+    assert "--raw" in ottla.error("produce", name, "--value-schema", "latest", stdin="{\n}", code=2)
+    assert "does not use TLS" in ottla.error("--schema-registry", ottla.url.replace("http", "https"), "schema", "list")
 
 
 def test_deletion_needs_confirmation(ottla: Site, name: str) -> None:
@@ -233,6 +247,11 @@ def test_undecodable_records_are_printed_as_stored(ottla: Site, name: str) -> No
     unreachable = ["consume", name, "--until", "end", "--registry", f"http://127.0.0.1:{free_port()}"]
     assert "is not decoded" in ottla.run(*unreachable).stderr
     assert "may be incomplete" in ottla.error(*unreachable, "--filter", "value.id=1")
+    error = ottla.error("consume", name, "--until", "end", "--registry", f"{ottla.url}/wrong", "--filter", "value.id=1")
+    assert "may be incomplete" in error and "is the URL of a Schema Registry" in error
+    without = Cli(ottla.home, ottla.node.address)
+    assert without.on_terminal("consume", name, "--until", "end")[1].count("--registry") == 1
+    assert "--registry" not in without.on_terminal("consume", name, "--from", 3, "--until", "end")[1]
 
 
 def test_mirror_brings_a_registry_over_with_its_ids(pair: list[Site]) -> None:
@@ -361,6 +380,7 @@ def test_secured_registry_sees_each_users_own_login(own: Callable[..., Any], aut
         f"schema.registry.url={url}\nbasic.auth.credentials.source=SASL_INHERIT\n")
     ottla("--command-config", "admin.properties", "schema", "register", "orders-value", "a.avsc")
     flags = ["--registry", url, "-X", f"schema.registry.ssl.ca.location={authority.certificate}"]
+    assert "SASL_INHERIT" in ottla.error("schema", "list", "--registry", url, code=2)
     assert "basic.auth.user.info" in ottla.error("schema", "list", *flags)
     assert "hunter2" not in ottla.error("schema", "list", "--registry", url.replace("//", "//a:hunter2@"), code=2)
     alice = Cli(tmp_path, None, {"OTTLA_REGISTRY_USER_INFO": f"alice:{password_of('alice')}"})

@@ -8,6 +8,9 @@ use ottla_client::{ErrorKind, Outcome};
 
 use crate::escape::{escape, print_error};
 
+/// The code with which a Schema Registry reports that a subject does not exist.
+pub(crate) const UNKNOWN_SUBJECT: i32 = 40401;
+
 /// The result of a command.
 pub type Result<T = (), E = Error> = std::result::Result<T, E>;
 
@@ -97,7 +100,14 @@ impl From<ottla_schema_client::Error> for Error {
     fn from(error: ottla_schema_client::Error) -> Error {
         use ottla_schema_client::ErrorKind::{Data, Settings};
         match (error.kind, error.status) {
+            (Settings, _) if error.message.contains("UnknownIssuer") => Error::usage(error).hint(
+                "Set schema.registry.ssl.ca.location. For Ottla's registry, -X \
+                 basic.auth.credentials.source=SASL_INHERIT uses your Kafka truststore and password.",
+            ),
             (Settings | Data, _) => Error::usage(error),
+            _ if error.code == Some(UNKNOWN_SUBJECT) => Error::failed(error).hint(
+                "`ottla schema list` prints the subjects. A topic's are TOPIC-value and TOPIC-key.",
+            ),
             (_, Some(401)) => Error::failed(error).hint(
                 "Set basic.auth.user.info or bearer.auth.token in a profile or a --command-config \
                  file. -X basic.auth.credentials.source=SASL_INHERIT sends your Kafka password.",

@@ -28,7 +28,8 @@ pub struct Flags {
     pub command_config: Option<PathBuf>,
 
     /// The URL of the Schema Registry [env: OTTLA_REGISTRY]
-    #[arg(long, value_name = "URL", global = true, help_heading = HEADING)]
+    #[arg(long, alias = "schema-registry", value_name = "URL")]
+    #[arg(global = true, help_heading = HEADING)]
     pub registry: Option<String>,
 
     /// A client setting that is not a secret; repeatable
@@ -95,6 +96,7 @@ pub fn move_leading_flags(definition: &clap::Command, arguments: &mut [OsString]
         "--profile",
         "--command-config",
         "--registry",
+        "--schema-registry",
         "--timeout",
     ];
     let (mut command, mut names, mut at) = (definition, 1, 1);

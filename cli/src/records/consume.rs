@@ -76,6 +76,7 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
         false => cx.resolved()?.registry(),
     };
     let registry = registry.map_err(|it| it.hint("--raw prints records without the registry."))?;
+    let lacks_registry = registry.is_none() && !arguments.raw;
     let codec = Codec::default().with_registry(registry);
     let isolation = (arguments.isolation.as_deref()).or(cx.connection()?.get("isolation.level"));
     let mut query = Query {
@@ -94,6 +95,7 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
     };
     let template = arguments.format.map_or_else(|| r"%s\n".parse(), Ok);
     let printer = &mut Printer::new(cx, template.map_err(Error::usage)?, codec, arguments.count);
+    printer.suggests_registry = lacks_registry && cx.out.is_terminal();
     if !await_topic(&mut query, printer, cx)? {
         return Ok(());
     }

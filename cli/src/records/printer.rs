@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use ottla_client::ConsumerRecord;
 use ottla_operations::records::{Codec, Template, write_json};
+use ottla_schema_client::SchemaId;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -28,6 +29,8 @@ pub(super) struct Printer<'a> {
     has_no_reader: Arc<AtomicBool>,
     /// The number of records that `--count` still allows.
     pub(super) left: u64,
+    /// Whether to mention `--registry` at the first value that seems to have a schema.
+    pub(super) suggests_registry: bool,
     has_printed: bool,
     explains_at: Instant,
 }
@@ -47,6 +50,7 @@ impl<'a> Printer<'a> {
             interrupt: cx.interrupt(),
             has_no_reader: watch_reader(),
             left: count.unwrap_or(u64::MAX),
+            suggests_registry: false,
             has_printed: false,
             explains_at: Instant::now() + PATIENCE,
         }
@@ -76,6 +80,11 @@ impl<'a> Printer<'a> {
             self.cx.out.flush()?;
             (self.has_printed, self.explains_at) = (true, Instant::now() + PATIENCE);
         }
+        if self.suggests_registry && records.iter().any(seems_encoded) {
+            self.suggests_registry = false;
+            let note = "These values seem to have a schema. Add --registry URL to decode them.";
+            self.cx.out.note(note);
+        }
         for warning in self.codec.take_warnings() {
             self.cx.out.warn(warning);
         }
@@ -100,6 +109,12 @@ impl<'a> Printer<'a> {
             self.cx.out.note("Waiting for records. Ctrl-C stops.");
         }
     }
+}
+
+/// A small binary integer starts with zeros too, but would have the schema id 0.
+fn seems_encoded(record: &ConsumerRecord) -> bool {
+    let id = record.value().and_then(|it| SchemaId::of(it, None));
+    matches!(id, Some(SchemaId::Id(1..0x100_0000)))
 }
 
 /// Notices that the reader of a pipe has exited, even if there is nothing to write. Without this,

@@ -355,6 +355,10 @@ impl<'a> Sender<'a> {
             let command = cx.connection()?.command(["topic", "create", topic]);
             error = error.hint(format!("Create the topic first: {command}"));
         }
+        let reads_lines = !self.arguments.raw && self.arguments.value.is_empty();
+        if reads_lines && !self.is_json && error.to_string().contains("JSON: EOF while parsing") {
+            error = error.hint("Each line is a record. --raw sends a whole file as one.");
+        }
         error = error.hint(match (self.written, self.written - before) {
             (0, _) if self.unknown == 0 => "No record was written.".to_owned(),
             (0, _) => "No record was acknowledged.".to_owned(),

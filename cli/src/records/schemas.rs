@@ -85,7 +85,14 @@ fn find(schema: &str, subject: &str, registry: &Registry) -> Result<i32> {
             latest => Ok(latest?.id),
         };
     }
-    let file = Details::default().read(Path::new(schema), registry)?;
+    let path = Path::new(schema);
+    let file = Details::default().read(path, registry);
+    let file = file.map_err(|why| match path.exists() {
+        true => why,
+        false => why.hint(
+            "A schema is `latest`, an id or a file. --value-subject and --key-subject take a subject.",
+        ),
+    })?;
     file.parsed.map_err(|why| {
         why.hint("If it has references, add it with `ottla schema register`, and use `latest`.")
     })?;

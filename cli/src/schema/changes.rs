@@ -1,6 +1,6 @@
 //! The subcommands of `ottla schema` that check, add and delete versions.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ottla_machine::quoted;
@@ -9,15 +9,12 @@ use ottla_operations::units::count;
 use ottla_schema_client::{ErrorKind, Registry, Verdict, Which};
 use serde_json::json;
 
-use super::file::Details;
+use super::file::{Details, File};
 use super::views::table;
 use crate::context::Context;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, UNKNOWN_SUBJECT};
 use crate::flags::Confirm;
 use crate::input;
-
-/// The code with which a registry reports that a subject does not exist.
-const UNKNOWN_SUBJECT: i32 = 40401;
 
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
@@ -65,10 +62,31 @@ pub(crate) struct Delete {
     confirm: Confirm,
 }
 
+impl Register {
+    fn read(&self, registry: &Registry) -> Result<File> {
+        let file = self.details.read_for(&self.subject, &self.file, registry);
+        let is_swapped = !self.file.exists() && Path::new(&self.subject).is_file();
+        file.map_err(|why| match is_swapped {
+            true => why.hint("The subject comes before the file."),
+            false => why,
+        })
+    }
+
+    /// A rejection with each reason on a line of its own, if the registry lists them.
+    fn reasons(&self, file: &File, registry: &Registry) -> Option<Error> {
+        let verdict = registry.check(&self.subject, None, &file.definition, self.normalize);
+        let verdict = verdict.ok().filter(|it| !it.messages.is_empty())?;
+        let level = level(registry, Some(&self.subject)).ok()?.value;
+        let (path, name) = (input::name(&self.file), quoted(&self.subject));
+        let why = format!("{path} is incompatible with {name} at level {level}");
+        Some((verdict.messages.iter()).fold(Error::failed(why), Error::hint))
+    }
+}
+
 pub(super) fn register(arguments: &Register, registry: &Registry, cx: &Context) -> Result {
     cx.resolved()?.check_writable()?;
     let (subject, normalize) = (&arguments.subject, arguments.normalize);
-    let file = arguments.details.read(&arguments.file, registry)?;
+    let file = arguments.read(registry)?;
     let find = || registry.look_up(subject, &file.definition, normalize, false);
     let existing = optional(find()).map_err(|why| file.explain(why))?;
     let (is_new, name) = (existing.is_none(), quoted(subject));
@@ -77,7 +95,8 @@ pub(super) fn register(arguments: &Register, registry: &Registry, cx: &Context) 
         None => {
             let registered = registry.register(subject, &file.definition, normalize);
             let id = registered.map_err(|why| match why.kind {
-                ErrorKind::Incompatible => Error::from(why)
+                ErrorKind::Incompatible => (arguments.reasons(&file, registry))
+                    .unwrap_or_else(|| why.into())
                     .hint("`ottla schema diff SUBJECT --file FILE` shows the changes."),
                 _ => file.explain(why),
             })?;
@@ -101,10 +120,10 @@ pub(super) fn check(arguments: &Check, registry: &Registry, cx: &Context) -> Res
     let Register {
         subject,
         file: path,
-        details,
         normalize,
+        ..
     } = &arguments.schema;
-    let file = details.read(path, registry)?;
+    let file = arguments.schema.read(registry)?;
     let verdict = match registry.check(subject, arguments.against, &file.definition, *normalize) {
         Err(why) if why.code == Some(UNKNOWN_SUBJECT) && arguments.against.is_none() => Verdict {
             is_compatible: file.parsed.is_ok(),

@@ -69,6 +69,26 @@ impl Details {
         };
         Ok(File { definition, parsed })
     }
+
+    /// Like [`Details::read`]. If the file lacks references, its error names the flags to add.
+    pub(crate) fn read_for(&self, subject: &str, path: &Path, registry: &Registry) -> Result<File> {
+        let mut file = self.read(path, registry)?;
+        file.parsed = file.parsed.map_err(|why| {
+            // Each format reports an unknown name with this word.
+            if !why.to_string().contains("reference") {
+                return why;
+            }
+            let latest = registry.version(subject, Which::Latest, false);
+            let flags: Vec<_> = (latest.iter().flat_map(|it| &it.definition.references))
+                .map(|it| format!("--reference {}={}@{}", it.name, it.subject, it.version))
+                .collect();
+            why.hint(match flags.is_empty() {
+                true => "Name each schema that it uses as --reference NAME=SUBJECT.".into(),
+                false => format!("The subject's latest version has: {}", flags.join(" ")),
+            })
+        });
+        Ok(file)
+    }
 }
 
 impl File {

@@ -211,7 +211,7 @@ pub(super) fn diff(arguments: &Diff, registry: &Registry, cx: &Context) -> Resul
             subject,
             arguments.old.unwrap_or(Which::Latest),
         )?);
-        let file = arguments.details.read(path, registry)?;
+        let file = arguments.details.read_for(subject, path, registry)?;
         // A registry drops the file's layout and comments.
         old.1.text = registry.parse(&old.1)?.canonical().to_owned();
         let text = file.parsed?.canonical().to_owned();
