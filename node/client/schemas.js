@@ -11,8 +11,12 @@ const { Deserializer, Serializer } = require('./serializers.js')
 
 const { boolean, count, integerIn, isObject, object, optional, parameters, positive, reject, string } = check
 
+const AVRO_PRIMITIVES = ['null', 'boolean', 'int', 'long', 'float', 'double', 'bytes', 'string']
+const FILE_NAME = /^[^\n"{;]+\.(avsc|proto|json)$/
+
 const oneOf = (...known) => optional((name, value) => (known.includes(value) ? value : reject(name, known.map((it) => inspect(it)).join(' or '), value)))
 const jsonText = (name, value) => (isObject(value) || Array.isArray(value) ? JSON.stringify(value) : typeof value === 'string' ? value : reject(name, 'a string or parsed JSON', value))
+const avroText = (name, value) => (AVRO_PRIMITIVES.includes(value) ? `"${value}"` : jsonText(name, value))
 const registered = object({ subject: string, version: integerIn(-1, 2 ** 31 - 1) })
 
 function references(name, value = {}) {
@@ -23,11 +27,12 @@ function references(name, value = {}) {
 
 class Schema {
   constructor(format, [text, references]) {
+    if (FILE_NAME.test(text)) throw new TypeError(`schema must be a schema's text, not the file name ${inspect(text)}: read the file first`)
     Object.freeze(Object.assign(this, { format, text, references }))
   }
 
   static avro(...given) {
-    return new Schema('AVRO', parameters('Schema.avro', given, { schema: jsonText, references }))
+    return new Schema('AVRO', parameters('Schema.avro', given, { schema: avroText, references }))
   }
 
   static json(...given) {

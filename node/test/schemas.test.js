@@ -96,6 +96,8 @@ describe('serializers', { concurrency: true, timeout: 300_000 }, () => {
     await assert.rejects(write(avro({ ...ID, email: { type: 'string' } })), { name: 'SchemaError', reason: 'incompatible', message: /email/ })
     await assert.rejects(write({ subject: 'other' }), { reason: 'not-found', registryCode: 40401 })
     assert.throws(() => registry.serializer(Schema.avro('{')), SchemaError)
+    assert.throws(() => Schema.avro('schemas/order.avsc'), /read the file/)
+    assert.equal(await registry.register('t-key', Schema.avro('string')), await registry.register('t-key', Schema.avro('"string"')))
 
     const proto = Schema.protobuf('syntax = "proto3"; message A {} message B { int32 n = 1; }')
     const data = await registry.serializer(proto, { message: 'B' }).serialize('p', Buffer.from([8, 5]))

@@ -27,8 +27,8 @@ class BaseProducer(_ottla.Producer):
         **keywords: ClientSetting,
     ) -> None:
         for name, serializer in ("key_serializer", key_serializer), ("value_serializer", value_serializer):
-            if not isinstance(serializer, schemas.Serializer):
-                check.optional_function(name, serializer)
+            if not (serializer is None or isinstance(serializer, schemas.Serializer) or callable(serializer)):
+                check.reject(name, "a function or the result of registry.serializer()", serializer)
         self._serializers = key_serializer, value_serializer
         self._tried: dict[str, list[schemas.Pending]] = {}
         """The requests for schemas that `try_send` has started, by topic."""

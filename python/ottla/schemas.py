@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 from collections.abc import Callable, Mapping
 from typing import Any, Generic, Literal, Self, TypeVar, overload
 
@@ -15,6 +16,8 @@ References = Mapping[str, "Schema | tuple[str, int]"]
 """Maps the name of each reference to a schema, or to a registered subject and version. Version -1 is the latest."""
 
 _BUILT_IN_IMPORTS = ("google/protobuf/", "google/type/", "confluent/")
+_AVRO_PRIMITIVES = ("null", "boolean", "int", "long", "float", "double", "bytes", "string")
+_FILE_NAME = re.compile(r'[^\n"{;]+\.(avsc|proto|json)')
 
 
 class Schema:
@@ -25,6 +28,8 @@ class Schema:
 
     def __init__(self, format: str, text: str, references: References | None = None, message: str | None = None) -> None:
         self.format, self.text = check.string("format", format), check.string("schema", text)
+        if _FILE_NAME.fullmatch(text):
+            raise ValueError(f"schema must be a schema's text, not the file name {text!r}: read the file first")
         self.message = message
         """The full name of a generated Protobuf class."""
         if not isinstance(references, Mapping | None):
@@ -34,7 +39,7 @@ class Schema:
     @classmethod
     def avro(cls, schema: str | Mapping[str, Any] | list[Any], references: References | None = None) -> Self:
         """An Avro schema, as JSON text or parsed. A reference's name is the full name of its type."""
-        return cls("AVRO", _json_text(schema), references)
+        return cls("AVRO", f'"{schema}"' if schema in _AVRO_PRIMITIVES else _json_text(schema), references)
 
     @classmethod
     def json(cls, schema: str | Mapping[str, Any], references: References | None = None) -> Self:
@@ -146,6 +151,8 @@ class SchemaRegistry:
         :param into: a dataclass, a Pydantic model, a generated Protobuf class, or a function that takes the decoded value.
         :param reader: an Avro schema to which it resolves Avro records.
         """
+        if isinstance(into, Schema):
+            raise TypeError("a deserializer needs no schema, because each record names its own; to resolve records to an Avro schema, pass it as reader=")
         check.optional_function("into", into)
         if reader is not None and _schema("reader", reader).format != "AVRO":
             raise ValueError("reader must be an Avro schema: the other formats have no schema resolution")
@@ -247,8 +254,8 @@ class Deserializer(Generic[T]):
 def native_deserializers(for_keys: object, for_values: object, is_async: bool) -> list[Any]:
     """Validates a consumer's deserializers, and returns them as the native consumer takes them."""
     for name, it in ("key_deserializer", for_keys), ("value_deserializer", for_values):
-        if not isinstance(it, Deserializer):
-            check.optional_function(name, it)
+        if not (it is None or isinstance(it, Deserializer) or callable(it)):
+            check.reject(name, "a function or the result of registry.deserializer()", it)
     return [(it._native.preloaded() if is_async else it._native) if isinstance(it, Deserializer) else it for it in (for_keys, for_values)]
 
 

@@ -97,6 +97,23 @@ def test_serializer_selects_the_schema_and_the_subject(kafka: ottla.Broker) -> N
     assert (incompatible.value.reason, missing.value.reason, missing.value.registry_code) == ("incompatible", "not-found", 40401)
 
 
+def test_avro_primitive_needs_no_quotes(kafka: ottla.Broker) -> None:
+    registry = SchemaRegistry(kafka)
+    assert registry.register("t-key", Schema.avro("string")) == registry.register("t-key", Schema.avro('"string"'))
+
+
+def test_misplaced_arguments_get_advice(kafka: ottla.Broker) -> None:
+    schema: Any = order()
+    with pytest.raises(ValueError, match="read the file"):
+        Schema.protobuf("schemas/order.proto")
+    with pytest.raises(TypeError, match="reader="):
+        SchemaRegistry(kafka).deserializer(schema)
+    with pytest.raises(TypeError, match=r"registry\.serializer"):
+        ottla.Producer(kafka, value_serializer=schema)
+    with pytest.raises(TypeError, match=r"registry\.deserializer"):
+        ottla.Consumer(kafka, value_deserializer=schema)
+
+
 def test_invalid_values_are_not_sent(kafka: ottla.Broker) -> None:
     cycle: dict[str, object] = {}
     cycle["id"] = cycle
