@@ -1,6 +1,7 @@
 //! A decoded record, in any format.
 
 mod json;
+mod numbers;
 mod text;
 
 use crate::error::Error;
@@ -14,7 +15,7 @@ pub enum Value {
     Null,
     /// A boolean.
     Bool(bool),
-    /// An integer. Its range covers signed and unsigned 64-bit types.
+    /// An integer. Its range covers signed and unsigned 64-bit types, and 38 digits in JSON.
     Int(i128),
     /// A floating-point number. In JSON, the special ones are "NaN", "Infinity" and "-Infinity".
     Float(f64),

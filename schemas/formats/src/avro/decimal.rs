@@ -39,7 +39,7 @@ impl Decimal {
                 "expected a decimal such as \"-12.50\", found {}",
                 found()
             ))),
-            Some(it) if matches!(value, Value::Float(_)) && it.digits.len() > FLOAT_DIGITS => {
+            Some(it) if matches!(value, Value::Float(_)) && it.written_digits() > FLOAT_DIGITS => {
                 Err(Error::new(format!(
                     "{} may have been rounded: write the decimal as a string",
                     found()
@@ -50,6 +50,11 @@ impl Decimal {
             }
             Some(it) => Ok(it),
         }
+    }
+
+    /// The digits with the zeros before the point, which may stand for digits that a float lost.
+    fn written_digits(&self) -> usize {
+        self.digits.len() + usize::try_from(-self.scale).unwrap_or(0)
     }
 
     fn parse(text: &str) -> Option<Decimal> {

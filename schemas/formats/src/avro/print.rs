@@ -28,12 +28,21 @@ impl<'a> Printer<'a> {
     pub fn print(&self, root: Id) -> String {
         let (mut out, mut defined) = (String::new(), BTreeSet::new());
         let mut stack = vec![Task::Type(root, "")];
+        let names = self.types.iter().filter_map(|it| it.name.as_ref());
+        let names: BTreeSet<_> = names.map(|it| (&*it.simple, &*it.namespace)).collect();
         while let Some(task) = stack.pop() {
             match task {
                 Task::Text(text) => out.push_str(&text),
                 Task::Type(id, namespace) => match &self.types[id].name {
                     Some(name) if id < self.first_inlined || !defined.insert(id) => {
-                        out.push_str(&text::string(&relative(name, namespace)));
+                        // Without a dot, this would name the type in the enclosing namespace.
+                        let is_shadowed = name.namespace.is_empty()
+                            && !namespace.is_empty()
+                            && names.contains(&(&*name.simple, namespace));
+                        let dot = if is_shadowed { "." } else { "" };
+                        out.push_str(&text::string(
+                            &(dot.to_owned() + &relative(name, namespace)),
+                        ));
                     }
                     _ => stack.extend(self.definition(id, namespace).into_iter().rev()),
                 },

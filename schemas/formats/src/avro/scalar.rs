@@ -11,7 +11,7 @@ use crate::value::Value;
 
 const DAY_NS: i128 = 86_400_000_000_000;
 const DURATION_FIELDS: [&str; 3] = ["months", "days", "milliseconds"];
-/// A 64-bit float holds every integer up to this one.
+/// From here on, a 64-bit float may be another integer that was rounded.
 const EXACT_FLOAT: f64 = (1_u64 << 53) as f64;
 
 pub fn expected(what: &str, found: &Value) -> Error {
@@ -93,7 +93,7 @@ fn position(symbols: &Enum, value: &Value) -> Result<usize, Error> {
 fn integer(logical: Option<Logical>, value: &Value) -> Result<i128, Error> {
     Ok(match (logical, value) {
         (_, Value::Int(number)) => *number,
-        (_, Value::Float(it)) if it.fract() == 0.0 && it.abs() <= EXACT_FLOAT => *it as i128,
+        (_, Value::Float(it)) if it.fract() == 0.0 && it.abs() < EXACT_FLOAT => *it as i128,
         (Some(Logical::Date), _) => value.to_date()?.into(),
         (Some(Logical::Time(unit)), _) => (value.to_time()? * 1_000 / unit).into(),
         (Some(Logical::Timestamp(unit)), _) => value.to_timestamp()?.div_euclid(unit.into()),

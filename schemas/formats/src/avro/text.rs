@@ -20,10 +20,12 @@ pub fn read(text: &str) -> Result<Value, Error> {
     let mut reader = serde_json::Deserializer::from_slice(&text);
     let value = Lenient(SCHEMA_DEPTH).deserialize(&mut reader);
     let value = value.and_then(|it| reader.end().map(|()| it));
-    value.map_err(|error| match error.is_data() {
+    let mut value = value.map_err(|error| match error.is_data() {
         true => Error::new(error.to_string()),
         false => Error::new(format!("the Avro schema is not valid JSON: {error}")),
-    })
+    })?;
+    value.restore_integers(&text);
+    Ok(value)
 }
 
 /// Replaces comments with spaces, so that errors keep their lines and columns.

@@ -10,11 +10,14 @@ use crate::error::Error;
 use crate::limits;
 
 impl Value {
-    /// Parses JSON, and keeps the order of members. A number that is not a 64-bit integer becomes
+    /// Parses JSON, and keeps the order of members. A number that is not a 128-bit integer becomes
     /// a [`Value::Float`]. Duplicate members and nesting beyond [`limits::VALUE_DEPTH`] are errors.
     pub fn from_json(text: &[u8]) -> Result<Value, Error> {
         let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-        serde_json::from_slice(text).map_err(|error| Error::new(format!("invalid JSON: {error}")))
+        let parsed = serde_json::from_slice::<Value>(text);
+        let mut value = parsed.map_err(|error| Error::new(format!("invalid JSON: {error}")))?;
+        value.restore_integers(text);
+        Ok(value)
     }
 
     /// The value as compact JSON.
@@ -139,6 +142,13 @@ mod tests {
         assert_eq!(Value::from_json(b"\xef\xbb\xbf 1\r\n"), Ok(Value::Int(1)));
         assert_eq!(Value::Float(f64::NAN).to_json(), r#""NaN""#);
         assert_eq!(Value::Int(i128::MIN).to_json(), i128::MIN.to_string());
+    }
+
+    #[test]
+    fn integers_of_38_digits_are_exact() {
+        let large = "9".repeat(38);
+        let text = format!(r#"{{"1\"2":[true,-1.5,1e+30,{large}],"b":-9223372036854775809}}"#);
+        assert_eq!(Value::from_json(text.as_bytes()).unwrap().to_json(), text);
     }
 
     #[test]

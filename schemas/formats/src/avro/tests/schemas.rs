@@ -92,3 +92,22 @@ fn errors_name_the_field_and_the_problem() {
         assert_contains(rejection(&text), expected);
     }
 }
+
+#[test]
+fn shadowed_name_in_the_null_namespace_keeps_its_dot() {
+    for (name, printed) in [(".X", ".X"), ("a.X", "X")] {
+        let fields = format!(
+            "{{'name':'p','type':{{'type':'fixed','name':'X','namespace':'','size':1}}}},
+             {{'name':'q','type':{{'type':'fixed','name':'X','size':2}}}},
+             {{'name':'r','type':'{name}'}}"
+        );
+        let parsed = schema(&record("a.R", &fields));
+        assert_contains(parsed.canonical(), &format!(r#""r","type":"{printed}""#));
+    }
+}
+
+#[test]
+fn large_integer_in_a_property_is_exact() {
+    let text = r#"{"type":"int","x":18446744073709551617}"#;
+    assert_eq!(schema(text).canonical(), text);
+}

@@ -220,3 +220,14 @@ fn errors_name_the_field() {
         assert_contains(encoded_field(kind, value).unwrap_err(), expected);
     }
 }
+
+#[test]
+fn json_number_is_never_rounded_to_a_long_or_a_decimal() {
+    let decimal = schema("{'type':'bytes','logicalType':'decimal','precision':38,'scale':2}");
+    let bytes = encoded(&decimal, &json("100000000000000000001")).unwrap();
+    let exact = Value::Decimal("100000000000000000001.00".into());
+    assert_eq!(decimal.decode(&bytes, None), Ok(exact));
+    let error = encoded(&decimal, &json("1000000000000000000.01")).unwrap_err();
+    assert_contains(error, "may have been rounded");
+    assert!(encoded(&schema("'long'"), &json("9007199254740993.0")).is_err());
+}
