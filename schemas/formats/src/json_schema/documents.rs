@@ -11,6 +11,8 @@ use crate::value::Value;
 
 /// The length of a resolved `$id`. Nested ones would otherwise multiply a schema's size.
 const URI_BYTES: usize = 2_048;
+/// The length of all of them, in a schema and its dependencies.
+const TOTAL_URI_BYTES: usize = 8 << 20;
 /// The keywords whose values are data, so that an `$id` in them means nothing.
 const DATA: [&str; 4] = ["const", "default", "enum", "examples"];
 /// The keywords whose members are names, not keywords.
@@ -66,6 +68,7 @@ struct Resource<'a> {
 pub struct Documents<'a> {
     sources: &'a [(&'a str, Value)],
     resources: Vec<Resource<'a>>,
+    uri_bytes: usize,
     by_uri: BTreeMap<String, usize>,
     by_root: BTreeMap<*const Value, usize>,
     anchors: BTreeMap<(usize, &'a str), &'a Value>,
@@ -168,6 +171,12 @@ impl<'a> Documents<'a> {
             let message = format!("the URI is longer than the limit of {URI_BYTES} bytes");
             return Err(self.error(root, &message));
         }
+        self.uri_bytes += uri.len();
+        if self.uri_bytes > TOTAL_URI_BYTES {
+            let limit = TOTAL_URI_BYTES >> 20;
+            let message = format!("all `$id`s together exceed {limit} MiB: remove or shorten some");
+            return Err(self.error(root, &message));
+        }
         let index = self.resources.len();
         self.by_uri.entry(uri.clone()).or_insert(index);
         self.by_root.insert(root, index);
@@ -227,6 +236,10 @@ pub fn comparable(mut value: Value) -> Value {
         match value {
             Value::Float(it) if it.fract() == 0.0 && it.abs() < 1e20 => {
                 *value = Value::Int(*it as i128);
+            }
+            // 1e30 equals the integer with those digits, although the nearest float does not.
+            Value::Float(it) if it.fract() == 0.0 && it.abs() < 2e38 => {
+                *value = it.to_string().parse().map_or(Value::Float(*it), Value::Int);
             }
             Value::Array(items) => items.iter_mut().for_each(integers),
             Value::Object(members) => members.iter_mut().for_each(|it| integers(&mut it.1)),

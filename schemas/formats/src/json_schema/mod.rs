@@ -32,7 +32,7 @@ impl JsonSchema {
     /// Parses a schema. A `$ref` can only point into `text` or `dependencies`.
     pub fn parse(text: &str, dependencies: &[Dependency]) -> Result<JsonSchema, Error> {
         let root = Value::from_json(text.as_bytes())?;
-        let canonical = root.to_json();
+        let canonical = root.clone().into_exact_json(text, |_| ());
         let title = root.get("title").and_then(Value::to_text).map(String::from);
         let mut sources = vec![("", documents::comparable(root))];
         for Dependency { name, text } in dependencies {
@@ -54,9 +54,8 @@ impl JsonSchema {
 
     /// Compact JSON, with the members of every object sorted by name.
     pub fn normalized(&self) -> String {
-        let mut root = Value::from_json(self.canonical.as_bytes()).expect("it was parsed before");
-        documents::sort(&mut root);
-        root.to_json()
+        let root = Value::from_json(self.canonical.as_bytes()).expect("it was parsed before");
+        root.into_exact_json(&self.canonical, documents::sort)
     }
 
     /// The schema's title.

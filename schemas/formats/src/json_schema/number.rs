@@ -8,7 +8,7 @@ use crate::value::Value;
 /// A finite number. Integers are exact.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Number {
-    /// An integer of at most 30 digits.
+    /// An integer that fits 128 bits.
     Int(i128),
     /// Any other number.
     Float(f64),
@@ -35,7 +35,10 @@ impl Number {
     /// Whether dividing by the positive `divisor` gives an integer, in decimal arithmetic.
     pub fn is_multiple_of(self, divisor: Number) -> bool {
         let ((digits, exponent), (by, by_exponent)) = (self.decimal(), divisor.decimal());
-        let remainder = (by_exponent..exponent).fold(digits % by, |rest, _| rest * 10 % by);
+        // A remainder has up to 127 bits, so ten times as much could overflow.
+        let twice = |it: u128| it * 2 % by;
+        let tenfold = |it| (twice(it) + twice(twice(twice(it)))) % by;
+        let remainder = (by_exponent..exponent).fold(digits % by, |rest, _| tenfold(rest));
         digits == 0 || (exponent >= by_exponent && remainder == 0)
     }
 
@@ -56,7 +59,7 @@ impl Number {
         let digits = mantissa.replace('.', "");
         let exponent: i32 = exponent.parse().expect("an exponent is an integer");
         let scale = exponent + 1 - digits.len() as i32;
-        (digits.parse().expect("at most 30 digits"), scale)
+        (digits.parse().expect("at most 39 digits"), scale)
     }
 }
 

@@ -33,7 +33,8 @@ pub struct Pattern {
     pub source: String,
     /// Expressions with the result that each must have, or why the pattern cannot be evaluated.
     parts: Result<Vec<(Regex, bool)>, &'static str>,
-    bytes: usize,
+    /// The steps for each byte of a text.
+    rate: usize,
 }
 
 impl PartialEq for Pattern {
@@ -51,7 +52,7 @@ impl Pattern {
 
     /// The steps that matching `text` counts as.
     pub fn cost(&self, text: &str) -> usize {
-        (1 + text.len()).saturating_mul(1 + self.bytes / 4096)
+        (1 + text.len()).saturating_mul(self.rate)
     }
 }
 
@@ -78,9 +79,13 @@ impl Patterns {
             Err(Problem::Unsupported(why)) => Err(why),
             Err(Problem::Invalid(why)) => return Err(why),
         };
+        let mut rate = parts.as_ref().map_or(0, |_| (self.bytes - before) / 4096);
+        if is_narrow(source) {
+            rate = rate.min(source.len());
+        }
         Ok(Pattern {
             source: source.into(),
-            bytes: parts.as_ref().map_or(0, |_| self.bytes - before),
+            rate: 1 + rate,
             parts,
         })
     }
@@ -146,6 +151,10 @@ impl Patterns {
                 }
                 // Capture groups cost memory during a match.
                 '(' if !ahead("?") => out.push_str("(?:"),
+                '(' if ahead("?<") || ahead("?P<") => {
+                    chars.find(|it| *it == '>');
+                    out.push_str("(?:");
+                }
                 '{' if !chars.peek().is_some_and(char::is_ascii_digit) => out.push_str(r"\{"),
                 '.' => out.push_str(r"[^\n\r\u2028\u2029]"),
                 _ => out.push(it),
@@ -256,6 +265,19 @@ fn plain_escape(
     };
     write!(out, r"\x{{{literal:X}}}").expect("a string grows");
     Ok(())
+}
+
+/// Whether a match is in few states at a time, however large the compiled expression is. That is
+/// true of an anchored pattern such as `^\p{L}{1,255}$`, with one repetition and no alternatives.
+fn is_narrow(source: &str) -> bool {
+    let plain = source.replace(r"\p{", r"\p");
+    let count = |wanted| {
+        top_level(&plain, wanted).map_or(0, |at| {
+            1 + usize::from(top_level(&plain[at + 1..], wanted).is_some())
+        })
+    };
+    let repetitions: usize = ['*', '+', '?', '{'].map(count).iter().sum();
+    source.starts_with('^') && repetitions == 1 && count('(') + count('|') == 0
 }
 
 /// The position of the first `wanted` character outside of groups, classes and escapes.

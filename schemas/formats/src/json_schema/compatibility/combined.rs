@@ -61,7 +61,11 @@ impl Checker<'_> {
         if let Some(values) = &rules.values {
             return self.values(reader, writer, values, types, path);
         }
-        let written = written_types(rules).and(types);
+        // The `type` of an enclosing schema takes precedence over a guess from the keywords.
+        let written = match types {
+            Types::ALL => written_types(rules),
+            _ => rules.types.unwrap_or(Types::ALL).and(types),
+        };
         match node {
             _ if written == Types::NONE => {}
             Node::Rules(ours) => self.rules(ours, rules, written, path),

@@ -192,3 +192,12 @@ fn deepest_comparison_and_validation_fit_the_stack_together() {
     let (writer, reader) = (chain(298, link, "{'const':1}"), chain(298, link, &tail));
     assert!(findings(&parse(&writer), &parse(&reader)).ends_with("a SUM_TYPE_NARROWED"));
 }
+
+#[test]
+fn declared_type_takes_precedence_over_the_keywords_of_a_branch() {
+    let branches = "'oneOf':[{'required':['a']},{'required':['b']}]";
+    let nullable = parse(&format!("{{'type':['object','null'],{branches}}}"));
+    let object = parse(&format!("{{'type':'object',{branches}}}"));
+    assert_eq!(object.incompatibilities(&nullable).len(), 1);
+    assert_eq!(nullable.incompatibilities(&object), []);
+}

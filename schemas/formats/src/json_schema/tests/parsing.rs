@@ -71,3 +71,24 @@ fn size_limit_applies_to_the_canonical_form() {
     let error = parse_with(&text, &[]).unwrap_err().to_string();
     assert!(error.starts_with("in its canonical form"), "{error}");
 }
+
+#[test]
+fn stored_numbers_keep_all_digits() {
+    let schema = parse("{'minimum': -9999999999999999.99, 'enum': [1.50, '1.50', 1e-999]}");
+    let (minimum, values) = (
+        "'minimum':-9999999999999999.99",
+        "'enum':[1.5,'1.50',1e-999]",
+    );
+    assert_eq!(schema.canonical(), json(&format!("{{{minimum},{values}}}")));
+    assert_eq!(
+        schema.normalized(),
+        json(&format!("{{{values},{minimum}}}"))
+    );
+}
+
+#[test]
+fn total_length_of_ids_is_limited() {
+    let (base, inner) = ("a".repeat(2000), ["{'$id':'b'}"; 5000].join(","));
+    let parsed = parse_with(&format!("{{'$id':'{base}/','allOf':[{inner}]}}"), &[]);
+    assert!(parsed.unwrap_err().to_string().contains("exceed 8 MiB"));
+}

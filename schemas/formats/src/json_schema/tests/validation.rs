@@ -99,3 +99,29 @@ fn encoding_validates_the_json_form_and_keeps_the_order() {
     assert!(schema.decode(br#"{"a":1}"#, None).is_ok());
     assert!(schema.decode(b"{", None).is_err());
 }
+
+#[test]
+fn large_integers_are_compared_exactly() {
+    let large = "9".repeat(38);
+    assert_eq!(
+        check(&parse("{'const':1e30}"), &format!("1{}", "0".repeat(30))),
+        ""
+    );
+    let schema = parse(&format!("{{'multipleOf':{large}}}"));
+    assert_eq!(check(&schema, &large), "");
+    assert!(check(&schema, "9e40").contains("not a multiple"));
+}
+
+#[test]
+fn anchored_repetition_is_cheap_however_large_it_compiles() {
+    let schema = parse(r"{'items':{'pattern':'^[\\p{L} ]{1,255}$'}}");
+    let names = vec![format!("'{}'", "a".repeat(250)); 10].join(",");
+    assert_eq!(check(&schema, &format!("[{names}]")), "");
+}
+
+#[test]
+fn named_groups_do_not_capture() {
+    // The library would reject the repeated name.
+    let schema = parse("{'pattern':'^(?<a>x)$|^(?<a>y)$'}");
+    assert_eq!(check(&schema, "'y'"), "");
+}
