@@ -20,5 +20,7 @@ pub const PROTOBUF_DEPTH: usize = 30;
 pub const PROTOBUF_NAME_BYTES: usize = 512;
 /// The reserved and extension ranges of a message or enum. Each field is compared with all of them.
 pub const PROTOBUF_RANGES: usize = 1000;
+/// The extensions in a `.proto` file and its imports. The library searches them one by one.
+pub const PROTOBUF_EXTENSIONS: usize = 1000;
 /// The memory for the default values of absent fields in one decoded Protobuf record.
 pub const PROTOBUF_DEFAULT_BYTES: usize = 64 << 20;

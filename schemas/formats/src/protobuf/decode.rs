@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use prost_reflect::{Kind, MessageDescriptor};
+use prost_reflect::{EnumDescriptor, Kind, MessageDescriptor};
 
 use super::field::Field;
 use super::well_known::{NULL_VALUE, WellKnown, packed_type};
@@ -20,7 +20,7 @@ type Members = Vec<(String, Value)>;
 pub fn decode(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<Value, Error> {
     let mut decoder = Decoder {
         default_bytes: PROTOBUF_DEFAULT_BYTES,
-        levels: 0,
+        ..Decoder::default()
     };
     let path = Path::root(descriptor.name());
     let value = decoder.message(descriptor, &[bytes], path)?;
@@ -31,18 +31,21 @@ pub fn decode(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<Value, Err
 pub fn validate(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<(), Error> {
     let mut decoder = Decoder {
         default_bytes: 0,
-        levels: 0,
+        ..Decoder::default()
     };
     let path = Path::root(descriptor.name());
     decoder.message(descriptor, &[bytes], path).map(drop)
 }
 
+#[derive(Default)]
 struct Decoder {
     /// The remaining memory for the defaults of absent fields. Two bytes of input can stand for a
     /// message with thousands of them.
     default_bytes: usize,
     /// The nesting of messages.
     levels: usize,
+    /// For the enums so far that may have aliases, the position of each number's first name.
+    first_names: HashMap<String, HashMap<i32, usize>>,
 }
 
 impl Decoder {
@@ -89,7 +92,7 @@ impl Decoder {
                     let cost = size_of::<(String, Value)>() + absent.name().len();
                     self.default_bytes = self.default_bytes.saturating_sub(cost);
                     if !absent.supports_presence() {
-                        members.push((absent.name().to_owned(), default(&absent.into())));
+                        members.push((absent.name().to_owned(), self.absent(&absent.into())));
                     }
                 }
             }
@@ -119,7 +122,7 @@ impl Decoder {
             if record.wire_type == wire::DELIMITED && field.is_packable() {
                 let mut input = record.bytes;
                 while !input.is_empty() {
-                    let item = scalar(&field.kind, &mut input);
+                    let item = self.scalar(&field.kind, &mut input);
                     items.push(item.map_err(|it| path.index(items.len()).error(it))?);
                 }
             } else {
@@ -179,8 +182,10 @@ impl Decoder {
                 &Vec::from_iter(records.iter().map(|it| it.bytes)),
                 path,
             ),
-            (kind, [.., last]) => scalar(kind, &mut { last.bytes }).map_err(|it| path.error(it)),
-            (_, []) => Ok(default(field)),
+            (kind, [.., last]) => self
+                .scalar(kind, &mut { last.bytes })
+                .map_err(|it| path.error(it)),
+            (_, []) => Ok(self.absent(field)),
         }
     }
 
@@ -205,6 +210,60 @@ impl Decoder {
             },
         }
         Ok(Value::Object(out))
+    }
+
+    fn absent(&mut self, field: &Field) -> Value {
+        match &field.kind {
+            _ if field.map_entry().is_some() => Value::Object(Vec::new()),
+            _ if field.is_repeated() => Value::Array(Vec::new()),
+            Kind::String => Value::String(String::new()),
+            Kind::Bytes => Value::Bytes(Vec::new()),
+            kind => self
+                .scalar(kind, &mut &[0; 8][..])
+                .expect("zeros encode every numeric type"),
+        }
+    }
+
+    fn scalar(&mut self, kind: &Kind, input: &mut &[u8]) -> Result<Value, &'static str> {
+        Ok(match kind {
+            Kind::Double => Value::Float(f64::from_le_bytes(read_fixed(input)?)),
+            Kind::Float => Value::Float(widen(f32::from_le_bytes(read_fixed(input)?))),
+            Kind::Int32 => Value::Int((read_varint(input)? as i32).into()),
+            Kind::Int64 => Value::Int((read_varint(input)? as i64).into()),
+            Kind::Uint32 => Value::Int((read_varint(input)? as u32).into()),
+            Kind::Uint64 => Value::Int(read_varint(input)?.into()),
+            Kind::Sint32 => Value::Int(unzigzag((read_varint(input)? as u32).into()).into()),
+            Kind::Sint64 => Value::Int(unzigzag(read_varint(input)?).into()),
+            Kind::Fixed32 => Value::Int(u32::from_le_bytes(read_fixed(input)?).into()),
+            Kind::Fixed64 => Value::Int(u64::from_le_bytes(read_fixed(input)?).into()),
+            Kind::Sfixed32 => Value::Int(i32::from_le_bytes(read_fixed(input)?).into()),
+            Kind::Sfixed64 => Value::Int(i64::from_le_bytes(read_fixed(input)?).into()),
+            Kind::Bool => Value::Bool(read_varint(input)? != 0),
+            Kind::String => {
+                let text = str::from_utf8(input).map_err(|_| "the string is not valid UTF-8")?;
+                Value::String(text.into())
+            }
+            Kind::Bytes => Value::Bytes(input.to_vec()),
+            Kind::Enum(descriptor) => self.symbol(descriptor, read_varint(input)? as i32),
+            Kind::Message(_) => unreachable!("a message is not a scalar"),
+        })
+    }
+
+    fn symbol(&mut self, descriptor: &EnumDescriptor, number: i32) -> Value {
+        let proto = descriptor.enum_descriptor_proto();
+        match descriptor.get_value(number) {
+            Some(_) if descriptor.full_name() == NULL_VALUE => Value::Null,
+            // Among aliases, the first one is the canonical name.
+            Some(_) if proto.options.is_some() => {
+                let values = proto.value.iter().enumerate().rev();
+                let positions = || values.map(|(index, it)| (it.number(), index)).collect();
+                let entry = self.first_names.entry(descriptor.full_name().into());
+                let first = entry.or_insert_with(positions)[&number];
+                Value::String(proto.value[first].name().into())
+            }
+            Some(value) => Value::String(value.name().into()),
+            None => Value::Int(number.into()),
+        }
     }
 }
 
@@ -259,54 +318,6 @@ fn check_wire_type(field: &Field, records: &[Record<'_>], path: Path<'_>) -> Res
             field.kind, record.wire_type
         ))),
     }
-}
-
-fn default(field: &Field) -> Value {
-    match &field.kind {
-        _ if field.map_entry().is_some() => Value::Object(Vec::new()),
-        _ if field.is_repeated() => Value::Array(Vec::new()),
-        Kind::String => Value::String(String::new()),
-        Kind::Bytes => Value::Bytes(Vec::new()),
-        kind => scalar(kind, &mut &[0; 8][..]).expect("zeros encode every numeric type"),
-    }
-}
-
-fn scalar(kind: &Kind, input: &mut &[u8]) -> Result<Value, &'static str> {
-    Ok(match kind {
-        Kind::Double => Value::Float(f64::from_le_bytes(read_fixed(input)?)),
-        Kind::Float => Value::Float(widen(f32::from_le_bytes(read_fixed(input)?))),
-        Kind::Int32 => Value::Int((read_varint(input)? as i32).into()),
-        Kind::Int64 => Value::Int((read_varint(input)? as i64).into()),
-        Kind::Uint32 => Value::Int((read_varint(input)? as u32).into()),
-        Kind::Uint64 => Value::Int(read_varint(input)?.into()),
-        Kind::Sint32 => Value::Int(unzigzag((read_varint(input)? as u32).into()).into()),
-        Kind::Sint64 => Value::Int(unzigzag(read_varint(input)?).into()),
-        Kind::Fixed32 => Value::Int(u32::from_le_bytes(read_fixed(input)?).into()),
-        Kind::Fixed64 => Value::Int(u64::from_le_bytes(read_fixed(input)?).into()),
-        Kind::Sfixed32 => Value::Int(i32::from_le_bytes(read_fixed(input)?).into()),
-        Kind::Sfixed64 => Value::Int(i64::from_le_bytes(read_fixed(input)?).into()),
-        Kind::Bool => Value::Bool(read_varint(input)? != 0),
-        Kind::String => {
-            let text = str::from_utf8(input).map_err(|_| "the string is not valid UTF-8")?;
-            Value::String(text.into())
-        }
-        Kind::Bytes => Value::Bytes(input.to_vec()),
-        Kind::Enum(descriptor) => {
-            let number = read_varint(input)? as i32;
-            match descriptor.get_value(number) {
-                Some(_) if descriptor.full_name() == NULL_VALUE => Value::Null,
-                // Among aliases, the first one is the canonical name.
-                Some(_) if descriptor.enum_descriptor_proto().options.is_some() => {
-                    let mut values = descriptor.enum_descriptor_proto().value.iter();
-                    let first = values.find(|it| it.number() == number);
-                    Value::String(first.map_or("", |it| it.name()).into())
-                }
-                Some(value) => Value::String(value.name().into()),
-                None => Value::Int(number.into()),
-            }
-        }
-        Kind::Message(_) => unreachable!("a message is not a scalar"),
-    })
 }
 
 /// The double with the same shortest decimal form: 0.1 instead of 0.10000000149011612.

@@ -2,9 +2,9 @@
 //!
 //! The recursion follows the value, whose depth the caller has checked.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
-use prost_reflect::{EnumDescriptor, Kind, MessageDescriptor, Syntax};
+use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, Syntax};
 
 use super::field::Field;
 use super::well_known::{NULL_VALUE, WellKnown, packed_type};
@@ -14,27 +14,31 @@ use crate::path::Path;
 use crate::value::Value;
 
 type Outcome = Result<(), Error>;
+/// The required fields of the messages so far, by name. Finding them takes a pass over all fields.
+pub type Required = HashMap<String, Vec<FieldDescriptor>>;
 
 pub fn message(
     descriptor: &MessageDescriptor,
     value: &Value,
     path: Path<'_>,
+    required: &mut Required,
     out: &mut Vec<u8>,
 ) -> Outcome {
     let mut expanded = None;
     if let Some(special) = WellKnown::of(descriptor) {
+        special.check_exact(value).map_err(|it| path.error(it))?;
         if let Some(holder) = special
             .holder(value)
             .and_then(|it| Field::by_name(descriptor, it))
         {
-            return field(&holder, value, path, out);
+            return field(&holder, value, path, required, out);
         } else if special == WellKnown::Any && *value != Value::Object(Vec::new()) {
-            return any(descriptor, value, path, out);
+            return any(descriptor, value, path, required, out);
         }
         expanded = special.expand(value).map_err(|it| path.error(it))?;
     }
     match expanded.as_ref().unwrap_or(value) {
-        Value::Object(members) => fields(descriptor, &mut members.iter(), path, out),
+        Value::Object(members) => fields(descriptor, &mut members.iter(), path, required, out),
         _ => Err(path.expected("an object", value)),
     }
 }
@@ -43,6 +47,7 @@ fn fields(
     descriptor: &MessageDescriptor,
     members: &mut dyn Iterator<Item = &(String, Value)>,
     path: Path<'_>,
+    required: &mut Required,
     out: &mut Vec<u8>,
 ) -> Outcome {
     let mut present = Vec::new();
@@ -56,9 +61,9 @@ fn fields(
         }
     }
     present.sort_by_key(|it| it.0.number());
-    check_presence(descriptor, &present, path)?;
+    check_presence(descriptor, &present, path, required)?;
     for (it, value) in &present {
-        field(it, value, path.field(it.name()), out)?;
+        field(it, value, path.field(it.name()), required, out)?;
     }
     Ok(())
 }
@@ -77,6 +82,7 @@ fn check_presence(
     descriptor: &MessageDescriptor,
     present: &[(Field, &Value)],
     path: Path<'_>,
+    required: &mut Required,
 ) -> Outcome {
     if let Some(pair) = present
         .windows(2)
@@ -95,26 +101,32 @@ fn check_presence(
         return Err(path.error(problem));
     }
     if descriptor.parent_file().syntax() == Syntax::Proto2 {
-        for required in descriptor.fields().filter(|it| it.is_required()) {
-            if present
-                .binary_search_by_key(&required.number(), |it| it.0.number())
-                .is_err()
-            {
-                return Err(path
-                    .field(required.name())
-                    .error("the required field is missing"));
-            }
+        let required = required.entry(descriptor.full_name().into());
+        let find = || descriptor.fields().filter(|it| it.is_required()).collect();
+        let is_missing = |field: &&FieldDescriptor| {
+            let found = present.binary_search_by_key(&field.number(), |it| it.0.number());
+            found.is_err()
+        };
+        if let Some(field) = required.or_insert_with(find).iter().find(is_missing) {
+            let path = path.field(field.name());
+            return Err(path.error("the required field is missing"));
         }
     }
     Ok(())
 }
 
-fn field(field: &Field, value: &Value, path: Path<'_>, out: &mut Vec<u8>) -> Outcome {
+fn field(
+    field: &Field,
+    value: &Value,
+    path: Path<'_>,
+    required: &mut Required,
+    out: &mut Vec<u8>,
+) -> Outcome {
     if let Some(entry) = field.map_entry() {
-        return map(field.number(), &entry, value, path, out);
+        return map(field.number(), &entry, value, path, required, out);
     } else if !field.is_repeated() {
         let start = out.len();
-        let body = element(field, value, path, out)?;
+        let body = element(field, value, path, required, out)?;
         // The encoding of every default value, and of nothing else, is all zeros.
         if !field.has_presence() && out[body..].iter().all(|it| *it == 0) {
             out.truncate(start);
@@ -133,7 +145,7 @@ fn field(field: &Field, value: &Value, path: Path<'_>, out: &mut Vec<u8>) -> Out
         prefix_length(start, out);
     } else {
         for (index, item) in items.iter().enumerate() {
-            element(field, item, path.index(index), out)?;
+            element(field, item, path.index(index), required, out)?;
         }
     }
     Ok(())
@@ -144,6 +156,7 @@ fn map(
     entry: &(Field, Field),
     value: &Value,
     path: Path<'_>,
+    required: &mut Required,
     out: &mut Vec<u8>,
 ) -> Outcome {
     let Value::Object(members) = value else {
@@ -158,11 +171,11 @@ fn map(
         };
         write_key(number, wire::DELIMITED, out);
         let start = out.len();
-        element(&entry.0, &key, path, out)?;
+        element(&entry.0, &key, path, required, out)?;
         if !keys.insert(out[start..].to_vec()) {
             return Err(path.error("the map has this key twice"));
         }
-        element(&entry.1, value, path, out)?;
+        element(&entry.1, value, path, required, out)?;
         prefix_length(start, out);
     }
     Ok(())
@@ -173,13 +186,14 @@ fn element(
     field: &Field,
     value: &Value,
     path: Path<'_>,
+    required: &mut Required,
     out: &mut Vec<u8>,
 ) -> Result<usize, Error> {
     let wire_type = field.wire_type();
     write_key(field.number(), wire_type, out);
     let start = out.len();
     if let Kind::Message(descriptor) = &field.kind {
-        message(descriptor, value, path, out)?;
+        message(descriptor, value, path, required, out)?;
         match wire_type {
             wire::GROUP => write_key(field.number(), wire::GROUP_END, out),
             _ => prefix_length(start, out),
@@ -194,6 +208,7 @@ fn any(
     descriptor: &MessageDescriptor,
     value: &Value,
     path: Path<'_>,
+    required: &mut Required,
     out: &mut Vec<u8>,
 ) -> Outcome {
     let (Value::Object(members), Some(Value::String(url))) = (value, value.get("@type")) else {
@@ -211,10 +226,11 @@ fn any(
                 &packed,
                 &mut members.iter().filter(|it| it.0 != "@type"),
                 path,
+                required,
                 out,
             )?;
         }
-        (Some(packed), Some(inner)) => message(&packed, inner, path.field("value"), out)?,
+        (Some(packed), Some(inner)) => message(&packed, inner, path.field("value"), required, out)?,
         (Some(_), None) => return Err(path.error("expected only \"@type\" and \"value\"")),
         (None, Some(inner)) => {
             let bytes = inner

@@ -11,7 +11,7 @@ use super::source::Source;
 use super::validate::{Findings, validate};
 use super::{builtin, wire};
 use crate::error::Error;
-use crate::limits::REFERENCE_DEPTH;
+use crate::limits::{PROTOBUF_EXTENSIONS, REFERENCE_DEPTH};
 use crate::reference::Dependency;
 
 /// The numbers of the name, the imports, the positions and the syntax in `FileDescriptorProto`.
@@ -136,6 +136,12 @@ impl Linker<'_> {
             if visible.insert(meta.clone()) {
                 imports.push((meta, Visibility::Private));
             }
+        }
+        if self.pool.all_extensions().len() + findings.extensions > PROTOBUF_EXTENSIONS {
+            return Err(Error::new(format!(
+                "the schema and its imports have more than {PROTOBUF_EXTENSIONS} extensions: \
+                 remove some"
+            )));
         }
         let mut file = std::mem::take(&mut source.file);
         file.name = Some(name.into());

@@ -47,9 +47,8 @@ impl Protobuf {
         let canonical = print::print(&linked, false);
         if canonical.len() > SCHEMA_BYTES {
             return Err(Error::new(format!(
-                "the schema has {} bytes as formatted .proto text, and the limit is \
-                 {SCHEMA_BYTES}: split it",
-                canonical.len()
+                "as formatted .proto text, the schema exceeds the limit of {SCHEMA_BYTES} bytes: \
+                 split it"
             )));
         }
         if canonical != text {
@@ -102,7 +101,10 @@ impl Protobuf {
         indexes::write(&message, out);
         let result = match value {
             Value::Bytes(bytes) => decode::validate(&message, bytes).map(|()| out.extend(bytes)),
-            _ => encode::message(&message, value, Path::root(message.name()), out),
+            _ => {
+                let (path, mut required) = (Path::root(message.name()), encode::Required::new());
+                encode::message(&message, value, path, &mut required, out)
+            }
         };
         // A level of a `Struct` is two messages, so a deep value can exceed the decoder's limit.
         let result = result.and_then(|()| match value.fits(VALUE_DEPTH / 3) {

@@ -7,26 +7,38 @@ use prost_reflect::{DynamicMessage, FileDescriptor, Kind, Value};
 
 use super::names::Names;
 use super::wire::read_record;
+use crate::limits::SCHEMA_BYTES;
 
 /// One `name = value` for each option. Values that are messages have several lines.
 pub fn assignments(options: &DynamicMessage, names: &Names, scope: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut add = |name: &str, kind: Kind, value| {
-        for text in constants(value, &kind) {
-            // The parser accepts `inf` only in defaults and inside of braces.
-            let text = match (&kind, &*text) {
-                (Kind::Float | Kind::Double, "inf" | "-inf") => text.replace("inf", "1e999"),
-                _ => text,
-            };
-            found.push(format!("{name} = {text}"));
-        }
-    };
-    for (field, value) in options.fields() {
-        add(field.name(), field.kind(), value);
-    }
-    for (extension, value) in options.extensions() {
-        let name = names.qualified(scope, extension.full_name());
-        add(&format!("({name})"), extension.kind(), value);
+    let fields = options.fields();
+    let fields = fields.map(|(it, value)| (it.name().to_owned(), it.kind(), value));
+    let extensions = options.extensions().map(|(it, value)| {
+        let name = names.qualified(scope, it.full_name());
+        (format!("({name})"), it.kind(), value)
+    });
+    let mut all = fields.chain(extensions).flat_map(|(name, kind, value)| {
+        let is_float = matches!(kind, Kind::Float | Kind::Double);
+        // The parser accepts `inf` only in defaults and inside of braces.
+        constants(value, &kind)
+            .into_iter()
+            .map(move |text| match &*text {
+                "inf" | "-inf" if is_float => format!("{name} = {}", text.replace("inf", "1e999")),
+                _ => format!("{name} = {text}"),
+            })
+    });
+    bounded(&mut all)
+}
+
+/// Stops once the texts exceed the size of a schema, which is then rejected. One byte of a
+/// descriptor can stand for a long name, at every level of an option's value.
+fn bounded(texts: &mut dyn Iterator<Item = String>) -> Vec<String> {
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    while bytes <= SCHEMA_BYTES
+        && let Some(text) = texts.next()
+    {
+        bytes += text.len();
+        found.push(text);
     }
     found
 }
@@ -83,34 +95,31 @@ pub fn constants(value: &Value, kind: &Kind) -> Vec<String> {
             found.map_or_else(|| number.to_string(), |it| it.name().into())
         }
         Value::Message(message) => aggregate(message),
-        Value::List(items) => return items.iter().flat_map(|it| constants(it, kind)).collect(),
+        Value::List(items) => return bounded(&mut items.iter().flat_map(|it| constants(it, kind))),
         Value::Map(map) => {
             let field = kind.as_message().map(|it| it.map_entry_value_field());
             let kind = field.map_or(Kind::Bytes, |it| it.kind());
             let mut entries: Vec<_> = map.iter().collect();
             entries.sort_by_key(|it| it.0);
-            let entries = entries.into_iter().map(|(key, value)| {
+            let mut entries = entries.into_iter().map(|(key, value)| {
                 let key = member("key", &key.clone().into(), &kind);
                 block("{", &[key, member("value", value, &kind)], "}")
             });
-            return entries.collect();
+            return bounded(&mut entries);
         }
     };
     vec![text]
 }
 
 fn aggregate(message: &DynamicMessage) -> String {
-    let mut members = Vec::new();
-    for (field, value) in message.fields() {
+    let fields = message.fields().map(|(field, value)| {
         let kind = field.kind();
         let group = kind.as_message().filter(|_| field.is_group());
-        let name = group.map_or(field.name(), |it| it.name());
-        members.push(member(name, value, &kind));
-    }
-    for (extension, value) in message.extensions() {
-        members.push(member(extension.json_name(), value, &extension.kind()));
-    }
-    block("{", &members, "}")
+        member(group.map_or(field.name(), |it| it.name()), value, &kind)
+    });
+    let extensions = message.extensions();
+    let extensions = extensions.map(|(it, value)| member(it.json_name(), value, &it.kind()));
+    block("{", &bounded(&mut fields.chain(extensions)), "}")
 }
 
 fn member(name: &str, value: &Value, kind: &Kind) -> String {

@@ -16,6 +16,7 @@ use super::layout::{Item, Scope, camel_case};
 use super::link::{Linked, Visibility};
 use super::names::Names;
 use super::options::{assignments, block, constants, of_extension_ranges, quote};
+use crate::limits::SCHEMA_BYTES;
 
 const MAX_FIELD_NUMBER: i32 = (1 << 29) - 1;
 
@@ -54,7 +55,22 @@ struct Declaration<'a> {
 }
 
 impl Printer<'_> {
+    /// The caller rejects such a text, so the rest would only take time and memory.
+    fn is_too_long(&self) -> bool {
+        !self.normalize && self.out.len() > SCHEMA_BYTES
+    }
+
+    fn assignments(&self, options: &DynamicMessage, scope: &str) -> Vec<String> {
+        match self.is_too_long() {
+            true => Vec::new(),
+            false => assignments(options, &self.names, scope),
+        }
+    }
+
     fn line(&mut self, section: &'static str, text: &str) {
+        if self.is_too_long() {
+            return;
+        }
         if !self.section.is_empty() && self.section != section {
             self.out.push('\n');
         }
@@ -130,7 +146,7 @@ impl Printer<'_> {
     }
 
     fn options(&mut self, options: &DynamicMessage, scope: &str) {
-        for assignment in assignments(options, &self.names, scope) {
+        for assignment in self.assignments(options, scope) {
             self.line("option", &format!("option {assignment};"));
         }
     }
@@ -184,7 +200,7 @@ impl Printer<'_> {
         let ranges = message.descriptor_proto().extension_range.iter();
         for (index, it) in self.sorted((0..).zip(ranges), |it| it.1.start()) {
             let options = self.range_options.get(&[message.path(), &[index]].concat());
-            let options = options.map(|it| assignments(it, &self.names, message.full_name()));
+            let options = options.map(|it| self.assignments(it, message.full_name()));
             let range = range(it.start(), it.end() - 1, MAX_FIELD_NUMBER);
             let options = brackets(&options.unwrap_or_default());
             self.line("extensions", &format!("extensions {range}{options};"));
@@ -287,7 +303,7 @@ impl Printer<'_> {
                 quote(proto.json_name().as_bytes())
             ));
         }
-        options.extend(assignments(&field.options, &self.names, scope));
+        options.extend(self.assignments(&field.options, scope));
         let tail = format!("= {}{}", proto.number(), brackets(&options));
         match field.kind.as_message().filter(|_| declaring.contains(name)) {
             Some(entry) if entry.is_map_entry() => {
@@ -318,7 +334,7 @@ impl Printer<'_> {
             it.reserved(ranges.collect(), &proto.reserved_name, i32::MAX);
             it.options(&enumeration.options(), scope);
             for (_, value) in values {
-                let options = brackets(&assignments(&value.options(), &it.names, scope));
+                let options = brackets(&it.assignments(&value.options(), scope));
                 it.line(
                     "value",
                     &format!("{} = {}{options};", value.name(), value.number()),
@@ -339,7 +355,7 @@ impl Printer<'_> {
             let output = side(method.output(), method.is_server_streaming());
             let head = format!("rpc {} {input} returns {output}", method.name());
             let options = method.options();
-            if assignments(&options, &self.names, scope).is_empty() {
+            if self.assignments(&options, scope).is_empty() {
                 self.line("rpc", &format!("{head};"));
             } else {
                 self.block("rpc", &head, |it| it.options(&options, scope));

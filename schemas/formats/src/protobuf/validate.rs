@@ -32,6 +32,8 @@ pub struct Findings {
     pub declared_entries: HashSet<String>,
     /// Whether the text has an option such as `(confluent.field_meta)`.
     pub uses_meta: bool,
+    /// The number of extensions that the file declares.
+    pub extensions: usize,
 }
 
 pub fn validate(source: &Source) -> Result<Findings, Error> {
@@ -39,6 +41,7 @@ pub fn validate(source: &Source) -> Result<Findings, Error> {
         source,
         uses_meta: Cell::new(false),
         declared_entries: HashSet::new(),
+        extensions: source.file.extension.len(),
     };
     let file = &source.file;
     let mut package = Element::default();
@@ -67,6 +70,7 @@ pub fn validate(source: &Source) -> Result<Findings, Error> {
     Ok(Findings {
         declared_entries: validator.declared_entries,
         uses_meta: validator.uses_meta.get(),
+        extensions: validator.extensions,
     })
 }
 
@@ -81,6 +85,7 @@ struct Validator<'a> {
     source: &'a Source,
     uses_meta: Cell<bool>,
     declared_entries: HashSet<String>,
+    extensions: usize,
 }
 
 impl Validator<'_> {
@@ -156,6 +161,7 @@ impl Validator<'_> {
             let advice = "the message is built in: import \"google/protobuf/descriptor.proto\"";
             return Err(self.error(&this, advice));
         }
+        self.extensions += message.extension.len();
         self.map_entry(&this, message)?;
         self.message_ranges(&this, message)?;
         let reserved: HashSet<_> = message.reserved_name.iter().map(String::as_str).collect();

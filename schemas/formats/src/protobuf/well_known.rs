@@ -77,6 +77,20 @@ impl WellKnown {
         })
     }
 
+    /// A `Value` holds every number as a double, which would change a large id.
+    pub fn check_exact(self, value: &Value) -> Result<(), Error> {
+        match (self, value) {
+            (WellKnown::Json, &Value::Int(it))
+                if it as f64 as i128 != it && (it as f64).to_string() != it.to_string() =>
+            {
+                Err(Error::new(format!(
+                    "google.protobuf.Value would round {it} to a double: write it as a string"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The message's fields for a value in the special form, or `None` for any other value.
     pub fn expand(self, value: &Value) -> Result<Option<Value>, Error> {
         let time = |seconds, nanos| {

@@ -274,3 +274,20 @@ fn corrupt_and_deep_records_are_rejected() {
         assert_fails(schema.decode(bytes, None), expected);
     }
 }
+
+#[test]
+fn struct_rejects_an_integer_that_a_double_would_change() {
+    let schema = proto3(
+        "import 'google/protobuf/struct.proto'; message M { google.protobuf.Value id = 1; }",
+    );
+    let encode = |id| {
+        let value = Value::Object(vec![("id".into(), Value::Int(id))]);
+        schema.encode(&value, None, &mut Vec::new())
+    };
+    assert_fails(
+        encode((1 << 53) + 1),
+        "M.id: google.protobuf.Value would round",
+    );
+    assert_eq!(encode(1 << 60), Ok(()));
+    assert_eq!(encode(1_234_567_890_123_456_800), Ok(()));
+}

@@ -305,3 +305,25 @@ fn nesting_and_names_are_bounded() {
         assert_fails(result, expected);
     }
 }
+
+#[test]
+fn extensions_are_limited() {
+    let fields: String = (1..=1001)
+        .map(|it| format!("optional bool e{it} = {it};"))
+        .collect();
+    let text = format!("message M {{ extensions 1 to max; extend M {{ {fields} }} }}");
+    assert_fails(parse_with(&text, &[]), "more than 1000 extensions");
+}
+
+#[test]
+fn option_that_expands_beyond_the_size_limit_is_rejected() {
+    let (name, values) = ("V".repeat(500), ["A"; 2000].join(","));
+    let text = format!(
+        "import 'google/protobuf/descriptor.proto';
+        enum E {{ option allow_alias = true; {name} = 0; A = 0; }}
+        message M {{ repeated E e = 1; }}
+        extend google.protobuf.FileOptions {{ optional M o = 5000; }}
+        option (o) = {{ e: [{values}] }};"
+    );
+    assert_fails(parse_with(&text, &[]), "exceeds the limit of 409600 bytes");
+}
