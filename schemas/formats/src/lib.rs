@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod avro;
+mod budget;
 mod error;
 mod json_schema;
 pub mod limits;

@@ -22,5 +22,7 @@ pub const PROTOBUF_NAME_BYTES: usize = 512;
 pub const PROTOBUF_RANGES: usize = 1000;
 /// The extensions in a `.proto` file and its imports. The library searches them one by one.
 pub const PROTOBUF_EXTENSIONS: usize = 1000;
+/// The custom options in a Base64 descriptor. A value counts once for each level that encloses it.
+pub const PROTOBUF_OPTION_BYTES: usize = 1 << 20;
 /// The memory for the default values of absent fields in one decoded Protobuf record.
 pub const PROTOBUF_DEFAULT_BYTES: usize = 64 << 20;

@@ -7,10 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use super::budget::{Budget, VALUE_COST};
 use super::encode;
 use super::text::listed;
 use super::types::{Enum, Field, Id, Kind, Record, Type};
+use crate::budget::{Budget, VALUE_COST};
 use crate::error::{Error, Incompatibility};
 use crate::limits::INCOMPATIBILITIES;
 use crate::path::Path;

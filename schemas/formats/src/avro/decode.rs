@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use super::binary::{self, Input, malformed};
-use super::budget::{Budget, VALUE_COST, check_depth};
 use super::types::{Field, Id, Kind, Record, Type};
 use super::{encode, scalar, text};
+use crate::budget::{Budget, VALUE_COST, check_depth};
 use crate::error::Error;
 use crate::path::Path;
 use crate::value::Value;

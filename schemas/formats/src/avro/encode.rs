@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use super::binary::{put_bytes, put_long};
-use super::budget::{Budget, VALUE_COST, check_depth};
 use super::scalar;
 use super::text::{listed, quoted};
 use super::types::{Field, Id, Kind, Logical, Members, Record, Type};
+use crate::budget::{Budget, VALUE_COST, check_depth};
 use crate::error::Error;
 use crate::path::Path;
 use crate::value::Value;
@@ -272,7 +272,13 @@ impl<'a> Encoder<'a> {
 
     fn no_branch(&self, branches: &[Id], value: &Value, path: &Path) -> Error {
         let labels = listed(branches.iter().map(|it| self.types[*it].label()));
+        let rounds =
+            |number| (branches.iter()).any(|it| would_round(&self.types[*it].kind, number));
         match value {
+            Value::Int(number) if rounds(*number) => path.error(format_args!(
+                "the union ({labels}) would round the integer {number}: to allow that, write \
+                 {number}.0"
+            )),
             Value::Object(members) if members.len() == 1 => path.error(format_args!(
                 "the union has no branch {}; its branches are {labels}",
                 quoted(&members[0].0)
@@ -307,6 +313,7 @@ fn rank(branch: &Type, value: &Value) -> Option<(usize, usize)> {
                 record.fields.len().saturating_sub(known),
             ));
         }
+        (Value::Int(it), kind, _) if would_round(kind, *it) => return None,
         (Value::Object(_), Kind::Map(_), _) => usize::MAX,
         (Value::Object(members), _, Some(L::Duration)) if members.len() == 3 => 1,
         (Value::Null, Kind::Null, _)
@@ -341,6 +348,16 @@ fn rank(branch: &Type, value: &Value) -> Option<(usize, usize)> {
         _ => return None,
     };
     Some((0, rank))
+}
+
+/// An integer survives if it is a float's exact value, or the shortest form in which that prints.
+fn would_round(kind: &Kind, number: i128) -> bool {
+    let (stored, shortest) = match kind {
+        Kind::Float => (number as f32 as i128, (number as f32).to_string()),
+        Kind::Double => (number as f64 as i128, (number as f64).to_string()),
+        _ => return false,
+    };
+    stored != number && shortest != number.to_string()
 }
 
 fn is_special(text: &str) -> bool {

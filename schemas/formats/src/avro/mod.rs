@@ -4,7 +4,6 @@
 //! `tests/test_schemas_avro.py` compares this module with it.
 
 mod binary;
-mod budget;
 mod compatibility;
 mod decimal;
 mod decode;
@@ -18,12 +17,12 @@ mod tests;
 mod text;
 mod types;
 
+use crate::budget::Budget;
 use crate::error::{Error, Incompatibility};
 use crate::path::Path;
 use crate::reference::Dependency;
 use crate::value::Value;
 use binary::Input;
-use budget::Budget;
 use decode::Decoder;
 use parse::Parser;
 use print::Printer;

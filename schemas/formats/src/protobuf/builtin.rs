@@ -4,7 +4,6 @@
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost_types::FileDescriptorProto;
 
-pub const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
 pub const META: &str = "confluent/meta.proto";
 
 /// A file under `google/protobuf/`.

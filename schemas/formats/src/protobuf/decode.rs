@@ -10,6 +10,7 @@ use prost_reflect::{EnumDescriptor, Kind, MessageDescriptor};
 use super::field::Field;
 use super::well_known::{NULL_VALUE, WellKnown, packed_type};
 use super::wire::{self, Record, read_fixed, read_key, read_record, read_varint, unzigzag};
+use crate::budget::{Budget, VALUE_COST};
 use crate::error::Error;
 use crate::limits::{PROTOBUF_DEFAULT_BYTES, VALUE_DEPTH};
 use crate::path::Path;
@@ -18,10 +19,7 @@ use crate::value::Value;
 type Members = Vec<(String, Value)>;
 
 pub fn decode(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<Value, Error> {
-    let mut decoder = Decoder {
-        default_bytes: PROTOBUF_DEFAULT_BYTES,
-        ..Decoder::default()
-    };
+    let mut decoder = Decoder::new(bytes, PROTOBUF_DEFAULT_BYTES);
     let path = Path::root(descriptor.name());
     let value = decoder.message(descriptor, &[bytes], path)?;
     value.check_depth().map(|()| value)
@@ -29,16 +27,14 @@ pub fn decode(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<Value, Err
 
 /// Checks that `bytes` are an encoded message of this type.
 pub fn validate(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<(), Error> {
-    let mut decoder = Decoder {
-        default_bytes: 0,
-        ..Decoder::default()
-    };
+    let mut decoder = Decoder::new(bytes, 0);
     let path = Path::root(descriptor.name());
     decoder.message(descriptor, &[bytes], path).map(drop)
 }
 
-#[derive(Default)]
 struct Decoder {
+    /// The remaining memory for the fields that the input has.
+    budget: Budget,
     /// The remaining memory for the defaults of absent fields. Two bytes of input can stand for a
     /// message with thousands of them.
     default_bytes: usize,
@@ -49,6 +45,20 @@ struct Decoder {
 }
 
 impl Decoder {
+    fn new(input: &[u8], default_bytes: usize) -> Decoder {
+        Decoder {
+            budget: Budget::for_input(input.len()),
+            default_bytes,
+            levels: 0,
+            first_names: HashMap::new(),
+        }
+    }
+
+    fn counted(&mut self, value: Value, path: Path<'_>) -> Result<Value, Error> {
+        self.budget.spend(VALUE_COST + text_bytes(&value), &path)?;
+        Ok(value)
+    }
+
     /// `chunks` are the occurrences of the message.
     fn message(
         &mut self,
@@ -89,16 +99,19 @@ impl Decoder {
                 && let Some(absent) = declared.next_if(|it| it.number() <= number)
             {
                 if absent.number() < number {
-                    let cost = size_of::<(String, Value)>() + absent.name().len();
-                    self.default_bytes = self.default_bytes.saturating_sub(cost);
+                    let mut cost = size_of::<(String, Value)>() + absent.name().len();
                     if !absent.supports_presence() {
-                        members.push((absent.name().to_owned(), self.absent(&absent.into())));
+                        let (name, value) = (absent.name().to_owned(), self.absent(&absent.into()));
+                        cost += text_bytes(&value);
+                        members.push((name, value));
                     }
+                    self.default_bytes = self.default_bytes.saturating_sub(cost);
                 }
             }
             if let Some(group) = group
                 && let Some(field) = Field::by_number(descriptor, number)
             {
+                self.budget.spend(field.name().len(), &path)?;
                 let value = self.field(&field, group, path.field(field.name()))?;
                 members.push((field.name().to_owned(), value));
             }
@@ -123,7 +136,8 @@ impl Decoder {
                 let mut input = record.bytes;
                 while !input.is_empty() {
                     let item = self.scalar(&field.kind, &mut input);
-                    items.push(item.map_err(|it| path.index(items.len()).error(it))?);
+                    let path = path.index(items.len());
+                    items.push(self.counted(item.map_err(|it| path.error(it))?, path)?);
                 }
             } else {
                 items.push(self.element(field, &[*record], path.index(items.len()))?);
@@ -173,7 +187,7 @@ impl Decoder {
         path: Path<'_>,
     ) -> Result<Value, Error> {
         check_wire_type(field, records, path)?;
-        match (&field.kind, records) {
+        let value = match (&field.kind, records) {
             (Kind::Message(descriptor), [record]) => {
                 self.message(descriptor, &[record.bytes], path)
             }
@@ -186,7 +200,8 @@ impl Decoder {
                 .scalar(kind, &mut { last.bytes })
                 .map_err(|it| path.error(it)),
             (_, []) => Ok(self.absent(field)),
-        }
+        };
+        self.counted(value?, path)
     }
 
     fn any(
@@ -264,6 +279,14 @@ impl Decoder {
             Some(value) => Value::String(value.name().into()),
             None => Value::Int(number.into()),
         }
+    }
+}
+
+fn text_bytes(value: &Value) -> usize {
+    match value {
+        Value::String(text) => text.len(),
+        Value::Bytes(bytes) => bytes.len(),
+        _ => 0,
     }
 }
 

@@ -48,15 +48,6 @@ impl Linked {
             stack: Vec::new(),
         };
         let source = Source::parse(text)?;
-        if is_descriptor_proto(&source.file) {
-            // Serializers can register their own release of this file. Importers get ours anyway.
-            let file = DescriptorPool::global().get_file_by_name(builtin::DESCRIPTOR);
-            return Ok(Linked {
-                file: file.expect("descriptor.proto is built in"),
-                imports: Vec::new(),
-                declared_entries: HashSet::new(),
-            });
-        }
         let mut name = String::from("default");
         while linker.texts.contains_key(&*name) {
             name.push('_');
@@ -213,13 +204,6 @@ fn imports(source: &Source) -> Result<Vec<(String, Visibility)>, Error> {
 /// Works on the encoded form, which is the only one that holds custom options.
 fn with_header(header: &FileDescriptorProto, file: &[u8]) -> Result<Vec<u8>, &'static str> {
     Ok([header.encode_to_vec(), wire::without(file, HEADER)?].concat())
-}
-
-fn is_descriptor_proto(file: &FileDescriptorProto) -> bool {
-    let declares = |name| file.message_type.iter().any(|it| it.name() == name);
-    file.package() == "google.protobuf"
-        && declares("FileDescriptorProto")
-        && declares("FileOptions")
 }
 
 fn check_extension_numbers(pool: &DescriptorPool) -> Result<(), Error> {

@@ -6,6 +6,7 @@
 mod builtin;
 mod compatibility;
 mod decode;
+mod descriptor;
 mod encode;
 mod field;
 mod indexes;

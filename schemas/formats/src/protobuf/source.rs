@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use prost::Message;
 use prost_reflect::prost_types::{FileDescriptorProto, SourceCodeInfo};
 
+use super::descriptor::check_options;
 use super::scan::{EDITIONS, error_at, scan};
 use crate::error::Error;
 
@@ -57,6 +58,7 @@ impl Source {
             "editions" => return Err(Error::new(EDITIONS)),
             _ => return Err(Error::new("unknown syntax: use proto2 or proto3")),
         }
+        check_options(&bytes)?;
         file.source_code_info = None;
         Ok(Source {
             file,

@@ -4,13 +4,15 @@
 //! or use unbounded memory, and what `protoc` and the clients' runtimes would reject later.
 
 use std::cell::Cell;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, UninterpretedOption,
 };
 
+use super::descriptor::{can_replace, standard_options};
+use super::layout::camel_case;
 use super::source::Source;
 use crate::error::Error;
 use crate::limits::{PROTOBUF_DEPTH, PROTOBUF_NAME_BYTES, PROTOBUF_RANGES};
@@ -153,10 +155,8 @@ impl Validator<'_> {
             let limit = format!("the nesting exceeds the limit of {PROTOBUF_DEPTH} levels");
             return Err(self.error(&this, format!("{limit}: flatten the schema")));
         }
-        if this
-            .full_name
-            .strip_suffix("Options")
-            .is_some_and(is_standard_options)
+        if standard_options(&this.full_name)
+            .is_some_and(|it| !can_replace(&self.source.file, message, &it))
         {
             let advice = "the message is built in: import \"google/protobuf/descriptor.proto\"";
             return Err(self.error(&this, advice));
@@ -165,10 +165,22 @@ impl Validator<'_> {
         self.map_entry(&this, message)?;
         self.message_ranges(&this, message)?;
         let reserved: HashSet<_> = message.reserved_name.iter().map(String::as_str).collect();
+        let mut json_names = HashMap::new();
         for (index, field) in (0..).zip(&message.field) {
             let element = self.field(&this, [2, index], field)?;
             if reserved.contains(field.name()) {
                 return Err(self.error(&element, "the name is reserved: rename the field"));
+            }
+            // The linker explains proto3's stricter rule itself.
+            let json_name = field.json_name.clone();
+            let json_name = json_name.unwrap_or_else(|| camel_case(field.name()));
+            if let Some(other) = json_names.insert(json_name, field.name())
+                && other != field.name()
+                && self.source.file.syntax() != "proto3"
+            {
+                let advice = "rename one of them, or give it another json_name option";
+                let problem = format!("the field has the same JSON name as {other}: {advice}");
+                return Err(self.error(&element, problem));
             }
         }
         for (index, nested) in (0..).zip(&message.nested_type) {
@@ -288,13 +300,6 @@ impl Validator<'_> {
         }
         Ok(())
     }
-}
-
-/// The linker interprets options with these messages, and relies on their standard fields.
-fn is_standard_options(prefix: &str) -> bool {
-    let kinds = "File Message Field Oneof Enum EnumValue Service Method ExtensionRange";
-    let kind = prefix.strip_prefix("google.protobuf.");
-    kinds.split(' ').any(|it| Some(it) == kind)
 }
 
 fn is_escaped_bytes(text: &str) -> bool {

@@ -231,3 +231,35 @@ fn json_number_is_never_rounded_to_a_long_or_a_decimal() {
     assert_contains(error, "may have been rounded");
     assert!(encoded(&schema("'long'"), &json("9007199254740993.0")).is_err());
 }
+
+#[test]
+fn symbols_and_field_names_cannot_inflate_a_record() {
+    let name = "V".repeat(1000);
+    let symbol = format!("{{'type':'enum','name':'E','symbols':['{name}']}}");
+    let field = super::record("R", &format!("{{'name':'{name}','type':'int'}}"));
+    for items in [symbol, field] {
+        let array = schema(&format!("{{'type':'array','items':{items}}}"));
+        // One block of 49,152 items, and the end.
+        let bytes = [&[0x80, 0x80, 0x06][..], &[0; 49_153]].concat();
+        let error = array.decode(&bytes, None).map(drop).unwrap_err();
+        assert_contains(error, "expands to more than");
+    }
+}
+
+#[test]
+fn union_never_rounds_an_integer() {
+    for (union, value, expected) in [
+        ("['int','float']", "3000000001", "out of range"),
+        ("['null','double']", "9007199254740993", "would round"),
+    ] {
+        assert_contains(encoded_field(union, value).unwrap_err(), expected);
+    }
+    for value in [
+        "3000000000",
+        "12345679000",
+        "3000000001.0",
+        "{'float':3000000001}",
+    ] {
+        assert_eq!(encoded_field("['int','float']", value).unwrap()[0], 2);
+    }
+}

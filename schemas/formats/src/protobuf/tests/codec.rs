@@ -291,3 +291,17 @@ fn struct_rejects_an_integer_that_a_double_would_change() {
     assert_eq!(encode(1 << 60), Ok(()));
     assert_eq!(encode(1_234_567_890_123_456_800), Ok(()));
 }
+
+#[test]
+fn enum_names_cannot_inflate_a_record() {
+    let name = "V".repeat(500);
+    let schema = proto3(&format!(
+        "message M {{ repeated E e = 1; }} enum E {{ {name} = 0; }}"
+    ));
+    let mut bytes = [&[0, 0x0a][..], &[0; 120_000]].concat();
+    prefix_length(2, &mut bytes);
+    assert_fails(
+        schema.decode(&bytes, None).map(drop),
+        "expands to more than",
+    );
+}

@@ -8,8 +8,11 @@ use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 
 use super::{assert_fails, parse, parse_with, proto3, serialized};
 use crate::limits::PROTOBUF_DEPTH;
-use crate::protobuf::builtin::{DESCRIPTOR, GOOGLE_TYPES, well_known};
+use crate::protobuf::builtin::{GOOGLE_TYPES, well_known};
+use crate::protobuf::wire::{DELIMITED, write_bytes, write_key};
 use crate::{Error, Schema};
+
+const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
 
 fn edited(text: &str, edit: impl FnOnce(&mut FileDescriptorProto)) -> Result<Schema, Error> {
     let bytes = STANDARD.decode(serialized(&parse(text))).unwrap();
@@ -326,4 +329,46 @@ fn option_that_expands_beyond_the_size_limit_is_rejected() {
         option (o) = {{ e: [{values}] }};"
     );
     assert_fails(parse_with(&text, &[]), "exceeds the limit of 409600 bytes");
+}
+
+#[test]
+fn file_that_resembles_descriptor_proto_keeps_its_content() {
+    let file = |options: &str| {
+        let head = "package google.protobuf; option java_package = 'a';";
+        let body = format!("message FileDescriptorProto {{}} message FileOptions {{ {options} }}");
+        parse_with(&format!("{head} {body}"), &[])
+    };
+    let own = file("optional string java_package = 1; optional bool mine = 77;").unwrap();
+    assert!(own.canonical().contains("mine = 77"));
+    assert_fails(file("optional Nope x = 77;"), "Nope");
+    for changed in ["optional bool java_package = 1;", "extensions 1 to 9;"] {
+        assert_fails(file(changed), "is built in");
+    }
+}
+
+#[test]
+fn deep_option_in_a_descriptor_is_rejected_before_it_is_linked() {
+    let field = |number, value: Vec<u8>| {
+        let mut out = Vec::new();
+        write_key(number, DELIMITED, &mut out);
+        write_bytes(&value, &mut out);
+        out
+    };
+    for (levels, bytes, expected) in [
+        (80, 0, "the nesting of an option exceeds"),
+        (20, 100_000, "the options exceed 1 MiB"),
+    ] {
+        let value = (0..levels).fold(vec![0; bytes], |inner, _| field(1, inner));
+        let message = [field(1, b"M".into()), field(7, field(5000, value))].concat();
+        let text = STANDARD.encode(field(4, message));
+        assert_fails(parse_with(&text, &[]), expected);
+    }
+}
+
+#[test]
+fn proto2_fields_with_one_json_name_get_advice() {
+    let text = |it| format!("message M {{ optional bool a_b = 1; optional bool aB = 2 {it}; }}");
+    let expected = "M.aB: the field has the same JSON name as a_b";
+    assert_fails(parse_with(&text(""), &[]), expected);
+    parse(&text("[json_name = 'other']"));
 }

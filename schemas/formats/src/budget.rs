@@ -1,7 +1,7 @@
 //! Bounds the work on one value.
 //!
-//! Nulls, empty records and defaults take no input, so a few bytes can describe a value of any
-//! size. The unit is a byte of memory, or a step that takes about as long as filling one.
+//! Names, nulls, empty records and defaults take no input, so a few bytes can describe a value of
+//! any size. The unit is a byte of memory, or a step that takes about as long as filling one.
 
 use crate::error::Error;
 use crate::limits::VALUE_DEPTH;
