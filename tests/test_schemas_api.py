@@ -10,7 +10,7 @@ import pytest
 from brokers import Broker, wait_until
 from certificates import Authority, password_of
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, SchemaRegistryError
-from google.protobuf.descriptor_pb2 import FileDescriptorProto
+from google.protobuf.descriptor_pb2 import DESCRIPTOR, FileDescriptorProto
 from registries import TOPIC, WITH_REGISTRY, Registry, avro
 from secured import Acl, Operation, Resource, grant, secure
 from wire import Record
@@ -78,6 +78,32 @@ def test_listings_filter_and_paginate(registry, name, order):
     for query, versions in [("", [1, 2, 1]), ("latestOnly=true", [2, 1]), ("deleted=true", [1, 2, 1, 1])]:
         assert [it["version"] for it in registry.get(f"/schemas?subjectPrefix={name}.&{query}")] == versions, query
     assert registry.get("/schemas/types") == ["JSON", "PROTOBUF", "AVRO"]
+
+
+def test_metadata_names_the_cluster(registry, server):
+    with server.connect() as connection:
+        cluster_id = connection.ask("DescribeCluster", 0).cluster_id
+    assert registry.get("/v1/metadata/id")["scope"]["clusters"]["kafka-cluster"] == cluster_id
+    assert registry.get("/v1/metadata/version")["version"]
+
+
+def test_version_of_a_reference_can_be_a_string(registry, name):
+    registry.register(f"{name}.a", proto("message A {}"))
+    body = proto('import "a"; message B { A a = 1; }', references=[{"name": "a", "subject": f"{name}.a", "version": "1"}])
+    assert registry.get(f"/schemas/ids/{registry.register(name, body)['id']}")["references"] == reference("a", f"{name}.a")
+
+
+def test_clients_release_of_descriptor_proto_keeps_its_content(registry, name):
+    file = FileDescriptorProto.FromString(DESCRIPTOR.serialized_pb)
+    file.message_type.add(name="OfNextRelease")
+    stored = registry.register(name, {"schemaType": "PROTOBUF", "schema": base64.b64encode(file.SerializeToString()).decode()})
+    assert "message OfNextRelease" in stored["schema"]
+
+
+def test_common_mistakes_in_a_body_get_advice(registry, name):
+    for body, advice in [({"schema": "message M {}"}, "schemaType"), ({"schema": '{"type": "object"}'}, "schemaType"),
+                         ({"type": "int"}, "as a JSON string"), ({"schema": {"type": "int"}}, "as a JSON string")]:
+        assert advice in registry.error("POST", f"/subjects/{name}/versions", body).message
 
 
 def test_errors_have_confluents_codes(registry, name, order):

@@ -381,6 +381,7 @@ def test_secured_registry_sees_each_users_own_login(own: Callable[..., Any], aut
     ottla("--command-config", "admin.properties", "schema", "register", "orders-value", "a.avsc")
     flags = ["--registry", url, "-X", f"schema.registry.ssl.ca.location={authority.certificate}"]
     assert "SASL_INHERIT" in ottla.error("schema", "list", "--registry", url, code=2)
+    assert "source's profile" in ottla.error("mirror", "--registry", url, "--to-registry", url.replace("https:", "http:"), "--dry-run")
     assert "basic.auth.user.info" in ottla.error("schema", "list", *flags)
     assert "hunter2" not in ottla.error("schema", "list", "--registry", url.replace("//", "//a:hunter2@"), code=2)
     alice = Cli(tmp_path, None, {"OTTLA_REGISTRY_USER_INFO": f"alice:{password_of('alice')}"})

@@ -94,9 +94,16 @@ fn on_target<T>(result: std::result::Result<T, Error>) -> Result<T> {
 }
 
 fn failure(side: &str, error: &Error) -> Failure {
+    let advice = error.message.contains("UnknownIssuer").then(|| {
+        format!(
+            "Set schema.registry.ssl.ca.location in the {side}'s profile or properties file. For \
+             Ottla's registry, basic.auth.credentials.source=SASL_INHERIT there uses the Kafka \
+             truststore and password."
+        )
+    });
     Failure {
         message: format!("{side} registry: {error}"),
-        advice: None,
+        advice,
         is_transient: error.is_retriable(),
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use hyper::Method;
+use ottla_client::admin::DescribeCluster;
 use ottla_web::{ApiError, Permission, Request, Response};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -66,6 +67,17 @@ async fn schema_request(request: &Request) -> Result<SchemaRequest, ApiError> {
     })
 }
 
+/// The registry's name is the default in Confluent's, and a cluster has only one registry.
+async fn cluster_id(request: &Request) -> Reply {
+    only(request, Method::GET)?;
+    let call = DescribeCluster::default();
+    let cluster = async { request.caller.admin()?.run(call).await }.await;
+    let failed = |why| Code::Store.with(format!("Cannot get the cluster's id: {why}"));
+    let id = cluster.map_err(failed)?.cluster_id;
+    let clusters = json!({"kafka-cluster": id, "schema-registry-cluster": "schema-registry"});
+    Ok(request.reply(&json!({"id": "", "scope": {"path": [], "clusters": clusters}})))
+}
+
 /// The schema's text as the whole body.
 fn raw(response: SchemaResponse) -> Response {
     let text = response.content.text;
@@ -95,6 +107,10 @@ impl Registry {
             [] => Ok(request.reply(&json!({}))),
             ["contexts"] => constant(json!(["."])),
             ["schemas", "types"] => constant(json!(["JSON", "PROTOBUF", "AVRO"])),
+            ["v1", "metadata", "id"] => cluster_id(request).await,
+            ["v1", "metadata", "version"] => {
+                constant(json!({"version": env!("CARGO_PKG_VERSION"), "commitId": ""}))
+            }
             ["schemas", ref rest @ ..] => self.schemas(request, rest).await,
             ["subjects"] => {
                 only(request, Method::GET)?;

@@ -5,6 +5,7 @@ use std::fmt;
 use md5::{Digest, Md5};
 use ottla_schemas::Format;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
 
 use super::contract::{Metadata, RuleSet, or_default};
 
@@ -13,7 +14,17 @@ use super::contract::{Metadata, RuleSet, or_default};
 pub struct Reference {
     pub name: String,
     pub subject: String,
+    #[serde(deserialize_with = "read_version")]
     pub version: i32,
+}
+
+/// Confluent's registry also accepts the number as a string.
+fn read_version<'de, D: Deserializer<'de>>(input: D) -> Result<i32, D::Error> {
+    let number = match Value::deserialize(input)? {
+        Value::String(text) => text.trim().parse().ok(),
+        other => other.as_i64().and_then(|it| it.try_into().ok()),
+    };
+    number.ok_or_else(|| serde::de::Error::custom("a reference's version must be a 32-bit integer"))
 }
 
 /// A schema's identity, in the JSON form that responses and stored records share.

@@ -5,18 +5,21 @@ use std::sync::Arc;
 
 use ottla_schemas::Format;
 use ottla_schemas::limits::{DEPENDENCIES, SCHEMA_BYTES};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::parser::{Form, Parsed, Parser, invalid, missing};
 use super::select::unqualified;
-use crate::error::{Code, Result, quoted};
+use crate::error::{Code, Error, Result, quoted};
 use crate::limits::{CONTRACT_BYTES, SUBJECT_BYTES};
 use crate::model::{Config, Content, Entry, Metadata, Reference, RuleSet, State, Version};
+
+const USAGE: &str = r#"send {"schema": "<the schema as a JSON string>"}"#;
 
 /// Unknown fields are ignored.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SchemaRequest {
+    #[serde(default, deserialize_with = "read_schema")]
     pub schema: Option<String>,
     pub schema_type: Option<String>,
     pub references: Option<Vec<Reference>>,
@@ -34,7 +37,30 @@ pub struct SchemaRequest {
     pub force: bool,
 }
 
+fn read_schema<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    match Deserialize::deserialize(input)? {
+        serde_json::Value::Null => Ok(None),
+        serde_json::Value::String(text) => Ok(Some(text)),
+        _ => Err(serde::de::Error::custom(format!(
+            "the field schema is not a string: {USAGE}"
+        ))),
+    }
+}
+
 impl SchemaRequest {
+    /// Adds advice to a parse error if the request seems to lack its `schemaType`.
+    fn explain(&self, mut error: Error) -> Error {
+        let text = self.schema.as_deref().unwrap_or_default().trim_start();
+        let json_schema = [r#""$schema""#, r#""properties""#, r#""object""#];
+        let is_foreign =
+            !text.starts_with(['{', '[', '"']) || json_schema.iter().any(|it| text.contains(it));
+        if self.schema_type.is_none() && !text.is_empty() && is_foreign {
+            error.message += ". Without \"schemaType\", the schema is read as Avro: set it to \
+                              PROTOBUF or JSON";
+        }
+        error
+    }
+
     /// The id to import the schema with. Clients send -1 for none.
     pub fn explicit_id(&self) -> Option<i32> {
         self.id.filter(|it| 0 <= *it)
@@ -141,10 +167,12 @@ impl Candidate {
         if content.text.trim().is_empty() {
             let latest = latest.filter(|_| sent != (None, None));
             content = latest
-                .ok_or_else(|| invalid("the field schema is empty"))?
+                .ok_or_else(|| invalid(format!("the field schema is empty: {USAGE}")))?
                 .clone();
         }
-        let parsed = parser.parse(state, &content)?;
+        let parsed = parser
+            .parse(state, &content)
+            .map_err(|it| request.explain(it))?;
         content.text = parsed.text(normalize).into();
         check_size(
             "The schema in its canonical form",
