@@ -17,7 +17,7 @@ from brokers import wait_until
 from certificates import Authority, IdentityProvider, password_of
 from commands import DEADLINE_SECONDS, Cli
 from launcher import Cluster
-from secured import secure
+from secured import DENY, OTHER_ADDRESS, Acl, Operation, Resource, grant, revoke, secure
 
 CONSOLE = ["--console", "127.0.0.1:0"]
 SETTINGS = {"console": "127.0.0.1:0", "offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
@@ -42,10 +42,12 @@ class Browser:
     def __init__(self, output: str, tls: ssl.SSLContext | None = None) -> None:
         self.url = urlsplit(re.findall(r"^console on (\S+)$", output, re.M)[0])
         self.tls, self.cookie, self.csrf = tls, "", ""
+        self.source = "127.0.0.1"
 
     def request(self, method: str, target: str, body: str | None = None, **headers: str | None) -> Response:
         if self.tls:
-            connection: http.client.HTTPConnection = http.client.HTTPSConnection(self.url.netloc, timeout=DEADLINE_SECONDS, context=self.tls)
+            connection: http.client.HTTPConnection = http.client.HTTPSConnection(self.url.netloc, timeout=DEADLINE_SECONDS, context=self.tls,
+                                                                                 source_address=(self.source, 0))
         else:
             connection = http.client.HTTPConnection(self.url.netloc, timeout=DEADLINE_SECONDS)
         origin = f"{self.url.scheme}://{self.url.netloc}" if method == "POST" else None
@@ -321,6 +323,24 @@ def test_oauth_token_logs_in_as_its_subject(visitor: Callable[[str | None], Brow
     for wrong in (provider.token("admin", "forged"), token("admin", exp=1), token("admin", aud="other"), "not a token"):
         response = visitor(None).post("/login", mechanism="OAUTHBEARER", password=wrong)
         assert (response.status, wrong in response.body) == (403, False), response.text
+
+
+def test_address_of_the_node_does_not_bypass_acls_for_hosts(visitor: Callable[[str | None], Browser], secured: Any, provider: IdentityProvider) -> None:
+    bob, alice = visitor("bob"), visitor("alice")
+    bob.source = alice.source = OTHER_ADDRESS
+    assert bob.get("/topics").status == 200
+    denial = Acl("User:bob", Operation.READ, Resource.TOPIC, "by-host")._replace(permission_type=DENY, host=OTHER_ADDRESS)
+    with secured.connect() as admin:
+        grant(admin, [denial])
+        bob.sees(OTHER_ADDRESS, "/topics", status=403)
+        assert bob.post("/topic/create", confirm="yes", name="by-host").text.startswith("No access")
+        for login in ({"mechanism": "PLAIN", "user": "bob ", "password": password_of("bob")},
+                      {"mechanism": "OAUTHBEARER", "password": provider.token("bob", password_of("bob"))}):
+            response = bob.post("/login", **login)
+            assert response.status == 403 and OTHER_ADDRESS in response.text
+        assert alice.get("/topics").status == visitor("bob").get("/topics").status == 200
+        revoke(admin, [denial])
+    bob.sees("Topics", "/topics", status=200)
 
 
 def test_acls_and_users_are_managed(visitor: Callable[[str | None], Browser]) -> None:

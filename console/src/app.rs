@@ -1,5 +1,6 @@
 //! The state of a running console. Only its own thread uses it.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use ottla_client::Runtime;
@@ -7,7 +8,8 @@ use ottla_web::{LoginLimiter, Site};
 use tokio::sync::Semaphore;
 
 use crate::limits;
-use crate::session::Sessions;
+use crate::problem::Problem;
+use crate::session::{Session, Sessions};
 use crate::target::Target;
 
 pub struct App {
@@ -46,5 +48,14 @@ impl App {
             record_requests: Arc::new(Semaphore::new(limits::RECORD_REQUESTS)),
             clients,
         }
+    }
+
+    /// Fails if the session's user would bypass an ACL for the host `peer`.
+    pub async fn check_host(&self, peer: IpAddr, session: &Session) -> Result<(), Problem> {
+        let Some(hosts) = &self.target.hosts else {
+            return Ok(());
+        };
+        let checked = hosts.check(peer, &|name| session.may_be(name)).await;
+        checked.map_err(|it| Problem::new(it.status(), format!("No access: {}.", it.message)))
     }
 }

@@ -71,6 +71,10 @@ pub fn page(app: &App, fields: &Fields, problem: Option<Problem>) -> Response {
 pub async fn submit(app: &App, peer: IpAddr, fields: &Fields, is_https: bool) -> Response {
     match log_in(app, peer, fields).await {
         Ok(session) => {
+            if let Err(problem) = app.check_host(peer, &session).await {
+                app.sessions.close(&session);
+                return page(app, fields, Some(problem));
+            }
             let secure = if is_https { "; Secure" } else { "" };
             let cookie = format!("{}={}; {COOKIE_ATTRIBUTES}{secure}", app.cookie, session.id);
             response::with_header(

@@ -1,7 +1,7 @@
 //! Guards every request, and passes it to its page.
 //!
-//! The checks run in this order: `Host`, method, `Origin` of a POST, session, size of the form, CSRF
-//! token. Only the assets and the login page need no session.
+//! The checks run in this order: `Host`, method, `Origin` of a POST, session, ACLs for hosts, size
+//! of the form, CSRF token. Only the assets and the login page need no session.
 
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -77,8 +77,12 @@ async fn route(
             return Ok(response::redirect(&link("/login", &[("next", &next)])));
         }
     };
+    if path != "/logout" || !is_post {
+        app.check_host(peer, &session).await?;
+    }
     let visit = Visit {
         app,
+        peer,
         session,
         path: path.to_owned(),
         fields,

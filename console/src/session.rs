@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_web::may_name;
 use subtle::ConstantTimeEq;
 use tokio::sync::Semaphore;
 
@@ -55,6 +56,18 @@ pub struct Session {
     owner: String,
     started: Instant,
     last_used: Cell<Instant>,
+}
+
+impl Session {
+    /// Whether the brokers can know this session's user by that name.
+    pub fn may_be(&self, name: &str) -> bool {
+        match (&*self.user, &*self.owner) {
+            ("", "") => name == "ANONYMOUS",
+            ("", token) => may_name(token, name),
+            // The Kafka client trims the name.
+            (user, _) => user.trim() == name,
+        }
+    }
 }
 
 /// All current sessions.

@@ -3,7 +3,7 @@
 use ottla_client::Error;
 use ottla_operations::connection::Connection;
 use ottla_runtime::console::ClientRoute;
-use ottla_web::{OAUTH, PASSWORD_MECHANISMS, RegistryAccess};
+use ottla_web::{HostCheck, OAUTH, PASSWORD_MECHANISMS, RegistryAccess};
 
 /// The cluster that a console shows. It holds no SASL credentials.
 #[derive(Clone, Debug)]
@@ -17,6 +17,8 @@ pub struct Target {
     pub cluster_id: Option<String>,
     /// The Schema Registry, if there is one.
     pub registry: Option<RegistryAccess>,
+    /// Set if the console runs in a node that enforces ACLs.
+    pub hosts: Option<HostCheck>,
 }
 
 impl Target {
@@ -40,6 +42,7 @@ impl Target {
             read_only: false,
             cluster_id: None,
             registry: None,
+            hosts: None,
         }
     }
 

@@ -1,5 +1,6 @@
 //! A request that has passed all guards, as the pages see it.
 
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use ottla_operations::offload::offload;
@@ -18,6 +19,8 @@ use crate::session::Session;
 #[derive(Clone)]
 pub struct Visit {
     pub app: Rc<App>,
+    /// The browser's address.
+    pub peer: IpAddr,
     pub session: Rc<Session>,
     pub path: String,
     /// The fields of the query string, then those of the form.

@@ -12,10 +12,10 @@ use ottla_metadata::config::StaticConfig;
 use ottla_sasl::{Credentials, JaasEntry, LoginModule};
 
 use crate::address::Address;
-use crate::console::ClientRoute;
+use crate::console::{ClientRoute, has_acls};
 use crate::listeners::Listeners;
 use crate::paths;
-use crate::security::{AUTHORIZER, Security, jaas, tls_setting};
+use crate::security::{Security, jaas, tls_setting};
 use crate::settings::{Misuse, Settings};
 
 /// The setting that names a file with the registry's own client settings.
@@ -115,8 +115,6 @@ pub struct ApiRoute {
     pub https: Option<usize>,
     /// `auto.create.topics.enable`.
     pub creates_topics: bool,
-    /// Whether the brokers check ACLs.
-    pub has_acls: bool,
     allows_plaintext: bool,
 }
 
@@ -135,11 +133,7 @@ impl ApiRoute {
             let is_second = is_inter_broker == protocol.uses_sasl();
             (!protocol.uses_sasl(), !protocol.uses_tls(), is_second)
         };
-        let has_acls = node
-            .statics
-            .text(AUTHORIZER)
-            .is_some_and(|it| !it.is_empty());
-        let identifies = has_acls
+        let identifies = has_acls(node.statics)
             || all
                 .clone()
                 .any(|at| asks_for(at, &["required", "requested"]));
@@ -160,7 +154,6 @@ impl ApiRoute {
             https: with_tls.find(|at| !plaintext && node.protocol(*at).uses_tls()),
             creates_topics: (node.statics.text("auto.create.topics.enable"))
                 .is_none_or(|it| it.trim().eq_ignore_ascii_case("true")),
-            has_acls,
             allows_plaintext: plaintext,
         })
     }

@@ -11,7 +11,7 @@ use ottla_metadata::config::StaticConfig;
 use crate::address::Address;
 use crate::listeners::Listeners;
 use crate::paths;
-use crate::security::{Security, tls_setting};
+use crate::security::{AUTHORIZER, Security, tls_setting};
 use crate::settings::{Misuse, Settings};
 
 /// The `ssl.*` settings with which a client verifies the brokers.
@@ -71,6 +71,8 @@ pub struct ClientRoute {
     pub settings: Vec<(String, String)>,
     /// The SASL mechanisms that the listener accepts.
     pub mechanisms: Vec<String>,
+    /// Whether the node enforces ACLs.
+    pub has_acls: bool,
 }
 
 impl ClientRoute {
@@ -127,6 +129,11 @@ impl ClientRoute {
             listener,
             settings,
             mechanisms: mechanisms.map(|it| it.name().to_owned()).collect(),
+            has_acls: has_acls(statics),
         }
     }
+}
+
+pub(crate) fn has_acls(statics: &StaticConfig) -> bool {
+    statics.text(AUTHORIZER).is_some_and(|it| !it.is_empty())
 }

@@ -52,7 +52,7 @@ impl HostAcls {
     pub fn would_bypass(&self, peer: IpAddr, is_user: impl Fn(&str) -> bool) -> bool {
         let peer = peer.to_canonical();
         // A process on the node can connect from any of the node's addresses.
-        if peer == Ipv4Addr::LOCALHOST || peer == Ipv6Addr::LOCALHOST || self.own.contains(&peer) {
+        if is_localhost(peer) || self.own.contains(&peer) {
             return false;
         }
         self.rules.iter().any(|(acl, hosts)| {
@@ -65,6 +65,11 @@ impl HostAcls {
             gains && (acl.principal == WILDCARD_PRINCIPAL || user.is_some_and(&is_user))
         })
     }
+}
+
+/// Whether the address is 127.0.0.1 or ::1.
+pub fn is_localhost(address: IpAddr) -> bool {
+    address == Ipv4Addr::LOCALHOST || address == Ipv6Addr::LOCALHOST
 }
 
 /// The local address of a connection to `target`. Connecting a UDP socket sends nothing.

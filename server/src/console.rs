@@ -6,11 +6,10 @@ use clap::Args;
 use ottla_cli::{Context, Error, Flags};
 use ottla_console::{Console, Listener, Target};
 use ottla_runtime::address::Address;
-use ottla_runtime::binding::Told;
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::console::{ClientRoute, ConsoleSettings};
-use ottla_runtime::node::Failure;
-use ottla_web::RegistryAccess;
+use ottla_runtime::node::{Failure, Node};
+use ottla_web::{HostCheck, RegistryAccess};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -95,17 +94,15 @@ impl NodeConsole {
         Ok(Some(NodeConsole { listener, route }))
     }
 
-    /// Starts to serve. `listeners` are the node's bound client listeners.
-    pub fn start(
-        self,
-        listeners: &[Told],
-        registry: Option<RegistryAccess>,
-    ) -> Result<Console, String> {
+    /// Starts to serve.
+    pub fn start(self, node: &Node, registry: Option<RegistryAccess>) -> Result<Console, String> {
         let failed = |why: String| format!("cannot start the console: {why}");
-        let bootstrap = listeners[self.route.listener].address.to_string();
+        let listener = &node.told[self.route.listener];
+        let bootstrap = listener.address.to_string();
+        let hosts = (self.route.has_acls).then(|| HostCheck::new(node.handle(), &listener.name));
         let mut target =
             Target::of_node(&bootstrap, self.route).map_err(|it| failed(it.to_string()))?;
-        target.registry = registry;
+        (target.registry, target.hosts) = (registry, hosts);
         self.listener
             .serve(target)
             .map_err(|it| failed(it.to_string()))

@@ -47,7 +47,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     let apis = apis.start(&node)?;
     // The node has started, and does not need its console.
     let console = console.and_then(|it| {
-        it.start(&node.told, apis.access.clone())
+        it.start(&node, apis.access.clone())
             .inspect_err(|why| tracing::error!("{why}"))
             .ok()
     });

@@ -1,12 +1,14 @@
 //! Admits a caller who has logged in, unless that would bypass an ACL for their host.
 
+use std::fmt;
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ottla_runtime::host_acls::HostAcls;
+use ottla_runtime::host_acls::{HostAcls, is_localhost};
 use ottla_runtime::node::NodeHandle;
 use serde_json::{Map, Value};
 use tokio::sync::Mutex;
@@ -16,24 +18,57 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::limits;
 
-/// The recent ACLs for hosts.
-pub(crate) struct Hosts {
+type Snapshot = (Instant, Option<Arc<HostAcls>>);
+
+/// Rejects users who would gain a permission because the brokers see them at the node's address.
+#[derive(Clone)]
+pub struct HostCheck {
     node: NodeHandle,
-    /// The name of the callers' listener.
+    /// The name of the users' listener.
     listener: String,
-    recent: Mutex<Option<(Instant, Option<Rc<HostAcls>>)>>,
+    recent: Arc<Mutex<Option<Snapshot>>>,
 }
 
-impl Hosts {
-    pub fn new((node, listener): (NodeHandle, String)) -> Hosts {
-        Hosts {
+impl fmt::Debug for HostCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HostCheck").finish_non_exhaustive()
+    }
+}
+
+impl HostCheck {
+    /// Checks users of the listener with this name against the node's ACLs.
+    pub fn new(node: NodeHandle, listener: &str) -> HostCheck {
+        HostCheck {
             node,
-            listener,
-            recent: Mutex::new(None),
+            listener: listener.to_owned(),
+            recent: Arc::default(),
         }
     }
 
-    async fn acls(&self) -> Option<Rc<HostAcls>> {
+    /// Checks a user at `peer`. `is_user` says whether a name in an ACL can be theirs.
+    pub async fn check(
+        &self,
+        peer: IpAddr,
+        is_user: &dyn Fn(&str) -> bool,
+    ) -> Result<(), ApiError> {
+        let peer = peer.to_canonical();
+        // An operator on the node needs the console most when the ACLs are unavailable.
+        if is_localhost(peer) {
+            return Ok(());
+        }
+        let unknown = || ApiError::new(50301, "the cluster is unreachable: cannot check its ACLs");
+        let acls = self.acls().await.ok_or_else(unknown)?;
+        if !acls.would_bypass(peer, is_user) {
+            return Ok(());
+        }
+        let why = format!(
+            "an ACL gives this user less access from {peer} than from the node's address, at which \
+             the brokers see HTTP requests: use a Kafka client, or change the ACL's hosts"
+        );
+        Err(ApiError::new(40301, why))
+    }
+
+    async fn acls(&self) -> Option<Arc<HostAcls>> {
         let mut recent = self.recent.lock().await;
         if let Some((at, acls)) = &*recent
             && at.elapsed() < limits::HOST_ACLS_AGE
@@ -42,7 +77,7 @@ impl Hosts {
         }
         let (node, listener) = (self.node.clone(), self.listener.clone());
         let read = spawn_blocking(move || HostAcls::read(&node, &listener)).await;
-        let acls = read.ok().flatten().map(Rc::new);
+        let acls = read.ok().flatten().map(Arc::new);
         *recent = Some((Instant::now(), acls.clone()));
         acls
     }
@@ -54,7 +89,7 @@ pub struct Admission {
     pub(crate) caller: Rc<Caller>,
     pub(crate) peer: IpAddr,
     /// `None` if the cluster has no ACLs.
-    pub(crate) hosts: Option<Rc<Hosts>>,
+    pub(crate) hosts: Option<Rc<HostCheck>>,
 }
 
 impl Admission {
@@ -68,17 +103,7 @@ impl Admission {
         let Some(hosts) = &self.hosts else {
             return Ok(());
         };
-        let unknown = || ApiError::new(50301, "the cluster is unreachable: cannot check its ACLs");
-        let acls = hosts.acls().await.ok_or_else(unknown)?;
-        if !acls.would_bypass(self.peer, |user| self.may_be(user)) {
-            return Ok(());
-        }
-        let peer = self.peer.to_canonical();
-        let why = format!(
-            "an ACL gives this user less access from {peer} than from the node's address, at which \
-             the brokers see HTTP requests: use a Kafka client, or change the ACL's hosts"
-        );
-        Err(ApiError::new(40301, why))
+        hosts.check(self.peer, &|user| self.may_be(user)).await
     }
 
     fn may_be(&self, user: &str) -> bool {
@@ -92,7 +117,7 @@ impl Admission {
 }
 
 /// Whether a token can belong to a user. Each broker decides which claim names the user.
-fn may_name(token: &str, user: &str) -> bool {
+pub fn may_name(token: &str, user: &str) -> bool {
     let payload = token.split('.').nth(1).unwrap_or_default();
     let json = URL_SAFE_NO_PAD.decode(payload).unwrap_or_default();
     let Ok(claims) = serde_json::from_slice::<Map<String, Value>>(&json) else {

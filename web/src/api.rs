@@ -22,7 +22,7 @@ use ottla_runtime::security::ServerKeys;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use crate::admission::{Admission, Hosts};
+use crate::admission::{Admission, HostCheck};
 use crate::body::Response;
 use crate::error::ApiError;
 use crate::guard::LocalHosts;
@@ -71,8 +71,7 @@ pub struct Api {
     bound: BoundApi,
     connection: Connection,
     keys: Option<ServerKeys>,
-    /// The node that has the ACLs, and the name of the callers' listener.
-    hosts: Option<(NodeHandle, String)>,
+    hosts: Option<HostCheck>,
     log: Log,
 }
 
@@ -113,7 +112,7 @@ impl BoundApi {
 impl Api {
     /// Rejects callers who would bypass an ACL for their host. `listener` is the route's.
     pub fn with_host_acls(mut self, node: NodeHandle, listener: &str) -> Api {
-        self.hosts = (self.bound.route.has_acls).then(|| (node, listener.to_owned()));
+        self.hosts = (self.bound.route.client.has_acls).then(|| HostCheck::new(node, listener));
         self
     }
 
@@ -147,7 +146,7 @@ impl Api {
             Guarded {
                 service: make(&context),
                 logins: Logins::new(connection.clone(), mechanisms.clone(), runtime),
-                hosts: self.hosts.clone().map(|it| Rc::new(Hosts::new(it))),
+                hosts: self.hosts.clone().map(Rc::new),
                 local_hosts,
                 buffered: Rc::default(),
                 unsent: Unsent::default(),
@@ -175,7 +174,7 @@ impl Api {
 struct Guarded<S> {
     service: S,
     logins: Logins,
-    hosts: Option<Rc<Hosts>>,
+    hosts: Option<Rc<HostCheck>>,
     local_hosts: LocalHosts,
     /// The bytes of the bodies of all requests in flight.
     buffered: Rc<Cell<usize>>,

@@ -32,7 +32,7 @@ mod throttle;
 mod unsent;
 mod upload;
 
-pub use admission::Admission;
+pub use admission::{Admission, HostCheck, may_name};
 pub use api::{Api, BoundApi, Context, Log, Service};
 pub use body::{Body, Response, complete, streamed};
 pub use caller::Caller;

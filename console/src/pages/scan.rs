@@ -192,6 +192,7 @@ async fn run(visit: &Visit, events: &Events) -> Result<Markup, Problem> {
         if visit.session.scans.is_closed() {
             return Err(Problem::forbidden("The session has ended."));
         }
+        visit.app.check_host(visit.peer, &visit.session).await?;
         if !is_forward {
             records.sort_by_key(|it| Reverse(age(it)));
             records.truncate(PAGE_ROWS);
