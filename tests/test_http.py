@@ -230,6 +230,12 @@ def test_v3_reports_each_record_in_order(api, raw, topic):
          "headers": [{"key": "a", "value": "1"}, {"key": "b", "value": None}]}]
 
 
+def test_v3_reports_no_timestamp_that_the_broker_has_replaced(api, raw, name):
+    raw.create(name, 1, **{"message.timestamp.type": "LogAppendTime"})
+    report = api.v3(name, text("a", timestamp=5)).json
+    assert report["offset"] == 0 and "timestamp" not in report
+
+
 def test_v3_stream_reports_records_before_the_request_ends(api, topic):
     with closing(api.connect()) as connection:
         def send(part: str) -> None:
@@ -331,6 +337,14 @@ def test_schema_errors_say_what_is_wrong(api, raw, topic):
     assert raw.records(topic) == []
 
 
+def test_common_mistakes_get_advice(api, topic):
+    assert api.v3(topic, {"value": {"data": 1}}).fails(42205, 'set "type" to JSON')
+    assert api.get(f"/topics/{topic}/records", offset=1).fails(400, "use from, until")
+    assert api.get(f"/topics/{topic}/events", limit=1).fails(400, '"limit"')
+    assert api.post(f"/topics/{topic}/records", {}).fails(405, "POST /topics/TOPIC")
+    assert api.get("/subjects").fails(404, "Schema Registry")
+
+
 # Listings and reads
 
 
@@ -427,6 +441,9 @@ def test_web_pages_cannot_use_an_open_api(api, registry, raw, topic):
         assert client.post(path, body, Origin=client.url).fails(403, "Origin")
         assert client.post(path, body, Content_Type="text/plain").fails(415)
         assert client.post(path, body, Content_Type="").fails(415)
+        for site, mode, destination, status in [("cross-site", "no-cors", "image", 403), ("cross-site", "navigate", "iframe", 403),
+                                                ("cross-site", "navigate", "document", 200), ("same-origin", "cors", "empty", 200)]:
+            assert client.request("GET", "/", Sec_Fetch_Site=site, Sec_Fetch_Mode=mode, Sec_Fetch_Dest=destination).status == status
         assert client.request("GET", "/", Host="rebound.example").fails(421)
         assert "Access-Control-Allow-Origin" not in client.request("GET", "/", Origin="http://page.example").headers
     assert raw.records(topic) == [] and topic not in registry.get("/subjects").json

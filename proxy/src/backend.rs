@@ -12,6 +12,7 @@ use crate::errors::{self, PARTITION_NOT_FOUND, TOPIC_NOT_FOUND};
 use crate::limits;
 use crate::producers::Producers;
 use crate::schemas::Schemas;
+use crate::timestamps::Timestamps;
 
 /// Kafka's limit for the name of a topic.
 const TOPIC_BYTES: usize = 249;
@@ -27,6 +28,7 @@ pub struct Backend {
 pub struct Clients {
     pub schemas: Schemas,
     pub producers: Producers,
+    pub timestamps: Timestamps,
 }
 
 impl Backend {
@@ -42,6 +44,7 @@ impl Backend {
         caller.state(|| Clients {
             schemas: Schemas::new(self.registry.as_ref(), caller),
             producers: Producers::default(),
+            timestamps: Timestamps::default(),
         })
     }
 

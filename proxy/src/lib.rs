@@ -5,6 +5,7 @@
 //! |---|---|
 //! | Clusters, topics and partitions | `listings` |
 //! | Produce | `produce_v2`, `produce_v3`, `splitter`, `sender`, `producers`, `schemas` |
+//! | Timestamps in v3 reports | `timestamps` |
 //! | Pages and streams of records | `read`, `reader`, `cursor` |
 //!
 //! Invariants:
@@ -25,6 +26,7 @@ mod reader;
 mod schemas;
 mod sender;
 mod splitter;
+mod timestamps;
 
 use hyper::Method;
 use ottla_web::{Api, ApiError, RegistryAccess, Request, Response, Server, Service};
@@ -72,6 +74,21 @@ impl Service for Routes {
                 Err(request.method_not_allowed())
             }
             (&Method::GET, ["v3", "clusters", rest @ ..]) => listings::v3(request, rest).await,
+            (&Method::POST, ["topics", _, "records"]) => {
+                let why = "this path only reads: produce with POST /topics/TOPIC or POST \
+                           /v3/clusters/CLUSTER/topics/TOPIC/records";
+                Err(ApiError::new(405, why))
+            }
+            (
+                _,
+                [
+                    "subjects" | "schemas" | "compatibility" | "config" | "mode",
+                    ..,
+                ],
+            ) => {
+                let why = "this is the HTTP API: send this request to the Schema Registry's port";
+                Err(ApiError::new(404, why))
+            }
             (&Method::GET, _) => listings::v2(request, path).await,
             (_, ["consumers", ..]) => {
                 let why = "consumer instances are not supported: read /topics/TOPIC/records or \

@@ -42,3 +42,7 @@ pub const SCHEMA_AGE: Duration = Duration::from_secs(1);
 pub const WRITERS: usize = 16;
 /// The characters of an error message. Messages can quote the input.
 pub const MESSAGE_CHARS: usize = 1_000;
+/// The topics whose `message.timestamp.type` is remembered for one caller.
+pub const TIMESTAMP_TYPES: usize = 100;
+/// How long it is remembered.
+pub const TIMESTAMP_TYPE_AGE: Duration = Duration::from_secs(60);

@@ -4,6 +4,7 @@
 //! A chunked request is a stream: reports follow while the records still arrive, and the status is
 //! 200. Otherwise the status is that of the first failure.
 
+use std::rc::Rc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -12,14 +13,14 @@ use ottla_client::{Outgoing, Producer, RecordHeader};
 use ottla_machine::quoted;
 use ottla_operations::records::{format_time, parse_time};
 use ottla_schema_client::{Definition, Format, Options, Part, Source, Subject};
-use ottla_web::{Admission, ApiError, Request, Response, Upload, complete, streamed};
+use ottla_web::{Admission, ApiError, Caller, Request, Response, Upload, complete, streamed};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::task::{spawn_local, yield_now};
 
-use crate::backend::Backend;
+use crate::backend::{Backend, Clients};
 use crate::errors::{self, BAD_SCHEMA, within};
 use crate::limits;
 use crate::schemas::Choice;
@@ -92,8 +93,13 @@ struct Input {
     yielded: Instant,
 }
 
-/// The cluster and the topic that reports name.
-struct Output(String, String);
+/// Turns pending records into reports.
+struct Output {
+    cluster: String,
+    topic: String,
+    caller: Rc<Caller>,
+    clients: Rc<Clients>,
+}
 
 pub async fn produce(
     backend: &Backend,
@@ -106,7 +112,12 @@ pub async fn produce(
         admission: request.admission.clone(),
         yielded: Instant::now(),
     };
-    let output = Output(cluster.chars().take(64).collect(), topic.to_owned());
+    let output = Output {
+        cluster: cluster.chars().take(64).collect(),
+        topic: topic.to_owned(),
+        caller: request.caller.clone(),
+        clients: backend.clients(&request.caller),
+    };
     if request.header("transfer-encoding").is_some()
         && let Some(upload) = request.upload()
     {
@@ -263,7 +274,13 @@ impl Input {
             kind => {
                 let format = kind.map(format).transpose()?;
                 let choice = data.choice(&self.sender.topic, part, format)?;
-                let writer = self.sender.writer(choice).await?;
+                let writer = self.sender.writer(choice).await.map_err(|mut error| {
+                    if error.code == BAD_SCHEMA && format.is_none() && !data.names_schema() {
+                        error.message += ". To send data without a schema, set \"type\" to JSON, \
+                                          STRING or BINARY";
+                    }
+                    error
+                })?;
                 let found = type_name(writer.format());
                 if format.is_some_and(|it| it != writer.format()) {
                     let why = format!("schema {} has the type {found}", writer.id);
@@ -368,12 +385,15 @@ impl Output {
             let position = acknowledged(it.sent).await?;
             let mut report = json!({
                 "error_code": 200,
-                "cluster_id": self.0,
-                "topic_name": self.1,
+                "cluster_id": self.cluster,
+                "topic_name": self.topic,
                 "partition_id": position.partition,
                 "offset": position.offset,
-                "timestamp": format_time(it.timestamp),
             });
+            let timestamps = &self.clients.timestamps;
+            if !timestamps.are_replaced(&self.caller, &self.topic).await {
+                report["timestamp"] = format_time(it.timestamp).into();
+            }
             for (name, encoded) in [("key", it.key), ("value", it.value)] {
                 if let Some(encoded) = encoded {
                     report[name] = json!(encoded);

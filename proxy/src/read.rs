@@ -24,8 +24,19 @@ use crate::reader::Reader;
 use crate::{errors, limits};
 
 const EVENTS: &str = "text/event-stream";
+/// The query parameters of a stream. A page also has `limit`.
+const PARAMETERS: &[&str] = &[
+    "from",
+    "until",
+    "cursor",
+    "partition",
+    "filter",
+    "isolation",
+    "raw",
+];
 
 pub async fn page(backend: &Backend, request: &Request, topic: &str) -> Result<Response, ApiError> {
+    request.allow_parameters(&[PARAMETERS, &["limit"]].concat())?;
     let most = request.number("limit")?.unwrap_or(limits::PAGE_RECORDS);
     let query = Query {
         topic: topic.to_owned(),
@@ -71,6 +82,7 @@ pub async fn events(
     request: &Request,
     topic: &str,
 ) -> Result<Response, ApiError> {
+    request.allow_parameters(PARAMETERS)?;
     let query = Query {
         topic: topic.to_owned(),
         from: match request.query("until") {

@@ -2,6 +2,7 @@
 //!
 //! - A browser sends `Origin` with every request that can write. An API serves no pages, so every
 //!   origin is foreign, including a name that a page has rebound to the API's address.
+//! - A page cannot read the response to a GET, but could start costly reads and time them.
 //! - A form cannot send a JSON content type.
 //! - A rebound name could still read, so an open API serves only local names to browsers, and on
 //!   loopback to everyone.
@@ -40,6 +41,13 @@ pub(crate) fn check(head: &Parts, has_body: bool, local: LocalHosts) -> Result<(
         let why = "without TLS or logins, browsers cannot use a host name here: use localhost or \
                    an IP address";
         return Err(ApiError::new(421, why));
+    }
+    let fetch = |name: &str, value: &str| head.headers.get(name).is_some_and(|it| it == value);
+    let is_link = fetch("sec-fetch-mode", "navigate") && fetch("sec-fetch-dest", "document");
+    if fetch("sec-fetch-site", "cross-site") && !is_link {
+        let why = "pages of other sites cannot send requests here: serve the page and the API \
+                   from one origin, through a proxy";
+        return Err(ApiError::new(403, why));
     }
     if matches!(head.method, Method::GET | Method::HEAD) {
         return Ok(());

@@ -86,6 +86,15 @@ impl Request {
         named.map(|it| &*it.1).collect()
     }
 
+    /// Fails if the query has any other parameter.
+    pub fn allow_parameters(&self, known: &[&str]) -> Result<(), ApiError> {
+        let unknown = self.parameters.iter().find(|it| !known.contains(&&*it.0));
+        unknown.map_or(Ok(()), |(name, _)| {
+            let why = format!("unknown parameter {name:?}: use {}", known.join(", "));
+            Err(ApiError::new(400, why))
+        })
+    }
+
     /// The value of a header, if it is ASCII.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
