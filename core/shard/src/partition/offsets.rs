@@ -54,6 +54,13 @@ impl Partition {
 }
 
 impl Partitions {
+    /// Whether a follower in log directory `dir` has a start offset that it cannot report yet. It
+    /// cannot join the ISR until then.
+    pub fn has_unsaved_starts(&self, dir: usize) -> bool {
+        self.iter()
+            .any(|(_, it)| it.dir == dir && it.durable_start.is_some())
+    }
+
     /// Lets the followers in log directory `dir` report the start offsets that a save has made
     /// durable, and requests another save for the rest.
     pub fn publish_saved_starts(&mut self, dir: usize, dirs: &mut LogDirs) {

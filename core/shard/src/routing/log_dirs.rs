@@ -113,6 +113,7 @@ impl Shard {
             SaveOutcome::Deferred => {
                 let is_awaited = self.dirs[dir].checkpoints.has_stale()
                     || self.checkpointer.has_deletions()
+                    || self.partitions.has_unsaved_starts(dir)
                     || self.truncations.has_waiting()
                     || self.relocations.waits_for_save(dir);
                 if is_awaited {
