@@ -336,6 +336,7 @@ pub struct Oracles {
     modern: modern::ModernGroups,
     known_errors: known_errors::KnownErrors,
     cursors: cursors::Cursors,
+    periodic_work: periodic_work::PeriodicWork,
     groups_replay: groups_replay::GroupsReplay,
 }
 
@@ -384,7 +385,6 @@ impl Oracles {
                 Box::<fetch_sessions::FetchSessions>::default(),
                 Box::<hang_ups::HangUps>::default(),
                 Box::<high_watermarks::HighWatermarks>::default(),
-                Box::<periodic_work::PeriodicWork>::default(),
                 Box::<polls::Polls>::default(),
                 Box::<receipts::Receipts>::default(),
             ],
@@ -398,6 +398,7 @@ impl Oracles {
             modern: modern::ModernGroups::default(),
             known_errors: known_errors::KnownErrors::default(),
             cursors: cursors::Cursors::default(),
+            periodic_work: periodic_work::PeriodicWork::default(),
             groups_replay: groups_replay::GroupsReplay::default(),
         }
     }
@@ -489,6 +490,7 @@ impl Oracles {
         }
         if of_clients {
             check(&mut self.cursors, &scene)?;
+            check(&mut self.periodic_work, &scene)?;
             check(&mut self.groups_replay, &scene)?;
         }
         Ok(())

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 
 use ottla_broker::{Broker, ReplicaView};
+use ottla_machine::NodeId;
 use ottla_metadata::config::{Layers, StaticConfig};
 use ottla_record::Batch;
 
@@ -19,12 +20,17 @@ use super::{Oracle, Scene, Verdict, excuses, fired};
 use crate::atlas::Entry;
 use crate::group_log;
 use crate::history::Partition;
+use crate::observer::ReplicaState;
 use crate::on_disk;
 use crate::script::{MS, Nanos};
 use crate::{node_config, observer};
 
 #[derive(Clone, Debug, Default)]
-pub struct PeriodicWork;
+pub struct PeriodicWork {
+    /// Each replica's log start offset, and when it last changed. The share coordinator raises it
+    /// while clients are idle.
+    starts: BTreeMap<(NodeId, Partition), (i64, Nanos)>,
+}
 
 const NAME: &str = "periodic-work";
 /// A task must have run if the idle time covers this many of its intervals.
@@ -57,6 +63,17 @@ impl Oracle for PeriodicWork {
         NAME
     }
 
+    fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
+        for replica in replicas {
+            let start = self.starts.entry((scene.node, replica.partition));
+            let start = start.or_insert((replica.log_start, 0));
+            if start.0 != replica.log_start {
+                *start = (replica.log_start, scene.at);
+            }
+        }
+        Ok(())
+    }
+
     fn rested(&mut self, scene: &Scene<'_>, rest: Rest) -> Verdict {
         let Some(broker) = scene.broker else {
             return Ok(());
@@ -78,7 +95,11 @@ impl Oracle for PeriodicWork {
             let layers = broker
                 .image()
                 .layers(Some(held.topic), scene.node, &statics);
-            if rest.covers(statics.integer("log.retention.check.interval.ms")) {
+            let moved_lately = self
+                .starts
+                .get(&(scene.node, partition))
+                .is_some_and(|(_, at)| *at > scene.at - rest.lasted / 2);
+            if rest.covers(statics.integer("log.retention.check.interval.ms")) && !moved_lately {
                 check_retention(scene, &dir, &held, &layers, rest)?;
             }
             let end = durable.get(&partition).map_or(0, |log| log.end);
