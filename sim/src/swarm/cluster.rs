@@ -188,6 +188,7 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
         ("default.replication.factor", replicas),
         ("min.insync.replicas", min_isr),
         ("transaction.state.log.min.isr", min_isr),
+        ("share.coordinator.state.topic.min.isr", min_isr),
         ("broker.session.timeout.ms", session),
         ("broker.heartbeat.interval.ms", session / 5),
         (
@@ -201,6 +202,7 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
     if !stream.one_in(4) {
         settings.push(("offsets.topic.replication.factor", replicas));
         settings.push(("transaction.state.log.replication.factor", replicas));
+        settings.push(("share.coordinator.state.topic.replication.factor", replicas));
     }
     add_chores(stream, focus, &script.topology, &mut settings);
     script.settings.extend(

@@ -401,6 +401,7 @@ fn least_redundancy(script: &Script) -> usize {
         .map(number);
     let of_brokers = [
         "transaction.state.log.min.isr",
+        "share.coordinator.state.topic.min.isr",
         "default.replication.factor",
     ];
     let of_brokers = of_brokers
