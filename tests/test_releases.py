@@ -17,7 +17,7 @@ import pytest
 
 import brokers
 from brokers import wait_until
-from clients import Tools
+from commands import Cli
 from directories import complains
 from jvm import NEWEST_JARS
 from raw_members import KINDS, PATIENT, RawMember
@@ -94,7 +94,7 @@ def cluster_of_the_first_release(directory: Path, **settings: str) -> Cluster:
     return cluster
 
 
-def test_cluster_of_the_first_release_serves_newer_groups_after_the_command_in_the_error(tmp_path: Path, tools: Tools) -> None:
+def test_cluster_of_the_first_release_serves_newer_groups_after_the_command_in_the_error(tmp_path: Path) -> None:
     settings = {**PATIENT, "share.coordinator.state.topic.num.partitions": "1"}
     for cluster in serving(cluster_of_the_first_release(tmp_path, **settings)):
         wait_until(lambda: cluster.whole("ledger"), "all replicas of ledger")
@@ -102,9 +102,9 @@ def test_cluster_of_the_first_release_serves_newer_groups_after_the_command_in_t
             member = RawMember(kind, kind, "ledger")
             with Connection(cluster.nodes[1].address) as raw:
                 rejected = member.heartbeat(raw)
-            command = re.search(r"kafka-features\.sh (.*)", rejected.error_message or "")
+            command = re.search(r"ottla (cluster .*)", rejected.error_message or "")
             assert rejected.error_code == UNSUPPORTED_VERSION and command, rejected
-            tools("FeatureCommand", *command[1].replace("HOST:PORT", cluster.nodes[1].address).split())
+            Cli(tmp_path, cluster.nodes[1].address)(*command[1].split(), "--yes")
 
             def is_assigned() -> bool:
                 # The coordinator may still move after the start.

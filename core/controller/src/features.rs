@@ -54,7 +54,7 @@ pub(crate) fn unreadable<'a>(mut features: impl Iterator<Item = (&'a str, i16)>)
                 "the cluster has finalized {name} at level {level}, but this release does not support that feature; upgrade Ottla"
             )),
             Some((_, low, high)) if level < *low || level > *high => Some(format!(
-                "the cluster has finalized {name} at level {level}, but this release supports levels {low} to {high}; upgrade Ottla, or change the level with kafka-features.sh on the release that last ran the cluster"
+                "the cluster has finalized {name} at level {level}, but this release supports levels {low} to {high}; upgrade Ottla, or change the level with `ottla cluster feature` on the release that last ran the cluster"
             )),
             Some(_) => None,
         }

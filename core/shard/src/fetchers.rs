@@ -341,7 +341,7 @@ fn on_bad_batch(
     if rejection.kind == RejectionKind::OldFormat {
         let text = format!(
             "{name}: cannot replicate from node {leader}: {why}, and Ottla supports only format 2 \
-             (Kafka 0.11 and later). Delete the old records there (kafka-delete-records.sh), or \
+             (Kafka 0.11 and later). Delete the old records there (ottla topic trim), or \
              cancel the reassignment and copy the topic to a new one"
         );
         partition.report_once(Level::Warn, text, fx);

@@ -108,7 +108,7 @@ impl StartupReport {
             let text = format!(
                 "a transaction was open at startup in {count} of the partitions ({names}); \
                  read_committed consumers wait there until it commits, aborts or times out. If one \
-                 stays open, run kafka-transactions.sh find-hanging"
+                 stays open, run `ottla doctor`"
             );
             // Not a warning: any restart can find transactions in flight.
             fx.note(Level::Info, text);

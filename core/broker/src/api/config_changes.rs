@@ -144,8 +144,8 @@ fn note(context: &mut RequestContext, call: &ApiCall, alteration: &ConfigAlterat
     });
     if sets_dead_letters && context.image.feature(SHARE_VERSION) < 2 {
         let text = format!(
-            "{of} gets no dead letters until you run: kafka-features.sh --bootstrap-server HOST:PORT \
-             upgrade --feature {SHARE_VERSION}=2"
+            "{of} gets no dead letters until you run: ottla cluster feature upgrade \
+             {SHARE_VERSION}=2"
         );
         context.note(Level::Warn, text);
     }

@@ -27,7 +27,7 @@ pub(super) fn require(
     let message = if context.image.feature(feature) < 1 {
         format!(
             "The {name} group protocol is not enabled in this cluster. Upgrade every node, then run: \
-             kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature {feature}=1"
+             ottla cluster feature upgrade {feature}=1"
         )
     } else if kind != GroupType::Share
         && !context

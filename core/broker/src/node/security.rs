@@ -30,7 +30,7 @@ impl Broker {
         {
             let text = format!(
                 "{INITIAL_USERS} applies only when a cluster is created, and this cluster has no \
-                 {} user {}: create users with kafka-configs.sh, and remove the setting",
+                 {} user {}: create users with `ottla user add`, and remove the setting",
                 first.mechanism.name(),
                 quoted(&first.name)
             );

@@ -70,8 +70,7 @@ fn overridden_static_setting_is_reported_once_with_the_command() {
         [
             "min.insync.replicas=2 in this node's configuration is overridden by the cluster-wide \
           dynamic config min.insync.replicas=1. To apply the configured value, run: \
-          kafka-configs.sh --bootstrap-server localhost:9092 --alter --entity-type brokers \
-          --entity-default --add-config min.insync.replicas=2"
+          ottla cluster config --bootstrap localhost:9092 --config min.insync.replicas=2"
         ]
     );
     assert!(set_for_cluster(&mut harness, "log.retention.ms", "5").is_empty());

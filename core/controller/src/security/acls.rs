@@ -84,7 +84,7 @@ fn validate_host(image: &Image, host: &str) -> Result<(), ApiError> {
     }
     if image.feature(METADATA_VERSION) < CIDR_ACLS {
         let why = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher. \
-                   Upgrade it with kafka-features.sh.";
+                   Upgrade it with `ottla cluster feature upgrade`.";
         return Err((ErrorCode::UnsupportedVersion, why.to_owned()));
     }
     match Host::parse(host) {

@@ -61,21 +61,20 @@ impl Override {
         let (name, dynamic_name) = (self.static_name, self.dynamic_key.name);
         let (value, dynamic_value) = (&self.static_value, &self.dynamic_value);
         let (scope, entity) = match self.source {
-            ConfigSource::DynamicBroker => ("per-broker", format!("--entity-name {node}")),
-            _ => ("cluster-wide", "--entity-default".to_owned()),
+            ConfigSource::DynamicBroker => ("per-broker", format!(" --broker {node}")),
+            _ => ("cluster-wide", String::new()),
         };
         // The controller rejects removing this default while ELR is enabled.
         let change = if self.source != ConfigSource::DynamicBroker && name == "min.insync.replicas"
         {
-            format!("--add-config {name}={value}")
+            format!("--config {name}={value}")
         } else {
-            format!("--delete-config {dynamic_name}")
+            format!("--unset {dynamic_name}")
         };
         format!(
             "{name}={value} in this node's configuration is overridden by the {scope} dynamic \
              config {dynamic_name}={dynamic_value}. To apply the configured value, run: \
-             kafka-configs.sh --bootstrap-server {bootstrap_server} --alter --entity-type brokers \
-             {entity} {change}"
+             ottla cluster config --bootstrap {bootstrap_server}{entity} {change}"
         )
     }
 }

@@ -503,6 +503,6 @@ fn only_differing_explicit_settings_count_as_overridden() {
     let warnings: Vec<String> = found.iter().map(warning).collect();
     assert_eq!(warnings.len(), 2, "{warnings:?}");
     assert!(warnings[0].starts_with("log.retention.hours=1 "));
-    assert!(warnings[0].ends_with("--entity-default --delete-config log.retention.ms"));
-    assert!(warnings[1].ends_with("--entity-name 7 --delete-config max.connections"));
+    assert!(warnings[0].ends_with("--bootstrap host:9092 --unset log.retention.ms"));
+    assert!(warnings[1].ends_with("--broker 7 --unset max.connections"));
 }

@@ -100,7 +100,7 @@ impl Quorum {
         };
         if self.voters.kraft_version < KRAFT_VERSION {
             let why = "the quorum is static (controller.quorum.voters, kraft.version 0): \
-                       upgrade it first with kafka-features.sh upgrade --feature kraft.version=1";
+                       upgrade it first with `ottla cluster feature upgrade kraft.version=1`";
             return reject(ErrorCode::UnsupportedVersion, why);
         }
         let early = self.epoch_start.is_some();

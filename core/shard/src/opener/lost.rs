@@ -36,8 +36,7 @@ impl Opener {
             let text = format!(
                 "{}: this replica is lost and no other replica is eligible to lead, so its files \
                  are left unchanged. Restore its directory from a backup and restart the node, or \
-                 elect a replica that may lack records (kafka-leader-election.sh --election-type \
-                 unclean)",
+                 elect a replica that may lack records (ottla cluster elect --unclean)",
                 partition.dir_name
             );
             return partition.report_once(Level::Error, text, fx);

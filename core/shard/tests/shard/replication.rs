@@ -373,7 +373,7 @@ fn old_message_format_is_logged_once_without_blaming_the_leader() {
             .iter()
             .filter(|(level, _)| *level >= Level::Warn);
         let (_, text) = warnings.next().expect("a warning");
-        assert!(text.contains(&format!("format {magic}")) && text.contains("delete-records"));
+        assert!(text.contains(&format!("format {magic}")) && text.contains("topic trim"));
         assert!(
             !text.contains("damaged") && warnings.next().is_none(),
             "{text}"

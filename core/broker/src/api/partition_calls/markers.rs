@@ -154,7 +154,7 @@ fn on_result(
         queue.set_written(key, topic, index);
         let text = format!(
             "{rejected}; the transaction completes without this marker. Check the partition with \
-             kafka-transactions.sh find-hanging"
+             `ottla doctor`"
         );
         context.note(Level::Warn, text);
     } else {
