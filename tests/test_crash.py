@@ -27,7 +27,9 @@ from brokers import wait_until
 from clients import KAFKA_PYTHON, KCAT, NODE_TESTS
 from wire import Connection, batch
 
-KILLS = 6
+# `./test nightly` sets OTTLA_TEST_ALL.
+THOROUGH = "OTTLA_TEST_ALL" in os.environ
+KILLS = 12 if THOROUGH else 3
 ACKED_PER_LIFE = 150
 
 
@@ -345,7 +347,7 @@ class GroupWriter(ConfluentIdempotent):
 
 
 GROUP_PARTITIONS = 4
-GROUP_KILLS = 5
+GROUP_KILLS = 10 if THOROUGH else 3
 COMMITS_PER_LIFE = 3
 GROUP_SETTINGS = {"group.initial.rebalance.delay.ms": "0", "group.min.session.timeout.ms": "1000", "offsets.topic.num.partitions": "4",
                   "offsets.topic.replication.factor": "1"}

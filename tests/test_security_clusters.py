@@ -70,6 +70,7 @@ def create_topic(connection: Connection, name: str, *replicas: int) -> int:
         "assignments": [{"partition_index": 0, "broker_ids": replicas}] if replicas else []}]).topics[0].error_code)
 
 
+@pytest.mark.nightly
 def test_security_survives_migration_in_both_directions(own: Callable[..., Any], authority: Authority, tools: Tools, tmp_path: Path,
                                                         request: pytest.FixtureRequest) -> None:
     cluster = Cluster(tmp_path)

@@ -255,6 +255,7 @@ def test_kafka_streams_counts_every_word_once(broker: Broker, raw: Connection, n
     assert told() == {"one": sent, "two": 2 * sent, "three": 3 * sent}
 
 
+@pytest.mark.nightly
 def test_connect_brings_every_line_once(broker: Broker, raw: Connection, name: str, tmp_path: Path) -> None:
     """A distributed worker with exactly.once.source.support; killed in the middle, started again."""
     raw.create(name)

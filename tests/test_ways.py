@@ -273,7 +273,7 @@ def forget_before_snapshot(data):
     return newest
 
 
-@pytest.mark.parametrize("how", ["stop", "kill"])
+@pytest.mark.parametrize("how", [pytest.param("stop", marks=pytest.mark.nightly), "kill"])
 def test_ottlas_directory_is_taken_over_by_kafka_and_comes_back(tools, node, how):
     ottla, kafka = node(brokers.Ottla, **COMPACTION, **SNAPSHOTS), node(brokers.Apache, **SNAPSHOTS)
     ottla.start()
