@@ -25,7 +25,7 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run one node, until SIGTERM or Ctrl-C
-    Serve(Serve),
+    Serve(Box<Serve>),
     /// Check an Ottla or Kafka data directory for corruption, without modifying it
     Check(Check),
     /// Inspect log files

@@ -38,10 +38,9 @@ struct Log {
 impl Log {
     fn append(&mut self, batch: &[u8], proposal: Option<usize>) {
         let new = header(batch);
-        let known = self.batches.iter().map(|it| header(&it.0));
-        let last = known
-            .filter(|it| it.producer_id == PRODUCER_ID && self.expired <= it.base_offset)
-            .next_back();
+        let mut known = self.batches.iter().map(|it| header(&it.0));
+        let last =
+            known.rfind(|it| it.producer_id == PRODUCER_ID && self.expired <= it.base_offset);
         if proposal.is_some() && last.is_some_and(|it| it.last_sequence() + 1 != new.base_sequence)
         {
             return;
