@@ -61,6 +61,9 @@ pub async fn page(backend: &Backend, request: &Request, topic: &str) -> Result<R
             }
             break progress.stop != Some(Stop::End) && progress.total != Some(0);
         };
+        if rows.iter().any(|it| reader.may_be_recreated(it)) {
+            reader.check_topic(&request.caller).await?;
+        }
         for row in &rows {
             body.extend_from_slice(std::mem::replace(&mut separator, ",").as_bytes());
             body.extend_from_slice(&row.json);

@@ -37,6 +37,7 @@ pub struct Reader {
     codec: Codec,
     /// Matches that have not become rows yet.
     matches: VecDeque<ConsumerRecord>,
+    has_returned_rows: bool,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -94,6 +95,7 @@ impl Reader {
             topic: topic.name,
             codec,
             matches: VecDeque::new(),
+            has_returned_rows: false,
             _permit: permit,
         })
     }
@@ -124,10 +126,11 @@ impl Reader {
         Ok(Some(rows))
     }
 
-    /// Whether a row can be from a recreated topic: it is a first record, or before the cursor.
+    /// Whether a row can be from a recreated topic. A consumer that knew the old topic restarts at
+    /// the first record. One that has only seen the new topic starts at the cursor.
     pub fn may_be_recreated(&self, row: &Row) -> bool {
         let next = self.cursor.offsets.get(&row.partition);
-        row.offset == 0 || next.is_some_and(|it| row.offset < *it)
+        !self.has_returned_rows || row.offset == 0 || next.is_some_and(|it| row.offset < *it)
     }
 
     /// Fails if the cursor belongs to a deleted topic. The consumer reports all other failures.
@@ -143,6 +146,7 @@ impl Reader {
     }
 
     pub fn advance(&mut self, row: &Row) {
+        self.has_returned_rows = true;
         let next = row.offset.saturating_add(1);
         self.cursor.offsets.insert(row.partition, next);
     }
