@@ -82,7 +82,8 @@ def remembered(address, topic, producer, last, offset):
         assert raw.producer_id()[0] > producer[0], "an id that somebody has"
 
 
-@pytest.mark.parametrize(("which", "how"), [("clean", "stop"), ("crashed", "kill"), pytest.param("clean", "kill", marks=pytest.mark.nightly),
+@pytest.mark.parametrize(("which", "how"), [("crashed", "kill"), pytest.param("clean", "stop", marks=pytest.mark.nightly),
+                                            pytest.param("clean", "kill", marks=pytest.mark.nightly),
                                             pytest.param("crashed", "stop", marks=pytest.mark.nightly)])
 def test_kafkas_directory_is_served_and_given_back(tools, before, node, tmp_path, which, how):
     ottla, kafka = node(brokers.Ottla), node(brokers.Apache)
