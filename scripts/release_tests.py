@@ -98,7 +98,7 @@ class Machine:
 def test_binary(archive: Path, home: Path) -> None:
     with tarfile.open(archive) as tar:
         tar.extractall(home, filter="data")
-    Machine(home, ["unshare"]).run("unshare", "--map-root-user", "--net", sys.executable, "-B", __file__, home)
+    Machine(home, ["unshare", "mount"]).run("unshare", "--map-root-user", "--net", "--mount", sys.executable, "-B", __file__, home)
 
 
 def test_wheel(wheel: Path, home: Path) -> None:
@@ -123,6 +123,11 @@ def test_in_empty_root(home: Path) -> None:
     root = home / "root"
     (root / "etc").mkdir(parents=True)
     shutil.copy(home / "ottla", root)
+    # In a static binary, the getrandom crate reads these devices, which every container has.
+    (root / "dev").mkdir()
+    for device in ("dev/random", "dev/urandom"):
+        (root / device).touch()
+        subprocess.run(["mount", "--bind", f"/{device}", root / device], check=True)
     (root / "etc" / "hosts").write_text("127.0.0.1 in-hosts.test\n")
     (root / "etc" / "resolv.conf").write_text("nameserver 127.0.0.1\n")
     # Every lookup would fail if the binary tried to load the host's modules.
