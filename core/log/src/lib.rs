@@ -71,4 +71,4 @@ pub use read::batch_range::{BatchRange, RangeRead};
 pub use read::blocks::{Absent, BlockKey, Blocks};
 pub use read::extract::{Extracted, ExtractedRecord, Selection};
 pub use segments::scan::{Scan, Scanned};
-pub use transactions::{BeginTransaction, EndTransaction};
+pub use transactions::{BeginTransaction, EndTransaction, UncommittedMarkers};

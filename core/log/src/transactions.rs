@@ -6,6 +6,8 @@
 //!   is below the high watermark.
 //! - Exact undo: undoing a marker restores the open transaction.
 
+use std::collections::VecDeque;
+
 use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, plant};
 use ottla_record::{
     ABORT, Batch, BuilderSettings, COMMIT, Header, control_batch, control_kind,
@@ -54,6 +56,10 @@ pub(crate) struct EndedTransaction {
     /// The offset of the marker.
     marker: i64,
 }
+
+/// The transactions whose markers are not yet committed. No file records them.
+#[derive(Clone, Debug)]
+pub struct UncommittedMarkers(VecDeque<EndedTransaction>);
 
 impl Log {
     /// The transaction that a client's batch would start. Returns `None` if the batch is not
@@ -116,6 +122,19 @@ impl Log {
         open.into_iter().chain(ended).min()
     }
 
+    /// The transactions that hold back the last stable offset although they have ended.
+    pub fn uncommitted_markers(&self) -> UncommittedMarkers {
+        UncommittedMarkers(self.ended_transactions.clone())
+    }
+
+    /// Gives a log that is being reopened the markers of its predecessor. It drops those that a
+    /// truncation removes.
+    pub fn restore_uncommitted_markers(&mut self, markers: UncommittedMarkers) {
+        if let Some(opening) = &mut self.opening {
+            opening.log.ended_transactions = markers.0;
+        }
+    }
+
     /// Applies a batch with assigned offsets to the producer state. Returns the producer's previous
     /// state.
     pub(crate) fn remember_producer(
@@ -170,8 +189,13 @@ impl Log {
 
     /// Undoes the markers at or after `from`.
     pub(crate) fn undo_ends(&mut self, from: Offset) {
-        self.ended_transactions.retain(|it| it.marker < from.0);
+        self.drop_markers_from(from);
         self.aborted.forget(from, Offset(i64::MAX));
+    }
+
+    /// Stops tracking transactions whose markers are at or after `from`.
+    pub(crate) fn drop_markers_from(&mut self, from: Offset) {
+        self.ended_transactions.retain(|it| it.marker < from.0);
     }
 }
 

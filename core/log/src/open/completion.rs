@@ -277,6 +277,7 @@ impl Opening {
             // The cleaner checkpoint predates a truncation.
             self.log.compaction.cleaned = Offset(0);
         }
+        self.log.drop_markers_from(self.log.written);
         self.log.epochs.truncate_end(self.log.written);
         self.log.epochs.truncate_start(self.log.start);
         self.adopt_segments();

@@ -47,7 +47,7 @@ impl Opener {
         let partition = &mut partitions[slot];
         partition.is_replacement = true;
         partition.names = self.file_names();
-        partition.truncation = None;
+        (partition.truncation, partition.before_reopening) = (None, None);
         // Offsets that were flushed are assigned again.
         partition.unflushed = Unflushed::default();
         partition.last_report.clear();

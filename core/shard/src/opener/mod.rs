@@ -15,11 +15,11 @@ mod open;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ottla_machine::{Emit, Fault, Level, Name, Names, Now, Switch, Time, sometimes};
+use ottla_machine::{Emit, Fault, Level, Name, Names, Now, Offset, Switch, Time, sometimes};
 use ottla_replica::Promise;
 
 use crate::partition::sync::Unflushed;
-use crate::partition::{Partition, PartitionStage, Partitions};
+use crate::partition::{CommitState, Partition, PartitionStage, Partitions};
 use crate::timers::{ShardTimer, ShardTimers};
 use crate::{LOGS, ShardEffects, Start, limits};
 
@@ -149,6 +149,14 @@ impl Opener {
 
     /// Queues a log that was closed for truncation or relocation, ahead of the others.
     pub fn reopen(&mut self, slot: u32, partitions: &mut Partitions) {
+        let partition = &mut partitions[slot];
+        let end = partition.truncation.map(|it| it.target.end());
+        partition.before_reopening = partition.replica().map(|replica| CommitState {
+            high_watermark: replica
+                .high_watermark()
+                .min(end.unwrap_or(Offset(i64::MAX))),
+            markers: replica.log().uncommitted_markers(),
+        });
         self.reset(slot, partitions);
         // Offsets that were flushed may be assigned again.
         partitions[slot].unflushed = Unflushed::default();

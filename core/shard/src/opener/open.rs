@@ -158,7 +158,12 @@ impl Opener {
             None => Log::open(place, config, start, now, fx),
         };
         log.set_cleaned(offsets.cleaned);
-        let replica = Replica::new(log, self.promise, offsets.high_watermark);
+        let mut high_watermark = offsets.high_watermark;
+        if let Some(before) = &partition.before_reopening {
+            high_watermark = before.high_watermark;
+            log.restore_uncommitted_markers(before.markers.clone());
+        }
+        let replica = Replica::new(log, self.promise, high_watermark);
         partition.stage = PartitionStage::HasLog(Box::new(replica));
         partitions.mark_dirty(slot);
     }

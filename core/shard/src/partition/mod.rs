@@ -35,7 +35,7 @@ mod watches;
 
 use std::sync::Arc;
 
-use ottla_log::LogPhase;
+use ottla_log::{LogPhase, UncommittedMarkers};
 use ottla_machine::{Emit, Level, Name, Names, NodeId, Offset};
 use ottla_metadata::Partition as Metadata;
 use ottla_replica::{Leader, Promise, Replica};
@@ -87,6 +87,15 @@ pub(crate) enum Wait {
     Deleted(Offset),
 }
 
+/// What a replica knew only in memory when its log was closed for truncation or relocation.
+/// Without it, the high watermark would fall back to its checkpoint, and the last stable offset
+/// could pass a transaction whose marker is not committed.
+#[derive(Clone, Debug)]
+pub(crate) struct CommitState {
+    pub high_watermark: Offset,
+    pub markers: UncommittedMarkers,
+}
+
 /// One replica and its waiters.
 #[derive(Clone, Debug)]
 pub(crate) struct Partition {
@@ -114,6 +123,8 @@ pub(crate) struct Partition {
     /// Whether the metadata has taken the partition from this node.
     pub leaving: bool,
     pub truncation: Option<Truncation>,
+    /// The state of its closed log, until that has been reopened.
+    pub before_reopening: Option<CommitState>,
     /// A follower's durable log start offset, until this save makes a newer one durable.
     pub durable_start: Option<(u64, Offset)>,
     /// Whether it replaces a lost replica, and so starts empty.
@@ -168,6 +179,7 @@ impl Partition {
             parked: Vec::new(),
             leaving: false,
             truncation: None,
+            before_reopening: None,
             durable_start: None,
             is_replacement: false,
             relocating: false,

@@ -127,7 +127,7 @@ impl Shard {
             }
             return self.partitions.mark_dirty(slot);
         }
-        partition.truncation = None;
+        (partition.truncation, partition.before_reopening) = (None, None);
         if self.shutdown.waits_for(slot) {
             return self.stop_log(now, slot, fx);
         }
