@@ -147,7 +147,9 @@ fn opening(scene: &Scene<'_>, asked: &SentRequest) -> Nanos {
 fn largest(scene: &Scene<'_>) -> u64 {
     let ops = scene.script.clients.iter().flat_map(|client| &client.ops);
     let bytes = ops.map(|op| match &op.what {
-        Operation::Produce { bytes, .. } => 2 * u64::from(*bytes),
+        Operation::Produce { bytes, .. } | Operation::Transact { bytes, .. } => {
+            2 * u64::from(*bytes)
+        }
         _ => 0,
     });
     bytes.max().unwrap_or(0) + 1_000
@@ -424,6 +426,41 @@ mod tests {
         passes(given(all, false, most));
         // The first batch may exceed its partition's limit.
         passes(given(most, true, 0));
+    }
+
+    #[test]
+    fn fetch_may_omit_a_transactional_batch_above_its_partitions_limit() {
+        let (one, two) = (rig::topic("t0", 1), rig::topic("t1", 2));
+        let given = |bytes: u32| {
+            let mut rig = serving();
+            rig.script = Arc::new(rig::script(vec![Operation::Transact {
+                id: 1,
+                older: false,
+                timeout_ms: 1_000,
+                writes: Vec::new(),
+                records: 1,
+                bytes,
+                offsets: None,
+                pause: 0,
+                linger: 0,
+                end: Some(true),
+            }]));
+            passes(rig.produce(&one, &rig::batch(1, 3), 0));
+            passes(rig.produce(&two, &rig::batch(2, 3), 0));
+            rig.at += SECOND;
+            let mut ask = rig::fetch(&one, 0);
+            if let Ask::Fetch {
+                wanted, max_bytes, ..
+            } = &mut ask
+            {
+                wanted.push((two.clone(), 0, 1_200));
+                *max_bytes = 8 << 20;
+            }
+            let found = rig::fetched(3, vec![rig::shown(&rig::batch(1, 3), 0)]);
+            rig.exchange(ask, &rig::fetch_reply(&one, found))
+        };
+        fires(given(10), "t1-0 was readable from 0");
+        passes(given(1_500));
     }
 
     #[test]

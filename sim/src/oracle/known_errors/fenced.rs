@@ -23,6 +23,12 @@ const FENCING: [ErrorCode; 5] = [
     ErrorCode::TransactionAbortable,
 ];
 
+/// The errors of a coordinator that has appended a decision but could not commit it.
+const UNKNOWN_OUTCOME: [ErrorCode; 2] = [
+    ErrorCode::NotCoordinator,
+    ErrorCode::CoordinatorNotAvailable,
+];
+
 /// One client's use of a transactional id, since its last successful InitProducerId.
 #[derive(Clone, Debug, Default)]
 struct Session {
@@ -36,6 +42,8 @@ struct Session {
     begun: Option<Nanos>,
     /// Whether the coordinator is known to have the current transaction.
     is_registered: bool,
+    /// Whether a commit of the current transaction may have been logged although it failed.
+    may_have_committed: bool,
 }
 
 /// The transactional producers of a run.
@@ -67,6 +75,11 @@ impl Producers {
             Seen::SentRequest(_) => _ = session.begun.get_or_insert(asked.at),
             Seen::Answered(_, Reply::Transaction(TransactionResponse::End { error: 0, .. })) => {
                 (session.begun, session.is_registered) = (None, false);
+                session.may_have_committed = false;
+            }
+            Seen::Answered(_, Reply::Transaction(TransactionResponse::End { error, .. })) => {
+                session.may_have_committed |=
+                    ends(asked, true) && UNKNOWN_OUTCOME.iter().any(|it| it.code() == *error);
             }
             Seen::Answered(_, Reply::Transaction(TransactionResponse::AddPartitions { parts })) => {
                 session.is_registered |= parts.iter().all(|(_, error)| *error == 0);
@@ -163,10 +176,9 @@ impl Producers {
             .script
             .setting("transactional.id.expiration.ms")
             .is_some();
-        let aborts_nothing = matches!(
-            asked.ask,
-            Ask::Transaction(TransactionRequest::End { commit: false, .. })
-        ) && !session.is_registered;
+        let aborts_nothing = ends(asked, false) && !session.is_registered;
+        let aborts_too_late =
+            ends(asked, false) && session.may_have_committed && error == ErrorCode::InvalidTxnState;
         // After a timeout, the coordinator remembers the last epoch until it is reloaded (KIP-360).
         let may_resume = is_init && !excuses::tenure_ended_since(scene, session.init.1);
         let has_timed_out = (age >= session.timeout || jumps) && !may_resume;
@@ -175,6 +187,7 @@ impl Producers {
             || has_timed_out
             || may_expire
             || aborts_nothing
+            || aborts_too_late
             || may_be_stale(scene, asked, &session.id);
         FENCING.contains(&error) && (is_init || is_transactional(&asked.ask)) && is_explained
     }
@@ -223,6 +236,11 @@ fn may_be_stale(scene: &Scene<'_>, asked: &SentRequest, id: &str) -> bool {
             || !scene
                 .observer
                 .has_led_since(current.leader, partition, asked.at))
+}
+
+/// Whether the request is an EndTxn with this decision.
+fn ends(asked: &SentRequest, commits: bool) -> bool {
+    matches!(asked.ask, Ask::Transaction(TransactionRequest::End { commit, .. }) if commit == commits)
 }
 
 fn is_transactional(ask: &Ask) -> bool {
@@ -322,6 +340,19 @@ mod tests {
         fires(rig.exchange(end(true), &invalid), "InvalidTxnState");
         passes(produce(&mut rig, 0, ErrorCode::None));
         fires(rig.exchange(end(false), &invalid), "InvalidTxnState");
+    }
+
+    #[test]
+    fn abort_may_be_invalid_after_a_commit_with_an_unknown_outcome() {
+        let abort_after = |error: ErrorCode| {
+            let mut rig = initialized();
+            passes(produce(&mut rig, 0, ErrorCode::None));
+            passes(rig.exchange(end(true), &ended(error)));
+            rig.exchange(end(false), &ended(ErrorCode::InvalidTxnState))
+        };
+        passes(abort_after(ErrorCode::NotCoordinator));
+        let rejected = ErrorCode::CoordinatorLoadInProgress;
+        fires(abort_after(rejected), "InvalidTxnState");
     }
 
     #[test]
