@@ -127,8 +127,8 @@ impl Log {
         UncommittedMarkers(self.ended_transactions.clone())
     }
 
-    /// Gives a log that is being reopened the markers of its predecessor. It drops those that a
-    /// truncation removes.
+    /// Gives a log that is opening the markers of its predecessor, and does nothing otherwise.
+    /// Opening drops the markers at or after the new log end offset.
     pub fn restore_uncommitted_markers(&mut self, markers: UncommittedMarkers) {
         if let Some(opening) = &mut self.opening {
             opening.log.ended_transactions = markers.0;

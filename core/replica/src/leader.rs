@@ -92,7 +92,7 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Starts a leader term with log end offset `end`. `high_watermark` is the checkpointed value,
+    /// Starts a leader term with log end offset `end`. `high_watermark` is the last known value,
     /// clamped to the bounds of the log.
     pub fn begin(now: Time, term: LeaderTerm, high_watermark: Offset, end: Offset) -> Leader {
         let mut leader = Leader {

@@ -59,7 +59,7 @@ pub struct Replica {
     log: Log,
     promise: Promise,
     leader: Option<Leader>,
-    /// The high watermark while this node is not the leader. It starts at the checkpointed value.
+    /// The high watermark while this node is not the leader.
     high_watermark: Offset,
     all: Waiters,
     written: Waiters,
@@ -75,7 +75,7 @@ pub struct Replica {
 
 impl Replica {
     /// Creates a replica without a role. `high_watermark` comes from
-    /// `replication-offset-checkpoint`.
+    /// `replication-offset-checkpoint`, or from the replica whose log is being reopened.
     pub fn new(log: Log, promise: Promise, high_watermark: Offset) -> Replica {
         Replica {
             log,

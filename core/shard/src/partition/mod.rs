@@ -87,7 +87,7 @@ pub(crate) enum Wait {
     Deleted(Offset),
 }
 
-/// What a replica knew only in memory when its log was closed for truncation or relocation.
+/// The in-memory commit state of a replica whose log was closed for truncation or relocation.
 /// Without it, the high watermark would fall back to its checkpoint, and the last stable offset
 /// could pass a transaction whose marker is not committed.
 #[derive(Clone, Debug)]

@@ -14,8 +14,10 @@ impl Partition {
     /// Puts the replica's current offsets into its log directory's checkpoints.
     pub fn record_offsets(&mut self, dirs: &mut LogDirs, fx: &ShardEffects) {
         self.offsets_changed = false;
-        // A truncation has already recorded the offsets that the log will have.
-        if self.leaving || self.truncation.is_some() || self.phase() == Some(LogPhase::Opening) {
+        // A truncation has already recorded the offsets that the log will have. A log that was
+        // stopped while it reopened has none.
+        let reopens = self.truncation.is_some() || self.before_reopening.is_some();
+        if self.leaving || reopens || self.phase() == Some(LogPhase::Opening) {
             return;
         }
         if let Some(replica) = self.replica() {

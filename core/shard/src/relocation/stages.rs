@@ -325,11 +325,13 @@ impl Relocator<'_> {
                 | RelocationStage::Saving(_)
                 | RelocationStage::RenamingTarget
         );
-        let action = if !self.partitions.is_current(it.slot, it.generation) {
-            if self.partitions.slot_of(it.id).is_some() && !it.cancelled {
-                // The log was truncated meanwhile, so the move starts again.
-                self.state.requested.entry(it.id).or_insert(it.to);
-            }
+        let is_current = self.partitions.is_current(it.slot, it.generation);
+        let is_truncated = !is_current || self.partitions[it.slot].truncation.is_some();
+        if is_truncated && self.partitions.slot_of(it.id).is_some() && !it.cancelled {
+            // The copy may have records that the log loses, so the move starts again.
+            self.state.requested.entry(it.id).or_insert(it.to);
+        }
+        let action = if !is_current {
             None
         } else if is_closed {
             self.dirs[it.to]

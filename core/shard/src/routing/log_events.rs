@@ -261,7 +261,7 @@ impl Shard {
             self.reopen_truncated();
         } else if running && partition.relocating {
             self.resign_closed(slot, fx);
-            self.partitions.mark_offsets_changed(slot);
+            self.partitions[slot].record_offsets(&mut self.dirs, fx);
             let action = self.relocator().on_closed(slot, fx);
             self.on_relocation_action(now, action, fx);
         } else {

@@ -20,6 +20,7 @@ mod lifecycle;
 mod produce_and_fetch;
 mod readers;
 mod relocations;
+mod reopening;
 mod replication;
 mod scale;
 mod share_state;

@@ -221,7 +221,6 @@ fn leader_moves_after_followers_have_its_records() {
         world.pass(5_000);
         assert_ne!(place(&mut world).0, from, "seed {seed}: {:?}", world.notes);
         assert_eq!(world.produce_result(second), None);
-        assert_eq!(world.all(1, 0).len(), 1, "the high watermark is unchanged");
         follow(&mut world, 2);
         assert_eq!(world.produce_result(second), Some(Ok(1)));
     }

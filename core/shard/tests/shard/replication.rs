@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Level, NodeId, Offset, Part};
 use ottla_protocol::ErrorCode;
-use ottla_record::{BuilderSettings, COMMIT, Compression, control_batch, end_transaction_value};
+use ottla_record::{BuilderSettings, Compression};
 use ottla_shard::{
     Answer, Fetched, Follower, Isolation, IsrOutcome, Query, Read, ShardCommand, Source,
 };
@@ -21,7 +21,7 @@ fn by(node: i32) -> Isolation {
 }
 
 /// Builds a follower's fetch.
-fn replicating(node: i32, from: i64) -> Read {
+pub(crate) fn replicating(node: i32, from: i64) -> Read {
     Read {
         isolation: by(node),
         log_start: Offset(0),
@@ -148,7 +148,7 @@ fn dead_follower_does_not_block_isr_expansion() {
 }
 
 /// A batch as it is stored in the leader's log.
-fn led(base_offset: i64, leader_epoch: i32, values: &[&str]) -> Bytes {
+pub(crate) fn led(base_offset: i64, leader_epoch: i32, values: &[&str]) -> Bytes {
     let settings = BuilderSettings {
         base_offset,
         leader_epoch,
@@ -163,7 +163,7 @@ pub fn give(world: &mut World, from: i64, change: impl FnOnce(&mut Fetched)) {
     world.run();
 }
 
-fn answer(world: &mut World, from: i64, change: impl FnOnce(&mut Fetched)) {
+pub(crate) fn answer(world: &mut World, from: i64, change: impl FnOnce(&mut Fetched)) {
     let round = world.rounds.pop();
     let round =
         round.unwrap_or_else(|| panic!("no fetch was sent to the leader: {:?}", world.notes));
@@ -516,46 +516,6 @@ fn follower_below_the_leaders_log_start_restarts_there() {
     world.follow();
     world.run();
     assert_eq!(world.all(1, 0), [(50, "new".to_owned())]);
-}
-
-#[test]
-fn truncation_keeps_the_high_watermark_and_the_last_stable_offset() {
-    let mut world = World::new(Setting::clean(4));
-    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
-    (0..2).for_each(|_| world.cluster.elect(1, 0, 2));
-    let mut world = world.up();
-    world.run();
-    let at = |base_offset, base_sequence| BuilderSettings {
-        base_offset,
-        base_sequence,
-        leader_epoch: 1,
-        producer_id: 7,
-        producer_epoch: 0,
-        transactional: true,
-        ..BuilderSettings::default()
-    };
-    let batches = [
-        led(0, 1, &["plain"]),
-        batch(&["a", "b"], Compression::None, at(1, 0), 1000),
-        control_batch(at(3, -1), 1000, &[(COMMIT, &end_transaction_value(0))]),
-        led(4, 1, &["lost"]),
-    ];
-    give(&mut world, 0, |it| {
-        (it.records, it.high_watermark) = (batches.concat().into(), Offset(3))
-    });
-    give(&mut world, 5, |it| {
-        it.diverging = Some((LeaderEpoch(1), Offset(4)))
-    });
-    world.cluster.elect(1, 0, 1);
-    world.follow();
-    let offsets = |world: &mut World| {
-        let read = world.answer_read(read_at(1, 0, 0)).expect("it leads");
-        (read.high_watermark.0, read.last_stable_offset.0)
-    };
-    assert_eq!(offsets(&mut world), (3, 1), "the marker is not committed");
-    world.answer_read(replicating(2, 4)).expect("an answer");
-    world.run();
-    assert_eq!(offsets(&mut world), (4, 4));
 }
 
 /// The leader has deleted the transaction's marker.
