@@ -77,7 +77,7 @@ impl Oracle for KnownErrors {
     }
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        self.producers.see(scene.at, seen);
+        self.producers.see(scene, seen);
         let Seen::Answered(asked, reply) = seen else {
             return Ok(());
         };

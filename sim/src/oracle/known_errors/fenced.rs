@@ -23,7 +23,7 @@ const FENCING: [ErrorCode; 5] = [
     ErrorCode::TransactionAbortable,
 ];
 
-/// The errors of a coordinator that has appended a decision but could not commit it.
+/// The errors of a coordinator that may have appended a decision but could not commit it.
 const UNKNOWN_OUTCOME: [ErrorCode; 2] = [
     ErrorCode::NotCoordinator,
     ErrorCode::CoordinatorNotAvailable,
@@ -42,6 +42,8 @@ struct Session {
     begun: Option<Nanos>,
     /// Whether the coordinator is known to have the current transaction.
     is_registered: bool,
+    /// Whether its latest request was sent to the coordinator, and could thus be executed.
+    reached_coordinator: bool,
     /// Whether a commit of the current transaction may have been logged although it failed.
     may_have_committed: bool,
 }
@@ -57,12 +59,12 @@ pub(super) struct Producers {
 }
 
 impl Producers {
-    pub(super) fn see(&mut self, now: Nanos, seen: &Seen<'_>) {
+    pub(super) fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) {
         let (Seen::SentRequest(asked) | Seen::Lost(asked) | Seen::Answered(asked, _)) = seen else {
             return;
         };
         if let Ask::Transaction(TransactionRequest::Init { id, timeout_ms, .. }) = &asked.ask {
-            return self.on_init(now, seen, asked, id, *timeout_ms);
+            return self.on_init(scene.at, seen, asked, id, *timeout_ms);
         }
         let Some(session) = self
             .sessions
@@ -72,14 +74,18 @@ impl Producers {
             return;
         };
         match seen {
-            Seen::SentRequest(_) => _ = session.begun.get_or_insert(asked.at),
+            Seen::SentRequest(_) => {
+                session.begun.get_or_insert(asked.at);
+                session.reached_coordinator = may_coordinate(scene, asked, &session.id);
+            }
             Seen::Answered(_, Reply::Transaction(TransactionResponse::End { error: 0, .. })) => {
                 (session.begun, session.is_registered) = (None, false);
                 session.may_have_committed = false;
             }
             Seen::Answered(_, Reply::Transaction(TransactionResponse::End { error, .. })) => {
-                session.may_have_committed |=
-                    ends(asked, true) && UNKNOWN_OUTCOME.iter().any(|it| it.code() == *error);
+                session.may_have_committed |= session.reached_coordinator
+                    && ends(asked, true)
+                    && UNKNOWN_OUTCOME.iter().any(|it| it.code() == *error);
             }
             Seen::Answered(_, Reply::Transaction(TransactionResponse::AddPartitions { parts })) => {
                 session.is_registered |= parts.iter().all(|(_, error)| *error == 0);
@@ -238,6 +244,19 @@ fn may_be_stale(scene: &Scene<'_>, asked: &SentRequest, id: &str) -> bool {
                 .has_led_since(current.leader, partition, asked.at))
 }
 
+/// Whether the request's node coordinates this id, in the committed metadata or in its own image.
+fn may_coordinate(scene: &Scene<'_>, asked: &SentRequest, id: &str) -> bool {
+    let own = scene.broker.map(|it| &**it.image());
+    let mut images = own.into_iter().chain([scene.observer.image()]);
+    !scene.script.is_cluster()
+        || images.any(|image| {
+            image.topic_named(transactions::TOPIC).is_some_and(|topic| {
+                let index = partition_of(id, topic.partitions.len() as i32);
+                topic.partitions[index as usize].leader == asked.node
+            })
+        })
+}
+
 /// Whether the request is an EndTxn with this decision.
 fn ends(asked: &SentRequest, commits: bool) -> bool {
     matches!(asked.ask, Ask::Transaction(TransactionRequest::End { commit, .. }) if commit == commits)
@@ -351,6 +370,7 @@ mod tests {
             rig.exchange(end(false), &ended(ErrorCode::InvalidTxnState))
         };
         passes(abort_after(ErrorCode::NotCoordinator));
+        // Unlike Kafka, Ottla returns this error only before it appends.
         let rejected = ErrorCode::CoordinatorLoadInProgress;
         fires(abort_after(rejected), "InvalidTxnState");
     }

@@ -212,7 +212,8 @@ impl Decided {
         if !scene.ledger.is_written_in_transactions(named) {
             return Ok(());
         }
-        // As in Kafka, a reopened log does not wait for the markers above its high watermark.
+        // After a restart, a log does not wait for the markers above its high watermark. Their
+        // outcome is final, and Kafka too forgets those that a producer snapshot covers.
         let is_exact = !scene.script.is_cluster() || scene.atlas.of(node).last_death().is_none();
         let told = (
             partition,
