@@ -67,6 +67,8 @@ pub(super) struct Decided {
     /// When each transaction's first request was sent. `timeouts` has the timeout of each id.
     begun: BTreeMap<Name, Nanos>,
     timeouts: BTreeMap<Arc<str>, Nanos>,
+    /// For each id, when each InitProducerId request got its response, or `Nanos::MAX`.
+    inits: BTreeMap<Arc<str>, BTreeMap<u64, Nanos>>,
 }
 
 impl Decided {
@@ -107,6 +109,8 @@ impl Decided {
             Ask::Transaction(TransactionRequest::Init { id, timeout_ms, .. }) => {
                 let lasts = Nanos::try_from(*timeout_ms).unwrap_or(0) * MS;
                 self.timeouts.insert(Arc::clone(id), lasts);
+                let inits = self.inits.entry(Arc::clone(id)).or_default();
+                inits.insert(asked.number, Nanos::MAX);
                 // This aborts any open transaction of the id.
                 let of_id = self.made.values_mut().filter(|made| made.id == *id);
                 of_id.for_each(|made| made.open = None);
@@ -141,6 +145,10 @@ impl Decided {
         ask: &TransactionRequest,
         reply: &TransactionResponse,
     ) -> Verdict {
+        if let TransactionRequest::Init { id, .. } = ask {
+            let inits = self.inits.entry(Arc::clone(id)).or_default();
+            inits.insert(asked.number, scene.at);
+        }
         match (ask, reply) {
             (
                 TransactionRequest::Init { id, .. },
@@ -152,8 +160,11 @@ impl Decided {
                 let made = self.made.entry(of.name).or_default();
                 made.id = Arc::clone(&of.id);
                 let is_taken = parts.iter().all(|(_, error)| *error == 0);
+                // An InitProducerId that overlaps the transaction may abort it at any time.
+                let mut inits = self.inits.get(&of.id).into_iter().flatten();
+                let is_open = is_taken && inits.all(|(_, ended)| *ended <= begun);
                 // Use half of the timeout, because the coordinator has its own clock.
-                made.open = is_taken.then_some((scene.at, begun + lasts / 2));
+                made.open = is_open.then_some((scene.at, begun + lasts / 2));
                 Ok(())
             }
             (TransactionRequest::End { of, commit }, TransactionResponse::End { error, next }) => {

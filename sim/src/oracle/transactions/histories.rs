@@ -96,7 +96,12 @@ impl History {
 
     /// Commits a group's offset in the transaction, and fetches it.
     fn offset(&mut self, committed: bool) -> Verdict {
-        let group: Arc<str> = "g".into();
+        let commit = self.send_offset(History::of());
+        passes(self.end(committed, 0, (7, 5)));
+        self.fetch_offset(commit)
+    }
+
+    fn send_offset(&mut self, of: Of) -> Commit {
         let commit = Commit {
             offset: 1,
             metadata: "x1.1".into(),
@@ -104,16 +109,19 @@ impl History {
         let parts = vec![(self.to.clone(), commit.clone())];
         let ask = TransactionRequest::Commit {
             who: None,
-            of: History::of(),
-            group: Arc::clone(&group),
+            of,
+            group: "g".into(),
             parts,
         };
         let parts = vec![(self.to.clone(), 0)];
         let reply = Reply::Transaction(TransactionResponse::Commit { parts });
         passes(self.rig.exchange(Ask::Transaction(ask), &reply));
-        passes(self.end(committed, 0, (7, 5)));
+        commit
+    }
+
+    fn fetch_offset(&mut self, commit: Commit) -> Verdict {
         let ask = GroupRequest::Fetch {
-            group,
+            group: "g".into(),
             parts: Some(vec![self.to.clone()]),
             who: None,
             stable: true,
@@ -156,6 +164,32 @@ fn epoch_is_assigned_once_and_never_decreases() {
     passes(History::new(true, 0).init((7, 5)));
     fires(History::new(true, 0).init((7, 4)), "were both given 7/4");
     fires(History::new(true, 0).init((7, 2)), "was at epoch 4");
+}
+
+#[test]
+fn pending_offset_is_unstable_unless_another_producer_may_have_aborted_it() {
+    let fetched = |is_contested: bool| {
+        let mut history = History::new(true, 0);
+        passes(history.init((7, 5)));
+        if is_contested {
+            history.rig.ask(Ask::Transaction(TransactionRequest::Init {
+                id: "x".into(),
+                known: None,
+                timeout_ms: 1_000,
+            }));
+        }
+        history.send_offset(Of {
+            name: (1, 2),
+            ..History::of()
+        });
+        history.rig.at += crate::script::MS;
+        history.fetch_offset(Commit {
+            offset: -1,
+            metadata: "".into(),
+        })
+    };
+    fires(fetched(false), "has a pending offset");
+    passes(fetched(true));
 }
 
 #[test]
