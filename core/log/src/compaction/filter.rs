@@ -15,6 +15,9 @@
 //!   only that batch records the producer's sequence number.
 //! - Last batch of a group: it is retained, even if empty, so that the new segment ends at the same
 //!   offset as the segments that it replaces.
+//! - First batch of a leader epoch: it is retained, even if empty, because a replica that copies
+//!   the log learns from it where the previous epoch ends. With a later end, that replica as leader
+//!   would not make others truncate the records that the previous epoch never committed.
 //! - No laundering: a corrupt batch ends the compaction, and is never rewritten with a valid CRC.
 //! - Aborted records never supersede others. If the transaction index is missing an abort, the
 //!   markers in the log take precedence.
@@ -74,6 +77,8 @@ pub(crate) struct CleaningRules {
     pub(crate) aborted: BTreeMap<(i64, i64), i64>,
     /// The newest batch of each producer.
     pub(crate) newest: BTreeMap<ProducerId, NewestBatch>,
+    /// The first offset of each leader epoch that may follow another.
+    pub(crate) epoch_starts: BTreeSet<i64>,
     pub(crate) switch: Switch,
 }
 
@@ -356,12 +361,12 @@ impl Filtering {
         let discard = done_with && (!marker || rules.has_expired(horizon));
         let is_newest = rules.is_newest_of_producer(header);
         plant!(rules.switch, "newest-batch-of-producer-dropped" => let is_newest = false);
-        let kept_empty = is_newest || last;
+        let kept_empty = is_newest || last || rules.epoch_starts.contains(&header.base_offset);
         if discard && !kept_empty {
             return Ok(BatchRetention::Removed);
         }
         if discard && marker {
-            // The marker is the only record of its producer's state.
+            // The marker is the only record of its producer's state, or of its epoch's start.
             return Ok(BatchRetention::Unchanged);
         }
         let limit = decompression_limit(header.size());

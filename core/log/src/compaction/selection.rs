@@ -94,12 +94,15 @@ impl Log {
             self.compaction.ended = true;
             return;
         };
+        let epochs = self.epochs.known().entries().iter();
+        let later_epochs = epochs.filter(|(epoch, _)| epoch.0 > 0);
         let rules = CleaningRules {
             now_ms: now.wall.0,
             delete_retention_ms: self.config.delete_retention_ms,
             deletions,
             aborted: CleaningRules::aborts(self.aborted.iter()),
             newest: self.producers.newest_batches(Offset(upto)).collect(),
+            epoch_starts: later_epochs.map(|(_, start)| start.0).collect(),
             switch: self.switch,
         };
         self.compaction.running = Some(Box::new(Compaction {

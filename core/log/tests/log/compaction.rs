@@ -796,3 +796,23 @@ fn max_timestamp_is_found_after_newer_records_are_removed() {
     let found = found.expect("an answer").expect("a record");
     assert_eq!((found.0.0, found.1), (newest.offset, newest.timestamp));
 }
+
+#[test]
+fn first_batch_of_a_leader_epoch_is_retained() {
+    let mut world = World::new(config());
+    for epoch in [0, 1, 4] {
+        for _ in 0..20 {
+            let mut builder = Builder::new(BuilderSettings::default());
+            builder.append(1_000, Some(b"key"), Some(&[b'x'; 100]), &[]);
+            world.append(builder.finish(), epoch).expect("appended");
+            world.run();
+        }
+    }
+    world.log.set_high_watermark(Offset(60));
+    clean(&mut world, 1 << 20);
+    let left = outline(&mut world);
+    let at = |offset| left.iter().find(|(base, ..)| *base == offset);
+    assert_eq!([at(0), at(21), at(41)], [None; 3]);
+    assert_eq!(at(20), Some(&(20, false, 0)));
+    assert_eq!(at(40), Some(&(40, false, 0)));
+}
