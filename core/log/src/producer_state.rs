@@ -279,6 +279,11 @@ impl Producers {
         (before, first)
     }
 
+    /// The producer's state, if it has any.
+    pub(crate) fn get(&self, id: ProducerId) -> Option<&Producer> {
+        self.by_id.get(&id)
+    }
+
     /// Whether the producer has any state.
     pub(crate) fn knows(&self, id: ProducerId) -> bool {
         self.by_id.contains_key(&id)

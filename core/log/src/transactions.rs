@@ -152,6 +152,10 @@ impl Log {
                 self.ended_transactions.extend(ended);
                 before
             }
+            // Kafka's compaction leaves empty control batches. They open no transaction.
+            None if header.is_control() => {
+                self.producers.get(ProducerId(header.producer_id)).cloned()
+            }
             None => self.producers.apply(header, self.switch),
         }
     }

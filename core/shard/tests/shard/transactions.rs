@@ -6,14 +6,16 @@ use ottla_coordinator::{CommitOffsets, MemberIdentity, NewCommit, Request, Respo
 use ottla_machine::{Fault, Offset, ProducerId, Ticket};
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
-use ottla_record::{BuilderSettings, COMMIT, Compression, control_batch, end_transaction_value};
+use ottla_record::{
+    Builder, BuilderSettings, COMMIT, Compression, control_batch, end_transaction_value,
+};
 use ottla_shard::{
     Answer, Append, CallId, EndTransaction, Isolation, PartitionCall, Read, ShardCommand,
     Transactional,
 };
 
 use crate::cluster::{Cluster, topic_id};
-use crate::replication::{following, give};
+use crate::replication::{following, give, led};
 use crate::world::{Setting, World, batch, partition, read_at};
 
 const OFFSETS: u8 = 9;
@@ -429,4 +431,31 @@ fn coordinator_below_min_isr_is_not_available() {
     world.run();
     let unavailable = transaction::Response::Refused(ErrorCode::CoordinatorNotAvailable);
     assert_eq!(world.ask_coordinator(init()), unavailable);
+}
+
+#[test]
+fn empty_control_batch_from_the_leader_opens_no_transaction() {
+    let mut world = World::new(Setting::clean(1));
+    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+    world.cluster.elect(1, 0, 2);
+    let mut world = world.up();
+    world.run();
+    let mut builder = Builder::new(BuilderSettings {
+        leader_epoch: 1,
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence: -1,
+        transactional: true,
+        control: true,
+        ..BuilderSettings::default()
+    });
+    builder.reach(0, 1_000);
+    let batches = [builder.finish(), led(1, 1, &["later"])];
+    give(&mut world, 0, |it| {
+        (it.records, it.high_watermark) = (batches.concat().into(), Offset(2))
+    });
+    world.cluster.elect(1, 0, 1);
+    world.follow();
+    let read = world.answer_read(read_at(1, 0, 0)).expect("it leads");
+    assert_eq!(read.last_stable_offset, Offset(2));
 }
