@@ -351,7 +351,8 @@ impl PartitionCheck<'_> {
             if ended.is_some() && is_abort(found) {
                 batches.aborts.push(header.base_offset);
             }
-        } else if header.is_transactional() {
+        } else if header.is_transactional() && header.records_count > 0 {
+            // Compaction removes the index entry of a transaction that has only empty batches.
             self.open
                 .entry(header.producer_id)
                 .or_insert(header.base_offset);
