@@ -77,7 +77,7 @@ pub(crate) struct CleaningRules {
     pub(crate) aborted: BTreeMap<(i64, i64), i64>,
     /// The newest batch of each producer.
     pub(crate) newest: BTreeMap<ProducerId, NewestBatch>,
-    /// The first offset of each leader epoch that may follow another.
+    /// The first offset of each leader epoch after epoch 0.
     pub(crate) epoch_starts: BTreeSet<i64>,
     pub(crate) switch: Switch,
 }
