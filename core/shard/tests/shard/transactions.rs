@@ -435,11 +435,7 @@ fn coordinator_below_min_isr_is_not_available() {
 
 #[test]
 fn empty_control_batch_from_the_leader_opens_no_transaction() {
-    let mut world = World::new(Setting::clean(1));
-    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
-    world.cluster.elect(1, 0, 2);
-    let mut world = world.up();
-    world.run();
+    let mut world = following(1);
     let mut builder = Builder::new(BuilderSettings {
         leader_epoch: 1,
         producer_id: 7,
