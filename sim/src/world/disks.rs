@@ -228,24 +228,28 @@ impl World {
     }
 
     /// Stops checking committed data if, for a valid reason, only replicas that have lost data
-    /// remain eligible. A change of `min.insync.replicas` clears the ELR (KIP-966), and a broker
-    /// that crashes before it has stored its epoch counts as unclean.
+    /// remain eligible. A change of `min.insync.replicas` clears the ELR (KIP-966), a broker that
+    /// crashes before it has stored its epoch counts as unclean, and cancelling a reassignment
+    /// drops the adding replicas even if they are in sync.
     pub(super) fn check_cleared_elr(&mut self, commit: &MetadataCommit) {
         let has_lost = |id: &NodeId| self.observer.losses[index(*id)].is_some();
-        let became_exposed = |(partition, _, it): (Partition, _, &Assignment)| {
-            let before = commit
-                .before
-                .partition(Uuid(partition.topic), partition.index);
-            let is_exposed = |it: &Assignment| it.isr.iter().chain(&it.elr).all(has_lost);
-            before.is_some_and(|it| !is_exposed(it)) && is_exposed(it)
-        };
         if self.observer.losses.iter().all(Option::is_none) {
             return;
         }
         let delta = Delta::between(&commit.before, &commit.after);
         let is_unclean = |id: &NodeId| !has_lost(id) && !self.claims_everything(*id);
         let has_reason = !delta.configs.is_empty() || delta.brokers.iter().any(is_unclean);
-        if has_reason && self.observer.assignments().any(became_exposed) {
+        let is_exposed = |it: &Assignment| it.isr.iter().chain(&it.elr).all(has_lost);
+        let became_exposed = |(partition, _, it): (Partition, _, &Assignment)| {
+            let before = commit
+                .before
+                .partition(Uuid(partition.topic), partition.index);
+            before.is_some_and(|before| {
+                let is_cancelled = before.adding.iter().any(|id| !it.replicas.contains(id));
+                (has_reason || is_cancelled) && !is_exposed(before) && is_exposed(it)
+            })
+        };
+        if self.observer.assignments().any(became_exposed) {
             self.stop_observing();
         }
     }
