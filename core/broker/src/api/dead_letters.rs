@@ -97,7 +97,10 @@ pub(super) fn on_response(
         Some(message) => format!("producing failed with {error}: {}", quoted(message)),
         None => format!("producing failed with {error}"),
     };
-    let is_retriable = error.is_retriable();
+    // This node's clock may be far from the leader's. A record without a timestamp is always valid.
+    let is_retriable = error.is_retriable()
+        || error == ErrorCode::InvalidTimestamp
+            && context.calls.dead_letters.omit_timestamps(&source);
     plant!(context.switch, "dead-letter-not-retried" => let is_retriable = false);
     if is_retriable {
         return retry(context, now, source, &why());
@@ -148,7 +151,8 @@ fn produce(
     };
     let letters = context.calls.dead_letters.letters(&source);
     let letters = letters.take(limits::DEAD_LETTERS.of(context.switch));
-    let batch = batch::build(now.wall, &origin, letters, copies, target.max_bytes);
+    let timestamp = context.calls.dead_letters.timestamp(now.wall, &source);
+    let batch = batch::build(timestamp, &origin, letters, copies, target.max_bytes);
     if let Some(offset) = batch.first_without_copy {
         let text = format!(
             "the dead letter of share group {} for offset {offset} of {topic}-{} has no key and \

@@ -17,7 +17,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_machine::{Offset, Time, Timers};
+use ottla_machine::{Offset, Time, Timers, WallMs};
+use ottla_record::NO_TIMESTAMP;
 use ottla_shard::PartitionId;
 use ottla_share::DeadLetter;
 
@@ -45,6 +46,8 @@ struct Backlog {
     arrived: Vec<Unsent>,
     /// The backoff after the last round, if that has failed.
     backoff_ms: Option<i64>,
+    /// Whether the leader has rejected the timestamps of the current batch.
+    omits_timestamps: bool,
 }
 
 /// The backlogs of all share partitions on this node.
@@ -123,6 +126,19 @@ impl DeadLetterQueue {
         self.backlogs[source].sorted.iter().map(|it| it.since).min()
     }
 
+    /// Makes the retries of a round omit their timestamps. Returns false if they already do.
+    pub fn omit_timestamps(&mut self, source: &Source) -> bool {
+        !std::mem::replace(&mut self.backlog(source).omits_timestamps, true)
+    }
+
+    /// The timestamp for the records of a round.
+    pub fn timestamp(&self, now: WallMs, source: &Source) -> i64 {
+        match self.backlogs[source].omits_timestamps {
+            true => NO_TIMESTAMP,
+            false => now.0,
+        }
+    }
+
     /// Registers a round's read of its source records, and returns the read's number.
     pub fn start_reading(&mut self, source: Source) -> u64 {
         self.extractions += 1;
@@ -140,6 +156,7 @@ impl DeadLetterQueue {
     pub fn advance(&mut self, now: Time, source: Source, next: Offset) {
         let backlog = self.backlog(&source);
         backlog.backoff_ms = None;
+        backlog.omits_timestamps = false;
         for unsent in &mut backlog.sorted {
             unsent.letter.offsets.start = unsent.letter.offsets.start.max(next);
             unsent.since = now;

@@ -1,7 +1,7 @@
 //! Builds a record batch of dead letters, with Kafka's `__dlq.errors.*` headers.
 
 use bytes::Bytes;
-use ottla_machine::{Offset, WallMs};
+use ottla_machine::Offset;
 use ottla_record::{Builder, BuilderSettings, RecordHeader};
 use ottla_shard::{Extracted, ExtractedRecord};
 use ottla_share::{Cause, DeadLetter};
@@ -31,7 +31,7 @@ pub(super) struct DeadLetterBatch {
 /// records if the group asks for those. A record that is missing or too large for `max_bytes` gets
 /// only the headers.
 pub(super) fn build<'a>(
-    now: WallMs,
+    timestamp: i64,
     origin: &Origin<'_>,
     letters: impl Iterator<Item = (Offset, &'a DeadLetter)>,
     copies: Option<&Extracted>,
@@ -62,7 +62,7 @@ pub(super) fn build<'a>(
         }
         let key = copy.and_then(|it| it.key.as_deref());
         let value = copy.and_then(|it| it.value.as_deref());
-        builder.append(now.0, key, value, &headers);
+        builder.append(timestamp, key, value, &headers);
         next = offset.plus(1);
     }
     DeadLetterBatch {
