@@ -265,7 +265,7 @@ fn track_transaction(
         }
         return Ok(None);
     }
-    if !is_marker(batch)? {
+    if header.records_count == 0 || !is_marker(batch)? {
         return Ok(None);
     }
     let begun = open.remove(&producer_id);
@@ -351,7 +351,8 @@ impl Filtering {
         let horizon = header.has_delete_horizon().then_some(header.base_timestamp);
         let marker = is_marker(batch)?;
         let done_with = if marker {
-            !self.with_data.remove(&header.producer_id)
+            // A marker whose record has been removed ends no transaction.
+            header.records_count == 0 || !self.with_data.remove(&header.producer_id)
         } else {
             if header.is_transactional() && !header.is_control() {
                 self.with_data.insert(header.producer_id);
