@@ -19,7 +19,7 @@ pub(crate) mod tail_cache;
 pub(crate) mod time_lookup;
 
 use bytes::Bytes;
-use ottla_machine::{File, Offset, Part, Parts};
+use ottla_machine::{File, LeaderEpoch, Offset, Part, Parts};
 use ottla_record::{HEADER_LEN, Header};
 
 use crate::limits::BLOCK_BYTES;
@@ -97,6 +97,23 @@ impl Log {
             parts,
             next: Offset(found.header.next_offset()),
         })
+    }
+
+    /// Whether `epoch` may have ended in a gap that compaction has left at the start of the log.
+    /// The leader epoch cache of a log that was copied in that state starts after the gap.
+    pub fn may_end_in_first_gap(
+        &self,
+        blocks: &Blocks,
+        epoch: LeaderEpoch,
+    ) -> Result<bool, Absent> {
+        self.readable()?;
+        let (_, end) = self.epoch_end(epoch);
+        if end <= self.start || self.epoch_at(end.plus(-1)) != LeaderEpoch::NONE {
+            return Ok(false);
+        }
+        // The cache also starts late if its file was lost, so only the batches can tell.
+        let first = self.locate(blocks, self.start)?;
+        Ok(first.is_some_and(|(_, it)| it.header.base_offset >= end.0))
     }
 
     /// Whether the file of a cached batch is still open.

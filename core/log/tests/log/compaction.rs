@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_log::{Deletions, LogConfig, LogEvent, LogPhase, Start};
-use ottla_machine::{Fault, Offset, Rng};
+use ottla_machine::{Fault, LeaderEpoch, Offset, Rng};
 use ottla_record::{
     ABORT, Batch, Builder, BuilderSettings, COMMIT, Compression, RecordHeader, TimestampType,
     control_key, end_transaction_value,
@@ -815,4 +815,57 @@ fn first_batch_of_a_leader_epoch_is_retained() {
     assert_eq!([at(0), at(21), at(41)], [None; 3]);
     assert_eq!(at(20), Some(&(20, false, 0)));
     assert_eq!(at(40), Some(&(40, false, 0)));
+}
+
+#[test]
+fn empty_marker_ends_no_transaction() {
+    let mut emptied = Builder::new(BuilderSettings {
+        base_offset: 1,
+        leader_epoch: 0,
+        producer_id: 1,
+        producer_epoch: 0,
+        transactional: true,
+        control: true,
+        ..BuilderSettings::default()
+    });
+    emptied.reach(1, 900_000);
+    let first = [
+        transactional(1, 0, 0, &["a"]),
+        emptied.finish(),
+        marker(1, 2, COMMIT),
+    ];
+    let mut disk = empty();
+    let metadata = b"version: 0\ntopic_id: CQkJCQkJCQkJCQkJCQkJCQ";
+    put(&mut disk, "t-0/partition.metadata", metadata);
+    put(&mut disk, "t-0/00000000000000000000.log", &first.concat());
+    let second = transactional(2, 0, 3, &["b"]);
+    put(&mut disk, "t-0/00000000000000000003.log", &second);
+    let mut world = recovered(disk, 0, 1);
+    world.log.set_high_watermark(Offset(4));
+    assert_eq!(clean(&mut world, 1 << 20), 3);
+    let expected = [(0, false, 1), (2, true, 1), (3, false, 1)];
+    assert_eq!(outline(&mut world), expected);
+    let (_, bytes) = world.contents().swap_remove(1);
+    let header = *Batch::parse(&bytes).expect("a marker").header();
+    assert!(!header.has_delete_horizon(), "its transaction has data");
+}
+
+#[test]
+fn lost_leader_epochs_are_not_mistaken_for_a_gap() {
+    let mut world = World::new(LogConfig {
+        compact: false,
+        ..config()
+    });
+    for epoch in [0, 1] {
+        for _ in 0..30 {
+            world.append(plain(1, 100, 1_000), epoch).expect("appended");
+            world.run();
+        }
+    }
+    let mut disk = world.disk.killed();
+    put(&mut disk, "t-0/leader-epoch-checkpoint", b"");
+    let mut world = recovered(disk, 60, 1);
+    assert_eq!(world.log.epoch_at(Offset(0)), LeaderEpoch::NONE);
+    let is_gap = world.ask(|log, blocks| log.may_end_in_first_gap(blocks, LeaderEpoch(0)));
+    assert!(!is_gap.expect("an answer"));
 }

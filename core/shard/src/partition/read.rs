@@ -86,7 +86,7 @@ impl QueryEvaluator<'_> {
             return Ok(Answer::Read(answer));
         }
         if read.last_fetched_epoch != LeaderEpoch::NONE {
-            answer.diverging = replica.divergence(read.last_fetched_epoch, read.from)?;
+            answer.diverging = self.divergence(replica, read)?;
             if answer.diverging.is_some() {
                 return Ok(Answer::Read(answer));
             }
@@ -122,6 +122,21 @@ impl QueryEvaluator<'_> {
             answer.aborted = Some(log.aborted(read.from, end));
         }
         Ok(Answer::Read(answer))
+    }
+
+    /// Where the reader's log diverges from this one. A follower also drops its records in a gap
+    /// in which its epoch may have ended: they are superseded, or were never committed.
+    fn divergence(
+        &self,
+        replica: &Replica,
+        read: &Read,
+    ) -> Result<Option<(LeaderEpoch, Offset)>, QueryBlocker> {
+        let (log, last) = (replica.log(), read.last_fetched_epoch);
+        let diverging = replica.divergence(last, read.from)?;
+        let is_in_gap = matches!(read.isolation, Isolation::Replica(_))
+            && read.from > log.start_offset()
+            && log.may_end_in_first_gap(self.blocks, last)?;
+        Ok(is_in_gap.then(|| (last, log.start_offset())).or(diverging))
     }
 
     /// The most advanced in-sync follower in the reader's rack that has the fetch offset (KIP-392).

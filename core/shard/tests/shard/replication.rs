@@ -931,3 +931,33 @@ fn corrupt_replica_restarts_empty_after_leaving_the_isr() {
     give(&mut world, 1, |it| it.high_watermark = Offset(1));
     assert_eq!(world.moved.len(), 2, "it is there again");
 }
+
+#[test]
+fn follower_of_an_older_epoch_drops_its_records_in_the_leaders_first_gap() {
+    // This replica copies a compacted log that starts at 110, and has its first batch at 150.
+    let mut world = following(9);
+    give(&mut world, 0, |it| {
+        (it.error, it.log_start) = (Some(ErrorCode::OffsetOutOfRange), Offset(110))
+    });
+    world.pass(1_000);
+    give(&mut world, 110, |it| {
+        (it.records, it.high_watermark) = (led(150, 1, &["kept"]), Offset(151));
+        it.log_start = Offset(110);
+    });
+    world.cluster.elect(1, 0, 1);
+    world.follow();
+    let mut diverging = |read, epoch| {
+        let read = Read {
+            last_fetched_epoch: LeaderEpoch(epoch),
+            ..read
+        };
+        world.answer_read(read).expect("it leads").diverging
+    };
+    let truncated = Some((LeaderEpoch(0), Offset(110)));
+    assert_eq!(diverging(replicating(2, 120), 0), truncated);
+    assert_eq!(diverging(replicating(2, 160), 0), truncated);
+    assert_eq!(diverging(replicating(2, 110), 0), None);
+    assert_eq!(diverging(replicating(2, 151), 1), None);
+    // A consumer has read only committed records.
+    assert_eq!(diverging(read_at(1, 0, 120), 0), None);
+}
