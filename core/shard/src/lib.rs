@@ -273,7 +273,7 @@ impl Shard {
             }
             ShardCommand::Forget(ticket) => self.tickets.forget(ticket),
             ShardCommand::ReadsSince(oldest) => self.close_files(oldest, fx),
-            ShardCommand::Stop => self.stop(),
+            ShardCommand::Stop => self.stop(fx),
         }
     }
 

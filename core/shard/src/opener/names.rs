@@ -112,10 +112,11 @@ impl Opener {
     }
 
     /// Whether a partition has no directory although a clean shutdown left records in it. After a
-    /// crash, the checkpoint may still describe an earlier topic with this name.
+    /// crash, the checkpoint may still describe an earlier topic with this name, so it counts only
+    /// if the partition may have moved to a log directory that has failed.
     pub(super) fn is_missing(&self, partition: &Partition, dirs: &LogDirs) -> bool {
         let offsets = dirs[partition.dir].checkpoints.offsets_of(&partition.key());
-        dirs.was_clean()
+        (dirs.was_clean() || dirs.has_failed())
             && !self.found.contains_key(&partition.dir_name)
             && offsets.recovery_point > offsets.log_start
     }

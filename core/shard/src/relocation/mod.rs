@@ -13,6 +13,8 @@
 //! | SyncingTarget | done | RenamingSource, SyncingSource: the old one gets a name that ends in `-delete` |
 //! | SyncingSource | done | (done: the log opens in its new place) |
 //! | up to RenamingTarget | a fault | Abandoned: the log resumes where it was; then Discarding the copy |
+//! | RenamingSource, SyncingSource | the target is offline | RestoringSource, SyncingRestored: the old directory gets its name back; then Abandoned |
+//! | after RenamingTarget | a fault | (the source's log directory goes offline) |
 //!
 //! There is always one complete directory with the partition's name, or two identical ones.
 
@@ -88,6 +90,15 @@ struct Relocation {
     deleted_name: Option<Name>,
 }
 
+impl Relocation {
+    fn is_abandoned(&self) -> bool {
+        matches!(
+            self.stage,
+            RelocationStage::Abandoned | RelocationStage::Discarding
+        )
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RelocationStage {
     Copying,
@@ -101,6 +112,8 @@ enum RelocationStage {
     SyncingTarget,
     RenamingSource,
     SyncingSource,
+    RestoringSource,
+    SyncingRestored,
     Abandoned,
     Discarding,
 }
@@ -141,21 +154,21 @@ impl Relocations {
         if dirs[to].offline {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let Some(slot) = partitions.slot_of(id) else {
+        if partitions.slot_of(id).is_none() {
             self.preferred.insert(id, to);
             return Err(ErrorCode::ReplicaNotAvailable);
-        };
-        if let Some(current) = self.current.as_mut().filter(|it| it.id == id) {
+        }
+        let is_moving = |it: &&mut Relocation| it.id == id && !it.is_abandoned();
+        if let Some(current) = self.current.as_mut().filter(is_moving) {
             current.cancelled = current.to != to;
             if !current.cancelled {
+                self.requested.remove(&id);
                 return Ok(());
             }
             self.paused_until = None;
         }
-        match partitions[slot].dir == to {
-            true => self.requested.remove(&id),
-            false => self.requested.insert(id, to),
-        };
+        // This includes the current log directory: a move that has closed the log runs to its end.
+        self.requested.insert(id, to);
         Ok(())
     }
 

@@ -19,7 +19,23 @@ impl Relocator<'_> {
         if let Some((dir, name)) = self.state.found.remove(&partition.dir_name) {
             self.dirs.remove_directory(dir, name, self.operations, fx);
             if dir != partition.dir {
-                self.state.requested.insert(partition.id, dir);
+                self.state.requested.entry(partition.id).or_insert(dir);
+            }
+        }
+    }
+
+    /// Reports the requested moves that a shutdown drops, because they have no directory yet.
+    pub fn drop_requested(&mut self, fx: &mut ShardEffects) {
+        for (id, to) in std::mem::take(&mut self.state.requested) {
+            let partition = self.partitions.slot_of(id).map(|it| &self.partitions[it]);
+            let is_moving = self.state.future(id).is_some();
+            if let Some(partition) = partition.filter(|it| it.dir != to || is_moving) {
+                let text = format!(
+                    "{}: its move to log directory {} has not started. Request it again after \
+                     the restart",
+                    partition.dir_name, self.dirs[to].name
+                );
+                fx.note(Level::Warn, text);
             }
         }
     }
@@ -58,11 +74,13 @@ impl Relocator<'_> {
             return None;
         }
         let (id, to) = self.state.requested.pop_first()?;
-        let slot = self
-            .partitions
-            .slot_of(id)
-            .filter(|slot| self.partitions[*slot].dir != to)?;
-        if self.partitions[slot].is_open() && compacting != Some(slot) {
+        let slot = self.partitions.slot_of(id)?;
+        let partition = &self.partitions[slot];
+        // Until the log opens, this request also overrides the move of an earlier run.
+        if partition.dir == to && partition.is_open() {
+            return None;
+        }
+        if partition.is_open() && compacting != Some(slot) {
             self.begin(slot, to, fx);
         } else {
             self.state.requested.insert(id, to);
@@ -110,8 +128,9 @@ impl Relocator<'_> {
             self.pause(now.mono);
             return None;
         }
-        let must_abandon = !self.partitions.is_current(it.slot, it.generation)
-            || self.dirs[it.from].offline
+        let is_source_gone =
+            !self.partitions.is_current(it.slot, it.generation) || self.dirs[it.from].offline;
+        let must_abandon = is_source_gone
             || self.dirs[it.to].offline
             || (it.cancelled && it.stage == RelocationStage::Copying);
         if matches!(
@@ -129,6 +148,15 @@ impl Relocator<'_> {
                 CopyProgress::Failed(fault) => self.abandon(it, Some(fault), fx),
             };
         }
+        let is_source_renamed = matches!(
+            it.stage,
+            RelocationStage::RenamingSource
+                | RelocationStage::SyncingSource
+                | RelocationStage::RestoringSource
+                | RelocationStage::SyncingRestored
+        );
+        // Until the source has its name again, the log cannot return to it.
+        let must_abandon = must_abandon && (!is_source_renamed || is_source_gone);
         match result {
             _ if must_abandon => self.abandon(it, None, fx),
             Ok(_) => self.on_renamed(now, it, fx),
@@ -260,12 +288,26 @@ impl Relocator<'_> {
         fx: &mut ShardEffects,
     ) -> Option<RelocationAction> {
         let (source, target) = (self.dirs[it.from].dir, self.dirs[it.to].dir);
+        let name = self.partitions[it.slot].dir_name.clone();
         let (stage, op) = match it.stage {
+            RelocationStage::RenamingSource | RelocationStage::SyncingSource
+                if self.dirs[it.to].offline =>
+            {
+                let deleted = it.deleted_name.take().expect("the source was renamed");
+                let (from, to) = ((source, deleted), (source, name));
+                (
+                    RelocationStage::RestoringSource,
+                    DiskOp::Rename { from, to },
+                )
+            }
+            RelocationStage::RestoringSource => {
+                (RelocationStage::SyncingRestored, DiskOp::SyncDir(source))
+            }
+            RelocationStage::SyncingRestored => return self.abandon(it, None, fx),
             RelocationStage::RenamingTarget => {
                 (RelocationStage::SyncingTarget, DiskOp::SyncDir(target))
             }
             RelocationStage::SyncingTarget => {
-                let name = self.partitions[it.slot].dir_name.clone();
                 let deleted = aside_name(&name, &self.state.unique_id(), "delete");
                 it.deleted_name = Some(deleted.clone());
                 let (from, to) = ((source, name), (source, deleted));
@@ -324,6 +366,8 @@ impl Relocator<'_> {
             RelocationStage::Finishing
                 | RelocationStage::Saving(_)
                 | RelocationStage::RenamingTarget
+                | RelocationStage::SyncingTarget
+                | RelocationStage::SyncingRestored
         );
         let is_current = self.partitions.is_current(it.slot, it.generation);
         let is_truncated = !is_current || self.partitions[it.slot].truncation.is_some();

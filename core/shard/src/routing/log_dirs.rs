@@ -172,11 +172,12 @@ impl Shard {
         self.reopen_truncated();
     }
 
-    pub(crate) fn stop(&mut self) {
+    pub(crate) fn stop(&mut self, fx: &mut ShardEffects) {
         if !matches!(self.stage, ShardStage::Stopping | ShardStage::Stopped) {
             self.stage = ShardStage::Stopping;
             self.dirs.stop_removals();
             self.journals.stop();
+            self.relocator().drop_requested(fx);
             self.shutdown
                 .begin(self.metadata.is_caught_up(), &self.partitions, &self.dirs);
         }

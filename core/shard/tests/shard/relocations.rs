@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::Dir;
+use ottla_machine::{Dir, DiskOp, Fault};
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
-use ottla_shard::{Answer, Query};
+use ottla_shard::{Answer, Query, ShardCommand};
 
 use crate::cluster::Cluster;
 use crate::disk::ROOT;
+use crate::reopening::start_move;
 use crate::world::{SECOND, Sent, Setting, World};
 
 fn setting(seed: u64) -> Setting {
@@ -63,7 +64,7 @@ fn replica_moves_while_it_is_written_to() {
         let ticket = world.ticket();
         let wanted = Query::Relocate(to);
         let id = crate::world::partition(1, 0);
-        world.ask(ottla_shard::ShardCommand::Query(ticket, id, wanted));
+        world.ask(ShardCommand::Query(ticket, id, wanted));
         for n in 0..40 {
             world.produce(1, 0, [-1, 1][n % 2], &format!("meanwhile-{n:0100}"));
             world.turn();
@@ -113,7 +114,7 @@ fn interrupted_move_loses_nothing_and_restarts() {
         let ticket = world.ticket();
         let id = crate::world::partition(1, 0);
         let wanted = Query::Relocate(to);
-        world.ask(ottla_shard::ShardCommand::Query(ticket, id, wanted));
+        world.ask(ShardCommand::Query(ticket, id, wanted));
         for n in 0..world.rng.below(400) {
             if n % 3 == 0 {
                 world.produce(1, 0, -1, &format!("meanwhile-{n:0100}"));
@@ -169,7 +170,7 @@ fn move_can_be_cancelled() {
         for to in [if from == ROOT { SECOND } else { ROOT }, from] {
             let ticket = world.ticket();
             let wanted = Query::Relocate(to);
-            world.ask(ottla_shard::ShardCommand::Query(ticket, id, wanted));
+            world.ask(ShardCommand::Query(ticket, id, wanted));
             for _ in 0..world.rng.below(12) {
                 world.turn();
             }
@@ -240,7 +241,7 @@ fn duplicate_partition_directory_is_set_aside() {
         let ticket = world.ticket();
         let id = crate::world::partition(1, 0);
         let wanted = Query::Relocate(if from == ROOT { SECOND } else { ROOT });
-        world.ask(ottla_shard::ShardCommand::Query(ticket, id, wanted));
+        world.ask(ShardCommand::Query(ticket, id, wanted));
         let both = |world: &World| {
             let paths = ["t-0", "second/t-0"];
             paths.map(|path| world.disk.media.status(path).is_ok()) == [true; 2]
@@ -263,4 +264,79 @@ fn duplicate_partition_directory_is_set_aside() {
         judge(&mut World::over(media, cluster, setting(seed)).up(), &sent);
     }
     assert!(met > 20, "{met} moves were interrupted");
+}
+
+#[test]
+fn last_request_decides_where_a_replica_ends() {
+    for turns in 0..150 {
+        let mut world = World::over(Media::new(1 << 30), cluster(), setting(turns)).up();
+        world.produce(1, 0, -1, "before");
+        world.run();
+        let (from, _) = place(&mut world);
+        let to = if from == ROOT { SECOND } else { ROOT };
+        let targets = &[to, from, to][..2 + turns as usize % 2];
+        for (target, turns) in targets.iter().zip([turns / 2, turns / 2 % 5, 0]) {
+            start_move(&mut world, *target, turns);
+        }
+        (0..5).for_each(|_| world.pass(1_000));
+        let last = targets[targets.len() - 1];
+        assert_eq!(place(&mut world), (last, false), "{turns} turns");
+    }
+}
+
+/// Whether a directory whose name ends in `suffix` is being renamed.
+fn renames(world: &World, suffix: &str) -> bool {
+    let mut ops = world.issued();
+    ops.any(|op| matches!(op, DiskOp::Rename { from, .. } if from.1.as_str().ends_with(suffix)))
+}
+
+#[test]
+fn late_failure_of_the_target_returns_the_replica_to_the_source() {
+    let (mut stayed, mut restored) = (0, 0);
+    for seed in 0..100 {
+        let mut world = World::over(Media::new(1 << 30), cluster(), setting(seed)).up();
+        world.query(1, 1, Query::Relocate(SECOND));
+        world.produce(1, 0, -1, "before");
+        world.produce(1, 1, -1, "in the target");
+        (0..2).for_each(|_| world.pass(1_000));
+        start_move(&mut world, SECOND, 0);
+        for _ in 0..1_000 {
+            if !renames(&world, "-future") {
+                world.turn();
+            }
+        }
+        (0..seed % 4).for_each(|_| _ = world.turn());
+        world.disk.write_fails = Some((0, Fault::Broken));
+        world.produce(1, 1, -1, "fails");
+        for _ in 0..100 {
+            restored += u32::from(renames(&world, "-delete"));
+            world.turn();
+        }
+        world.pass(1_000);
+        let ticket = world.produce(1, 0, -1, "after");
+        world.run();
+        match world.produce_result(ticket) {
+            Some(Ok(1)) => stayed += 1,
+            // The move had ended, or the failed write was the source's.
+            Some(Err(ErrorCode::KafkaStorageError)) => continue,
+            other => panic!("seed {seed}: {other:?}"),
+        }
+        let moved = world.sent.values().filter(|it| it.partition.index == 0);
+        let sent: Vec<Sent> = moved.cloned().collect();
+        let (media, cluster) = world.power_loss();
+        judge(&mut World::over(media, cluster, setting(seed)).up(), &sent);
+    }
+    assert!(stayed > 10 && restored > 0, "{stayed} and {restored}");
+}
+
+#[test]
+fn shutdown_reports_a_move_that_has_not_started() {
+    let mut world = World::over(Media::new(1 << 30), cluster(), setting(1)).up();
+    world.run();
+    let (from, _) = place(&mut world);
+    start_move(&mut world, if from == ROOT { SECOND } else { ROOT }, 0);
+    world.stop();
+    let mut notes = world.notes.iter();
+    let is_reported = notes.any(|(_, text)| text.starts_with("t-0: its move to log directory"));
+    assert!(is_reported, "{:?}", world.notes);
 }

@@ -64,7 +64,7 @@ fn directories(world: &mut World) -> (Dir, Dir) {
     }
 }
 
-fn start_move(world: &mut World, to: Dir, turns: u64) {
+pub fn start_move(world: &mut World, to: Dir, turns: u64) {
     let (ticket, query) = (world.ticket(), Query::Relocate(to));
     world.ask(ShardCommand::Query(ticket, partition(1, 0), query));
     for _ in 0..turns {

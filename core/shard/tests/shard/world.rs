@@ -281,7 +281,7 @@ impl World {
             ShardReply::Started => self.started = true,
             ShardReply::Placed(placed) => self.moved.extend(placed.into_iter().map(|it| it.0)),
             ShardReply::Offline(dir, why) => {
-                assert_eq!(dir, ROOT);
+                assert!([ROOT, SECOND].contains(&dir));
                 self.offline.push(why);
             }
             ShardReply::Stopped { clean } => {
