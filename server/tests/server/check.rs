@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use ottla_record::{ABORT, Batch, Builder, BuilderSettings, control_batch, end_transaction_value};
 use ottla_server::check::check;
 use ottla_testdisk::EXPECTED;
 
@@ -422,6 +423,39 @@ fn corruption_is_an_error_and_crash_leftovers_are_notes() {
             let damages = text.lines().filter(|line| line.starts_with("error: "));
             assert!(damages.count() <= 1, "one harm, one sentence: {case}");
         }
+    }
+}
+
+#[test]
+fn aborted_transaction_needs_an_index_entry_only_if_it_has_records() {
+    for has_records in [false, true] {
+        let dir = unpacked("clean");
+        let path = dir.path().join(spelled("txn-0/@0.log"));
+        let log = fs::read(&path).expect("a segment");
+        let (mut position, mut last) = (0, None);
+        while let Ok(batch) = Batch::parse(&log[position..]) {
+            position += batch.bytes().len();
+            last = Some(*batch.header());
+        }
+        let last = last.expect("a batch");
+        let at = |delta| BuilderSettings {
+            base_offset: last.next_offset() + delta,
+            leader_epoch: last.partition_leader_epoch,
+            producer_id: 999,
+            producer_epoch: 0,
+            transactional: true,
+            ..BuilderSettings::default()
+        };
+        let mut data = Builder::new(at(0));
+        match has_records {
+            true => _ = data.append(1_000, None, Some(b"aborted"), &[]),
+            false => data.reach(last.next_offset(), 1_000),
+        }
+        let marker = control_batch(at(1), 1_000, &[(ABORT, &end_transaction_value(0))]);
+        fs::write(&path, [&log[..], &data.finish(), &marker].concat()).expect("written");
+        let (_, text) = said(dir.path());
+        let is_reported = text.contains("no entry for the transaction aborted");
+        assert_eq!(is_reported, has_records, "{text}");
     }
 }
 
