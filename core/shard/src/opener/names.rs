@@ -4,7 +4,7 @@
 use std::ops::Bound;
 
 use ottla_log::files::aside_name;
-use ottla_machine::{DiskOp, Emit, Level, Name};
+use ottla_machine::{DiskOp, Emit, LeaderEpoch, Level, Name};
 
 use super::Opener;
 use crate::log_dir::LogDirs;
@@ -116,7 +116,8 @@ impl Opener {
     /// if the partition may have moved to a log directory that has failed.
     pub(super) fn is_missing(&self, partition: &Partition, dirs: &LogDirs) -> bool {
         let offsets = dirs[partition.dir].checkpoints.offsets_of(&partition.key());
-        (dirs.was_clean() || dirs.has_failed())
+        let is_new = partition.metadata.leader_epoch == LeaderEpoch(0);
+        (dirs.was_clean() || dirs.has_failed() && !is_new)
             && !self.found.contains_key(&partition.dir_name)
             && offsets.recovery_point > offsets.log_start
     }

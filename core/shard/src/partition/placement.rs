@@ -22,6 +22,11 @@ impl Partition {
         self.placed_dir().is_some_and(|id| id != dirs[self.dir].id)
     }
 
+    /// Whether the metadata assigns the replica to the log directory that it is in.
+    pub fn is_assigned_here(&self, dirs: &LogDirs) -> bool {
+        self.placed_dir() == Some(dirs[self.dir].id)
+    }
+
     /// Whether the replica may be in a log directory that this node does not have now. An empty
     /// log here would hide it. That includes a replica that is older than directory assignments.
     pub fn is_elsewhere(&self, dirs: &LogDirs) -> bool {

@@ -16,7 +16,8 @@
 //! | RenamingSource, SyncingSource | the target is offline | RestoringSource, SyncingRestored: the old directory gets its name back; then Abandoned |
 //! | after RenamingTarget | a fault | (the source's log directory goes offline) |
 //!
-//! There is always one complete directory with the partition's name, or two identical ones.
+//! There is always one complete directory with the partition's name, or two. If they differ, the
+//! metadata assigns the replica to the current one.
 
 mod directory_copy;
 mod stages;

@@ -73,20 +73,26 @@ impl Relocator<'_> {
             }
             return None;
         }
-        let (id, to) = self.state.requested.pop_first()?;
-        let slot = self.partitions.slot_of(id)?;
-        let partition = &self.partitions[slot];
-        // Until the log opens, this request also overrides the move of an earlier run.
-        if partition.dir == to && partition.is_open() {
-            return None;
-        }
-        if partition.is_open() && compacting != Some(slot) {
-            self.begin(slot, to, fx);
-        } else {
-            self.state.requested.insert(id, to);
-            self.pause(now.mono.after_ms(limits::RELOCATION_BACKOFF_MS));
-        }
+        self.start_next(now, compacting, fx);
         None
+    }
+
+    /// Takes the first request whose log is ready. A request for the current log directory waits
+    /// too, because it overrides the move of an earlier run.
+    fn start_next(&mut self, now: Now, compacting: Option<u32>, fx: &mut ShardEffects) {
+        let is_ready = |slot: u32| self.partitions[slot].is_open() && compacting != Some(slot);
+        let requested = self.state.requested.iter();
+        let mut requests = requested.map(|(id, to)| (*id, self.partitions.slot_of(*id), *to));
+        match requests.find(|(_, slot, _)| slot.is_none_or(is_ready)) {
+            Some((id, slot, to)) => {
+                self.state.requested.remove(&id);
+                if let Some(slot) = slot.filter(|slot| self.partitions[*slot].dir != to) {
+                    self.begin(slot, to, fx);
+                }
+            }
+            None if self.state.requested.is_empty() => {}
+            None => self.pause(now.mono.after_ms(limits::RELOCATION_BACKOFF_MS)),
+        }
     }
 
     fn begin(&mut self, slot: u32, to: usize, fx: &mut ShardEffects) {
@@ -155,10 +161,10 @@ impl Relocator<'_> {
                 | RelocationStage::RestoringSource
                 | RelocationStage::SyncingRestored
         );
-        // Until the source has its name again, the log cannot return to it.
-        let must_abandon = must_abandon && (!is_source_renamed || is_source_gone);
         match result {
-            _ if must_abandon => self.abandon(it, None, fx),
+            _ if is_source_gone => self.abandon(it, None, fx),
+            // Until the source has its name again, the log cannot return to it.
+            _ if must_abandon && !is_source_renamed => self.return_to_source(now, it, fx),
             Ok(_) => self.on_renamed(now, it, fx),
             Err(fault) if it.stage == RelocationStage::RenamingTarget => {
                 self.abandon(it, Some(fault), fx)
@@ -303,7 +309,7 @@ impl Relocator<'_> {
             RelocationStage::RestoringSource => {
                 (RelocationStage::SyncingRestored, DiskOp::SyncDir(source))
             }
-            RelocationStage::SyncingRestored => return self.abandon(it, None, fx),
+            RelocationStage::SyncingRestored => return self.return_to_source(now, it, fx),
             RelocationStage::RenamingTarget => {
                 (RelocationStage::SyncingTarget, DiskOp::SyncDir(target))
             }
@@ -321,6 +327,25 @@ impl Relocator<'_> {
         it.stage = stage;
         self.issue(it, op, fx);
         None
+    }
+
+    /// Abandons a move whose failed target may have a complete copy under the partition's name.
+    /// The source may grow only if the next start would prefer it to that copy.
+    fn return_to_source(
+        &mut self,
+        now: Now,
+        it: Relocation,
+        fx: &mut ShardEffects,
+    ) -> Option<RelocationAction> {
+        if self.partitions[it.slot].is_assigned_here(self.dirs) {
+            return self.abandon(it, None, fx);
+        }
+        self.pause(now.mono);
+        let why = format!(
+            "cannot undo a partition's move to {}, which has failed",
+            self.dirs[it.to].name
+        );
+        Some(RelocationAction::TakeOffline(it.from, why))
     }
 
     fn finish(&mut self, now: Now, it: Relocation, fx: &mut ShardEffects) -> RelocationAction {
@@ -378,9 +403,11 @@ impl Relocator<'_> {
         let action = if !is_current {
             None
         } else if is_closed {
-            self.dirs[it.to]
-                .checkpoints
-                .forget(&self.partitions[it.slot].key());
+            // If the source has failed, the next start may open the renamed copy.
+            if it.stage != RelocationStage::SyncingTarget || !self.dirs[it.from].offline {
+                let key = self.partitions[it.slot].key();
+                self.dirs[it.to].checkpoints.forget(&key);
+            }
             Some(RelocationAction::Reopen(it.slot))
         } else {
             self.partitions[it.slot].relocating = false;
