@@ -11,7 +11,8 @@
 //! | ended; nothing written since | INVALID_TXN_STATE | bumps the epoch after the markers |
 //!
 //! Older clients keep their epoch, so the coordinator cannot recognize their retries. It accepts
-//! any request that matches the last outcome.
+//! any request that matches the last outcome, but only after writing that outcome again: the
+//! request may be for a later transaction, which a newer coordinator has started.
 
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ use super::turn::{Disposition, Turn};
 use super::view::Timer;
 
 /// The `transaction.version` from which every transaction has its own producer epoch.
-const EPOCH_PER_TRANSACTION: i16 = 2;
+pub(super) const EPOCH_PER_TRANSACTION: i16 = 2;
 
 /// The fields of [`Request::End`](super::Request::End).
 pub(super) struct EndTxn<'a> {
@@ -154,7 +155,18 @@ fn confirm_outcome<E: Emit>(
         return Err(ErrorCode::InvalidTxnState);
     }
     let next = transaction.next_producer();
-    let needs_new_id = next.1 > LAST_EPOCH && request.bumps_epoch();
+    if !request.bumps_epoch() {
+        // A request that waited for the markers could end the next transaction instead.
+        if transaction.status.is_prepared() {
+            return Err(ErrorCode::ConcurrentTransactions);
+        }
+        turn.store(request.id, transaction.clone());
+        return Ok(Disposition::Respond(
+            Response::Producer(next),
+            Release::WithRecords,
+        ));
+    }
+    let needs_new_id = next.1 > LAST_EPOCH;
     plant!(turn.fx, "epoch-overflows-after-timeout" => let needs_new_id = false);
     if !needs_new_id {
         let release = Release::After(transaction.at);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_machine::{Emit, Release, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
-use super::end::time_left;
+use super::end::{EPOCH_PER_TRANSACTION, time_left};
 use super::messages::{Producer, Response};
 use super::state::{Partitions, Transaction, TransactionStatus};
 use super::turn::{Disposition, Turn};
@@ -26,7 +26,9 @@ pub(super) fn add<E: Emit>(
         return Ok(Disposition::AwaitMarkers);
     }
     let is_ongoing = transaction.status == TransactionStatus::Ongoing;
-    if is_ongoing && transaction.contains_all(partitions) {
+    // An older client may mean a later transaction, which only a write rules out: a coordinator
+    // that has been replaced cannot commit one.
+    if is_ongoing && version >= EPOCH_PER_TRANSACTION && transaction.contains_all(partitions) {
         let release = Release::After(transaction.at);
         return Ok(Disposition::Respond(Response::Added, release));
     }

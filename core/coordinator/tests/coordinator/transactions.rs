@@ -315,11 +315,43 @@ fn retried_request_gets_the_same_response() {
     assert!(world.calls.is_empty(), "no marker is needed");
     // An older client keeps its epoch.
     world.send_and_commit(add(third));
-    for _ in 0..2 {
-        assert_eq!(
-            world.send_and_commit(end(third, true, 0)),
-            Response::Producer(third)
-        );
+    let commit = || end(third, true, 0);
+    assert_eq!(world.send_and_commit(commit()), Response::Producer(third));
+    let busy = Response::Refused(ErrorCode::ConcurrentTransactions);
+    assert_eq!(world.send_and_commit(commit()), busy);
+    world.mark();
+    assert_eq!(world.send_and_commit(commit()), Response::Producer(third));
+}
+
+/// A replaced coordinator cannot commit a record. Its state may be that of an earlier transaction.
+#[test]
+fn repeated_request_of_an_older_client_succeeds_only_with_a_commit() {
+    for (status, request) in [
+        (TransactionStatus::Ongoing, add(FIRST)),
+        (TransactionStatus::CompleteCommit, end(FIRST, true, 1)),
+        (TransactionStatus::CompleteAbort, end(FIRST, false, 1)),
+    ] {
+        let mut world = World::loaded(FIRST, status, 1);
+        let request = match request {
+            Request::AddPartitions {
+                id,
+                producer,
+                partitions,
+                ..
+            } => Request::AddPartitions {
+                id,
+                producer,
+                partitions,
+                version: 1,
+            },
+            other => other,
+        };
+        let ticket = world.send(request);
+        assert_eq!(world.responses.get(&ticket), None, "{status:?}");
+        world.commit();
+        let response = &world.responses[&ticket];
+        assert!(!matches!(response, Response::Refused(_)), "{response:?}");
+        assert_eq!(world.runtime.state().get("tx").unwrap().status, status);
     }
 }
 
