@@ -158,7 +158,9 @@ fn confirm_outcome<E: Emit>(
     if !request.bumps_epoch() {
         // A request that waited for the markers could end the next transaction instead.
         if transaction.status.is_prepared() {
-            return Err(ErrorCode::ConcurrentTransactions);
+            // If the record never commits, the timeout makes the client look for the coordinator.
+            let busy = Response::Refused(ErrorCode::ConcurrentTransactions);
+            return Ok(Disposition::Respond(busy, Release::After(transaction.at)));
         }
         turn.store(request.id, transaction.clone());
         return Ok(Disposition::Respond(
