@@ -1,6 +1,7 @@
 //! Schedules the turns of each node, and passes their results to the observer and the oracles.
 
 use ottla_broker::{Broker, BrokerReply, StopReason};
+use ottla_log::LogPhase;
 use ottla_machine::{DiskOp, Effect, Event, NodeId, Output, Spent};
 
 use super::process::{TurnOutcome, Watch};
@@ -33,7 +34,7 @@ struct Watcher<'a> {
     lines: &'a mut Lines,
     /// The last state of each replica that the turn has touched.
     replicas: Vec<ReplicaState>,
-    /// The high watermarks of those that do not lead, including any that are being deleted.
+    /// The high watermarks of those that do not lead, including closed ones and those being deleted.
     followers: Vec<(Partition, i64)>,
     verdict: Verdict,
 }
@@ -81,7 +82,9 @@ impl Watch for Watcher<'_> {
                 topic: replica.id.topic_id.0,
                 index: replica.id.index,
             };
-            if replica.leaving || replica.is_open() && replica.leader_epoch.is_none() {
+            // The final flush of a leader's log can advance its high watermark.
+            let has_offsets = replica.is_open() || replica.phase == Some(LogPhase::Closed);
+            if replica.leaving || has_offsets && replica.leader_epoch.is_none() {
                 self.followers.push((partition, replica.high_watermark.0));
             }
             self.replicas.retain(|it| it.partition != partition);
