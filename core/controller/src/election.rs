@@ -58,7 +58,8 @@ pub(crate) fn change(
     rules: &ElectionRules<'_>,
 ) -> Option<PartitionChangeRecord> {
     let is_reassigning = !(partition.adding.is_empty() && partition.removing.is_empty());
-    let completed = is_reassigning.then(|| Assignment::of(partition).completed(isr, rules.min_isr));
+    let completed =
+        is_reassigning.then(|| Assignment::of(partition).completed(partition, isr, rules.min_isr));
     match completed.flatten() {
         Some((assignment, isr)) => assign(partition, Some(assignment), &isr, rules),
         None => assign(partition, None, isr, rules),
@@ -72,7 +73,7 @@ pub(crate) fn change_to(
     isr: &[NodeId],
     rules: &ElectionRules<'_>,
 ) -> Option<PartitionChangeRecord> {
-    match assignment.completed(isr, rules.min_isr) {
+    match assignment.completed(partition, isr, rules.min_isr) {
         Some((assignment, isr)) => assign(partition, Some(assignment), &isr, rules),
         None => assign(partition, Some(assignment), isr, rules),
     }

@@ -10,7 +10,8 @@
 //! - Safe removal: a replica is removed only if a remaining replica is in sync. If the replication
 //!   factor decreases, all remaining replicas must be (KAFKA-19975).
 //! - Min ISR: completing a reassignment never takes a partition below `min.insync.replicas`. Kafka
-//!   completes it anyway, and then rejects the partition's producers.
+//!   completes it anyway, and then rejects the partition's producers. Below that minimum, it does
+//!   not remove an eligible leader replica either: that is one of the last complete copies.
 
 use ottla_machine::NodeId;
 use ottla_metadata::Partition;
@@ -69,6 +70,7 @@ impl Assignment {
     /// The final assignment and its ISR, if `isr` allows the reassignment to complete.
     pub(crate) fn completed(
         &self,
+        partition: &Partition,
         isr: &[NodeId],
         min_isr: usize,
     ) -> Option<(Assignment, Vec<NodeId>)> {
@@ -78,8 +80,9 @@ impl Assignment {
         let shrinks = self.adding.len() < self.removing.len();
         let is_replicated =
             !in_sync.is_empty() && has(&self.adding) && (!shrinks || has(&replicas));
-        let keeps_min_isr =
-            in_sync.len() == isr.len() || in_sync.len() >= min_isr.min(replicas.len());
+        let mut complete = isr.iter().chain(&partition.isr).chain(&partition.elr);
+        let removes_complete_copy = complete.any(|node| self.removing.contains(node));
+        let keeps_min_isr = !removes_complete_copy || in_sync.len() >= min_isr.min(replicas.len());
         (self.is_reassigning() && is_replicated && keeps_min_isr).then(|| {
             let completed = Assignment {
                 replicas,
@@ -105,10 +108,9 @@ mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    /// The final replicas, if this ISR completes the reassignment.
-    fn ends(from: &[i32], to: &[i32], isr: &[i32], min_isr: usize) -> Option<Vec<NodeId>> {
-        let partition = Partition {
-            replicas: nodes(from),
+    fn partition(replicas: &[i32]) -> Partition {
+        Partition {
+            replicas: nodes(replicas),
             directories: Vec::new(),
             isr: Vec::new(),
             elr: Vec::new(),
@@ -119,9 +121,14 @@ mod tests {
             leader_epoch: ottla_machine::LeaderEpoch(0),
             partition_epoch: 0,
             recovery_state: Default::default(),
-        };
+        }
+    }
+
+    /// The final replicas, if this ISR completes the reassignment.
+    fn ends(from: &[i32], to: &[i32], isr: &[i32], min_isr: usize) -> Option<Vec<NodeId>> {
+        let partition = partition(from);
         let moving = Assignment::towards(&partition, &nodes(to));
-        let completed = moving.completed(&nodes(isr), min_isr);
+        let completed = moving.completed(&partition, &nodes(isr), min_isr);
         completed.map(|(completed, _)| completed.replicas)
     }
 
@@ -141,6 +148,26 @@ mod tests {
             "only the order changes"
         );
         assert_eq!(ends(&[1], &[2], &[1], 1), None);
+    }
+
+    #[test]
+    fn reassignment_below_min_isr_keeps_an_eligible_replica() {
+        // The ISR and ELR before the change, and whether ISR [2] completes the move to [3, 2].
+        for (isr, elr, completes) in [
+            (&[2, 1][..], &[][..], false),
+            (&[2], &[1], false),
+            (&[2], &[3], true),
+        ] {
+            let partition = Partition {
+                isr: nodes(isr),
+                elr: nodes(elr),
+                ..partition(&[3, 1])
+            };
+            let moving = Assignment::towards(&partition, &nodes(&[3, 2]));
+            let completed = moving.completed(&partition, &nodes(&[2]), 2);
+            assert_eq!(completed.is_some(), completes, "{isr:?}, {elr:?}");
+            assert!(moving.completed(&partition, &nodes(&[2, 3]), 2).is_some());
+        }
     }
 
     #[test]
