@@ -63,7 +63,7 @@ const FETCH: &[ErrorCode] = &[
 ];
 
 /// The codes with which a transactional commit may be rejected if it names a member.
-const FENCED_MEMBER: &[ErrorCode] = &[
+pub(super) const FENCED_MEMBER: &[ErrorCode] = &[
     ErrorCode::IllegalGeneration,
     ErrorCode::UnknownMemberId,
     ErrorCode::FencedInstanceId,

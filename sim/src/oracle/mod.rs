@@ -67,8 +67,10 @@ use ottla_media::Media;
 use crate::atlas::Atlas;
 use crate::clock::Clock;
 use crate::group_log;
-use crate::groups::GroupRequest;
-use crate::history::{Ask, Fetched, FetchedBatch, Named, Partition, Seen, SentRequest, TopicId};
+use crate::groups::{GroupRequest, GroupResponse};
+use crate::history::{
+    Ask, Fetched, FetchedBatch, Named, Partition, Reply, Seen, SentRequest, TopicId,
+};
 use crate::ledger::{Ledger, same};
 use crate::modern::LiveMember;
 use crate::observer::{ClusterEvent, Guarantee, NodeView, Observer, ReplicaState};
@@ -188,13 +190,19 @@ impl Scene<'_> {
 
     /// Whether this is a response from the memory of a node that may not be the group's coordinator
     /// any more. It proves nothing, unlike the acknowledgement of a write.
-    fn is_stale(&self, asked: &SentRequest) -> bool {
+    fn is_stale(&self, asked: &SentRequest, reply: &Reply) -> bool {
+        let is_fenced = |error: i16| {
+            let mut errors = known_errors::FENCED_MEMBER.iter();
+            errors.any(|it| it.code() == error)
+        };
+        let rejects_member = matches!(reply, Reply::Group(GroupResponse::Commit { parts })
+            if parts.iter().all(|(_, error)| is_fenced(*error)));
         match &asked.ask {
             Ask::Group(
                 GroupRequest::Commit { .. }
                 | GroupRequest::DeleteOffsets { .. }
                 | GroupRequest::Delete { .. },
-            ) => false,
+            ) if !rejects_member => false,
             Ask::Group(ask) if self.script.is_cluster() => ask
                 .group()
                 .is_some_and(|group| !self.is_from_coordinator(asked, group)),
@@ -424,7 +432,7 @@ impl Oracles {
         }
         self.known_errors.see(&scene, seen)?;
         let seen = match seen {
-            Seen::Answered(asked, _) if scene.is_stale(asked) => &Seen::Lost(asked),
+            Seen::Answered(asked, reply) if scene.is_stale(asked, reply) => &Seen::Lost(asked),
             seen => seen,
         };
         let is_classic = modern::group_of(seen).is_none();
