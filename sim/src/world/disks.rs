@@ -69,7 +69,7 @@ impl World {
                 self.over_at(self.end_of(lasts), Over::Unmount(id));
             }
             Fault::Age => self.age(),
-            Fault::Backup => {
+            Fault::Backup if !self.is_sole_voter_for_now(id) => {
                 self.node(id).backup = Some(self.around.node(id).media.durable_image())
             }
             Fault::Restore => {
@@ -100,6 +100,16 @@ impl World {
         } else if self.now + SECOND < self.script.horizon {
             self.over_at(self.now + SECOND, Over::Unmount(id));
         }
+    }
+
+    /// Whether the node may be the only voter of a quorum that will grow. Restored from a backup of
+    /// that state, it would elect itself beside the real leader, as in Kafka.
+    fn is_sole_voter_for_now(&self, id: NodeId) -> bool {
+        let topology = &self.script.topology;
+        let sets = self.observer.metadata.voter_sets(self.view(id).media);
+        topology.dynamic_quorum
+            && topology.controllers().count() > 1
+            && (sets.is_empty() || sets.iter().any(|set| set.iter().all(|(it, _)| *it == id)))
     }
 
     /// Makes each empty partition look as if retention had deleted two billion records.
