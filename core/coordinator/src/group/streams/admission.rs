@@ -9,7 +9,9 @@ use ottla_protocol::ErrorCode;
 use super::layout::Layout;
 use super::{limits, topology};
 use crate::group::messages::{StreamsError, StreamsHeartbeat};
-use crate::group::record::{MemberState, StreamsAssignment, TaskRoles, Tasks, Topology};
+use crate::group::record::{
+    MemberState, StreamsAssignment, TaskId, TaskRoles, Tasks, Topology, has_task,
+};
 use crate::group::state::StreamsGroup;
 
 /// The member epoch of a joining member.
@@ -203,14 +205,30 @@ pub(super) fn check_topology<'a>(
     }
 }
 
-/// Checks that the reported tasks exist. That is unknown while the group is not ready.
-pub(super) fn check_tasks(layout: &Layout, owned: &TaskRoles<Tasks>) -> Result<(), StreamsError> {
+/// Checks that the reported tasks exist. That is unknown while the group is not ready. A task
+/// that the member was given stays valid even if its topic is recreated with fewer partitions.
+pub(super) fn check_tasks(
+    layout: &Layout,
+    owned: &TaskRoles<Tasks>,
+    current: Option<&StreamsAssignment>,
+) -> Result<(), StreamsError> {
+    let was_given = |task: TaskId| {
+        let mut given = current.iter().flat_map(|it| [&it.assigned, &it.revoking]);
+        given.any(|it| {
+            it.active_epoch(&task).is_some()
+                || has_task(&it.standby, &task)
+                || has_task(&it.warmup, &task)
+        })
+    };
     let lists = [&owned.active, &owned.standby, &owned.warmup];
     for (id, partitions) in lists.into_iter().flatten().filter(|_| layout.is_ready()) {
         let Some(shape) = layout.subtopologies.get(id) else {
             return invalid(format!("The topology has no subtopology {}.", quoted(id)));
         };
-        if let Some(task) = partitions.iter().find(|it| !(0..shape.tasks).contains(it)) {
+        let mut unknown = partitions
+            .iter()
+            .filter(|it| !(0..shape.tasks).contains(it));
+        if let Some(task) = unknown.find(|it| !was_given((Arc::clone(id), **it))) {
             let (id, tasks) = (quoted(id), shape.tasks);
             return invalid(format!(
                 "Subtopology {id} has {tasks} tasks, so task {task} is invalid."

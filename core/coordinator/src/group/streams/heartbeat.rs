@@ -76,7 +76,8 @@ impl<'a> Heartbeat<'a> {
         }
         let (metadata_hash, layout) = soft.layout(&turn.view.image, &request.group, &topology);
         if let Some(owned) = &owned {
-            admission::check_tasks(&layout, owned)?;
+            let current = stored.membership.currents.get(&stored_id);
+            admission::check_tasks(&layout, owned, current.map(|it| &**it))?;
         }
         let mut heartbeat = Heartbeat {
             member: updated_member(stored.membership.members.get(&stored_id), &request),

@@ -73,6 +73,19 @@ fn group_is_ready_only_while_its_topics_are_correct() {
 }
 
 #[test]
+fn tasks_are_revoked_if_their_topic_is_recreated_with_fewer_partitions() {
+    let mut world = World::new(&IMMEDIATE);
+    let mut a = Thread::new("a");
+    for partitions in [6, 3] {
+        world.topics(&[("t", partitions), ("log", partitions)]);
+        for _ in 0..3 {
+            a.beat(&mut world);
+        }
+        assert_eq!(a.active(), Vec::from_iter(0..partitions));
+    }
+}
+
+#[test]
 fn internal_topics_inherit_the_largest_partition_count() {
     let mut last = subtopology("0", &[], &["r2"], &[]);
     last.changelogs.push(internal("log"));
