@@ -23,7 +23,8 @@ def snapshots(data):
     return sorted(int(path.name[:20]) for path in (data / METADATA).glob("*.checkpoint"))
 
 
-@pytest.mark.parametrize("how", [pytest.param("stop", marks=pytest.mark.nightly), "kill"])
+@pytest.mark.nightly
+@pytest.mark.parametrize("how", ["stop", "kill"])
 def test_kafka_starts_from_ottlas_snapshot_of_what_kafka_left(tools, node, tmp_path, how):
     ottla, kafka = node(brokers.Ottla, **OFTEN), node(brokers.Apache)
     unpack("clean", tmp_path)
@@ -96,7 +97,8 @@ def test_a_damaged_snapshot_is_passed_over_or_refused(own):
     assert ".checkpoint is corrupt" in said and "restore that file from a backup" in said and "panicked" not in said, said
 
 
-@pytest.mark.parametrize("release", ["3.3", pytest.param("4.2", marks=pytest.mark.nightly)])
+@pytest.mark.nightly
+@pytest.mark.parametrize("release", ["3.3", "4.2"])
 def test_a_cluster_that_was_never_upgraded_is_written_as_its_level_wants(tools, node, release):
     """Apache Kafka does not start on metadata that say more than the finalized level can, in the log or in a snapshot."""
     ottla, kafka = node(brokers.Ottla, **OFTEN), node(brokers.Apache)

@@ -386,6 +386,7 @@ def test_of_several_log_directories_none_is_begun_anew(node, tmp_path):
     kafka.kill()
 
 
+@pytest.mark.nightly
 def test_several_log_directories_of_kafkas_are_served_and_go_back(tools, node, tmp_path):
     dirs = [tmp_path / "data", tmp_path / "other", tmp_path / "third"]
     ottla, kafka = (node(kind, **{"log.dirs": ",".join(map(str, dirs))}) for kind in (brokers.Ottla, brokers.Apache))
@@ -488,6 +489,7 @@ def test_live_consumer_share_and_streams_groups_carry_over_in_both_directions(no
         end(broker, "kill" if broker is kafka else "stop")
 
 
+@pytest.mark.nightly
 def test_consumer_groups_of_kafkas_clients_are_described_and_taken_over(tools, node, tmp_path):
     ottla, kafka = node(brokers.Ottla), node(brokers.Apache)
     kafka.start()
