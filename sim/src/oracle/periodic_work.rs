@@ -25,11 +25,15 @@ use crate::on_disk;
 use crate::script::{MS, Nanos};
 use crate::{node_config, observer};
 
+type Changes = BTreeMap<(NodeId, Partition), (i64, Nanos)>;
+
 #[derive(Clone, Debug, Default)]
 pub struct PeriodicWork {
     /// Each replica's log start offset, and when it last changed. The share coordinator raises it
     /// while clients are idle.
-    starts: BTreeMap<(NodeId, Partition), (i64, Nanos)>,
+    starts: Changes,
+    /// The same for its high watermark, which expirations and a follower's late fetch can raise.
+    high_watermarks: Changes,
 }
 
 const NAME: &str = "periodic-work";
@@ -65,10 +69,15 @@ impl Oracle for PeriodicWork {
 
     fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
         for replica in replicas {
-            let start = self.starts.entry((scene.node, replica.partition));
-            let start = start.or_insert((replica.log_start, 0));
-            if start.0 != replica.log_start {
-                *start = (replica.log_start, scene.at);
+            for (changes, offset) in [
+                (&mut self.starts, replica.log_start),
+                (&mut self.high_watermarks, replica.high_watermark),
+            ] {
+                let last = changes.entry((scene.node, replica.partition));
+                let last = last.or_insert((offset, 0));
+                if last.0 != offset {
+                    *last = (offset, scene.at);
+                }
             }
         }
         Ok(())
@@ -95,11 +104,13 @@ impl Oracle for PeriodicWork {
             let layers = broker
                 .image()
                 .layers(Some(held.topic), scene.node, &statics);
-            let moved_lately = self
-                .starts
-                .get(&(scene.node, partition))
-                .is_some_and(|(_, at)| *at > scene.at - rest.lasted / 2);
-            if rest.covers(statics.integer("log.retention.check.interval.ms")) && !moved_lately {
+            let moved_lately = |changes: &Changes| {
+                let last = changes.get(&(scene.node, partition));
+                last.is_some_and(|(_, at)| *at > scene.at - rest.lasted / 2)
+            };
+            if rest.covers(statics.integer("log.retention.check.interval.ms"))
+                && !moved_lately(&self.starts)
+            {
                 check_retention(scene, &dir, &held, &layers, rest)?;
             }
             let end = durable.get(&partition).map_or(0, |log| log.end);
@@ -113,7 +124,9 @@ impl Oracle for PeriodicWork {
             }
             let (point, high) = (points.get(&dir).copied(), held.high_watermark.0);
             let often = statics.integer("log.flush.offset.checkpoint.interval.ms");
-            if rest.covers(often) && point.unwrap_or(0) != high && !wrote_lately(scene, &dir, rest)
+            if rest.covers(often)
+                && point.unwrap_or(0) != high
+                && !moved_lately(&self.high_watermarks)
             {
                 let what = format!(
                     "{dir}: the high watermark is {high}, but its checkpoint has {point:?}"
@@ -124,14 +137,6 @@ impl Oracle for PeriodicWork {
         metadata(scene, &statics, rest)?;
         groups(scene, broker, &statics, rest)
     }
-}
-
-/// Whether the log has grown too recently for a checkpoint. Expirations append while clients are
-/// idle.
-fn wrote_lately(scene: &Scene<'_>, dir: &str, rest: Rest) -> bool {
-    let segments = on_disk::segments(scene.media, dir);
-    let mut newest = segments.values().map(|name| size(scene, dir, name).1);
-    newest.any(|newest| newest > rest.half())
 }
 
 /// Checks that retention has run. Only the oldest segment matters, because it is deleted first.
