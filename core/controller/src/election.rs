@@ -58,11 +58,22 @@ pub(crate) fn change(
     rules: &ElectionRules<'_>,
 ) -> Option<PartitionChangeRecord> {
     let is_reassigning = !(partition.adding.is_empty() && partition.removing.is_empty());
-    let completed =
-        is_reassigning.then(|| Assignment::of(partition).completed(partition, isr, rules.min_isr));
-    match completed.flatten() {
+    let completed = |isr: &[NodeId]| {
+        let assignment = is_reassigning.then(|| Assignment::of(partition))?;
+        assignment.completed(partition, isr, rules.min_isr)
+    };
+    if let Some((assignment, isr)) = completed(isr) {
+        return assign(partition, Some(assignment), &isr, rules);
+    }
+    let record = assign(partition, None, isr, rules)?;
+    // No AlterPartition follows if the leader that is elected from the ELR is the only target.
+    let elected = Some(NodeId(record.leader)).filter(|it| partition.elr.contains(it));
+    match elected
+        .filter(|_| isr.is_empty())
+        .and_then(|it| completed(&[it]))
+    {
         Some((assignment, isr)) => assign(partition, Some(assignment), &isr, rules),
-        None => assign(partition, None, isr, rules),
+        None => Some(record),
     }
 }
 

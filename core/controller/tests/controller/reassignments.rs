@@ -230,3 +230,26 @@ fn unregistered_broker_is_no_longer_awaited() {
     assert_eq!(in_sync(&mut world, id, &[ONE, THREE]), None);
     assert_eq!(world.partition(id, 0).replicas, [ONE, THREE]);
 }
+
+#[test]
+fn election_of_the_only_target_completes_a_reassignment() {
+    let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
+    world.join(TWO, 2, -1);
+    let id = world.topic("t", &[&[1, 2]]);
+    let beat = |world: &mut World, node, want_fence| {
+        let epoch = world.image().broker(node).unwrap().epoch;
+        let beat = ottla_controller::Heartbeat {
+            want_fence,
+            ..alive(node, epoch, Offset(999))
+        };
+        world.beat(beat).unwrap();
+    };
+    beat(&mut world, TWO, true);
+    beat(&mut world, ONE, true);
+    reassign(&mut world, 0, Some(&[2])).unwrap();
+    assert_eq!(world.partition(id, 0).removing, [ONE]);
+    beat(&mut world, TWO, false);
+    let partition = world.partition(id, 0);
+    assert_eq!(shape(&partition), [vec![2], vec![], vec![], vec![2]]);
+    assert_eq!((partition.leader, partition.elr), (TWO, vec![]));
+}
