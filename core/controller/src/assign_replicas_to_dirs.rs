@@ -7,7 +7,7 @@ use ottla_protocol::Uuid;
 
 use crate::ApiError;
 use crate::draft::Draft;
-use crate::membership::{lose, place, registered};
+use crate::membership::{NO_DIRECTORY, lose, place, registered};
 use crate::view::DecisionContext;
 
 pub(crate) fn decide(
@@ -19,10 +19,10 @@ pub(crate) fn decide(
 ) -> Result<(), ApiError> {
     let broker = registered(draft.image(), broker, epoch)?;
     for (topic, index, dir) in partitions {
-        if broker.dirs.contains(dir) {
-            place(draft, ctx, &broker, (*topic, *index), *dir);
-        } else if *dir == Partition::LOST {
+        if *dir == Partition::LOST {
             lose(draft, ctx, &broker, (*topic, *index));
+        } else if !broker.dirs.is_empty() && !NO_DIRECTORY.contains(dir) {
+            place(draft, ctx, &broker, (*topic, *index), *dir);
         }
     }
     Ok(())

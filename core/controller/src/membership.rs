@@ -194,7 +194,7 @@ pub(crate) fn rules<'a>(
 }
 
 /// The directory ids of a replica that was never assigned a directory.
-const NO_DIRECTORY: [Uuid; 2] = [Uuid::ZERO, UNASSIGNED];
+pub(crate) const NO_DIRECTORY: [Uuid; 2] = [Uuid::ZERO, UNASSIGNED];
 
 /// Whether a broker is active and its replica is in an online directory.
 pub(crate) fn is_online(image: &Image, partition: &Partition, node: NodeId) -> bool {
@@ -202,7 +202,8 @@ pub(crate) fn is_online(image: &Image, partition: &Partition, node: NodeId) -> b
     broker.is_some_and(|broker| broker.is_active() && partition.is_in_online_dir(broker))
 }
 
-/// Assigns a replica to a directory. A replica that was considered lost may now be elected.
+/// Assigns a replica to a directory. A replica that was considered lost may now be elected, and
+/// one in a failed directory leaves the ISR.
 pub(crate) fn place(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -228,7 +229,9 @@ pub(crate) fn place(
         may_lead: &|node| is_online(&image, &placed, node),
         ..rules(&image, ctx, topic)
     };
+    let has_failed = placed.isr.contains(&broker.id) && !placed.is_in_online_dir(broker);
     let elected = match placed.has_leader() {
+        _ if has_failed => change(&placed, &without(&placed.isr, &[broker.id]), &rules),
         true => None,
         false => change(&placed, &placed.isr, &rules),
     };

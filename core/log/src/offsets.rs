@@ -141,6 +141,12 @@ impl Log {
         self.segments.values().map(|segment| segment.size).sum()
     }
 
+    /// The active segment's base offset and written size. A full disk may undo any bytes beyond.
+    pub fn written_position(&self) -> (Offset, u64) {
+        let active = self.segments.last_key_value();
+        active.map_or((self.start, 0), |(base, it)| (Offset(*base), it.size))
+    }
+
     /// The number of producers in the producer state.
     pub fn producers(&self) -> usize {
         self.producers.len()

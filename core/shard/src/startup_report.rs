@@ -116,10 +116,10 @@ impl StartupReport {
         if let Some((count, names)) = self.elsewhere.summary() {
             let text = format!(
                 "{count} of the partitions ({names}) are assigned to a missing log directory and \
-                 are not served. Add that directory to log.dirs, or stop the node and move the \
-                 partition directories into another one, with their lines of \
-                 log-start-offset-checkpoint. To restart a partition empty, create an empty \
-                 directory with its name"
+                 are not served. Add that directory to log.dirs. Or stop the node, remove every \
+                 failed directory from log.dirs, and move the partition directories into another \
+                 one, with their lines of log-start-offset-checkpoint. To restart a partition \
+                 empty, create an empty directory with its name instead"
             );
             fx.note(Level::Error, text);
         }

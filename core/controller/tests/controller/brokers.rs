@@ -388,7 +388,7 @@ fn failed_directory_affects_only_its_partitions() {
     let placed = Request::AssignReplicasToDirs {
         broker: ONE,
         epoch,
-        partitions: vec![(id, 0, DIR), (id, 1, DIR2), (id, 2, Uuid([9; 16]))],
+        partitions: vec![(id, 0, DIR), (id, 1, DIR2)],
     };
     assert_eq!(world.send(placed), Response::AssignReplicasToDirs(Ok(())));
     assert_eq!(world.partition(id, 1).directories, [DIR2]);
@@ -401,6 +401,14 @@ fn failed_directory_affects_only_its_partitions() {
     assert_eq!(world.send(failed), Response::FailDirectories(Ok(())));
     let leads = |world: &World| [0, 1, 2].map(|index| world.partition(id, index).has_leader());
     assert_eq!(leads(&world), [true, false, true]);
+    // A report that arrives after the failure takes its partition offline too.
+    let late = Request::AssignReplicasToDirs {
+        broker: ONE,
+        epoch,
+        partitions: vec![(id, 2, DIR2)],
+    };
+    assert_eq!(world.send(late), Response::AssignReplicasToDirs(Ok(())));
+    assert_eq!(leads(&world), [true, false, false]);
     // The directory is still missing after one restart, and returns after the next.
     let Response::RegisterBroker(Ok(epoch)) =
         world.send(Request::RegisterBroker(registration(ONE, 2, -1)))
@@ -408,7 +416,7 @@ fn failed_directory_affects_only_its_partitions() {
         panic!("refused");
     };
     world.beat(alive(ONE, epoch, Offset(999))).unwrap();
-    assert_eq!(leads(&world), [true, false, true]);
+    assert_eq!(leads(&world), [true, false, false]);
     join(&mut world, 3, -1);
     assert_eq!(leads(&world), [true, true, true]);
 }

@@ -41,6 +41,8 @@ impl Opener {
         self.opening += 1;
         if partition.is_replacement {
             self.open_log(now, slot, Start::Absent, partitions, dirs, fx);
+        } else if self.found.contains_key(&name) && partition.may_be_outdated_copy(dirs) {
+            return Err((slot, OpenFailure::Elsewhere));
         } else if self.found.contains_key(&name) {
             let topic_id = partition.id.topic_id.0;
             let check =

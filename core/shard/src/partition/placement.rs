@@ -36,9 +36,18 @@ impl Partition {
         }
     }
 
-    /// Whether the replica may be on a disk that is absent now, and so may return with that disk.
+    /// Whether the replica may be on a disk that is absent or offline now, and so may return with
+    /// that disk.
     pub fn may_return(&self, dirs: &LogDirs) -> bool {
-        dirs.has_failed() && self.assigned_dir() != Some(Metadata::LOST) && self.is_elsewhere(dirs)
+        let assigned = self.placed_dir().and_then(|id| dirs.index_of_id(id));
+        let is_absent = self.assigned_dir() != Some(Metadata::LOST) && self.is_elsewhere(dirs);
+        assigned.is_some_and(|dir| dirs[dir].offline) || dirs.has_failed() && is_absent
+    }
+
+    /// Whether the directory that startup found may be the outdated copy of a move that failed,
+    /// while the replica itself is on a failed disk.
+    pub fn may_be_outdated_copy(&self, dirs: &LogDirs) -> bool {
+        self.before_reopening.is_none() && self.was_moved(dirs) && self.may_return(dirs)
     }
 
     /// Whether the replica is permanently unusable, and other nodes have its partition.
@@ -64,12 +73,16 @@ impl Partition {
     /// The directory id to report to the controller, if the metadata has another one.
     pub fn unreported_dir(&self, dirs: &LogDirs) -> Option<Uuid> {
         if self.is_damaged() {
-            return (self.is_replicated() && !self.is_marked_lost()).then_some(Metadata::LOST);
+            let is_lost = self.is_replicated() && !self.may_return(dirs);
+            return (is_lost && !self.is_marked_lost()).then_some(Metadata::LOST);
         }
         let (actual, assigned) = (dirs[self.dir].id, self.assigned_dir()?);
         // With one log directory, an unassigned replica is known to be in it.
         let is_needed = dirs.len() > 1 || self.was_moved(dirs);
-        (self.is_open() && assigned != actual && is_needed).then_some(actual)
+        // The controller moves leadership only if it knows that the replica is on the failed disk.
+        let had_log = self.replica().is_some() || self.before_reopening.is_some();
+        let has_failed = dirs[self.dir].offline && had_log && !self.leaving;
+        ((self.is_open() || has_failed) && assigned != actual && is_needed).then_some(actual)
     }
 
     fn assigned_dir(&self) -> Option<Uuid> {

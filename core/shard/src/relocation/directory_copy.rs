@@ -4,7 +4,7 @@
 //!
 //! | pass | copies |
 //! |---|---|
-//! | while the log is open | segments, up to their current size, and the indexes of all but the two newest |
+//! | while the log is open | segments, up to their written size, and the indexes of all but the two newest |
 //! | when it is closed | missing data, and every small file again; files the log has deleted are removed |
 //!
 //! Data copied while the log was open is trusted only if its file can have changed only by
@@ -13,7 +13,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use ottla_machine::{Dir, DirEntry, DiskOp, DiskOutput, Fault, File, Kind, Mode, Name, Names};
+use ottla_machine::{
+    Dir, DirEntry, DiskOp, DiskOutput, Fault, File, Kind, Mode, Name, Names, Offset,
+};
 
 use crate::limits;
 
@@ -119,12 +121,6 @@ impl DirectoryCopy {
         }
     }
 
-    /// Copies the newest segment again, because a rollback may have changed its end.
-    pub fn forget_end(&mut self) {
-        let newest = segments(self.copied.keys()).next_back().cloned();
-        newest.map(|newest| self.copied.remove(&newest));
-    }
-
     /// Starts another pass, which is the last one if the log is `closed`.
     pub fn next_pass(&mut self, closed: bool) -> DiskOp {
         (self.closed, self.written) = (closed, 0);
@@ -141,10 +137,11 @@ impl DirectoryCopy {
         }
     }
 
-    /// Handles a completed operation.
+    /// Handles a completed operation. `position` is the log's [`ottla_log::Log::written_position`].
     pub fn on_done(
         &mut self,
         result: Result<DiskOutput, Fault>,
+        position: (Offset, u64),
         names: &mut Names,
     ) -> CopyProgress {
         let output = match result {
@@ -171,7 +168,7 @@ impl DirectoryCopy {
                 let is_last = entries.len() < limits::COPY_ENTRIES as usize;
                 self.entries.extend(entries);
                 if is_last {
-                    self.plan();
+                    self.plan(position);
                     return self.next_file(names);
                 }
                 self.list()
@@ -204,7 +201,7 @@ impl DirectoryCopy {
     }
 
     /// Selects the files of this pass, and the position at which each resumes.
-    fn plan(&mut self) {
+    fn plan(&mut self, (active, written): (Offset, u64)) {
         let newest: Vec<Name> = segments(self.entries.iter().map(|it| &it.name))
             .rev()
             .take(2)
@@ -216,12 +213,18 @@ impl DirectoryCopy {
             let grows = name.ends_with(".log");
             let of_segment = grows || name.ends_with("index");
             let settled = of_segment && base(&entry.name) < open_from;
+            let len = match base(&entry.name).parse().map(Offset) {
+                _ if self.closed || !grows => entry.len,
+                Ok(base) if base == active => entry.len.min(written),
+                Ok(base) if base > active => 0,
+                _ => entry.len,
+            };
             let present = self.copied.get(&entry.name).copied();
-            let present = present.filter(|present| (grows || settled) && *present <= entry.len);
-            let passes = present == Some(entry.len) || !(self.closed || grows || settled);
+            let present = present.filter(|present| (grows || settled) && *present <= len);
+            let passes = present == Some(len) || !(self.closed || grows || settled);
             if !passes && !name.ends_with(".deleted") {
                 let from = present.filter(|_| grows).unwrap_or(0);
-                self.left.push_back((entry.name.clone(), from, entry.len));
+                self.left.push_back((entry.name.clone(), from, len));
             }
         }
     }

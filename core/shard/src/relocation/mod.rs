@@ -13,8 +13,9 @@
 //! | SyncingTarget | done | RenamingSource, SyncingSource: the old one gets a name that ends in `-delete` |
 //! | SyncingSource | done | (done: the log opens in its new place) |
 //! | up to RenamingTarget | a fault | Abandoned: the log resumes where it was; then Discarding the copy |
+//! | SyncingTarget | a fault | TargetFailed: the target's log directory goes offline; then Abandoned |
 //! | RenamingSource, SyncingSource | the target is offline | RestoringSource, SyncingRestored: the old directory gets its name back; then Abandoned |
-//! | after RenamingTarget | a fault | (the source's log directory goes offline) |
+//! | after SyncingTarget | a fault | (the source's log directory goes offline) |
 //!
 //! There is always one complete directory with the partition's name, or two. If they differ, the
 //! metadata assigns the replica to the current one.
@@ -24,6 +25,7 @@ mod stages;
 
 use std::collections::BTreeMap;
 
+use ottla_log::files::aside_name;
 use ottla_machine::{Dir, DiskOp, Name, Now, Rng, Time};
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::ErrorCode;
@@ -42,8 +44,8 @@ pub(crate) struct Relocations {
     requested: BTreeMap<PartitionId, usize>,
     /// The log directories requested for replicas that this node does not have yet.
     preferred: BTreeMap<PartitionId, usize>,
-    /// The `-future` directories of an earlier run, by the name of their partition's directory.
-    found: BTreeMap<Name, (usize, Name)>,
+    /// The `-future` directories of an earlier run, by [`future_prefix`].
+    found: BTreeMap<String, (usize, Name)>,
     current: Option<Relocation>,
     paused_until: Option<Time>,
     /// `replica.alter.log.dirs.io.max.bytes.per.second`.
@@ -111,12 +113,19 @@ enum RelocationStage {
     Saving(Option<u64>),
     RenamingTarget,
     SyncingTarget,
+    TargetFailed,
     RenamingSource,
     SyncingSource,
     RestoringSource,
     SyncingRestored,
     Abandoned,
     Discarding,
+}
+
+/// The topic, which may be truncated, and the partition index in the name of a `-future` directory.
+fn future_prefix(name: &Name) -> String {
+    let (prefix, _) = name.as_str().rsplit_once('.').unwrap_or_default();
+    prefix.to_owned()
 }
 
 impl Relocations {
@@ -134,13 +143,16 @@ impl Relocations {
 
     /// Registers the directory of a move from an earlier run.
     pub fn on_found(&mut self, name: Name, dir: usize) {
-        let partition = name
-            .as_str()
-            .rsplit_once('.')
-            .map(|(partition, _)| partition);
-        if let Some(Ok(partition)) = partition.map(Name::new) {
-            self.found.insert(partition, (dir, name));
+        self.found.insert(future_prefix(&name), (dir, name));
+    }
+
+    /// Takes the directory of an earlier run's move of the partition directory `name`.
+    fn take_found(&mut self, name: &Name) -> Option<(usize, Name)> {
+        if self.found.is_empty() {
+            return None;
         }
+        let future = aside_name(name, &[0; 16], "future");
+        self.found.remove(&future_prefix(&future))
     }
 
     /// Requests a move to log directory `to`. A replica that does not exist yet is created there.
@@ -188,13 +200,6 @@ impl Relocations {
         let waits =
             |it: &Relocation| matches!(it.stage, RelocationStage::Saving(_)) && it.to == dir;
         self.current.as_ref().is_some_and(waits)
-    }
-
-    /// Handles the rollback of a log's latest writes.
-    pub fn on_undone(&mut self, slot: u32) {
-        if let Some(current) = self.current.as_mut().filter(|it| it.slot == slot) {
-            current.copy.forget_end();
-        }
     }
 
     /// The target log directory of a move, and the bytes copied.

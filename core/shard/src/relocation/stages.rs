@@ -2,13 +2,14 @@
 //! [`super`].
 
 use ottla_log::files::aside_name;
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Now, Time};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Now, Offset, Time};
 use ottla_replica::Leader;
 
 use super::directory_copy::{CopyProgress, DirectoryCopy};
 use super::{Relocation, RelocationAction, RelocationStage, Relocator};
 use crate::checkpoints::CheckpointedOffsets;
 use crate::operations::OpKind;
+use crate::partition::Partition;
 use crate::timers::ShardTimer;
 use crate::{ShardEffects, limits};
 
@@ -16,7 +17,7 @@ impl Relocator<'_> {
     /// Restarts the move that an earlier run had started for a log that has now opened.
     pub fn on_opened(&mut self, slot: u32, fx: &mut ShardEffects) {
         let partition = &self.partitions[slot];
-        if let Some((dir, name)) = self.state.found.remove(&partition.dir_name) {
+        if let Some((dir, name)) = self.state.take_found(&partition.dir_name) {
             self.dirs.remove_directory(dir, name, self.operations, fx);
             if dir != partition.dir {
                 self.state.requested.entry(partition.id).or_insert(dir);
@@ -46,7 +47,7 @@ impl Relocator<'_> {
             let [from, to] = [it.from, it.to].map(|dir| self.dirs[dir].offline);
             let gone = from || !self.partitions.is_current(it.slot, it.generation);
             match it.stage {
-                RelocationStage::Closing => gone,
+                RelocationStage::Closing | RelocationStage::TargetFailed => gone,
                 RelocationStage::Saving(_) => gone || to,
                 _ => false,
             }
@@ -67,6 +68,7 @@ impl Relocator<'_> {
                 (RelocationStage::Draining(_), _) if it.cancelled => {
                     return self.abandon(it, None, fx);
                 }
+                (RelocationStage::TargetFailed, _) => return self.return_to_source(now, it, fx),
                 (_, Some(op)) => self.issue(it, op, fx),
                 (RelocationStage::Draining(until), None) => return self.drain(now, it, until, fx),
                 (_, None) => self.state.current = Some(it),
@@ -86,13 +88,23 @@ impl Relocator<'_> {
         match requests.find(|(_, slot, _)| slot.is_none_or(is_ready)) {
             Some((id, slot, to)) => {
                 self.state.requested.remove(&id);
-                if let Some(slot) = slot.filter(|slot| self.partitions[*slot].dir != to) {
-                    self.begin(slot, to, fx);
+                match slot.filter(|slot| self.partitions[*slot].dir != to) {
+                    Some(slot) if self.dirs[to].offline => self.report_offline_target(slot, to, fx),
+                    Some(slot) => self.begin(slot, to, fx),
+                    None => {}
                 }
             }
             None if self.state.requested.is_empty() => {}
             None => self.pause(now.mono.after_ms(limits::RELOCATION_BACKOFF_MS)),
         }
+    }
+
+    fn report_offline_target(&self, slot: u32, to: usize, fx: &mut ShardEffects) {
+        let text = format!(
+            "{}: cannot move to log directory {}, which is offline. The replica stays where it is",
+            self.partitions[slot].dir_name, self.dirs[to].name
+        );
+        fx.note(Level::Warn, text);
     }
 
     fn begin(&mut self, slot: u32, to: usize, fx: &mut ShardEffects) {
@@ -144,7 +156,12 @@ impl Relocator<'_> {
             RelocationStage::Copying | RelocationStage::Finishing
         ) {
             // An abandoned copy needs the result too, to know which of its files are open.
-            return match it.copy.on_done(result, &mut self.operations.names) {
+            let replica = self.partitions.get(it.slot).and_then(Partition::replica);
+            let position = replica.map_or((Offset(0), 0), |it| it.log().written_position());
+            return match it
+                .copy
+                .on_done(result, position, &mut self.operations.names)
+            {
                 _ if must_abandon => self.abandon(it, None, fx),
                 CopyProgress::Next(op, bytes) => {
                     self.issue_within_quota(now, it, op, bytes, fx);
@@ -168,6 +185,14 @@ impl Relocator<'_> {
             Ok(_) => self.on_renamed(now, it, fx),
             Err(fault) if it.stage == RelocationStage::RenamingTarget => {
                 self.abandon(it, Some(fault), fx)
+            }
+            Err(fault) if it.stage == RelocationStage::SyncingTarget => {
+                let why = format!("cannot sync the directory of a moved partition: {fault}");
+                let action = RelocationAction::TakeOffline(it.to, why);
+                it.stage = RelocationStage::TargetFailed;
+                self.state.current = Some(it);
+                self.pause(now.mono);
+                Some(action)
             }
             // There are two identical directories now. The next start keeps one of them.
             Err(fault) => {
@@ -392,9 +417,13 @@ impl Relocator<'_> {
                 | RelocationStage::Saving(_)
                 | RelocationStage::RenamingTarget
                 | RelocationStage::SyncingTarget
+                | RelocationStage::TargetFailed
                 | RelocationStage::SyncingRestored
         );
         let is_current = self.partitions.is_current(it.slot, it.generation);
+        if is_current && fault.is_none() && self.dirs[it.to].offline {
+            self.report_offline_target(it.slot, it.to, fx);
+        }
         let is_truncated = !is_current || self.partitions[it.slot].truncation.is_some();
         if is_truncated && self.partitions.slot_of(it.id).is_some() && !it.cancelled {
             // The copy may have records that the log loses, so the move starts again.

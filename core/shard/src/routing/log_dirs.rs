@@ -73,6 +73,8 @@ impl Shard {
         fx.reply(ShardReply::Offline(self.dirs[dir].dir, why));
         for slot in self.partitions.slots_where(|it| it.dir == dir) {
             self.partitions.mark_dirty(slot);
+            self.assignments
+                .check(slot, &self.partitions[slot], &self.dirs);
         }
         self.run_if_read(fx);
     }

@@ -187,7 +187,6 @@ impl Shard {
 
     /// Handles the rollback of the appends from `from` on, after the disk filled up.
     fn on_undone(&mut self, now: Now, slot: u32, from: Offset, fx: &mut ShardEffects) {
-        self.relocations.on_undone(slot);
         self.fetchers
             .back_off(now, slot, limits::DISK_FULL_BACKOFF_MS, &mut self.timers);
         let Some(partition) = self.partitions.get_mut(slot) else {

@@ -101,10 +101,15 @@ impl Cluster {
 
     /// Marks this node's replica, the first one, as lost.
     pub fn lose(&mut self, id: u8, index: i32) {
+        self.place_first(id, index, Partition::LOST);
+    }
+
+    /// Assigns the first of two replicas to another log directory.
+    pub fn place_first(&mut self, id: u8, index: i32, dir: Uuid) {
         self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
             partition_id: index,
             topic_id: topic_id(id),
-            directories: Some(vec![Partition::LOST, DIR_ID]),
+            directories: Some(vec![dir, DIR_ID]),
             ..PartitionChangeRecord::default()
         }));
     }

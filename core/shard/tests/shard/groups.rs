@@ -309,7 +309,7 @@ fn corrupt_commit_is_fetched_again_if_another_replica_has_it() {
     let mut world = World::over(disk.media, cluster, Setting::seed(2)).up();
     world.run();
     let lost = [partition(OFFSETS, 0)];
-    assert_eq!(world.moved, lost, "the controller is notified");
+    assert_eq!(world.moved(), lost, "the controller is notified");
     world.cluster.isr(OFFSETS, 0, &[2]);
     world.cluster.lose(OFFSETS, 0);
     world.follow();

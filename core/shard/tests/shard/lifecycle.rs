@@ -257,7 +257,7 @@ fn replica_in_a_missing_log_directory_is_not_recreated_empty() {
         assert_eq!(world.produce_result(ticket), Some(expected), "{id}-{index}");
     }
     assert!(world.disk.names("u-1").is_empty(), "nothing is made");
-    assert_eq!(world.moved, [partition(1, 1)]);
+    assert_eq!(world.moved(), [partition(1, 1)]);
     let mut notes = world.notes.iter();
     assert!(
         notes.any(|(_, text)| text.starts_with("1 of the partitions") && text.contains("(u-1)"))

@@ -13,6 +13,7 @@ mod crash;
 mod deletion;
 mod dynamic_configs;
 mod extractions;
+mod failed_relocations;
 mod faults;
 mod groups;
 mod health;

@@ -13,21 +13,21 @@ use crate::disk::ROOT;
 use crate::reopening::start_move;
 use crate::world::{SECOND, Sent, Setting, World};
 
-fn setting(seed: u64) -> Setting {
+pub fn setting(seed: u64) -> Setting {
     Setting {
         second: true,
         ..Setting::seed(seed)
     }
 }
 
-fn cluster() -> Cluster {
+pub fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.topic("t", 1, 2);
     cluster.config("t", "internal.segment.bytes", "2000");
     cluster
 }
 
-fn place(world: &mut World) -> (Dir, bool) {
+pub fn place(world: &mut World) -> (Dir, bool) {
     match world.query(1, 0, Query::Location) {
         Answer::Location(place) => (place.dir, place.future.is_some()),
         other => panic!("{other:?}"),
@@ -40,7 +40,7 @@ fn relocate(world: &mut World, to: Dir) {
 }
 
 /// Checks that every acknowledged record is at its offset, and that no offset occurs twice.
-fn judge(world: &mut World, sent: &[Sent]) {
+pub fn judge(world: &mut World, sent: &[Sent]) {
     let all = world.all(1, 0);
     assert!(all.windows(2).all(|pair| pair[0].0 + 1 == pair[1].0));
     let there = BTreeMap::from_iter(all);

@@ -919,7 +919,11 @@ fn corrupt_replica_restarts_empty_after_leaving_the_isr() {
     cluster.elect(1, 0, 2);
     let mut world = World::over(disk.media, cluster, Setting::clean(12)).up();
     world.run();
-    assert_eq!(world.moved, [partition(1, 0)], "the controller is notified");
+    assert_eq!(
+        world.moved(),
+        [partition(1, 0)],
+        "the controller is notified"
+    );
     assert!(world.rounds.is_empty(), "it is in sync for others still");
     world.cluster.isr(1, 0, &[2]);
     world.cluster.lose(1, 0);
@@ -929,7 +933,7 @@ fn corrupt_replica_restarts_empty_after_leaving_the_isr() {
         it.records = led(0, 1, &["kept by the other one"])
     });
     give(&mut world, 1, |it| it.high_watermark = Offset(1));
-    assert_eq!(world.moved.len(), 2, "it is there again");
+    assert_eq!(world.moved().len(), 2, "it is there again");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use ottla_machine::{
 };
 use ottla_media::{Covered, Fate, Media, Node};
 use ottla_metadata::METADATA_TOPIC;
-use ottla_protocol::ErrorCode;
+use ottla_protocol::{ErrorCode, Uuid};
 use ottla_record::{Batches, Builder, BuilderSettings, Compression};
 use ottla_shard::{
     Answer, Append, Appended, CallId, Isolation, PartitionCall, PartitionId, Query, Read,
@@ -35,6 +35,8 @@ pub struct Setting {
     pub broker: BTreeMap<String, String>,
     /// Whether there is a second log directory, [`SECOND`].
     pub second: bool,
+    /// Whether every configured log directory was present at startup.
+    pub has_all_dirs: bool,
 }
 
 /// The handle and path of the second log directory.
@@ -50,6 +52,7 @@ impl Default for Setting {
             seed: 1,
             broker: BTreeMap::new(),
             second: false,
+            has_all_dirs: true,
         }
     }
 }
@@ -107,7 +110,7 @@ pub struct World {
     pub offline: Vec<String>,
     pub started: bool,
     /// The directory assignments that the shard has reported.
-    pub moved: Vec<PartitionId>,
+    pub placed: Vec<(PartitionId, Uuid)>,
     pub stopped: Option<bool>,
     /// The start time of the oldest read in a pending response.
     pub reads_since: Time,
@@ -147,7 +150,7 @@ impl World {
             notes: Vec::new(),
             offline: Vec::new(),
             started: false,
-            moved: Vec::new(),
+            placed: Vec::new(),
             stopped: None,
             reads_since: Time::NEVER,
             visited: 0,
@@ -176,7 +179,7 @@ impl World {
             cleaner_backoff_ms: 15_000,
             cleaner_bytes: 1 << 20,
             dir_names,
-            has_all_dirs: true,
+            has_all_dirs: world.setting.has_all_dirs,
             static_config: Arc::new(world.setting.broker.clone()),
             rng: ottla_machine::Rng::new([7; 32]),
         };
@@ -191,6 +194,11 @@ impl World {
         self.follow();
         self.run();
         self
+    }
+
+    /// The replicas whose log directory was reported to the controller.
+    pub fn moved(&self) -> Vec<PartitionId> {
+        self.placed.iter().map(|(id, _)| *id).collect()
     }
 
     /// The disk after a process crash.
@@ -279,7 +287,7 @@ impl World {
             ShardReply::Extracted(_, result) => self.extracted.push(result),
             ShardReply::Elected => {}
             ShardReply::Started => self.started = true,
-            ShardReply::Placed(placed) => self.moved.extend(placed.into_iter().map(|it| it.0)),
+            ShardReply::Placed(placed) => self.placed.extend(placed),
             ShardReply::Offline(dir, why) => {
                 assert!([ROOT, SECOND].contains(&dir));
                 self.offline.push(why);

@@ -1,0 +1,144 @@
+//! A disk fails or fills up while a replica moves between log directories.
+
+use ottla_machine::{DiskOp, Fault, Level};
+use ottla_media::Media;
+use ottla_protocol::ErrorCode;
+use ottla_shard::Query;
+
+use crate::cluster::{Cluster, topic_id};
+use crate::disk::ROOT;
+use crate::relocations::{cluster, judge, place, setting};
+use crate::reopening::start_move;
+use crate::world::{SECOND, Sent, Setting, World, partition};
+
+fn with_record(seed: u64) -> World {
+    let mut world = World::over(Media::new(1 << 30), cluster(), setting(seed)).up();
+    world.produce(1, 0, -1, "before");
+    world.run();
+    world
+}
+
+fn turn_until(world: &mut World, is_issued: impl Fn(&DiskOp) -> bool) {
+    for _ in 0..1_000 {
+        if world.issued().any(&is_issued) {
+            return;
+        }
+        world.turn();
+    }
+    panic!("the operation was not issued");
+}
+
+fn is_target_rename(op: &DiskOp) -> bool {
+    matches!(op, DiskOp::Rename { from, .. } if from.1.as_str().ends_with("-future"))
+}
+
+fn warnings(world: &World, text: &str) -> usize {
+    let notes = world.notes.iter();
+    let warnings = notes.filter(|(level, it)| *level == Level::Warn && it.contains(text));
+    warnings.count()
+}
+
+#[test]
+fn copy_has_no_bytes_of_a_rejected_write() {
+    let mut moved = 0;
+    for seed in 1..400 {
+        let mut world = with_record(seed);
+        start_move(&mut world, SECOND, 0);
+        let fails_at = world.rng.below(12);
+        for n in 0..30 {
+            if n == fails_at {
+                world.disk.write_fails = Some((0, Fault::Full));
+            }
+            world.produce(1, 0, -1, &format!("meanwhile-{n:0100}"));
+            world.turn();
+        }
+        (0..2).for_each(|_| world.pass(1_000));
+        moved += u32::from(place(&mut world).0 == SECOND);
+        let sent: Vec<Sent> = world.sent.values().cloned().collect();
+        let (media, cluster) = world.killed();
+        judge(&mut World::over(media, cluster, setting(seed)).up(), &sent);
+    }
+    assert!(moved > 100, "{moved} have moved");
+}
+
+#[test]
+fn failed_sync_of_the_target_leaves_the_source_online() {
+    let mut world = with_record(1);
+    start_move(&mut world, SECOND, 0);
+    turn_until(&mut world, is_target_rename);
+    turn_until(&mut world, |op| *op == DiskOp::SyncDir(SECOND));
+    world.disk.fails = Some((0, Fault::Broken));
+    world.pass(1_000);
+    assert!(world.offline[0].starts_with("cannot sync the directory"));
+    assert_eq!(warnings(&world, "t-0: cannot move to log directory"), 1);
+    let ticket = world.produce(1, 0, -1, "after");
+    world.run();
+    assert_eq!(world.produce_result(ticket), Some(Ok(1)));
+    assert_eq!(place(&mut world), (ROOT, false));
+}
+
+#[test]
+fn copy_is_not_opened_while_the_assigned_disk_is_missing() {
+    for has_all_dirs in [true, false] {
+        let (media, mut cluster) = with_record(1).killed();
+        cluster.place(1, 0, topic_id(0xd3));
+        let setting = Setting {
+            has_all_dirs,
+            ..setting(1)
+        };
+        let mut world = World::over(media, cluster, setting).up();
+        let ticket = world.produce(1, 0, -1, "after");
+        world.run();
+        // Without a missing disk, an operator has moved the directory here.
+        let expected = has_all_dirs.then_some(1);
+        let expected = expected.ok_or(ErrorCode::KafkaStorageError);
+        assert_eq!(world.produce_result(ticket), Some(expected));
+    }
+}
+
+#[test]
+fn replica_is_reported_on_a_new_disk_that_fails_before_it_reopens() {
+    let mut world = with_record(1);
+    start_move(&mut world, SECOND, 0);
+    turn_until(&mut world, is_target_rename);
+    turn_until(&mut world, |op| *op == DiskOp::SyncDir(ROOT));
+    turn_until(&mut world, |op| matches!(op, DiskOp::Open { .. }));
+    assert_eq!(world.placed, []);
+    world.disk.broken = Some("second".into());
+    world.pass(1_000);
+    assert_eq!(world.offline.len(), 1);
+    let placed = (partition(1, 0), topic_id(0xd2));
+    assert_eq!(world.placed.first(), Some(&placed));
+}
+
+#[test]
+fn interrupted_move_of_a_topic_with_a_long_name_restarts() {
+    let mut cluster = Cluster::new();
+    cluster.topic(&"t".repeat(240), 1, 1);
+    let mut world = World::over(Media::new(1 << 30), cluster, setting(1)).up();
+    world.produce(1, 0, -1, "before");
+    world.run();
+    start_move(&mut world, SECOND, 0);
+    turn_until(&mut world, |op| matches!(op, DiskOp::Read { .. }));
+    let (media, cluster) = world.killed();
+    let mut world = World::over(media, cluster, setting(1)).up();
+    world.query(1, 0, Query::Location);
+    world.pass(2_000);
+    assert_eq!(place(&mut world), (SECOND, false));
+}
+
+#[test]
+fn replica_on_a_missing_disk_is_not_reported_as_lost() {
+    let mut cluster = Cluster::new();
+    cluster.topic_on("t", 1, 1, &[1, 2], &[1]);
+    cluster.place_first(1, 0, topic_id(0xd3));
+    let setting = Setting {
+        has_all_dirs: false,
+        ..setting(1)
+    };
+    let mut world = World::over(Media::new(1 << 30), cluster, setting).up();
+    world.cluster.elect(1, 0, 1);
+    world.follow();
+    world.pass(1_000);
+    assert_eq!(world.placed, []);
+}
