@@ -1,4 +1,5 @@
-//! An operator's requests: reassignments, leader elections, upgrades and config changes.
+//! An operator's requests: reassignments, leader elections, upgrades, config changes and
+//! DescribeProducers.
 
 use std::borrow::Cow;
 
@@ -8,13 +9,14 @@ use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ottla_protocol::messages::describe_producers_request::TopicRequest;
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::{
-    AlterPartitionReassignmentsRequest, CreatePartitionsRequest, ElectLeadersRequest,
-    IncrementalAlterConfigsRequest, UpdateFeaturesRequest,
+    AlterPartitionReassignmentsRequest, CreatePartitionsRequest, DescribeProducersRequest,
+    ElectLeadersRequest, IncrementalAlterConfigsRequest, UpdateFeaturesRequest,
 };
 
 use super::encode::Frame;
@@ -43,6 +45,9 @@ impl Client {
             Operation::CreatePartitions { .. } => (ApiKey::CreatePartitions, self.select_any()),
             Operation::Upgrade { .. } | Operation::EnableDeadLetters => {
                 (ApiKey::UpdateFeatures, self.select_any())
+            }
+            Operation::DescribeProducers { broker, .. } => {
+                (ApiKey::DescribeProducers, self.select(NodeId(*broker)))
             }
             Operation::ElectLeaders => (ApiKey::ElectLeaders, self.select_any()),
             Operation::AlterConfig {
@@ -88,6 +93,17 @@ fn encode_growth(frame: Frame, topic: u32, count: i32, timeout_ms: i32) -> Bytes
         topics: vec![topic],
         timeout_ms,
         validate_only: false,
+    };
+    frame.of(|writer| request.encode(writer, frame.version))
+}
+
+fn encode_producers(frame: Frame, place: Place) -> Bytes {
+    let topic = TopicRequest {
+        name: Place::topic_name(place.topic),
+        partition_indexes: vec![place.partition],
+    };
+    let request = DescribeProducersRequest {
+        topics: vec![topic],
     };
     frame.of(|writer| request.encode(writer, frame.version))
 }
@@ -146,6 +162,7 @@ fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
         Operation::Upgrade { level } => {
             encode_upgrade(frame, "metadata.version", *level, timeout_ms)
         }
+        Operation::DescribeProducers { place, .. } => encode_producers(frame, *place),
         Operation::EnableDeadLetters => encode_upgrade(frame, "share.version", 2, timeout_ms),
         _ => {
             let request = ElectLeadersRequest {

@@ -73,6 +73,7 @@ impl Client {
             Operation::Metadata { .. } => TaskKind::Metadata(index),
             Operation::DescribeConfigs { .. } => TaskKind::Configs(index),
             Operation::Reassign { .. }
+            | Operation::DescribeProducers { .. }
             | Operation::ElectLeaders
             | Operation::CreatePartitions { .. }
             | Operation::Upgrade { .. }

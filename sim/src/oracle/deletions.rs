@@ -1,10 +1,15 @@
 //! An acknowledged DeleteRecords request deletes at least the requested records, and they never
-//! reappear, even after a crash.
+//! reappear, even after a crash. In a cluster, every in-sync replica has the new log start offset on
+//! its disk when the leader responds.
 
 use std::collections::BTreeMap;
 
+use ottla_protocol::Uuid;
+
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Named, Partition, Reply, Seen, SentRequest};
+use crate::on_disk;
+use crate::topology::index;
 
 #[derive(Clone, Debug, Default)]
 pub struct Deletions {
@@ -13,6 +18,8 @@ pub struct Deletions {
     /// The number of DeleteRecords responses. `open` has its value when each read was sent.
     answers: u64,
     open: BTreeMap<u64, u64>,
+    /// The partition epochs when each DeleteRecords request was sent.
+    epochs: BTreeMap<(u64, Partition), i32>,
 }
 
 const NAME: &str = "deletions";
@@ -27,6 +34,13 @@ impl Oracle for Deletions {
             Seen::SentRequest(asked) => {
                 if let Ask::Fetch { .. } | Ask::ListOffsets { .. } = asked.ask {
                     self.open.insert(asked.number, self.answers);
+                }
+                if let Ask::DeleteRecords { parts } = &asked.ask {
+                    for partition in parts.iter().filter_map(|(it, _)| scene.ledger.sure(it)) {
+                        let epoch = assignment(scene, partition).map(|it| it.partition_epoch);
+                        self.epochs
+                            .extend(epoch.map(|epoch| ((asked.number, partition), epoch)));
+                    }
                 }
             }
             Seen::Lost(asked) => {
@@ -85,6 +99,12 @@ impl Deletions {
                     ),
                 );
             }
+            if let Some(epoch) = self.epochs.remove(&(asked.number, partition))
+                && scene.script.is_cluster()
+                && scene.is_from_leader(asked, named)
+            {
+                check_replicas(scene, partition, epoch, *start)?;
+            }
             let starts = self.starts.entry(partition).or_default();
             starts.push((self.answers, *start));
         }
@@ -120,6 +140,29 @@ impl Deletions {
         }
         Ok(())
     }
+}
+
+fn assignment<'a>(scene: &Scene<'a>, of: Partition) -> Option<&'a ottla_metadata::Partition> {
+    let found = scene.observer.image().partition(Uuid(of.topic), of.index);
+    found.map(|it| &**it)
+}
+
+/// Checks the disks of an ISR that has not changed since partition epoch `epoch`.
+fn check_replicas(scene: &Scene<'_>, partition: Partition, epoch: i32, start: i64) -> Verdict {
+    let unchanged = assignment(scene, partition).filter(|it| it.partition_epoch == epoch);
+    let isr = unchanged.into_iter().flat_map(|it| &it.isr);
+    for node in isr.filter(|it| scene.observer.losses[index(**it)].is_none()) {
+        let dir = &scene.observer.partitions[&partition].log.dir;
+        let durable = scene.view(*node).media.durable_image();
+        let checkpoint = on_disk::checkpoint(&durable, "log-start-offset-checkpoint");
+        let first_segment = on_disk::segments(&durable, dir).into_keys().next();
+        let stored = checkpoint.get(dir).copied().max(first_segment).unwrap_or(0);
+        if stored < start {
+            let what = format!("{dir}: {start} was acknowledged, but node {node} has {stored}");
+            return fired(NAME, what);
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The latest offset never decreases. Once ListOffsets has returned it, no later request gets a
 //! lower high watermark or latest offset, and neither does one pipelined on the same connection.
-//! With `log.flush.on.ack=true`, this also applies across crashes.
+//! In a cluster, or with `log.flush.on.ack=true`, this also applies across crashes.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +33,7 @@ impl Oracle for HighWatermarks {
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            // Without `log.flush.on.ack`, a crash may lower the high watermark.
-            Seen::Died { .. } if !scene.atlas.flush_on_ack => self.told.clear(),
+            Seen::Died { .. } if may_fall_in_crash(scene) => self.told.clear(),
             Seen::Answered(
                 asked,
                 Reply::Fetch {
@@ -62,6 +61,11 @@ impl Oracle for HighWatermarks {
         }
         Ok(())
     }
+}
+
+/// Whether neither a sync nor another replica protects the high watermark.
+fn may_fall_in_crash(scene: &Scene<'_>) -> bool {
+    !scene.atlas.flush_on_ack && !scene.script.is_cluster()
 }
 
 impl HighWatermarks {
@@ -96,7 +100,7 @@ impl HighWatermarks {
         let Some(partition) = scene.ledger.sure(named) else {
             return;
         };
-        if !scene.atlas.flush_on_ack && scene.ledger.died_since(asked.at) {
+        if may_fall_in_crash(scene) && scene.ledger.died_since(asked.at) {
             return;
         }
         let told = self.told.entry(partition).or_default();

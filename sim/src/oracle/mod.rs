@@ -13,6 +13,7 @@ mod controller;
 mod convergence;
 mod cursors;
 mod deletions;
+mod describe_producers;
 mod epochs;
 mod excuses;
 mod fencing;
@@ -342,6 +343,7 @@ pub struct Oracles {
     of_classic_groups: Vec<Box<dyn Oracle>>,
     /// Rules about consumer and streams groups. They hold while `of_nodes` do.
     modern: modern::ModernGroups,
+    commits: commits::Commits,
     known_errors: known_errors::KnownErrors,
     cursors: cursors::Cursors,
     periodic_work: periodic_work::PeriodicWork,
@@ -370,6 +372,7 @@ impl Oracles {
                 Box::<transactions_replay::TransactionsReplay>::default(),
                 Box::<progress::Progress>::default(),
                 Box::<monitoring::Monitoring>::default(),
+                Box::<describe_producers::DescribeProducers>::default(),
                 Box::<security::Security>::default(),
                 Box::new(share::ShareGroups::new(script)),
             ],
@@ -400,10 +403,10 @@ impl Oracles {
                 Box::<ownership::Ownership>::default(),
                 Box::<generations::Generations>::default(),
                 Box::<membership::Membership>::default(),
-                Box::<commits::Commits>::default(),
                 Box::<rebalances::Rebalances>::default(),
             ],
             modern: modern::ModernGroups::default(),
+            commits: commits::Commits::default(),
             known_errors: known_errors::KnownErrors::default(),
             cursors: cursors::Cursors::default(),
             periodic_work: periodic_work::PeriodicWork::default(),
@@ -431,6 +434,12 @@ impl Oracles {
             return Ok(());
         }
         self.known_errors.see(&scene, seen)?;
+        // Even a deposed coordinator must not store a commit that it has rejected.
+        let commit = matches!(
+            seen,
+            Seen::Answered(_, Reply::Group(GroupResponse::Commit { .. }))
+        )
+        .then_some(seen);
         let seen = match seen {
             Seen::Answered(asked, reply) if scene.is_stale(asked, reply) => &Seen::Lost(asked),
             seen => seen,
@@ -440,6 +449,9 @@ impl Oracles {
             .iter_mut()
             .chain(self.of_classic_groups.iter_mut().filter(|_| is_classic))
             .try_for_each(|oracle| oracle.see(&scene, seen))?;
+        if is_classic {
+            self.commits.see(&scene, commit.unwrap_or(seen))?;
+        }
         self.ledger.take(stage.at, seen, stage.atlas, stage.media);
         Ok(())
     }
@@ -497,6 +509,7 @@ impl Oracles {
             check(&mut self.modern, &scene)?;
         }
         if of_clients {
+            check(&mut self.commits, &scene)?;
             check(&mut self.cursors, &scene)?;
             check(&mut self.periodic_work, &scene)?;
             check(&mut self.groups_replay, &scene)?;

@@ -34,6 +34,8 @@ pub struct PeriodicWork {
     starts: Changes,
     /// The same for its high watermark, which expirations and a follower's late fetch can raise.
     high_watermarks: Changes,
+    /// The same for its written offset.
+    ends: Changes,
 }
 
 const NAME: &str = "periodic-work";
@@ -72,6 +74,7 @@ impl Oracle for PeriodicWork {
             for (changes, offset) in [
                 (&mut self.starts, replica.log_start),
                 (&mut self.high_watermarks, replica.high_watermark),
+                (&mut self.ends, replica.written),
             ] {
                 let last = changes.entry((scene.node, replica.partition));
                 let last = last.or_insert((offset, 0));
@@ -108,15 +111,17 @@ impl Oracle for PeriodicWork {
                 let last = changes.get(&(scene.node, partition));
                 last.is_some_and(|(_, at)| *at > scene.at - rest.lasted / 2)
             };
-            if rest.covers(statics.integer("log.retention.check.interval.ms"))
-                && !moved_lately(&self.starts)
-            {
-                check_retention(scene, &dir, &held, &layers, rest)?;
+            if rest.covers(statics.integer("log.retention.check.interval.ms")) {
+                let is_start_old = !moved_lately(&self.starts);
+                check_retention(scene, &dir, &held, &layers, rest, is_start_old)?;
             }
             let end = durable.get(&partition).map_or(0, |log| log.end);
             // Recovery restarts a log at its start offset if its segments end before that.
             let end = end.max(starts.get(&dir).copied().unwrap_or(0));
-            if rest.covers(layers.integer("flush.ms")) && end < held.written.0 {
+            if rest.covers(layers.integer("flush.ms"))
+                && end < held.written.0
+                && !moved_lately(&self.ends)
+            {
                 let written = held.written;
                 let what =
                     format!("{dir}: {written} was written, but the durable log ends at {end}");
@@ -146,6 +151,7 @@ fn check_retention(
     held: &ReplicaView<'_>,
     layers: &Layers<'_>,
     rest: Rest,
+    is_start_old: bool,
 ) -> Verdict {
     let segments = on_disk::segments(scene.media, dir);
     let mut bases = segments.keys();
@@ -170,7 +176,7 @@ fn check_retention(
     let lately = deletes && aged && rest.half() - newest <= most_ms;
     let why = if lately {
         return Ok(());
-    } else if *next <= held.log_start.0 {
+    } else if is_start_old && *next <= held.log_start.0 {
         "it is below the log start offset"
     } else if deletes && most >= 0 && surplus >= first {
         "the others reach retention.bytes"

@@ -164,6 +164,11 @@ pub enum Operation {
         topic: u32,
         count: i32,
     },
+    /// Requests the producers of a partition from one broker, which need not have a replica.
+    DescribeProducers {
+        place: Place,
+        broker: i32,
+    },
     /// Elects the preferred leader of every partition.
     ElectLeaders,
     /// Raises `metadata.version`.

@@ -143,6 +143,9 @@ fn generate(seed: u64, profile: Profile) -> Script {
     if has_groups {
         modern::finish(&mut stream(32), profile != Profile::Calm, &mut script);
     }
+    if script.is_cluster() && !is_secured && stream(25).one_in(12) {
+        operator::add_inspector(&mut stream(26), &mut script);
+    }
     if script.aged && size != Profile::Quorum && stream(21).coin() {
         age_offsets(&mut script);
     }

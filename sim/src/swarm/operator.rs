@@ -3,7 +3,7 @@
 
 use super::cluster::{Focus, STARTUP, add_client, partitions};
 use crate::draw::Stream;
-use crate::script::{ConfigResource, MS, Nanos, Operation, Place, SECOND, Script};
+use crate::script::{ConfigResource, MS, Nanos, Operation, Place, SECOND, Script, Versions};
 
 /// Configs that may change at any time without deleting data: the topic's name, the broker's name,
 /// and the range of values.
@@ -67,7 +67,26 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
     }
     if !ops.is_empty() {
         add_client(script, false, ops);
+        if let Some(operator) = script.clients.last_mut().filter(|_| stream.one_in(4)) {
+            operator.versions = Versions::Drawn;
+        }
     }
+}
+
+/// Adds a client that searches all brokers for hanging transactions.
+pub(super) fn add_inspector(stream: &mut Stream, script: &mut Script) {
+    let places = partitions(script);
+    if places.is_empty() {
+        return;
+    }
+    let brokers: Vec<_> = script.topology.brokers().collect();
+    let ops = (0..stream.size(1, 8)).map(|_| {
+        let (place, broker) = (*stream.pick(&places), stream.pick(&brokers).0);
+        let at = stream.within(script.horizon / 8, script.horizon);
+        (at, Operation::DescribeProducers { place, broker })
+    });
+    let ops = ops.collect();
+    add_client(script, false, ops);
 }
 
 /// A partition of the transaction log, and sometimes one of the offsets topic.

@@ -44,6 +44,18 @@ pub(super) fn enlarge(stream: &mut Stream, script: &mut Script) {
             }
         }
     }
+    let mut budget = BUDGET / 2 * u64::from(stream.one_in(3));
+    for op in script.clients.iter_mut().flat_map(|it| &mut it.ops) {
+        if let Operation::Transact { writes, bytes, .. } = &mut op.what
+            && stream.one_in(rate)
+        {
+            let large = size(stream, 2_000, 1_048_700);
+            let batches = writes.iter().flatten().count() as u64;
+            if let Some(left) = budget.checked_sub(large * batches) {
+                (*bytes, budget) = (large as u32, left);
+            }
+        }
+    }
 }
 
 /// A size of any magnitude in this range, or one next to a threshold.

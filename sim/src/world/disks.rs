@@ -256,6 +256,8 @@ impl World {
                 .partition(Uuid(partition.topic), partition.index);
             before.is_some_and(|before| {
                 let is_cancelled = before.adding.iter().any(|id| !it.replicas.contains(id));
+                // A cancellation must leave some replica that the controller believes complete.
+                let is_cancelled = is_cancelled && !(it.isr.is_empty() && it.elr.is_empty());
                 (has_reason || is_cancelled) && !is_exposed(before) && is_exposed(it)
             })
         };

@@ -1,7 +1,6 @@
 //! Schedules the turns of each node, and passes their results to the observer and the oracles.
 
-use ottla_broker::{Broker, BrokerReply, StopReason};
-use ottla_log::LogPhase;
+use ottla_broker::{Broker, BrokerReply, LogPhase, StopReason};
 use ottla_machine::{DiskOp, Effect, Event, NodeId, Output, Spent};
 
 use super::process::{TurnOutcome, Watch};

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use ottla_protocol::messages::{
     AlterPartitionReassignmentsResponse, ApiVersionsResponse, CreatePartitionsResponse,
     CreateTopicsResponse, DeleteRecordsResponse, DeleteTopicsResponse, DescribeConfigsResponse,
-    ElectLeadersResponse, FetchResponse, IncrementalAlterConfigsResponse, InitProducerIdResponse,
-    ListOffsetsResponse, MetadataResponse, OffsetForLeaderEpochResponse, ProduceResponse,
-    UpdateFeaturesResponse,
+    DescribeProducersResponse, ElectLeadersResponse, FetchResponse,
+    IncrementalAlterConfigsResponse, InitProducerIdResponse, ListOffsetsResponse, MetadataResponse,
+    OffsetForLeaderEpochResponse, ProduceResponse, UpdateFeaturesResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader};
 
@@ -443,6 +443,11 @@ fn admin(reader: &mut Reader<'_>, version: i16, operation: &Operation) -> Result
         Operation::CreatePartitions { .. } => {
             let response = CreatePartitionsResponse::decode(reader, version)?;
             response.results.iter().map(|it| it.error_code).collect()
+        }
+        Operation::DescribeProducers { .. } => {
+            let response = DescribeProducersResponse::decode(reader, version)?;
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            partitions.map(|it| it.error_code).collect()
         }
         Operation::Upgrade { .. } | Operation::EnableDeadLetters => {
             vec![UpdateFeaturesResponse::decode(reader, version)?.error_code]

@@ -175,13 +175,11 @@ impl Producers {
             .iter()
             .any(|it| matches!(it.what, Fault::WallJump { .. } | Fault::WallFreeze { .. }));
         // The clocks drift by less than a thousandth, and count in milliseconds.
-        let age = session.begun.map_or(0, |begun| {
-            (scene.at - begun) * 501 / 500 + (2 + scene.clock.spread() as u64) * MS
-        });
-        let may_expire = scene
-            .script
-            .setting("transactional.id.expiration.ms")
-            .is_some();
+        let age_of =
+            |since: Nanos| (scene.at - since) * 501 / 500 + (2 + scene.clock.spread() as u64) * MS;
+        let age = session.begun.map_or(0, age_of);
+        let expiration = scene.script.setting("transactional.id.expiration.ms");
+        let may_expire = expiration.is_some_and(|ms| jumps || age_of(session.init.1) >= ms * MS);
         let aborts_nothing = ends(asked, false) && !session.is_registered;
         let aborts_too_late =
             ends(asked, false) && session.may_have_committed && error == ErrorCode::InvalidTxnState;

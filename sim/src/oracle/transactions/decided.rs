@@ -67,8 +67,9 @@ pub(super) struct Decided {
     /// When each transaction's first request was sent. `timeouts` has the timeout of each id.
     begun: BTreeMap<Name, Nanos>,
     timeouts: BTreeMap<Arc<str>, Nanos>,
-    /// For each id, when each InitProducerId request got its response, or `Nanos::MAX`.
-    inits: BTreeMap<Arc<str>, BTreeMap<u64, Nanos>>,
+    /// For each id, the node of each InitProducerId request, and when that node responded or died,
+    /// or `Nanos::MAX`.
+    inits: BTreeMap<Arc<str>, BTreeMap<u64, (NodeId, Nanos)>>,
 }
 
 impl Decided {
@@ -95,6 +96,12 @@ impl Decided {
                 }
                 _ => {}
             },
+            Seen::Died { .. } => {
+                let inits = self.inits.values_mut().flat_map(BTreeMap::values_mut);
+                for (_, ended) in inits.filter(|(node, _)| *node == scene.node) {
+                    *ended = scene.at.min(*ended);
+                }
+            }
             Seen::Over if !excuses::lossy_since(scene, 0) => return self.over(scene),
             _ => {}
         }
@@ -110,7 +117,7 @@ impl Decided {
                 let lasts = Nanos::try_from(*timeout_ms).unwrap_or(0) * MS;
                 self.timeouts.insert(Arc::clone(id), lasts);
                 let inits = self.inits.entry(Arc::clone(id)).or_default();
-                inits.insert(asked.number, Nanos::MAX);
+                inits.insert(asked.number, (asked.node, Nanos::MAX));
                 // This aborts any open transaction of the id.
                 let of_id = self.made.values_mut().filter(|made| made.id == *id);
                 of_id.for_each(|made| made.open = None);
@@ -147,7 +154,7 @@ impl Decided {
     ) -> Verdict {
         if let TransactionRequest::Init { id, .. } = ask {
             let inits = self.inits.entry(Arc::clone(id)).or_default();
-            inits.insert(asked.number, scene.at);
+            inits.insert(asked.number, (asked.node, scene.at));
         }
         match (ask, reply) {
             (
@@ -162,7 +169,7 @@ impl Decided {
                 let is_taken = parts.iter().all(|(_, error)| *error == 0);
                 // An InitProducerId that overlaps the transaction may abort it at any time.
                 let mut inits = self.inits.get(&of.id).into_iter().flatten();
-                let is_open = is_taken && inits.all(|(_, ended)| *ended <= begun);
+                let is_open = is_taken && inits.all(|(_, (_, ended))| *ended <= begun);
                 // Use half of the timeout, because the coordinator has its own clock.
                 made.open = is_open.then_some((scene.at, begun + lasts / 2));
                 Ok(())

@@ -1,0 +1,64 @@
+//! Every open replica responds to DescribeProducers, not only the leader (KIP-664).
+//! `kafka-transactions.sh find-hanging` stops at the first partition that a broker rejects.
+
+use std::collections::BTreeMap;
+
+use ottla_machine::NodeId;
+use ottla_protocol::ErrorCode;
+
+use super::{Oracle, Scene, Verdict, fired};
+use crate::history::{Ask, Reply, Seen};
+use crate::observer::ReplicaState;
+use crate::script::{Operation, Place};
+
+const NAME: &str = "describe-producers";
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct DescribeProducers {
+    /// The requests in flight whose replica has been open since they were sent.
+    servable: BTreeMap<u64, (NodeId, Place)>,
+}
+
+impl Oracle for DescribeProducers {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        match seen {
+            Seen::SentRequest(asked) => {
+                if let Ask::Admin(Operation::DescribeProducers { place, .. }) = asked.ask
+                    && is_open(scene, asked.node, place)
+                {
+                    self.servable.insert(asked.number, (asked.node, place));
+                }
+            }
+            Seen::Lost(asked) => drop(self.servable.remove(&asked.number)),
+            Seen::Answered(asked, Reply::Admin { error }) => {
+                if let Some((node, place)) = self.servable.remove(&asked.number)
+                    && *error == ErrorCode::NotLeaderOrFollower.code()
+                {
+                    let what = format!("node {node} has {place:?}, but does not describe it");
+                    return fired(NAME, what);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
+        self.servable
+            .retain(|_, (node, place)| is_open(scene, *node, *place));
+        Ok(())
+    }
+}
+
+fn is_open(scene: &Scene<'_>, node: NodeId, place: Place) -> bool {
+    let topic = Place::topic_name(place.topic);
+    let mut logs = scene.view(node).broker.into_iter().flat_map(|it| it.logs());
+    logs.any(|it| {
+        it.id.index == place.partition && *it.topic == *topic && ReplicaState::of(&it).is_some()
+    })
+}
