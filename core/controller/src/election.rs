@@ -12,7 +12,7 @@
 //!   it then has all committed records, and stays eligible (ELR) unless it shut down uncleanly.
 //! - Last replica: without ELR, the last replica never leaves the ISR.
 //! - Last known leader: if all replicas shut down uncleanly, the last leader may lead again,
-//!   because it was in sync to the end.
+//!   because it was in sync to the end. It must return with the same disk.
 //! - Replica removal: removing a replica starts a new leader epoch, so its earlier promises no
 //!   longer count.
 

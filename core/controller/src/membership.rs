@@ -221,10 +221,14 @@ pub(crate) fn place(
     let Some(directories) = moved(partition, broker.id, dir) else {
         return;
     };
-    let placed = Partition {
+    let mut placed = Partition {
         directories: directories.clone(),
         ..Partition::clone(partition)
     };
+    let is_outdated = may_be_outdated_last_leader(partition, broker);
+    if is_outdated {
+        placed.last_known_elr.clear();
+    }
     let rules = ElectionRules {
         may_lead: &|node| is_online(&image, &placed, node),
         ..rules(&image, ctx, topic)
@@ -240,8 +244,18 @@ pub(crate) fn place(
         topic_id,
         partition_id,
         directories: elected.directories.or(Some(directories)),
+        last_known_elr: elected.last_known_elr.or(is_outdated.then(Vec::new)),
         ..elected
     }));
+}
+
+/// Whether the last known leader has returned without the disk on which it led. Its replica on
+/// another disk may be much older than the others, which would have to truncate to it.
+fn may_be_outdated_last_leader(partition: &Partition, broker: &Broker) -> bool {
+    let mut replicas = partition.replicas.iter().zip(&partition.directories);
+    let has_other_disk = replicas
+        .any(|(node, dir)| *node == broker.id && !dir.is_reserved() && !broker.dirs.contains(dir));
+    has_other_disk && partition.replicas.len() > 1 && partition.last_known_elr == [broker.id]
 }
 
 /// Marks a replica as lost. It leaves the ISR and the ELR, and must catch up again.

@@ -440,3 +440,35 @@ fn controller_registers_once_per_incarnation() {
         [MetadataRecord::RegisterController(_)]
     ));
 }
+
+#[test]
+fn last_known_leader_is_not_elected_with_another_disk() {
+    for (dir, leader) in [(DIR, ONE), (Uuid([9; 16]), NodeId(-1))] {
+        let mut world = World::one_broker(&[]);
+        let other = world.join(TWO, 2, -1);
+        let id = world.topic("t", &[&[1, 2]]);
+        let epoch = world.image().broker(ONE).unwrap().epoch;
+        for (node, epoch) in [(TWO, other), (ONE, epoch)] {
+            let fence = ottla_controller::Heartbeat {
+                want_fence: true,
+                ..alive(node, epoch, Offset(999))
+            };
+            world.beat(fence).unwrap();
+        }
+        let mut request = registration(ONE, 3, -1);
+        request.dirs = vec![dir];
+        let Response::RegisterBroker(Ok(epoch)) = world.send(Request::RegisterBroker(request))
+        else {
+            panic!("rejected");
+        };
+        world.beat(alive(ONE, epoch, Offset(999))).unwrap();
+        world.send(Request::AssignReplicasToDirs {
+            broker: ONE,
+            epoch,
+            partitions: vec![(id, 0, dir)],
+        });
+        // Another election must not choose it either.
+        world.beat(alive(TWO, other, Offset(999))).unwrap();
+        assert_eq!(world.partition(id, 0).leader, leader);
+    }
+}
