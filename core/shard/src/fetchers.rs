@@ -423,7 +423,7 @@ fn fetch_position(partition: &Partition, checkpoints: &Checkpoints) -> Option<Fe
         },
         log_start: match partition.durable_start {
             Some((save, durable)) if !checkpoints.has_saved(save) => durable,
-            _ => log.start_offset(),
+            _ => partition.followed_start,
         },
     })
 }

@@ -127,6 +127,9 @@ pub(crate) struct Partition {
     pub before_reopening: Option<CommitState>,
     /// A follower's durable log start offset, until this save makes a newer one durable.
     pub durable_start: Option<(u64, Offset)>,
+    /// The log start offset when the log opened or last followed its leader. Retention may have
+    /// raised the real one since, in memory only.
+    pub followed_start: Offset,
     /// Whether it replaces a lost replica, and so starts empty.
     pub is_replacement: bool,
     /// Whether it is about to open in another log directory. Appends wait until then.
@@ -181,6 +184,7 @@ impl Partition {
             truncation: None,
             before_reopening: None,
             durable_start: None,
+            followed_start: Offset(0),
             is_replacement: false,
             relocating: false,
             opening: false,

@@ -37,9 +37,10 @@ impl Partition {
     /// Raises a follower's log start offset to the leader's.
     pub fn follow_log_start(&mut self, start: Offset, dirs: &mut LogDirs, fx: &ShardEffects) {
         let log = self.replica_mut().expect("a follower has a log").log_mut();
-        let before = log.start_offset();
         log.advance_start(start);
-        if log.start_offset() == before {
+        let start = log.start_offset();
+        let before = std::mem::replace(&mut self.followed_start, start);
+        if start == before {
             return;
         }
         self.record_offsets(dirs, fx);

@@ -32,7 +32,12 @@ impl Partition {
     pub fn is_elsewhere(&self, dirs: &LogDirs) -> bool {
         match self.placed_dir() {
             Some(id) => dirs.index_of_id(id).is_none(),
-            None => self.metadata.leader_epoch > LeaderEpoch(0) && dirs.has_failed(),
+            None => {
+                let is_adding = self.metadata.adding.contains(&self.node);
+                let is_new = self.metadata.leader_epoch == LeaderEpoch(0)
+                    || is_adding && !self.is_in_isr_or_elr();
+                !is_new && dirs.has_failed()
+            }
         }
     }
 
@@ -81,7 +86,8 @@ impl Partition {
         let is_needed = dirs.len() > 1 || self.was_moved(dirs);
         // The controller moves leadership only if it knows that the replica is on the failed disk.
         let had_log = self.replica().is_some() || self.before_reopening.is_some();
-        let has_failed = dirs[self.dir].offline && had_log && !self.leaving;
+        let belongs_here = had_log || self.placed_dir().is_none();
+        let has_failed = dirs[self.dir].offline && belongs_here && !self.leaving;
         ((self.is_open() || has_failed) && assigned != actual && is_needed).then_some(actual)
     }
 

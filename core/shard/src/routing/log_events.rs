@@ -128,6 +128,8 @@ impl Shard {
             return self.partitions.mark_dirty(slot);
         }
         (partition.truncation, partition.before_reopening) = (None, None);
+        let start = partition.replica().map(|it| it.log().start_offset());
+        partition.followed_start = start.unwrap_or_default();
         if self.shutdown.waits_for(slot) {
             return self.stop_log(now, slot, fx);
         }
