@@ -56,9 +56,17 @@ impl Oracle for DescribeProducers {
 }
 
 fn is_open(scene: &Scene<'_>, node: NodeId, place: Place) -> bool {
-    let topic = Place::topic_name(place.topic);
-    let mut logs = scene.view(node).broker.into_iter().flat_map(|it| it.logs());
-    logs.any(|it| {
-        it.id.index == place.partition && *it.topic == *topic && ReplicaState::of(&it).is_some()
+    let Some(broker) = scene.view(node).broker else {
+        return false;
+    };
+    // The broker may still have the log of an earlier topic or assignment.
+    let topic = broker.image().topic_named(&Place::topic_name(place.topic));
+    let assigned = topic.map(|it| it.id).filter(|id| {
+        let partition = broker.image().partition(*id, place.partition);
+        partition.is_some_and(|it| it.replicas.contains(&node))
+    });
+    broker.logs().any(|it| {
+        (Some(it.id.topic_id), it.id.index) == (assigned, place.partition)
+            && ReplicaState::of(&it).is_some()
     })
 }

@@ -112,8 +112,11 @@ impl Oracle for PeriodicWork {
                 last.is_some_and(|(_, at)| *at > scene.at - rest.lasted / 2)
             };
             if rest.covers(statics.integer("log.retention.check.interval.ms")) {
-                let is_start_old = !moved_lately(&self.starts);
-                check_retention(scene, &dir, &held, &layers, rest, is_start_old)?;
+                let late = Late {
+                    start: moved_lately(&self.starts),
+                    end: moved_lately(&self.ends) || moved_lately(&self.high_watermarks),
+                };
+                check_retention(scene, &dir, &held, &layers, rest, late)?;
             }
             let end = durable.get(&partition).map_or(0, |log| log.end);
             // Recovery restarts a log at its start offset if its segments end before that.
@@ -144,6 +147,13 @@ impl Oracle for PeriodicWork {
     }
 }
 
+/// Which ends of a log have moved too recently for retention to have run since.
+#[derive(Clone, Copy)]
+struct Late {
+    start: bool,
+    end: bool,
+}
+
 /// Checks that retention has run. Only the oldest segment matters, because it is deleted first.
 fn check_retention(
     scene: &Scene<'_>,
@@ -151,7 +161,7 @@ fn check_retention(
     held: &ReplicaView<'_>,
     layers: &Layers<'_>,
     rest: Rest,
-    is_start_old: bool,
+    late: Late,
 ) -> Verdict {
     let segments = on_disk::segments(scene.media, dir);
     let mut bases = segments.keys();
@@ -176,9 +186,9 @@ fn check_retention(
     let lately = deletes && aged && rest.half() - newest <= most_ms;
     let why = if lately {
         return Ok(());
-    } else if is_start_old && *next <= held.log_start.0 {
+    } else if !late.start && *next <= held.log_start.0 {
         "it is below the log start offset"
-    } else if deletes && most >= 0 && surplus >= first {
+    } else if deletes && !late.end && most >= 0 && surplus >= first {
         "the others reach retention.bytes"
     } else if deletes && most_ms >= 0 && newest >= 0 && rest.half() - newest > most_ms {
         "it is older than retention.ms"
