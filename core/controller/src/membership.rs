@@ -280,7 +280,9 @@ pub(crate) fn lose(
     };
     let others = partition.isr.iter().filter(|member| **member != broker.id);
     let others: Vec<NodeId> = others.copied().collect();
-    let directories = moved(partition, broker.id, Partition::LOST);
+    // The id of the absent disk must stay known, because only that disk may make it leader again.
+    let directories = moved(partition, broker.id, Partition::LOST)
+        .filter(|_| !may_be_outdated_last_leader(partition, broker));
     let without = Partition {
         directories: directories
             .as_ref()

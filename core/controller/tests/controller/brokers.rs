@@ -443,7 +443,16 @@ fn controller_registers_once_per_incarnation() {
 
 #[test]
 fn last_known_leader_is_not_elected_with_another_disk() {
-    for (dir, leader) in [(DIR, ONE), (Uuid([9; 16]), NodeId(-1))] {
+    const LOST: Uuid = ottla_metadata::Partition::LOST;
+    const EMPTY: Uuid = Uuid([8; 16]);
+    const OLD: Uuid = Uuid([9; 16]);
+    let cases: [(&[Uuid], NodeId); 4] = [
+        (&[DIR], ONE),
+        (&[OLD], NodeId(-1)),
+        (&[EMPTY, DIR], ONE),
+        (&[EMPTY, OLD], NodeId(-1)),
+    ];
+    for (disks, leader) in cases {
         let mut world = World::one_broker(&[]);
         let other = world.join(TWO, 2, -1);
         let id = world.topic("t", &[&[1, 2]]);
@@ -455,18 +464,29 @@ fn last_known_leader_is_not_elected_with_another_disk() {
             };
             world.beat(fence).unwrap();
         }
-        let mut request = registration(ONE, 3, -1);
-        request.dirs = vec![dir];
-        let Response::RegisterBroker(Ok(epoch)) = world.send(Request::RegisterBroker(request))
-        else {
-            panic!("rejected");
-        };
-        world.beat(alive(ONE, epoch, Offset(999))).unwrap();
-        world.send(Request::AssignReplicasToDirs {
-            broker: ONE,
-            epoch,
-            partitions: vec![(id, 0, dir)],
-        });
+        for (incarnation, disk) in (3..).zip(disks) {
+            let mut request = registration(ONE, incarnation, -1);
+            request.dirs = vec![*disk];
+            let Response::RegisterBroker(Ok(epoch)) = world.send(Request::RegisterBroker(request))
+            else {
+                panic!("rejected");
+            };
+            let beat = alive(ONE, epoch, Offset(999));
+            world.beat(beat).unwrap();
+            let dir = if *disk == EMPTY { LOST } else { *disk };
+            world.send(Request::AssignReplicasToDirs {
+                broker: ONE,
+                epoch,
+                partitions: vec![(id, 0, dir)],
+            });
+            if *disk == EMPTY {
+                let fence = ottla_controller::Heartbeat {
+                    want_fence: true,
+                    ..alive(ONE, epoch, Offset(999))
+                };
+                world.beat(fence).unwrap();
+            }
+        }
         // Another election must not choose it either.
         world.beat(alive(TWO, other, Offset(999))).unwrap();
         assert_eq!(world.partition(id, 0).leader, leader);

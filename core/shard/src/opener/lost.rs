@@ -17,7 +17,20 @@ use crate::ShardEffects;
 use crate::log_dir::LogDirs;
 use crate::partition::directory::DirectoryCheck;
 use crate::partition::sync::Unflushed;
-use crate::partition::{PartitionStage, Partitions};
+use crate::partition::{Partition, PartitionStage, Partitions};
+
+impl Partition {
+    /// Tells the operator that the replica is lost, and that no other one can lead.
+    pub fn report_irreplaceable(&mut self, fx: &mut ShardEffects) {
+        let text = format!(
+            "{}: this replica is lost and no other replica is eligible to lead, so its files \
+             are left unchanged. Restore its directory from a backup and restart the node, or \
+             elect a replica that may lack records (ottla cluster elect --unclean)",
+            self.dir_name
+        );
+        self.report_once(Level::Error, text, fx);
+    }
+}
 
 impl Opener {
     /// Restarts a replica that the metadata marks as lost, if another node leads its partition.
@@ -33,13 +46,7 @@ impl Opener {
         let has_other_leader =
             partition.metadata.has_leader() && partition.metadata.leader != partition.node;
         if !has_other_leader || partition.is_in_isr_or_elr() {
-            let text = format!(
-                "{}: this replica is lost and no other replica is eligible to lead, so its files \
-                 are left unchanged. Restore its directory from a backup and restart the node, or \
-                 elect a replica that may lack records (ottla cluster elect --unclean)",
-                partition.dir_name
-            );
-            return partition.report_once(Level::Error, text, fx);
+            return partition.report_irreplaceable(fx);
         }
         sometimes!(fx, "a lost replica restarted empty");
         partitions.renew(slot);

@@ -127,8 +127,8 @@ pub(crate) struct Partition {
     pub before_reopening: Option<CommitState>,
     /// A follower's durable log start offset, until this save makes a newer one durable.
     pub durable_start: Option<(u64, Offset)>,
-    /// The log start offset when the log opened or last followed its leader. Retention may have
-    /// raised the real one since, in memory only.
+    /// The log start offset that is durable, or that `durable_start` waits for. As the leader, the
+    /// replica may have raised the real one since, in memory only.
     pub followed_start: Offset,
     /// Whether it replaces a lost replica, and so starts empty.
     pub is_replacement: bool,

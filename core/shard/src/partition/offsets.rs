@@ -34,7 +34,7 @@ impl Partition {
             .any(|(wait, _)| matches!(wait, Wait::Saved(_)))
     }
 
-    /// Raises a follower's log start offset to the leader's.
+    /// Raises a follower's log start offset, and reports it to the leader once it is durable.
     pub fn follow_log_start(&mut self, start: Offset, dirs: &mut LogDirs, fx: &ShardEffects) {
         let log = self.replica_mut().expect("a follower has a log").log_mut();
         log.advance_start(start);

@@ -32,13 +32,20 @@ impl Partition {
     pub fn is_elsewhere(&self, dirs: &LogDirs) -> bool {
         match self.placed_dir() {
             Some(id) => dirs.index_of_id(id).is_none(),
-            None => {
-                let is_adding = self.metadata.adding.contains(&self.node);
-                let is_new = self.metadata.leader_epoch == LeaderEpoch(0)
-                    || is_adding && !self.is_in_isr_or_elr();
-                !is_new && dirs.has_failed()
-            }
+            None => !self.is_new() && dirs.has_failed(),
         }
+    }
+
+    /// Whether the replica was just created, with its partition or by a reassignment.
+    fn is_new(&self) -> bool {
+        let is_adding = self.metadata.adding.contains(&self.node);
+        let may_lead = self.is_in_isr_or_elr() || self.is_last_known_leader();
+        self.metadata.leader_epoch == LeaderEpoch(0) || is_adding && !may_lead
+    }
+
+    /// Whether the partition has no leader, and this replica was its last one.
+    pub fn is_last_known_leader(&self) -> bool {
+        !self.metadata.has_leader() && self.metadata.last_known_elr.contains(&self.node)
     }
 
     /// Whether the replica may be on a disk that is absent or offline now, and so may return with
@@ -86,7 +93,7 @@ impl Partition {
         let is_needed = dirs.len() > 1 || self.was_moved(dirs);
         // The controller moves leadership only if it knows that the replica is on the failed disk.
         let had_log = self.replica().is_some() || self.before_reopening.is_some();
-        let belongs_here = had_log || self.placed_dir().is_none();
+        let belongs_here = had_log || self.placed_dir().is_none() && self.is_new();
         let has_failed = dirs[self.dir].offline && belongs_here && !self.leaving;
         ((self.is_open() || has_failed) && assigned != actual && is_needed).then_some(actual)
     }

@@ -175,6 +175,8 @@ impl Shard {
             settings,
         );
         let slot = self.partitions.insert(partition);
+        self.assignments
+            .check(slot, &self.partitions[slot], &self.dirs);
         self.opener
             .claim_name(slot, &mut self.partitions, &mut self.dirs);
     }

@@ -77,12 +77,7 @@ impl Shard {
                 LogEvent::Batch(_) => {}
                 LogEvent::Written(_) => self.partitions.mark_dirty(slot),
                 LogEvent::Undone { from } => self.on_undone(now, slot, from, fx),
-                LogEvent::Started(start) => {
-                    if let Some(partition) = self.partitions.get_mut(slot) {
-                        partition.unflushed.on_started(start);
-                    }
-                    self.partitions.mark_offsets_changed(slot);
-                }
+                LogEvent::Started(start) => self.on_started(slot, start, fx),
                 LogEvent::Warm(base) => {
                     self.retry_parked(now, slot, |wait| wait == Wait::Warm(base), fx);
                 }
@@ -113,6 +108,20 @@ impl Shard {
             .on_log_progress(slot, &mut self.partitions, fx);
         let is_flushed = |wait| matches!(wait, Wait::Flushed(to) if to <= flushed);
         self.retry_parked(now, slot, is_flushed, fx);
+    }
+
+    /// Handles the deletion of the segments below `start`.
+    fn on_started(&mut self, slot: u32, start: Offset, fx: &mut ShardEffects) {
+        if let Some(partition) = self.partitions.get_mut(slot) {
+            partition.unflushed.on_started(start);
+            // The leader must learn of it, or it redirects consumers here for deleted offsets.
+            let is_follower = partition.metadata.leader != partition.node;
+            if is_follower && partition.is_open() && partition.truncation.is_none() {
+                partition.follow_log_start(start, &mut self.dirs, fx);
+                self.partitions.mark_dirty(slot);
+            }
+        }
+        self.partitions.mark_offsets_changed(slot);
     }
 
     fn on_opened(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
@@ -182,7 +191,13 @@ impl Shard {
                 self.opener
                     .replace_lost(now, slot, &mut self.partitions, &mut self.dirs, fx);
             }
-            Some(partition) => self.assignments.check(slot, partition, &self.dirs),
+            Some(partition) => {
+                self.assignments.check(slot, partition, &self.dirs);
+                // The controller does not mark it as lost while its disk may still restore it.
+                if partition.is_last_known_leader() {
+                    self.partitions[slot].report_irreplaceable(fx);
+                }
+            }
             None => {}
         }
     }

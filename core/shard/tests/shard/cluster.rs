@@ -160,6 +160,20 @@ impl Cluster {
         }));
     }
 
+    /// Adds this node to a partition that node 2 leads, without a log directory yet.
+    pub fn add_this_node(&mut self, id: u8, index: i32, isr: &[i32]) {
+        self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
+            partition_id: index,
+            topic_id: topic_id(id),
+            replicas: Some(vec![2, 1]),
+            adding_replicas: Some(vec![1]),
+            isr: Some(isr.to_vec()),
+            leader: 2,
+            directories: Some(vec![DIR_ID, Uuid::ONE]),
+            ..PartitionChangeRecord::default()
+        }));
+    }
+
     /// Changes the ISR within the leader epoch.
     pub fn isr(&mut self, id: u8, index: i32, isr: &[i32]) {
         self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {

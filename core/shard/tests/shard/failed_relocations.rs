@@ -1,8 +1,10 @@
 //! A disk fails or fills up while a replica moves between log directories.
 
+use std::collections::BTreeSet;
+
 use ottla_machine::{DiskOp, Fault, Level};
 use ottla_media::Media;
-use ottla_protocol::ErrorCode;
+use ottla_protocol::{ErrorCode, Uuid};
 use ottla_shard::Query;
 
 use crate::cluster::{Cluster, topic_id};
@@ -141,4 +143,33 @@ fn replica_on_a_missing_disk_is_not_reported_as_lost() {
     world.follow();
     world.pass(1_000);
     assert_eq!(world.placed, []);
+}
+
+#[test]
+fn new_replica_queued_for_a_failed_disk_is_reported() {
+    let mut cluster = Cluster::new();
+    cluster.topic("t", 1, 200);
+    (0..200).for_each(|index| cluster.place(1, index, Uuid::ONE));
+    let mut world = World::over(Media::new(1 << 30), cluster, setting(1));
+    world.run();
+    world.disk.broken = Some("second".into());
+    world.follow();
+    world.run();
+    assert_eq!(BTreeSet::from_iter(world.moved()).len(), 200);
+}
+
+#[test]
+fn adding_replica_is_created_beside_a_missing_disk_unless_it_is_in_sync() {
+    for isr in [&[2][..], &[2, 1]] {
+        let mut cluster = Cluster::new();
+        cluster.topic_on("t", 1, 1, &[2], &[2]);
+        cluster.add_this_node(1, 0, isr);
+        let setting = Setting {
+            has_all_dirs: false,
+            ..setting(1)
+        };
+        let mut world = World::over(Media::new(1 << 30), cluster, setting).up();
+        world.run();
+        assert_eq!(world.rounds.is_empty(), isr.contains(&1));
+    }
 }
