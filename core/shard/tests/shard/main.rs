@@ -18,6 +18,7 @@ mod faults;
 mod groups;
 mod health;
 mod lifecycle;
+mod log_start;
 mod produce_and_fetch;
 mod readers;
 mod relocations;

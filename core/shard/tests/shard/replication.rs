@@ -196,7 +196,7 @@ pub fn following(seed: u64) -> World {
 }
 
 /// The same, with a segment for each batch.
-fn following_in_small_segments(seed: u64) -> World {
+pub fn following_in_small_segments(seed: u64) -> World {
     let mut world = following(seed);
     world.cluster.config("t", "internal.segment.bytes", "100");
     world.follow();
@@ -516,41 +516,6 @@ fn follower_below_the_leaders_log_start_restarts_there() {
     world.follow();
     world.run();
     assert_eq!(world.all(1, 0), [(50, "new".to_owned())]);
-}
-
-#[test]
-fn follower_reports_the_start_from_its_own_retention_once_it_is_durable() {
-    let mut has_reported = BTreeSet::new();
-    for turns in 0..60 {
-        let mut world = following_in_small_segments(turns);
-        give(&mut world, 0, |it| it.records = led(0, 1, &["a"]));
-        give(&mut world, 1, |it| it.records = led(1, 1, &["b"]));
-        give(&mut world, 2, |it| it.high_watermark = Offset(2));
-        world.cluster.config("t", "retention.ms", "1");
-        world.follow();
-        for _ in 0..turns {
-            world.turn();
-        }
-        if turns == 59 {
-            world.pass(1_000);
-        }
-        // A session's response omits the idle partition.
-        let round = world.rounds.remove(0);
-        let idle = Some(Vec::new());
-        world.ask(ShardCommand::Fetched(round.leader, round.number, idle));
-        world.settle();
-        let Some(reported) = world.rounds[0].wanted.first().map(|it| it.log_start) else {
-            continue;
-        };
-        has_reported.insert(reported);
-        let (media, mut cluster) = world.power_loss();
-        cluster.config("t", "retention.ms", "-1");
-        let mut world = World::over(media, cluster, Setting::seed(5)).up();
-        world.run();
-        let recovered = world.rounds[0].wanted[0].log_start;
-        assert!(recovered >= reported, "{turns} turns");
-    }
-    assert_eq!(has_reported.last(), Some(&Offset(2)));
 }
 
 /// The leader has deleted the transaction's marker.

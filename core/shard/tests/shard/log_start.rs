@@ -1,0 +1,45 @@
+//! The log start offset that a follower reports to its leader.
+
+use std::collections::BTreeSet;
+
+use ottla_machine::Offset;
+use ottla_shard::ShardCommand;
+
+use crate::replication::{following_in_small_segments, give, led};
+use crate::world::{Setting, World};
+
+#[test]
+fn follower_reports_the_start_from_its_own_retention_once_it_is_durable() {
+    let mut has_reported = BTreeSet::new();
+    for turns in 0..60 {
+        let mut world = following_in_small_segments(turns);
+        give(&mut world, 0, |it| it.records = led(0, 1, &["a"]));
+        give(&mut world, 1, |it| it.records = led(1, 1, &["b"]));
+        give(&mut world, 2, |it| it.high_watermark = Offset(2));
+        world.cluster.config("t", "retention.ms", "1");
+        world.follow();
+        for _ in 0..turns {
+            world.turn();
+        }
+        // Retention deletes the active segment in a later pass.
+        if turns == 59 {
+            world.pass(1_000);
+        }
+        // A session's response omits the idle partition.
+        let round = world.rounds.remove(0);
+        let idle = Some(Vec::new());
+        world.ask(ShardCommand::Fetched(round.leader, round.number, idle));
+        world.settle();
+        let Some(reported) = world.rounds[0].wanted.first().map(|it| it.log_start) else {
+            continue;
+        };
+        has_reported.insert(reported);
+        let (media, mut cluster) = world.power_loss();
+        cluster.config("t", "retention.ms", "-1");
+        let mut world = World::over(media, cluster, Setting::seed(5)).up();
+        world.run();
+        let recovered = world.rounds[0].wanted[0].log_start;
+        assert!(recovered >= reported, "{turns} turns");
+    }
+    assert_eq!(has_reported.last(), Some(&Offset(2)));
+}
