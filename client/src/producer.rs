@@ -168,13 +168,14 @@ impl Producer {
     pub async fn flush(&self, timeout: Duration) -> Result<(), Error> {
         self.end_linger()?;
         let drained = self.0.drain(timeout, "deliver all records").await;
-        let timeout = drained.map_err(|it| it.unknown_if(true))?;
+        let left = drained.map_err(|it| it.unknown_if(true))?;
         let batch = self.0.with(|state| Ok(state.client.producer().hurry()))?;
         let is_flushed =
             |state: &mut State| Ok(state.client.producer().is_flushed(batch).then_some(()));
-        self.0
-            .within(timeout, "deliver all records", is_flushed)
-            .await
+        let flushed = self.0.until(left, is_flushed).await;
+        let timed_out = || self.0.timed_out("deliver all records", timeout);
+        flushed
+            .and_then(|it| it.ok_or_else(timed_out))
             .map_err(|it| it.unknown_if(true))?;
         self.0.with(|state| {
             state.client.producer().check_transaction()?;
