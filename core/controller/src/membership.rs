@@ -64,16 +64,10 @@ pub(crate) fn unfence(draft: &mut Draft, ctx: &DecisionContext<'_>, broker: &Bro
     each_partition(draft, ctx, None, |partition, rules| {
         let has_leader = partition.has_leader();
         plant!(ctx.view.switch, "leaderless-although-a-replica-is-back" => let has_leader = true);
-        let mut record = match has_leader {
+        match has_leader {
             true => None,
             false => change(partition, &partition.isr, rules),
-        };
-        let is_reassigning = record.as_ref().is_some_and(|it| it.directories.is_some());
-        if !is_reassigning && let Some(directories) = own_directories(partition, broker) {
-            let record = record.get_or_insert_default();
-            record.directories = Some(directories);
         }
-        record
     });
 }
 
@@ -311,18 +305,4 @@ fn moved(partition: &Partition, node: NodeId, dir: Uuid) -> Option<Vec<Uuid>> {
     let mut directories = partition.directories.clone();
     directories[position] = dir;
     (recorded != dir).then_some(directories)
-}
-
-/// The partition's directories with an unassigned replica put in its broker's only directory.
-fn own_directories(partition: &Partition, broker: &Broker) -> Option<Vec<Uuid>> {
-    let [only] = broker.dirs.as_slice() else {
-        return None;
-    };
-    let mut replicas = partition.replicas.iter();
-    let position = replicas.position(|replica| *replica == broker.id)?;
-    let recorded = partition.directories.get(position)?;
-    // A replica in another directory stays there. Reassigning it would create an empty replica.
-    NO_DIRECTORY
-        .contains(recorded)
-        .then(|| moved(partition, broker.id, *only))?
 }

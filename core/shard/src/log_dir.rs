@@ -213,6 +213,9 @@ pub(crate) struct LogDirs {
     was_unclean: bool,
     /// Whether a configured log directory was unusable at startup.
     has_missing: bool,
+    /// Whether this node's registration lists its directories, so that replicas can be assigned to
+    /// them. It does not before `metadata.version` 3.7-IV2.
+    pub are_registered: bool,
     checkpoint_due: bool,
     /// Directories are removed only between startup and shutdown.
     removes: bool,

@@ -422,6 +422,27 @@ fn failed_directory_affects_only_its_partitions() {
 }
 
 #[test]
+fn unassigned_replica_is_not_assigned_to_the_only_remaining_disk() {
+    let mut world = World::fresh(&[]);
+    let join = |world: &mut World, incarnation, previous_epoch, dirs| {
+        let request = ottla_controller::Registration {
+            dirs,
+            ..registration(ONE, incarnation, previous_epoch)
+        };
+        let Response::RegisterBroker(Ok(epoch)) = world.send(Request::RegisterBroker(request))
+        else {
+            panic!("rejected");
+        };
+        world.beat(alive(ONE, epoch, Offset(999))).unwrap();
+        epoch
+    };
+    let epoch = join(&mut world, 1, -1, vec![DIR, DIR2]);
+    let id = world.topic("t", &[&[1]]);
+    join(&mut world, 2, epoch, vec![DIR]);
+    assert_eq!(world.partition(id, 0).directories, [Uuid::ONE]);
+}
+
+#[test]
 fn controller_registers_once_per_incarnation() {
     let mut world = World::fresh(&[]);
     world.clear_written();

@@ -89,8 +89,9 @@ impl Partition {
             return (is_lost && !self.is_marked_lost()).then_some(Metadata::LOST);
         }
         let (actual, assigned) = (dirs[self.dir].id, self.assigned_dir()?);
-        // With one log directory, an unassigned replica is known to be in it.
-        let is_needed = dirs.len() > 1 || self.was_moved(dirs);
+        // The controller cannot infer the directory from a registration with only one: another
+        // disk may be missing.
+        let is_needed = dirs.are_registered || dirs.len() > 1 || self.was_moved(dirs);
         // The controller moves leadership only if it knows that the replica is on the failed disk.
         let had_log = self.replica().is_some() || self.before_reopening.is_some();
         let belongs_here = had_log || self.placed_dir().is_none() && self.is_new();

@@ -16,6 +16,8 @@ use crate::{PartitionId, Shard, ShardEffects, ShardReply, limits};
 
 impl Shard {
     pub(crate) fn on_image(&mut self, now: Now, image: Arc<Image>) {
+        let registration = image.broker(self.metadata.node());
+        self.dirs.are_registered = registration.is_some_and(|it| !it.dirs.is_empty());
         let change = self.metadata.update(image);
         if change.topic_deleted {
             self.coordinators.on_topic_deleted();

@@ -138,6 +138,29 @@ impl Cluster {
         }));
     }
 
+    /// Registers this node with one log directory.
+    pub fn register_dir(&mut self) {
+        self.apply(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
+            broker_id: NODE.0,
+            broker_epoch: self.offset,
+            log_dirs: vec![DIR_ID],
+            fenced: false,
+            ..RegisterBrokerRecord::default()
+        }));
+    }
+
+    /// Takes the partition offline, with this node as its last known leader.
+    pub fn lose_leader(&mut self, id: u8, index: i32) {
+        self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
+            partition_id: index,
+            topic_id: topic_id(id),
+            leader: Partition::NO_LEADER.0,
+            isr: Some(Vec::new()),
+            last_known_elr: Some(vec![NODE.0]),
+            ..PartitionChangeRecord::default()
+        }));
+    }
+
     /// Elects a leader in the next epoch.
     pub fn elect(&mut self, id: u8, index: i32, leader: i32) {
         self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {

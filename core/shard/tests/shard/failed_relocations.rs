@@ -173,3 +173,40 @@ fn adding_replica_is_created_beside_a_missing_disk_unless_it_is_in_sync() {
         assert_eq!(world.rounds.is_empty(), isr.contains(&1));
     }
 }
+
+#[test]
+fn adding_replica_is_not_created_beside_a_missing_disk_if_it_was_the_last_leader() {
+    for was_leader in [false, true] {
+        let mut cluster = Cluster::new();
+        cluster.topic_on("t", 1, 1, &[2], &[2]);
+        cluster.add_this_node(1, 0, &[2]);
+        if was_leader {
+            cluster.lose_leader(1, 0);
+        }
+        let setting = Setting {
+            has_all_dirs: false,
+            ..setting(1)
+        };
+        let mut world = World::over(Media::new(1 << 30), cluster, setting).up();
+        world.run();
+        assert_eq!(world.moved().is_empty(), was_leader);
+    }
+}
+
+#[test]
+fn only_disk_reports_an_unassigned_replica_unless_it_may_be_on_a_missing_disk() {
+    for has_all_dirs in [true, false] {
+        let mut cluster = Cluster::new();
+        cluster.register_dir();
+        cluster.topic("t", 1, 1);
+        cluster.place(1, 0, Uuid::ONE);
+        cluster.elect(1, 0, 1);
+        let setting = Setting {
+            has_all_dirs,
+            ..Setting::default()
+        };
+        let mut world = World::over(Media::new(1 << 30), cluster, setting).up();
+        world.run();
+        assert_eq!(!world.moved().is_empty(), has_all_dirs);
+    }
+}
