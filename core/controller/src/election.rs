@@ -244,15 +244,18 @@ impl NextState<'_> {
         }
     }
 
-    /// The last leader of a leaderless partition.
+    /// The last leader of a leaderless partition, while it is a replica. If it were removed and
+    /// added again, it would have an empty log.
     fn last_known(&self, partition: &Partition, rules: &ElectionRules<'_>) -> Vec<NodeId> {
-        if !rules.elr || self.leader != Partition::NO_LEADER {
+        let mut last_known = if !rules.elr || self.leader != Partition::NO_LEADER {
             Vec::new()
         } else if partition.has_leader() && self.isr.is_empty() {
             vec![partition.leader]
         } else {
             partition.last_known_elr.clone()
-        }
+        };
+        last_known.retain(|node| self.replicas.contains(node));
+        last_known
     }
 }
 

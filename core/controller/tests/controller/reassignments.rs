@@ -64,6 +64,15 @@ fn in_sync(world: &mut World, id: Uuid, isr: &[NodeId]) -> Option<ErrorCode> {
     }
 }
 
+fn beat(world: &mut World, node: NodeId, want_fence: bool) {
+    let epoch = world.image().broker(node).unwrap().epoch;
+    let beat = ottla_controller::Heartbeat {
+        want_fence,
+        ..alive(node, epoch, Offset(999))
+    };
+    world.beat(beat).unwrap();
+}
+
 fn shape(partition: &Partition) -> [Vec<i32>; 4] {
     let lists = [
         &partition.replicas,
@@ -236,14 +245,6 @@ fn election_of_the_only_target_completes_a_reassignment() {
     let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
     world.join(TWO, 2, -1);
     let id = world.topic("t", &[&[1, 2]]);
-    let beat = |world: &mut World, node, want_fence| {
-        let epoch = world.image().broker(node).unwrap().epoch;
-        let beat = ottla_controller::Heartbeat {
-            want_fence,
-            ..alive(node, epoch, Offset(999))
-        };
-        world.beat(beat).unwrap();
-    };
     beat(&mut world, TWO, true);
     beat(&mut world, ONE, true);
     reassign(&mut world, 0, Some(&[2])).unwrap();
@@ -252,4 +253,25 @@ fn election_of_the_only_target_completes_a_reassignment() {
     let partition = world.partition(id, 0);
     assert_eq!(shape(&partition), [vec![2], vec![], vec![], vec![2]]);
     assert_eq!((partition.leader, partition.elr), (TWO, vec![]));
+}
+
+#[test]
+fn removed_last_known_leader_is_not_elected_when_it_is_added_again() {
+    let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
+    for node in 2..=4 {
+        world.join(NodeId(node.into()), node, -1);
+    }
+    let id = world.topic("t", &[&[1, 2]]);
+    reassign(&mut world, 0, Some(&[3, 4])).unwrap();
+    assert_eq!(in_sync(&mut world, id, &[ONE, TWO, THREE]), None);
+    for node in [TWO, ONE, THREE] {
+        beat(&mut world, node, true);
+    }
+    assert_eq!(world.partition(id, 0).last_known_elr, [THREE]);
+    reassign(&mut world, 0, None).unwrap();
+    // The unclean restart empties the ELR.
+    world.join(ONE, 5, -1);
+    beat(&mut world, THREE, false);
+    reassign(&mut world, 0, Some(&[3, 4])).unwrap();
+    assert!(!world.partition(id, 0).has_leader());
 }
