@@ -114,6 +114,7 @@ impl Quorum {
         candidates: VecDeque<SnapshotId>,
         loaded: Loading,
         fx: &mut impl Emit,
+        out: &mut Vec<QuorumEvent>,
     ) {
         match loaded {
             Loading::Done(bytes) => {
@@ -121,6 +122,13 @@ impl Quorum {
                     Box::new(SnapshotReader::new(bytes)),
                     id,
                     candidates,
+                );
+            }
+            // The snapshot may be intact, and the only record of the voters.
+            Loading::Failed(fault @ (Fault::Busy | Fault::Full)) => {
+                self.offline(
+                    format!("cannot read {DIR}/{}: {fault}", id.file_name()),
+                    out,
                 );
             }
             other => {

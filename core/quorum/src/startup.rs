@@ -131,7 +131,7 @@ impl Quorum {
             QuorumStage::CheckingForPartitions => self.on_partitions_listed(now, result, fx, out),
             QuorumStage::ReadingSnapshot(mut load, id, older) => match load.on_done(result, fx) {
                 Loading::Pending => self.stage = QuorumStage::ReadingSnapshot(load, id, older),
-                loaded => self.on_snapshot(now, id, older, loaded, fx),
+                loaded => self.on_snapshot(now, id, older, loaded, fx, out),
             },
             QuorumStage::Voting(mut rewrite) => match rewrite.on_done(seq, result, fx) {
                 Progress::Pending => self.stage = QuorumStage::Voting(rewrite),
