@@ -245,9 +245,9 @@ impl Replicated for Controller {
         match cause {
             Cause::Request(ticket, request) => {
                 let response = self.handle(&mut draft, soft, &ctx, request, &mut decision.timers);
-                decision
-                    .replies
-                    .push((ticket, response, Release::WithRecords));
+                let release = Release::WithRecords;
+                plant!(view.switch, "producer-ids-leased-before-commit" => let release = if let Response::AllocateProducerIds(_) = response { Release::Now } else { release });
+                decision.replies.push((ticket, response, release));
             }
             Cause::Expired(Timer::Session(node)) => {
                 if self.is_ready() {

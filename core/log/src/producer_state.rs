@@ -323,6 +323,7 @@ impl Producers {
                 ),
             ));
         }
+        plant!(switch, "marker-of-a-deposed-coordinator-accepted" => return Ok(()));
         if end.coordinator_epoch < known.coordinator_epoch {
             return Err(AppendRejection::new(
                 RejectionKind::FencedCoordinator,

@@ -17,6 +17,7 @@ use ottla_media::Media;
 use ottla_metadata::{Delta, Image, Topic, TopicChange};
 use ottla_protocol::Uuid;
 
+use crate::net::IsrBasis;
 use crate::places::Partition;
 use crate::script::{Nanos, Script};
 use crate::topology::{MAX_NODES, index};
@@ -95,6 +96,8 @@ pub enum ClusterEvent {
         /// Its new state.
         after: Assignment,
     },
+    /// The node has proposed this ISR to its own controller, which needs no request.
+    IsrProposedLocally(IsrBasis, Vec<(NodeId, i64)>),
     /// The node has started to lead the partition in its current leader epoch.
     LeaderEstablished(Partition),
     /// The node has advanced the partition's high watermark past these batches of its disk.
@@ -411,6 +414,9 @@ impl Observer {
                     name(partition),
                     describe_assignment(after)
                 )
+            }
+            ClusterEvent::IsrProposedLocally(basis, members) => {
+                format!("proposes {members:?} for {}", name(&basis.partition))
             }
             ClusterEvent::LeaderEstablished(partition) => format!("leads {}", name(partition)),
             ClusterEvent::Committed(partition, batches) => {

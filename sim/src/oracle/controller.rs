@@ -6,7 +6,8 @@
 //! - A new partition spans as many racks as it can.
 //! - A running broker is not fenced before its session expires, unless its ports were refused.
 //! - A feature changes only to a level that every registered voter supports.
-//! - Producer id blocks never overlap, and config values are stored without surrounding spaces.
+//! - Producer id blocks never overlap, and a client gets an id only once its block is committed.
+//! - Config values are stored without surrounding spaces.
 //! - Every node's image equals the simulator's replay of the committed log, after it has loaded
 //!   its metadata and at every sweep.
 //! - When the cluster is idle, the internal topics have all the replicas that they should.
@@ -19,11 +20,12 @@ use ottla_metadata::{Delta, Image};
 use super::metadata_replay::differs;
 use super::{Oracle, Rest, Scene, Verdict, fired};
 use crate::atlas::Entry;
-use crate::history::Seen;
+use crate::history::{Reply, Seen};
 use crate::net::RpcEvent;
 use crate::observer::{Assignment, ClusterEvent, MetadataCommit, describe_assignment};
 use crate::script::{Chance, MS, Nanos, Operation, Place};
 use crate::topology::{MAX_NODES, index};
+use crate::transactions::TransactionResponse;
 use crate::{group_log, transactions};
 
 const NAME: &str = "controller";
@@ -52,6 +54,19 @@ impl Oracle for Controller {
                 }
                 Ok(())
             }
+            Seen::Answered(
+                _,
+                Reply::InitProducerId {
+                    error: 0, producer, ..
+                }
+                | Reply::Transaction(TransactionResponse::Init {
+                    error: 0,
+                    producer: (producer, _),
+                }),
+            ) if *producer >= scene.observer.image().next_producer_id() => fired(
+                NAME,
+                format!("a client got producer id {producer} before its block was committed"),
+            ),
             Seen::Ready { .. } => {
                 self.ready_since[index(scene.node)] = scene.at;
                 self.sweep(scene)
@@ -267,4 +282,27 @@ fn check_features(scene: &Scene<'_>, before: &Image, after: &Image) -> Verdict {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::ErrorCode;
+
+    use super::*;
+    use crate::history::Ask;
+    use crate::oracle::rig::{Rig, fires, passes};
+
+    #[test]
+    fn producer_id_needs_a_committed_block() {
+        let init = |error: ErrorCode| {
+            let reply = Reply::InitProducerId {
+                error: error.code(),
+                producer: 0,
+                epoch: 0,
+            };
+            Rig::<Controller>::new().exchange(Ask::InitProducerId, &reply)
+        };
+        fires(init(ErrorCode::None), "before its block was committed");
+        passes(init(ErrorCode::CoordinatorLoadInProgress));
+    }
 }

@@ -107,6 +107,12 @@ pub(super) fn may_have_expired(scene: &Scene<'_>, from: Nanos, to: Nanos, now: N
     scene.clock.aged(from, to, now) >= kept as i64
 }
 
+/// Whether a producer whose last batch has this timestamp may have expired by now.
+pub(super) fn may_have_expired_producer(scene: &Scene<'_>, timestamp: i64) -> bool {
+    let kept = setting(scene, "producer.id.expiration.ms", PRODUCERS) as i64;
+    scene.clock.latest(scene.at) - timestamp >= kept
+}
+
 /// Whether the partition may have expired this producer, by its batches' timestamps or the node's
 /// clock. As in Kafka, a retry is then appended twice.
 pub(super) fn forgets(scene: &Scene<'_>, topic: &str, index: i32, id: i64, now: Nanos) -> bool {

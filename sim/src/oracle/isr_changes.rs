@@ -4,10 +4,8 @@
 //!   and partition epoch, and that names the replica's current broker epoch.
 //! - Until it gets a response, a leader repeats its proposal unchanged. A newer broker epoch would
 //!   vouch for a process that has not caught up.
-//!
-//! A leader on the active controller's node sends no request, so its proposals are not checked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_machine::NodeId;
 use ottla_metadata::Image;
@@ -26,13 +24,11 @@ type Members = Vec<(NodeId, i64)>;
 #[derive(Clone, Default)]
 pub struct IsrChanges {
     /// The members of all proposals.
-    proposed: BTreeMap<IsrBasis, Members>,
+    proposed: BTreeMap<IsrBasis, BTreeSet<(NodeId, i64)>>,
     /// Each leader's proposals since its last response.
     unanswered: BTreeMap<(NodeId, IsrBasis), Members>,
-    /// The active controller of each epoch.
-    controllers: BTreeMap<i32, NodeId>,
-    /// The batch that is being checked: its epoch, and the image after it.
-    batch: (i32, Image),
+    /// The metadata after the batch that is being checked.
+    image: Image,
 }
 
 impl Oracle for IsrChanges {
@@ -58,13 +54,12 @@ impl Oracle for IsrChanges {
                 RpcEvent::IsrDecided => self.forget(node),
                 _ => {}
             },
-            Seen::Died { .. } => self.forget(node),
-            Seen::Cluster(ClusterEvent::Elected { epoch, .. }) => {
-                self.controllers.insert(*epoch, node);
-                self.forget(node);
+            Seen::Cluster(ClusterEvent::IsrProposedLocally(basis, members)) => {
+                self.proposed.entry(*basis).or_default().extend(members);
             }
+            Seen::Died { .. } | Seen::Cluster(ClusterEvent::Elected { .. }) => self.forget(node),
             Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) => {
-                self.batch = (commit.epoch, commit.after.clone());
+                self.image = commit.after.clone();
             }
             Seen::Cluster(ClusterEvent::PartitionChanged {
                 partition,
@@ -89,13 +84,8 @@ impl IsrChanges {
         before: &Assignment,
         after: &Assignment,
     ) -> Verdict {
-        let (epoch, image) = &self.batch;
-        let is_remote = self
-            .controllers
-            .get(epoch)
-            .is_some_and(|it| *it != before.leader);
         // A batch may change a partition twice, and the state in between is not observed.
-        if !is_remote || after.partition_epoch - 1 != before.partition_epoch {
+        if after.partition_epoch - 1 != before.partition_epoch {
             return Ok(());
         }
         let basis = IsrBasis {
@@ -103,12 +93,12 @@ impl IsrChanges {
             leader_epoch: before.leader_epoch.0,
             partition_epoch: before.partition_epoch,
         };
-        let proposed = self.proposed.get(&basis).map_or(&[][..], Vec::as_slice);
+        let proposed = self.proposed.get(&basis);
         // An election from outside the ISR admits the new leader.
         let is_admitted = |id: &&NodeId| !before.isr.contains(id) && **id != after.leader;
         for id in after.isr.iter().filter(is_admitted) {
-            let member = (*id, image.broker(*id).map_or(-1, |it| it.epoch));
-            if !proposed.contains(&member) {
+            let member = (*id, self.image.broker(*id).map_or(-1, |it| it.epoch));
+            if !proposed.is_some_and(|it| it.contains(&member)) {
                 let name = scene.name(partition);
                 return fired(
                     NAME,

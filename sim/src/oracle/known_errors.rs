@@ -8,6 +8,7 @@
 mod fenced;
 mod share;
 
+use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 
 use super::{Oracle, Scene, Verdict, fired};
@@ -15,12 +16,15 @@ use crate::atlas::Entry;
 use crate::groups::{GroupRequest, GroupResponse};
 use crate::history::{Ask, Named, Reply, Seen, SentRequest};
 use crate::modern;
+use crate::observer::ClusterEvent;
 use crate::script::{Nanos, Operation, SECOND};
 use crate::transactions::{TransactionRequest, TransactionResponse};
 
 #[derive(Clone, Debug, Default)]
 pub struct KnownErrors {
     producers: fenced::Producers,
+    /// When the committed metadata last had too few brokers to place replicas.
+    lacked_brokers: Nanos,
 }
 
 const NAME: &str = "known-errors";
@@ -78,6 +82,11 @@ impl Oracle for KnownErrors {
 
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.producers.see(scene, seen);
+        if let Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) = seen
+            && lacks_brokers(scene, &commit.before)
+        {
+            self.lacked_brokers = scene.at;
+        }
         let Seen::Answered(asked, reply) = seen else {
             return Ok(());
         };
@@ -99,6 +108,8 @@ impl Oracle for KnownErrors {
             let error = ErrorCode::from_code(code);
             if !error.is_some_and(|error| {
                 is_handled(scene, asked, error)
+                    || error == ErrorCode::InvalidReplicationFactor
+                        && self.cannot_place(scene, asked)
                     || self.producers.justifies(scene, asked, named, error)
             }) {
                 let number = asked.number;
@@ -112,6 +123,25 @@ impl Oracle for KnownErrors {
         }
         Ok(())
     }
+}
+
+impl KnownErrors {
+    /// Whether the request may create partitions, and the brokers for them may have been missing.
+    fn cannot_place(&self, scene: &Scene<'_>, asked: &SentRequest) -> bool {
+        let creates = matches!(
+            asked.ask,
+            Ask::CreateTopic { .. }
+                | Ask::Metadata { .. }
+                | Ask::Admin(Operation::CreatePartitions { .. })
+        );
+        creates && (self.lacked_brokers >= asked.at || lacks_brokers(scene, scene.observer.image()))
+    }
+}
+
+/// Whether a broker has not registered yet, or none is active.
+fn lacks_brokers(scene: &Scene<'_>, image: &Image) -> bool {
+    image.brokers().count() < scene.script.topology.brokers().count()
+        || !image.brokers().any(|it| it.is_active())
 }
 
 /// The error codes of a response, each with its partition if it has one.
@@ -197,12 +227,8 @@ fn is_handled(scene: &Scene<'_>, asked: &SentRequest, error: ErrorCode) -> bool 
             E::UnsupportedCompressionType,
         ],
         Ask::DeleteRecords { .. } => &[E::OffsetOutOfRange, E::PolicyViolation],
-        Ask::CreateTopic { .. } => &[E::TopicAlreadyExists, E::InvalidReplicationFactor],
-        Ask::Metadata { .. } => &[E::InvalidReplicationFactor],
-        // New partitions need active brokers, as those of a new topic do.
-        Ask::Admin(Operation::CreatePartitions { .. }) => {
-            &[E::InvalidPartitions, E::InvalidReplicationFactor]
-        }
+        Ask::CreateTopic { .. } => &[E::TopicAlreadyExists],
+        Ask::Admin(Operation::CreatePartitions { .. }) => &[E::InvalidPartitions],
         Ask::Admin(_) => &[
             E::NoReassignmentInProgress,
             E::InvalidReplicaAssignment,

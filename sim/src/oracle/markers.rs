@@ -4,6 +4,7 @@
 //!   completed. Otherwise no marker would ever end it.
 //! - A marker that ends open records carries out the decision that the coordinator has committed
 //!   for them. A late or repeated marker must not end the producer's next transaction.
+//! - No marker follows one of a newer coordinator, unless the partition may have forgotten that one.
 //! - The coordinator's log follows Kafka's state machine, and a producer's epoch never decreases.
 //! - The coordinator sends a marker, or responds to a client, only once its decision is committed.
 //! - A marker never waits in a socket behind another request, where it could be executed late.
@@ -12,7 +13,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Oracle, Scene, Verdict, fired};
+use ottla_record::end_transaction_epoch;
+
+use super::{Oracle, Scene, Verdict, excuses, fired};
 use crate::history::{Ask, Partition, Reply, Seen};
 use crate::net::{Link, Marker, Rpc, RpcEvent};
 use crate::observer::{ClusterEvent, StoredBatch};
@@ -32,6 +35,8 @@ pub struct Markers {
     logged: BTreeSet<(Epoch, i8)>,
     /// The producers that have committed records without a marker, and where.
     open: BTreeSet<(i64, Partition)>,
+    /// The last marker of each producer in each partition, and its coordinator's epoch.
+    last_markers: BTreeMap<(i64, Partition), (StoredBatch, i32)>,
     in_flight: BTreeMap<Link, Vec<Marker>>,
 }
 
@@ -129,7 +134,10 @@ impl Markers {
                 self.open.insert((producer, partition));
                 self.check_open(scene, producer, partition)?;
                 self.check_epoch(batch)?;
-            } else if self.open.remove(&(producer, partition)) {
+                continue;
+            }
+            self.check_coordinator_epoch(scene, partition, batch)?;
+            if self.open.remove(&(producer, partition)) {
                 self.check_marker(scene, partition, batch)?;
             }
         }
@@ -229,6 +237,39 @@ impl Markers {
             format!(
                 "{} has open records of producer {producer}, but its coordinator has {logged:?}",
                 truth.log.dir
+            ),
+        )
+    }
+
+    fn check_coordinator_epoch(
+        &mut self,
+        scene: &Scene<'_>,
+        partition: Partition,
+        marker: &StoredBatch,
+    ) -> Verdict {
+        let records = marker.records(scene.media);
+        let value = records.first().and_then(|(_, value)| value.as_deref());
+        let Ok(epoch) = end_transaction_epoch(value) else {
+            // Compaction has removed the marker's record.
+            return Ok(());
+        };
+        let key = (marker.header.producer_id, partition);
+        let last = self.last_markers.insert(key, (*marker, epoch));
+        let Some((last, newer)) = last.filter(|(_, last)| *last > epoch) else {
+            return Ok(());
+        };
+        let truth = &scene.observer.partitions[&partition];
+        let may_be_forgotten = truth.unclean
+            || last.header.base_offset < truth.highest_start.max(truth.expirable_below)
+            || excuses::may_have_expired_producer(scene, last.header.max_timestamp);
+        if may_be_forgotten {
+            return Ok(());
+        }
+        let (dir, offset) = (&truth.log.dir, marker.header.base_offset);
+        fired(
+            NAME,
+            format!(
+                "{dir}: the marker at offset {offset} has coordinator epoch {epoch} after {newer}"
             ),
         )
     }

@@ -186,7 +186,7 @@ fn inventory(scene: &Scene<'_>) -> BTreeMap<(NodeId, Option<Partition>), i64> {
         );
         for (partition, topic, assignment) in observer.assignments() {
             let truth = &observer.partitions[&partition];
-            if assignment.isr.contains(&node.id)
+            if (assignment.isr.contains(&node.id) || assignment.elr.contains(&node.id))
                 && !truth.unclean
                 && !may_shrink(scene, &topic.name)
             {

@@ -7,13 +7,14 @@
 //! - It lists exactly the aborted transactions. Compacted logs are exempt, because compaction
 //!   removes entries.
 //!
-//! Both are checked whenever all records of a replica are committed.
+//! A replica may have begun to copy the log at its log start offset, so it need not know the
+//! batches below that. Both rules are checked whenever all records of a replica are committed.
 
 use std::collections::BTreeMap;
 
 use ottla_machine::Offset;
 
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, Violation, fired};
 use crate::history::{Partition, Seen};
 use crate::observer::{ClusterEvent, LogCursor, ReplicaState};
 use crate::topology::MAX_NODES;
@@ -21,13 +22,24 @@ use crate::topology::MAX_NODES;
 const NAME: &str = "transaction-index";
 
 /// A transaction in one partition.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Span {
     producer: i64,
     first: i64,
+    /// The first and last offset of each batch.
+    batches: Vec<(i64, i64)>,
     /// The offset of its marker, or `i64::MAX`.
     end: i64,
     is_aborted: bool,
+}
+
+impl Span {
+    /// The offset of the first batch that the replica still serves.
+    fn first_served(&self, replica: &ReplicaState) -> Option<i64> {
+        let mut batches = self.batches.iter();
+        let (first, _) = batches.find(|(_, last)| *last >= replica.log_start)?;
+        (*first < replica.high_watermark).then_some(*first)
+    }
 }
 
 /// The transactions of one partition.
@@ -64,13 +76,15 @@ impl Oracle for TransactionIndex {
                 (Some(open), true) => {
                     (open.end, open.is_aborted) = (offset, !batch.commits(scene.media))
                 }
+                (Some(open), false) => open.batches.push((offset, batch.header.last_offset())),
                 (None, false) => spans.push(Span {
                     producer,
                     first: offset,
+                    batches: vec![(offset, batch.header.last_offset())],
                     end: i64::MAX,
                     is_aborted: false,
                 }),
-                _ => {}
+                (None, true) => {}
             }
         }
         Ok(())
@@ -96,9 +110,7 @@ impl Oracle for TransactionIndex {
 fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
     let (partition, end) = (replica.partition, replica.high_watermark);
     let truth = scene.observer.partitions.get(&partition);
-    // Each replica applies retention by itself.
-    let truth = truth.filter(|it| it.highest_start == 0 && replica.log_start == 0);
-    let Some(truth) = truth.filter(|it| !it.unclean) else {
+    let Some(truth) = truth.filter(|it| !it.unclean && end <= it.log.end()) else {
         return Ok(());
     };
     let (dir, spans) = (&truth.log.dir, spans.iter().filter(|it| it.first < end));
@@ -108,12 +120,11 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
         .map_or(end, |it| it.first);
     // Compaction may have removed all records of a transaction that has ended.
     let is_compacted = scene.ledger.compacted.contains(&truth.topic);
-    let mut open = spans.clone().filter(|it| it.end == i64::MAX);
-    let highest = if is_compacted {
-        open.next().map_or(end, |it| it.first)
-    } else {
-        expected
-    };
+    let open = spans
+        .clone()
+        .filter(|it| it.end >= if is_compacted { i64::MAX } else { end });
+    let served = open.filter_map(|it| it.first_served(replica));
+    let highest = served.min().unwrap_or(end).max(replica.log_start);
     let is_missed =
         |it: &&Span| is_compacted && it.end < end && scene.may_have_missed(partition, it.end);
     let mut missed = spans.clone().filter(is_missed);
@@ -137,23 +148,43 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
             ),
         );
     }
+    match is_compacted {
+        true => Ok(()),
+        false => check_aborted(scene, replica, spans).map_err(|why| Violation {
+            oracle: NAME,
+            what: format!("{dir}: {why}"),
+        }),
+    }
+}
+
+fn check_aborted<'a>(
+    scene: &Scene<'_>,
+    replica: &ReplicaState,
+    spans: impl Iterator<Item = &'a Span>,
+) -> Result<(), String> {
+    let (partition, end) = (replica.partition, replica.high_watermark);
     // The node may still be deleting its replica of an earlier assignment.
     let views = scene.broker.iter().flat_map(|it| it.logs());
     let mut views = views.filter(|it| !it.leaving);
     let view =
         views.find(|it| (it.id.topic_id.0, it.id.index) == (partition.topic, partition.index));
-    let Some(view) = view.filter(|_| !is_compacted) else {
+    let Some(view) = view else {
         return Ok(());
     };
-    let mut listed = view.aborted(Offset(0), Offset(end));
-    listed.sort_unstable_by_key(|(_, first)| *first);
-    let aborted = spans.filter(|it| it.is_aborted && it.end < end);
-    let aborted: Vec<_> = aborted.map(|it| (it.producer, it.first)).collect();
-    match listed == aborted {
+    let mut listed = view.aborted(Offset(replica.log_start), Offset(end));
+    for span in spans.filter(|it| it.is_aborted && it.end < end) {
+        let served = span.first_served(replica);
+        let firsts = span.first..=served.unwrap_or(span.end);
+        let is_it =
+            |(producer, first): &(i64, i64)| *producer == span.producer && firsts.contains(first);
+        match listed.iter().position(is_it) {
+            Some(position) => _ = listed.remove(position),
+            None if served.is_some() => return Err(format!("{span:?} is not listed as aborted")),
+            None => {}
+        }
+    }
+    match listed.is_empty() {
         true => Ok(()),
-        false => fired(
-            NAME,
-            format!("{dir}: {listed:?} are listed as aborted, not {aborted:?}"),
-        ),
+        false => Err(format!("{listed:?} are wrongly listed as aborted")),
     }
 }

@@ -1,7 +1,8 @@
 //! A transaction coordinator's state equals an independent replay of its committed log.
 //!
 //! This is checked as soon as the coordinator has loaded and all of its log is committed, and at
-//! every sweep.
+//! every sweep. The coordinator may keep a removed transactional id if its replica may have missed
+//! an expired tombstone ([`Scene::may_have_missed`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -84,8 +85,10 @@ impl Oracle for TransactionsReplay {
                 .map(|(id, it)| (id.to_string(), as_logged(it)));
             let (held, logged): (TransactionLog, _) =
                 (held.collect(), &*self.logs.entry(partition).or_default());
+            let may_keep_removed = scene.may_have_missed(partition, 0);
             if let Some(key) = held
                 .keys()
+                .filter(|_| !may_keep_removed)
                 .chain(logged.keys())
                 .find(|key| held.get(*key) != logged.get(*key))
             {

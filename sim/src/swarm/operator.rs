@@ -61,6 +61,7 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
         let hot = [0, 1].map(|partition| Place { topic, partition });
         repeat(stream, count, &|stream| reassign(stream, script, &hot, 0));
     }
+    add_cancellations(stream, &mut ops);
     if script.is_cluster() && matches!(focus, Focus::Everything | Focus::Replication) {
         let load = steady_load(stream, script.horizon, &places);
         add_client(script, stream.coin(), load);
@@ -152,6 +153,22 @@ pub(super) fn reassign(
         place: *stream.pick(places),
         replicas,
     }
+}
+
+/// Cancels some of the moves while they may still be in progress.
+fn add_cancellations(stream: &mut Stream, ops: &mut Vec<(Nanos, Operation)>) {
+    let mut cancellations = Vec::new();
+    for (at, op) in ops.iter() {
+        if let Operation::Reassign { place, replicas } = op
+            && !replicas.is_empty()
+            && stream.one_in(4)
+        {
+            let (place, replicas) = (*place, Vec::new());
+            let at = at + stream.size(10 * MS, 5 * SECOND);
+            cancellations.push((at, Operation::Reassign { place, replicas }));
+        }
+    }
+    ops.append(&mut cancellations);
 }
 
 fn steady_load(stream: &mut Stream, horizon: Nanos, places: &[Place]) -> Vec<(Nanos, Operation)> {

@@ -9,6 +9,7 @@ use crate::agenda::ScheduledEvent;
 use crate::atlas::Entry;
 use crate::draw::Domain;
 use crate::history::{Death, Seen};
+use crate::net::IsrBasis;
 use crate::observer::{ClusterEvent, Guarantee, ReplicaState};
 use crate::oracle::{Verdict, Violation, step_budget};
 use crate::places::Partition;
@@ -35,7 +36,28 @@ struct Watcher<'a> {
     replicas: Vec<ReplicaState>,
     /// The high watermarks of those that do not lead, including closed ones and those being deleted.
     followers: Vec<(Partition, i64)>,
+    /// The [`local_proposals`] before the turn, followed by its new ones. A proposal may be
+    /// committed in the turn that makes it.
+    proposals: Vec<Proposal>,
     verdict: Verdict,
+}
+
+/// A proposed ISR, with the broker epoch of each member.
+type Proposal = (IsrBasis, Vec<(NodeId, i64)>);
+
+/// The ISR changes that a node is proposing to its own controller.
+fn local_proposals(broker: &Broker) -> impl Iterator<Item = Proposal> {
+    let all = broker.isr_proposals().iter();
+    let local = all.filter(|_| broker.metadata_log().is_some_and(|log| log.leads));
+    local.map(|it| {
+        let (topic, index) = (it.partition.topic_id.0, it.partition.index);
+        let basis = IsrBasis {
+            partition: Partition { topic, index },
+            leader_epoch: it.leader_epoch.0,
+            partition_epoch: it.partition_epoch,
+        };
+        (basis, it.isr.iter().map(|it| (it.node, it.epoch)).collect())
+    })
 }
 
 impl Watch for Watcher<'_> {
@@ -88,6 +110,11 @@ impl Watch for Watcher<'_> {
             }
             self.replicas.retain(|it| it.partition != partition);
             self.replicas.extend(ReplicaState::of(&replica));
+        }
+        for proposal in local_proposals(broker) {
+            if !self.proposals.contains(&proposal) {
+                self.proposals.push(proposal);
+            }
         }
         self.stepped(spent)
     }
@@ -163,12 +190,15 @@ impl World {
             lines: &mut self.lines,
             replicas: Vec::new(),
             followers: Vec::new(),
+            proposals: local_proposals(&process.broker).collect(),
             verdict: Ok(()),
         };
+        let known = watcher.proposals.len();
         let clocks = self.clock.now(id, now, process.origin);
         let turned = process.turn(clocks, &mut self.around.outside(now, life), &mut watcher);
         let sweeps = process.turns.is_multiple_of(SWEEP);
         let (replicas, followers, verdict) = (watcher.replicas, watcher.followers, watcher.verdict);
+        let proposals = watcher.proposals.split_off(known);
         self.note_failures();
         if self.node(id).replayed.is_some() {
             self.update_replayed(id);
@@ -186,6 +216,10 @@ impl World {
             self.lines.say(now, Lane::Node(id), || {
                 format!("logs {:?}: {}", note.level, note.text)
             });
+        }
+        for (basis, members) in proposals {
+            let event = ClusterEvent::IsrProposedLocally(basis, members);
+            self.tell(Lane::Cluster, id, &Seen::Cluster(&event));
         }
         self.observe(id, &replicas, &followers);
         self.judge(id, |oracles, stage| oracles.settled(stage, &replicas));

@@ -24,7 +24,7 @@ const MAX_PARTITIONS: usize = 1000;
 #[derive(Clone, Debug, Default)]
 pub(super) struct IsrProposals {
     waiting: Vec<IsrProposal>,
-    in_flight: Vec<(PartitionId, LeaderEpoch)>,
+    in_flight: Vec<IsrProposal>,
 }
 
 impl IsrProposals {
@@ -40,12 +40,8 @@ impl IsrProposals {
             return None;
         }
         let some = self.waiting.len().min(MAX_PARTITIONS);
-        let proposals: Vec<IsrProposal> = self.waiting.drain(..some).collect();
-        let in_flight = proposals
-            .iter()
-            .map(|proposal| (proposal.partition, proposal.leader_epoch));
-        self.in_flight = in_flight.collect();
-        let changes = proposals.into_iter().map(|proposal| IsrChange {
+        self.in_flight = self.waiting.drain(..some).collect();
+        let changes = self.in_flight.iter().map(|proposal| IsrChange {
             topic_id: proposal.partition.topic_id,
             index: proposal.partition.index,
             leader_epoch: proposal.leader_epoch,
@@ -67,13 +63,14 @@ impl IsrProposals {
         };
         let in_flight = std::mem::take(&mut self.in_flight).into_iter();
         in_flight
-            .map(|(partition, epoch)| {
+            .map(|proposal| {
+                let partition = proposal.partition;
                 let state = states.iter().find(|state| {
                     state.topic_id == partition.topic_id && state.index == partition.index
                 });
                 (
                     partition,
-                    epoch,
+                    proposal.leader_epoch,
                     state.map_or(IsrOutcome::Unknown, classify),
                 )
             })
@@ -87,6 +84,11 @@ impl MetadataNode {
         self.due = Some(Time::ZERO);
         self.isr_proposals.propose(proposal);
         self.send_alter_partition(now, fx);
+    }
+
+    /// The proposals that the controller has not responded to yet.
+    pub(crate) fn proposals_in_flight(&self) -> &[IsrProposal] {
+        &self.isr_proposals.in_flight
     }
 
     fn send_alter_partition(&mut self, now: Now, fx: &mut impl Emit) {

@@ -7,7 +7,7 @@ use ottla_coordinator::share::ShareStates;
 use ottla_coordinator::transaction::Transactions;
 use ottla_machine::Offset;
 use ottla_metadata::Image;
-use ottla_shard::{PartitionId, ReplicaView};
+use ottla_shard::{IsrProposal, PartitionId, ReplicaView};
 
 use crate::metadata_node::{MetadataLogView, MetadataNode};
 use crate::{Broker, cluster};
@@ -32,6 +32,12 @@ impl Broker {
     /// The state of the metadata log.
     pub fn metadata_log(&self) -> Option<MetadataLogView> {
         self.metadata_node.as_ref().map(MetadataNode::log_view)
+    }
+
+    /// The ISR changes that this node has proposed, and that are not decided yet.
+    pub fn isr_proposals(&self) -> &[IsrProposal] {
+        let node = self.metadata_node.as_ref();
+        node.map_or(&[], MetadataNode::proposals_in_flight)
     }
 
     /// Every replica that this node holds.

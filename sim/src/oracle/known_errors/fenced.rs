@@ -38,6 +38,8 @@ struct Session {
     timeout: Nanos,
     /// Whether a request was lost. It may be executed at any later time.
     has_lost: bool,
+    /// Whether one of them was for the coordinator. Only those can begin or end a transaction.
+    has_lost_control: bool,
     /// When the first request of the current transaction was sent.
     begun: Option<Nanos>,
     /// Whether the coordinator is known to have the current transaction.
@@ -109,7 +111,13 @@ impl Producers {
                 }
             }
             Seen::Answered(..) => {}
-            _ => session.has_lost = true,
+            _ => {
+                session.has_lost = true;
+                session.has_lost_control |= !matches!(
+                    asked.ask,
+                    Ask::Produce { .. } | Ask::Transaction(TransactionRequest::Commit { .. })
+                );
+            }
         }
     }
 
@@ -186,8 +194,11 @@ impl Producers {
         // After a timeout, the coordinator remembers the last epoch until it is reloaded (KIP-360).
         let may_resume = is_init && !excuses::tenure_ended_since(scene, session.init.1);
         let has_timed_out = (age >= session.timeout || jumps) && !may_resume;
+        // A commit bumps the epoch too, even if its producer never learns of it (KIP-890).
+        let has_missed_bump = is_init && session.may_have_committed && !may_resume;
         let is_explained = is_replaced
-            || session.has_lost
+            || session.has_lost_control
+            || has_missed_bump
             || has_timed_out
             || may_expire
             || aborts_nothing
@@ -371,6 +382,18 @@ mod tests {
         // Unlike Kafka, Ottla returns this error only before it appends.
         let rejected = ErrorCode::CoordinatorLoadInProgress;
         fires(abort_after(rejected), "InvalidTxnState");
+    }
+
+    #[test]
+    fn init_is_fenced_after_an_unknown_commit_only_if_the_coordinator_reloaded() {
+        let mut rig = initialized();
+        passes(produce(&mut rig, 0, ErrorCode::None));
+        passes(rig.exchange(end(true), &ended(ErrorCode::NotCoordinator)));
+        let (error, producer) = (ErrorCode::ProducerFenced.code(), (-1, -1));
+        let fenced = Reply::Transaction(TransactionResponse::Init { error, producer });
+        fires(rig.exchange(init(), &fenced), "ProducerFenced");
+        rig.die(Death::Kill);
+        passes(rig.exchange(init(), &fenced));
     }
 
     #[test]
