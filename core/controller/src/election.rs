@@ -195,6 +195,7 @@ impl NextState<'_> {
         let last_known = match partition.last_known_elr.as_slice() {
             [only]
                 if self.replicas.contains(only)
+                    && partition.replicas.contains(only)
                     && rules.elr
                     && self.isr.is_empty()
                     && elr.is_empty() =>
@@ -254,7 +255,7 @@ impl NextState<'_> {
         } else {
             partition.last_known_elr.clone()
         };
-        last_known.retain(|node| self.replicas.contains(node));
+        last_known.retain(|node| self.replicas.contains(node) && partition.replicas.contains(node));
         last_known
     }
 }

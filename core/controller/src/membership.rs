@@ -140,6 +140,26 @@ pub(crate) fn leave_failed(draft: &mut Draft, ctx: &DecisionContext<'_>, node: N
 }
 
 /// Calls `decide` for every partition, and writes the changes that it returns.
+/// Assigns the broker's unassigned replicas that could be elected to a directory that it no longer
+/// has. They may be in it, so they count as offline until the broker reports them elsewhere.
+pub(crate) fn assign_to_missing_dir(
+    draft: &mut Draft,
+    ctx: &DecisionContext<'_>,
+    node: NodeId,
+    missing: Uuid,
+) {
+    each_partition(draft, ctx, None, |partition, _| {
+        let mut replicas = partition.replicas.iter().zip(&partition.directories);
+        let is_unassigned = replicas.any(|(id, dir)| *id == node && NO_DIRECTORY.contains(dir));
+        let candidates = [&partition.isr, &partition.elr, &partition.last_known_elr];
+        let is_candidate = candidates.iter().any(|it| it.contains(&node));
+        (is_unassigned && is_candidate).then(|| PartitionChangeRecord {
+            directories: moved(partition, node, missing),
+            ..PartitionChangeRecord::default()
+        })
+    });
+}
+
 fn each_partition(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,

@@ -14,7 +14,7 @@ use ottla_protocol::messages::MetadataRecord;
 use crate::balance;
 use crate::draft::Draft;
 use crate::features::unsupported;
-use crate::membership::{fence, leave};
+use crate::membership::{assign_to_missing_dir, fence, leave};
 use crate::soft::ControllerSoftState;
 use crate::view::{Deadlines, DecisionContext};
 use crate::{ApiError, Registration, internal_topics};
@@ -135,6 +135,9 @@ fn retire(
     plant!(ctx.view.switch, "unclean-broker-stays-eligible" => let clean = true);
     if !clean {
         leave(draft, ctx, old.id, true);
+    }
+    if let Some(missing) = old.dirs.iter().find(|dir| !new.dirs.contains(dir)) {
+        assign_to_missing_dir(draft, ctx, old.id, *missing);
     }
     Ok(())
 }

@@ -422,7 +422,7 @@ fn failed_directory_affects_only_its_partitions() {
 }
 
 #[test]
-fn unassigned_replica_is_not_assigned_to_the_only_remaining_disk() {
+fn unassigned_replica_is_offline_while_a_disk_is_missing() {
     let mut world = World::fresh(&[]);
     let join = |world: &mut World, incarnation, previous_epoch, dirs| {
         let request = ottla_controller::Registration {
@@ -438,8 +438,13 @@ fn unassigned_replica_is_not_assigned_to_the_only_remaining_disk() {
     };
     let epoch = join(&mut world, 1, -1, vec![DIR, DIR2]);
     let id = world.topic("t", &[&[1]]);
-    join(&mut world, 2, epoch, vec![DIR]);
+    let epoch = join(&mut world, 2, epoch, vec![DIR, DIR2]);
     assert_eq!(world.partition(id, 0).directories, [Uuid::ONE]);
+    let epoch = join(&mut world, 3, epoch, vec![DIR]);
+    assert_eq!(world.partition(id, 0).directories, [DIR2]);
+    assert!(!world.partition(id, 0).has_leader());
+    join(&mut world, 4, epoch, vec![DIR, DIR2]);
+    assert_eq!(world.partition(id, 0).leader, ONE);
 }
 
 #[test]
