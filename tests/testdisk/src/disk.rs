@@ -29,6 +29,8 @@ pub struct Disk {
     pub fails: Option<(u64, Fault)>,
     /// Like `fails`, but counts and fails only writes.
     pub write_fails: Option<(u64, Fault)>,
+    /// Like `fails`, but counts and fails only the opening of files.
+    pub open_fails: Option<(u64, Fault)>,
     /// Like `fails`, but for file syncs. A failed sync either keeps the page cache or reverts it to
     /// the durable contents. Later syncs succeed.
     pub sync_fails: Option<(u64, Fault)>,
@@ -73,6 +75,7 @@ impl Disk {
             full: false,
             fails: None,
             write_fails: None,
+            open_fails: None,
             sync_fails: None,
             opened: BTreeMap::new(),
             syncs: 0,
@@ -160,6 +163,8 @@ impl Disk {
         let writes = matches!(op, DiskOp::Write { .. });
         let fails = changes(&op).then(|| due(&mut self.fails)).flatten();
         let fails = fails.or_else(|| writes.then(|| due(&mut self.write_fails)).flatten());
+        let opens = matches!(op, DiskOp::Open { .. });
+        let fails = fails.or_else(|| opens.then(|| due(&mut self.open_fails)).flatten());
         if let Some(fault) = fails {
             if let DiskOp::Write { file, at, bytes } = op {
                 self.tear(file, at, &bytes.concat());

@@ -246,10 +246,12 @@ impl Boot {
             BootStage::Syncing { clean: false } => self.read_durable_epoch(fx),
             BootStage::DurableEpoch(mut load) => match load.on_done(result, fx) {
                 Loading::Pending => self.set_stage(BootStage::DurableEpoch(load)),
+                Loading::Failed(Fault::Busy) => too_busy_for(clean_shutdown::DURABLE_EPOCH_FILE),
                 loaded => self.on_durable_epoch(loaded, fx),
             },
             BootStage::RecoveryPoint(mut load) => match load.on_done(result, fx) {
                 Loading::Pending => self.set_stage(BootStage::RecoveryPoint(load)),
+                Loading::Failed(Fault::Busy) => too_busy_for(RECOVERY_POINTS),
                 loaded => self.on_recovery_points(loaded, fx),
             },
             BootStage::Bootstrap {
@@ -569,6 +571,11 @@ fn owner() -> Owner {
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("the broker's file names are valid")
+}
+
+/// Fails the start, because the file may be intact and a later start can read it.
+fn too_busy_for(file: &str) -> BootProgress {
+    refused(format!("cannot read {file}: {}", Fault::Busy))
 }
 
 fn refused(why: String) -> BootProgress {

@@ -413,6 +413,20 @@ fn disk_failure_is_reported_and_the_next_boot_succeeds() {
     }
 }
 
+#[test]
+fn transient_error_is_not_taken_for_a_missing_file() {
+    let (crashed, _) = formatted();
+    for (at, file) in [
+        (2, clean_shutdown::DURABLE_EPOCH_FILE),
+        (3, RECOVERY_POINTS),
+    ] {
+        let mut disk = crashed.clone();
+        disk.open_fails = Some((at, Fault::Busy));
+        let end = boot(&mut disk, settings(), at, |_| {});
+        refusal(end, &[file, "file descriptors"]);
+    }
+}
+
 fn disk_of(files: &Files) -> Disk {
     let mut disk = empty();
     for (path, bytes) in files {
