@@ -323,7 +323,6 @@ impl Producers {
                 ),
             ));
         }
-        plant!(switch, "marker-of-a-deposed-coordinator-accepted" => return Ok(()));
         if end.coordinator_epoch < known.coordinator_epoch {
             return Err(AppendRejection::new(
                 RejectionKind::FencedCoordinator,

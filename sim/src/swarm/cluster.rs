@@ -67,9 +67,11 @@ pub(super) enum Focus {
 }
 
 impl Focus {
-    pub(super) fn draw(stream: &mut Stream, size: Profile) -> Focus {
+    pub(super) fn draw(stream: &mut Stream, size: Profile, topology: &Topology) -> Focus {
         match (size, stream.below(12)) {
             (Profile::Quorum, _) | (Profile::Cluster, 0 | 1) => Focus::Metadata,
+            // Voters that lost their disks must write a new history before it can conflict.
+            (Profile::Cluster, 2 | 5 | 8 | 10) if topology.exceeds_tolerance => Focus::Metadata,
             (Profile::Cluster, 2..=4) => Focus::Replication,
             (Profile::Cluster, 5..=7) => Focus::Transactions,
             (Profile::Cluster, 8 | 9) => Focus::Coordinators,
@@ -81,10 +83,10 @@ impl Focus {
 /// The nodes of a seed.
 pub(super) fn topology(stream: &mut Stream, size: Profile) -> Topology {
     let is_quorum = size == Profile::Quorum;
-    let exceeds_tolerance = stream.one_in(if is_quorum { 5 } else { 8 });
+    let exceeds_tolerance = stream.one_in(if is_quorum { 3 } else { 8 });
     let (count, voters): (u64, u64) = match size {
         // A broker that is not a voter can outlive the history of the quorum.
-        Profile::Cluster | Profile::Quorum if exceeds_tolerance && !stream.one_in(3) => {
+        Profile::Cluster | Profile::Quorum if exceeds_tolerance && !stream.one_in(5) => {
             *stream.pick(&[(2, 1), (3, 1), (4, 3)])
         }
         Profile::Cluster => *stream.pick(&[
@@ -218,7 +220,7 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
         }
     }
     // Only a configured id lets two histories share it.
-    if stream.one_in(3) || script.topology.exceeds_tolerance && !stream.one_in(3) {
+    if stream.one_in(3) || script.topology.exceeds_tolerance && !stream.one_in(6) {
         script
             .settings
             .insert("cluster.id".to_owned(), "b3R0bGEtc2ltdWxhdGlvbg".to_owned());
@@ -242,7 +244,12 @@ fn add_chores(
     settings: &mut Vec<(&str, u64)>,
 ) {
     let tests_snapshots = focus == Focus::Metadata || topology.exceeds_tolerance;
-    if stream.one_in(if tests_snapshots { 2 } else { 8 }) {
+    let one_in = match focus {
+        Focus::Metadata if topology.exceeds_tolerance => 1,
+        _ if tests_snapshots => 2,
+        _ => 8,
+    };
+    if stream.one_in(one_in) {
         let bytes = stream.size(1_000, 4_000);
         settings.extend([
             ("internal.metadata.log.segment.bytes", bytes),

@@ -108,15 +108,15 @@ fn generate(seed: u64, profile: Profile) -> Script {
         faults: Vec::new(),
         clients: Vec::new(),
     };
-    let is_large = stream(16).one_in(3) && !is_secured;
-    if script.is_cluster() || is_large || is_secured || is_groups || is_share {
-        cluster::speed_up(&mut script.weather);
-    }
     let focus = match is_groups {
         true => Focus::Groups,
         false if is_share => Focus::Share,
-        false => Focus::draw(&mut stream(22), size),
+        false => Focus::draw(&mut stream(22), size, &script.topology),
     };
+    let is_large = (stream(16).one_in(3) || focus == Focus::Coordinators) && !is_secured;
+    if script.is_cluster() || is_large || is_secured || is_groups || is_share {
+        cluster::speed_up(&mut script.weather);
+    }
     if focus == Focus::Coordinators {
         // With the production limits, one read from memory loads all of a small log.
         script.limits = Some(seed);
@@ -138,7 +138,7 @@ fn generate(seed: u64, profile: Profile) -> Script {
         share::add(&mut stream(41), &mut script);
     }
     if is_large {
-        sizes::enlarge(&mut stream(20), &mut script);
+        sizes::enlarge(&mut stream(20), focus, &mut script);
     }
     if has_groups {
         modern::finish(&mut stream(32), profile != Profile::Calm, &mut script);

@@ -1,25 +1,32 @@
 //! Gives a seed realistic and extreme sizes: batches, offset commits, group records and
 //! transaction records of up to a megabyte, many of them next to one of the broker's thresholds.
 
+use std::collections::BTreeMap;
+
+use super::cluster::Focus;
 use crate::draw::Stream;
 use crate::script::{Operation, Script};
 
 /// Sizes at which the broker handles a batch differently: in its tail cache, as a file range, in
 /// one read or several, and the default limit.
-const THRESHOLDS: [u64; 5] = [4 << 10, 16 << 10, 64 << 10, 256 << 10, 1_048_588];
+const THRESHOLDS: [u64; 6] = [4 << 10, 8 << 10, 16 << 10, 64 << 10, 256 << 10, 1_048_588];
 /// The most bytes that a run adds to its batches. Each is copied many times.
 const BUDGET: u64 = 3 << 20;
+/// The most transactional ids that a run makes long, each with its own length.
+const LONG_IDS: usize = 4;
 
-pub(super) fn enlarge(stream: &mut Stream, script: &mut Script) {
+pub(super) fn enlarge(stream: &mut Stream, focus: Focus, script: &mut Script) {
     for name in ["message.max.bytes", "queued.max.request.bytes"] {
         script.settings.remove(name);
     }
     script
         .settings
         .insert("offset.metadata.max.bytes".to_owned(), "32767".to_owned());
-    let (rate, id_length) = (stream.size(3, 30), size(stream, 1_001, 30_000) as u32);
-    let (has_long_ids, has_large_segments) = (stream.coin(), stream.coin());
-    let mut budget = BUDGET;
+    let rate = stream.size(3, 30);
+    // Coordinators that keep reloading should find records of all sizes in their logs.
+    let has_long_ids = stream.coin() || focus == Focus::Coordinators;
+    let has_large_segments = stream.coin();
+    let (mut budget, mut long_ids) = (BUDGET, BTreeMap::new());
     for client in &mut script.clients {
         client.padding = if stream.one_in(4) {
             0
@@ -39,7 +46,12 @@ pub(super) fn enlarge(stream: &mut Stream, script: &mut Script) {
                         (*bytes, budget) = (large as u32, left);
                     }
                 }
-                Operation::Transact { id, .. } if has_long_ids && *id == 1 => *id = id_length,
+                Operation::Transact { id, .. } if has_long_ids => {
+                    if long_ids.len() < LONG_IDS && !long_ids.contains_key(id) {
+                        long_ids.insert(*id, size(stream, 1_001, 20_000) as u32);
+                    }
+                    *id = *long_ids.get(id).unwrap_or(id);
+                }
                 _ => {}
             }
         }
