@@ -270,10 +270,12 @@ impl Fetchers {
         let partition = &mut partitions[slot];
         if part.error.is_some() || part.diverging.is_some() {
             let replica = partition.replica().expect("a follower has a log");
-            return Some((
-                slot,
-                FetchAction::Truncate(truncation_target(replica, &part, fx)?),
-            ));
+            let target = truncation_target(replica, &part, fx)?;
+            if is_rolled_back(replica, &part, target) {
+                self.back_off(now, slot, on_rollback(partition, fx), timers);
+                return None;
+            }
+            return Some((slot, FetchAction::Truncate(target)));
         }
         if is_throttled(partition) {
             self.quota.record(now.mono, part.records.len());
@@ -353,6 +355,25 @@ fn on_bad_batch(
          run ottla check on them"
     );
     partition.report_once(Level::Warn, text, fx);
+    limits::REPLICATION_BACKOFF_MS
+}
+
+/// Whether the leader lacks committed records that it has sent in its current epoch. Even an
+/// unclean election starts a new epoch, so the controllers must have reused this one.
+fn is_rolled_back(replica: &Replica, part: &Fetched, target: TruncationTarget) -> bool {
+    let (TruncationTarget::EndAt(end) | TruncationTarget::RestartAt(end)) = target;
+    replica.log().latest_epoch() == part.leader_epoch && end < replica.high_watermark()
+}
+
+/// Logs that this replica keeps its records, and returns the backoff in milliseconds.
+fn on_rollback(partition: &mut Partition, fx: &mut ShardEffects) -> i64 {
+    let (name, leader) = (&partition.dir_name, partition.metadata.leader);
+    let text = format!(
+        "{name}: the leader, node {leader}, has lost committed records of its current epoch, so \
+         this replica keeps them and stops replicating. Check whether that node and the \
+         controllers were restored from a backup"
+    );
+    partition.report_once(Level::Error, text, fx);
     limits::REPLICATION_BACKOFF_MS
 }
 
