@@ -61,6 +61,8 @@ class IdentityProvider:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.key_ids: list[str] = []
+        # While this is false, the token endpoint responds with 503.
+        self.issues_tokens = True
         self.unpublished_key = self._new_key("unpublished")
         self.rotate_key()
         provider = self
@@ -71,6 +73,8 @@ class IdentityProvider:
 
             def do_POST(self) -> None:
                 self.rfile.read(int(self.headers["Content-Length"]))
+                if not provider.issues_tokens:
+                    return self.send_error(503)
                 user, secret = base64.b64decode(self.headers["Authorization"].split()[1]).decode().split(":")
                 self.respond({"access_token": provider.token(user, secret), "token_type": "Bearer", "expires_in": 3600})
 

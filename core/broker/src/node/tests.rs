@@ -5,7 +5,7 @@ mod authorizer;
 mod controlled_shutdown;
 mod directories;
 mod early_connections;
-mod secured_cluster;
+mod security;
 mod shares;
 mod shutdown;
 mod snapshots;
@@ -42,8 +42,6 @@ struct World {
     /// Whether connections to other nodes are refused. Otherwise those nodes do not respond.
     refuses: bool,
     clients: BTreeMap<Conn, Client>,
-    /// If the node is in a cluster: the effects on its connections to and from other nodes.
-    outbox: Option<Vec<Effect<Broker>>>,
     /// The next socket events.
     events: VecDeque<Event<Broker>>,
     /// The flush lane's syncs, while they are held back.
@@ -107,7 +105,6 @@ impl World {
             notes: Vec::new(),
             refuses: false,
             clients: BTreeMap::new(),
-            outbox: None,
             events: VecDeque::new(),
             held: None,
             moments: None,

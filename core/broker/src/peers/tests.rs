@@ -334,3 +334,9 @@ fn channels_to_an_address_that_is_no_longer_used_are_dropped() {
     pair.peers.settle(pair.now, &mut Effects::new());
     assert!(pair.peers.channels.is_empty() && pair.peers.by_conn.is_empty());
 }
+
+#[test]
+fn probe_with_a_rejected_login_is_no_evidence_of_a_dead_broker() {
+    let result = probes::read_result(Err(Failure::LoginRejected));
+    assert_eq!(result, crate::failure_detector::ProbeResult::Silent);
+}

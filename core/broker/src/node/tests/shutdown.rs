@@ -97,15 +97,6 @@ fn fetch() -> Vec<u8> {
 impl World {
     /// Handles a socket effect.
     pub(super) fn socket(&mut self, effect: Effect<Broker>) {
-        if let Effect::Connect(conn, ..)
-        | Effect::Receive(conn, _)
-        | Effect::Send(conn, _)
-        | Effect::Close(conn, _) = &effect
-            && !self.clients.contains_key(conn)
-            && let Some(outbox) = &mut self.outbox
-        {
-            return outbox.push(effect);
-        }
         match effect {
             Effect::Receive(conn, want) => {
                 let client = self.clients.get_mut(&conn).expect("a connection");
