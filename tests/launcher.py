@@ -5,7 +5,7 @@ which may be Ottla, Apache Kafka or a mix of both.
 """
 
 import signal
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -90,11 +90,7 @@ class Cluster:
 
     def start(self, *node_ids: int) -> None:
         """Starts the given nodes, or all nodes, and waits until they serve."""
-        nodes = [self.nodes[node_id] for node_id in node_ids or self.nodes]
-        # No node serves before the quorum has formed, so launch all of them first.
-        for node in nodes:
-            node.launch()
-        await_serving(nodes)
+        start_together([self.nodes[node_id] for node_id in node_ids or self.nodes])
 
     def stop(self) -> None:
         """Shuts down the running nodes. Asserts that they exit cleanly and that no node panicked."""
@@ -146,6 +142,14 @@ class Cluster:
             if response and (found := {it.key: it.node_id for it in response.coordinators if not it.error_code}):
                 return found
         return {}
+
+
+def start_together(nodes: Sequence[Broker], pause: float = 0.005) -> None:
+    """Starts configured nodes, and checks every `pause` seconds until they all serve."""
+    # No node serves before the quorum has formed, so launch all of them first.
+    for node in nodes:
+        node.launch()
+    await_serving(nodes, pause)
 
 
 def _request(node: Broker, api: str, version: int, **fields: Any) -> Any:

@@ -11,7 +11,7 @@ from typing import Any
 
 import confluent_kafka
 import pytest
-from brokers import Apache, Ottla, free_port, wait_until
+from brokers import Apache, Ottla, wait_until
 from clients import Tools
 from launcher import GROUP, TRANSACTION
 from test_cluster import PARTITIONS, Cluster, Writer, hold
@@ -137,12 +137,11 @@ def move(cluster: Cluster, tools: Tools, plan: Path, *nodes: int) -> None:
 
 
 def test_a_controller_of_ours_observes_and_votes(cluster: Guest, tools: Tools, tmp_path: Path) -> None:
-    settings = {"process.roles": "controller", "node.id": "3", "controller.listener.names": "CONTROLLER",
-                "listeners": f"CONTROLLER://127.0.0.1:{free_port()}", "controller.quorum.auto.join.enable": "false",
-                "controller.quorum.bootstrap.servers": f"127.0.0.1:{cluster.kafka.controller_port}"}
-    controller = Ottla(tmp_path / "controller", settings=settings)
+    # The other tests bootstrap from every node of the shared cluster, so this node is not added to it.
+    controller = Cluster(tmp_path).add(3, "controller", {
+        "controller.quorum.auto.join.enable": "false", "controller.quorum.bootstrap.servers": cluster.controllers[KAFKAS]})
     file = tmp_path / "controller.properties"
-    file.write_text("".join(f"{key}={value}\n" for key, value in {**settings, "log.dirs": str(controller.data)}.items()))
+    file.write_text("".join(f"{key}={value}\n" for key, value in {**controller.settings, "log.dirs": str(controller.data)}.items()))
 
     def quorum(*what: object) -> str:
         return str(tools("MetadataQuorumCommand", "--bootstrap-server", cluster.ours.address, *what))

@@ -14,9 +14,10 @@ from contextlib import contextmanager
 import pytest
 from confluent_kafka import Producer
 
-from brokers import BINARY, ROOT, TARGET, Ottla, await_serving, free_port, wait_until
+from brokers import BINARY, ROOT, TARGET, Ottla, free_port, wait_until
 from commands import Cli
 from deployments import CHART, DEPLOY, HELM, PROMETHEUS, PROMTOOL, VENV, Release, compose, get, parse_yaml, run, template
+from launcher import start_together
 
 pytestmark = [pytest.mark.ottla_only, pytest.mark.nightly]
 
@@ -24,9 +25,8 @@ UNIT = DEPLOY / "systemd" / "ottla.service"
 
 
 def start(containers):
-    for container in containers:
-        container.launch()
-    await_serving(containers, pause=0.2)
+    # Each readiness check runs the containers' probes, which are processes.
+    start_together(containers, pause=0.2)
 
 
 def secured_values():

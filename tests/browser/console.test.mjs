@@ -8,13 +8,12 @@ import { join } from 'node:path'
 import { after, afterEach, before, test } from 'node:test'
 import axe from 'axe-core'
 import { chromium } from 'playwright-core'
-import { freePorts, home, printed, run, start, stopAll } from './nodes.mjs'
+import { cluster, home, run, start, stopAll } from './commands.mjs'
 
 const MARKUP = '<img src=x onerror=alert(1)>"\'</textarea>'
 const TOPICS = { orders: 6, payments: 3, shipments: 3 }
 const errors = []
-const nodes = {}
-let browser, page, url, bootstrap, registry, traffic, serve
+let browser, page, url, bootstrap, registry, traffic
 
 const open = (path) => page.goto(new URL(path, url).href)
 const sees = (text) => page.getByText(text).filter({ visible: true }).first().waitFor()
@@ -53,19 +52,7 @@ function startTraffic() {
 }
 
 before(async () => {
-  const ports = await freePorts(7)
-  const voters = [1, 2, 3].map((id) => `${id}@127.0.0.1:${ports[id + 2]}`)
-  serve = (id) => {
-    const settings = [`node.id=${id}`, `controller.quorum.voters=${voters}`, 'offsets.topic.num.partitions=3',
-      'share.coordinator.state.topic.num.partitions=3',
-      `listeners=PLAINTEXT://127.0.0.1:${ports[id - 1]},CONTROLLER://127.0.0.1:${ports[id + 2]}`]
-    const more = id === 1 ? ['--console', '127.0.0.1:0', '--schema-registry', `127.0.0.1:${ports[6]}`] : []
-    nodes[id] = start('serve', '--data-dir', `node-${id}`, ...settings.flatMap((it) => ['--override', it]), ...more)
-    return printed(nodes[id], id === 1 ? 'console on ' : 'listening on ')
-  }
-  url = (await Promise.all([1, 2, 3].map(serve)))[0]
-  bootstrap = `127.0.0.1:${ports[0]}`
-  registry = `http://127.0.0.1:${ports[6]}`
+  ({ url, bootstrap, registry } = await cluster('start-cluster'))
   for (const [topic, partitions] of Object.entries(TOPICS)) await run('topic', 'create', topic, '-p', `${partitions}`, '-r', '3', '-b', bootstrap)
   await run('group', 'reset', 'analytics', '--topic', 'payments', '--to', 'earliest', '--yes', '-b', bootstrap)
   start('consume', 'orders', '--group', 'billing', '-b', bootstrap).stdout.resume()
@@ -188,7 +175,7 @@ test('the other pages are accessible', async () => {
 test('the overview follows a failover without a reload', async () => {
   await open('/')
   await sees('3 of 3')
-  nodes[3].kill('SIGKILL')
+  await cluster('kill', 3)
   await sees('Broker 3 went down')
   await sees('Leadership of')
   await page.locator('.finding h3', { hasText: /broker 3/i }).first().waitFor()
@@ -196,22 +183,18 @@ test('the overview follows a failover without a reload', async () => {
   await audit('brokers')
   await open('/')
   await audit('overview')
-  await serve(3)
+  await cluster('start', 3)
   await sees('All replicas are in sync again')
 })
 
 test('a page says when its console is gone', async () => {
-  nodes[1].kill('SIGKILL')
+  await cluster('kill', 1)
   await sees('The console does not respond')
 })
 
 test('a user of a secured node logs in with a password', async () => {
-  const [port, controller, brokers] = await freePorts(3)
   await run('security', 'init', '--hosts', 'localhost', '--out', 'secure')
-  const listeners = `CLIENTS://localhost:${port},BROKERS://localhost:${brokers},CONTROLLER://localhost:${controller}`
-  const settings = [`listeners=${listeners}`, `advertised.listeners=${listeners}`, `controller.quorum.voters=1@localhost:${controller}`]
-  const node = start('serve', '--config', 'secure/node-1/server.properties', '--console', '127.0.0.1:0', ...settings.flatMap((it) => ['--override', it]))
-  url = await printed(node, 'console on ')
+  url = await cluster('start-secured', join(home, 'secure/node-1/server.properties'))
   await open('/acls')
   await fill('user', 'admin')
   await fill('password', 'wrong')

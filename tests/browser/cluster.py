@@ -1,0 +1,63 @@
+"""Runs the nodes of console.test.mjs with the shared launcher, in the working directory.
+
+Each line of input is a JSON array with a command's name and arguments. Each line of output is the
+JSON result of one command. The end of the input kills all nodes.
+"""
+
+import json
+import re
+import sys
+from pathlib import Path
+
+from brokers import Broker, free_port
+from launcher import Cluster
+
+CONSOLE = ["--console", "127.0.0.1:0"]
+SETTINGS = {"offsets.topic.num.partitions": "3", "share.coordinator.state.topic.num.partitions": "3"}
+
+
+def console_url(node: Broker) -> str:
+    return re.findall(r"^console on (\S+)$", node.stdout(), re.M)[0]
+
+
+def start_cluster(cluster: Cluster) -> dict[str, str]:
+    """Starts all nodes. Node 1 serves the console and the schema registry."""
+    first, registry = cluster.nodes[1], f"127.0.0.1:{free_port()}"
+    first.arguments += [*CONSOLE, "--schema-registry", registry]
+    cluster.start()
+    return {"url": console_url(first), "bootstrap": first.address, "registry": f"http://{registry}"}
+
+
+def start_secured(cluster: Cluster, config: str) -> str:
+    """Starts one node from a file that `ottla security init` wrote. Returns its console's URL."""
+    node = cluster.add(1, host="localhost", arguments=["--config", config, *CONSOLE])
+    listeners = f"CLIENTS://{node.address},BROKERS://localhost:{free_port()},CONTROLLER://{cluster.controllers[1]}"
+    cluster.configure({"listeners": listeners, "advertised.listeners": listeners, "controller.quorum.voters": cluster.static_voters})
+    cluster.start()
+    return console_url(node)
+
+
+def main() -> None:
+    cluster, secured = Cluster.static(Path.cwd(), settings=SETTINGS), Cluster(Path.cwd() / "secured")
+    try:
+        for line in sys.stdin:
+            result: object = None
+            match json.loads(line):
+                case ["start-cluster"]:
+                    result = start_cluster(cluster)
+                case ["start-secured", config]:
+                    result = start_secured(secured, config)
+                case ["start", node_id]:
+                    cluster.start(node_id)
+                case ["kill", node_id]:
+                    cluster.nodes[node_id].kill()
+                case _:
+                    sys.exit(f"unknown command {line.strip()}: see {__file__}")
+            print(json.dumps(result), flush=True)
+    finally:
+        cluster.kill()
+        secured.kill()
+
+
+if __name__ == "__main__":
+    main()
