@@ -48,3 +48,7 @@ pub const PRODUCER_IDS: i64 = 1_000;
 
 /// The maximum topic name length, which leaves space for the partition in a directory name.
 pub const TOPIC_NAME: usize = 249;
+
+/// The least time between two registrations that show that their sender is alive. Delayed requests
+/// of a dead process arrive together when the network recovers.
+pub const CLAIM_MS: i64 = 100;

@@ -4,8 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{NodeId, Offset};
+use ottla_machine::{NodeId, Offset, Time};
+use ottla_protocol::Uuid;
 
+use crate::limits;
 use crate::view::{Deadlines, DecisionContext, Timer};
 
 /// The sessions of live brokers.
@@ -20,6 +22,8 @@ struct BrokerSession {
     metadata_offset: Option<Offset>,
     /// The offset that all active brokers must apply before this broker may shut down.
     leaves_at: Option<Offset>,
+    /// Another incarnation that has tried to register since the last heartbeat, and when.
+    claim: Option<(Uuid, Time)>,
 }
 
 impl BrokerSessions {
@@ -30,7 +34,7 @@ impl BrokerSessions {
         ctx: &DecisionContext<'_>,
         timers: &mut Deadlines,
     ) {
-        self.sessions.entry(node).or_default();
+        self.sessions.entry(node).or_default().claim = None;
         if !ctx.is_own(node) {
             let session = ctx.view.statics.integer("broker.session.timeout.ms");
             let deadline = ctx.now.mono.after_ms(session);
@@ -41,6 +45,17 @@ impl BrokerSessions {
     /// Records the metadata offset that a broker has applied.
     pub(crate) fn applied(&mut self, node: NodeId, to: Offset) {
         self.sessions.entry(node).or_default().metadata_offset = Some(to);
+    }
+
+    /// Records that another incarnation wants to replace the session, and returns whether it may.
+    /// It has to repeat its request, with no heartbeat of the session's owner in between.
+    pub(crate) fn claim(&mut self, node: NodeId, incarnation: Uuid, now: Time) -> bool {
+        let Some(session) = self.sessions.get_mut(&node) else {
+            return true;
+        };
+        session.claim.take_if(|(other, _)| *other != incarnation);
+        let (_, since) = session.claim.get_or_insert((incarnation, now));
+        since.after_ms(limits::CLAIM_MS) <= now
     }
 
     /// Ends a broker's session.

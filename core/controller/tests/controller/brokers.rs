@@ -103,13 +103,47 @@ fn duplicate_broker_id_waits_for_the_session_to_expire() {
 }
 
 #[test]
-fn new_incarnation_with_the_same_directory_registers_immediately() {
+fn new_incarnation_with_the_same_directory_and_the_last_epoch_registers_immediately() {
+    let mut world = World::one_broker(&[]);
+    let epoch = world.join(TWO, 1, -1);
+    let id = world.topic("t", &[&[2, 1]]);
+    assert_eq!(
+        code(&world.try_register(registration(TWO, 2, epoch))),
+        ErrorCode::None
+    );
+    assert_eq!(world.partition(id, 0).leader, ONE);
+    assert_eq!(world.image().broker(TWO).map(|it| it.fenced), Some(true));
+}
+
+#[test]
+fn unclean_restart_registers_with_its_first_retry() {
     let mut world = World::one_broker(&[]);
     world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[2, 1]]);
-    assert_eq!(code(&world.register(TWO, 2, -1)), ErrorCode::None);
+    assert!(world.try_register(registration(TWO, 2, -1)).is_err());
+    world.wait(200);
+    assert!(world.try_register(registration(TWO, 2, -1)).is_ok());
     assert_eq!(world.partition(id, 0).leader, ONE);
-    assert_eq!(world.image().broker(TWO).map(|it| it.fenced), Some(true));
+}
+
+#[test]
+fn delayed_registration_does_not_replace_a_running_broker() {
+    let mut world = World::one_broker(&[]);
+    let first = world.join(TWO, 1, -1);
+    let epoch = world.join(TWO, 3, first);
+    let id = world.topic("t", &[&[2, 1]]);
+    for late in [registration(TWO, 2, first), registration(TWO, 1, -1)] {
+        for _ in 0..2 {
+            // Two copies arrive together, and the running broker renews its session afterwards.
+            for copy in [late.clone(), late.clone()] {
+                let result = world.try_register(copy);
+                assert_eq!(code(&result), ErrorCode::DuplicateBrokerRegistration);
+            }
+            world.wait(1_000);
+            assert_eq!(world.join(TWO, 3, first), epoch);
+        }
+    }
+    assert_eq!(world.partition(id, 0).leader, TWO);
 }
 
 #[test]

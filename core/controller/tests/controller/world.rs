@@ -202,7 +202,19 @@ impl World {
         incarnation: u8,
         previous_epoch: i64,
     ) -> Result<i64, ApiError> {
-        let request = Request::RegisterBroker(registration(id, incarnation, previous_epoch));
+        let request = registration(id, incarnation, previous_epoch);
+        match self.try_register(request.clone()) {
+            // A broker retries this error.
+            Err((ErrorCode::DuplicateBrokerRegistration, _)) => {
+                self.wait(200);
+                self.try_register(request)
+            }
+            result => result,
+        }
+    }
+
+    pub fn try_register(&mut self, broker: Registration) -> Result<i64, ApiError> {
+        let request = Request::RegisterBroker(broker);
         match self.send(request) {
             Response::RegisterBroker(epoch) => epoch,
             other => panic!("{other:?}"),
