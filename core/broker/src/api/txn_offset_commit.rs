@@ -112,6 +112,10 @@ fn commit_error(error: ErrorCode, version: i16) -> ErrorCode {
         | ErrorCode::UnknownTopicId
         | ErrorCode::NotEnoughReplicas
         | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
+        // Kafka passes this on, but it is fatal for some clients of these versions, like aiokafka.
+        ErrorCode::ConcurrentTransactions if version < FIRST_THAT_JOINS => {
+            ErrorCode::CoordinatorNotAvailable
+        }
         ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
         ErrorCode::TransactionAbortable if version < FIRST_WITH_ABORTABLE => {
             ErrorCode::InvalidTxnState

@@ -357,6 +357,7 @@ fn txn_offset_commit_translates_verification_errors() {
         (5, NetworkException, CoordinatorLoadInProgress),
         (1, NetworkException, CoordinatorNotAvailable),
         (1, CoordinatorLoadInProgress, CoordinatorNotAvailable),
+        (4, ConcurrentTransactions, CoordinatorNotAvailable),
         (5, ConcurrentTransactions, ConcurrentTransactions),
         (5, UnknownTopicOrPartition, CoordinatorNotAvailable),
         (5, NotLeaderOrFollower, NotCoordinator),
