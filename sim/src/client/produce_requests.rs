@@ -22,7 +22,7 @@ use super::{Act, Client, Sent, is_retriable};
 use crate::batch::{self, Recipe};
 use crate::draw::Stream;
 use crate::history::{Ask, Batch, Named, Produced, Producer, SentRequest, Wrong};
-use crate::script::{Operation, Place};
+use crate::script::{Fault, Operation, Place};
 
 /// The width of a sequence gap. No later batch reaches that sequence.
 const GAP: i32 = 1 << 24;
@@ -31,6 +31,7 @@ const GAP: i32 = 1 << 24;
 /// least `REMEMBERED_MS` and the last batch is younger than `YOUNG_MS`.
 const REMEMBERED_MS: i64 = 60_000;
 const YOUNG_MS: i64 = 10_000;
+const DEFAULT_EXPIRATION_MS: i64 = 86_400_000;
 
 /// The codec id of zstd, which needs Produce version 7.
 const ZSTD: u8 = 4;
@@ -231,7 +232,17 @@ impl Client {
     fn producers_are_remembered(&self) -> bool {
         let set = self.script.settings.get("producer.id.expiration.ms");
         let set = set.and_then(|value| value.parse::<i64>().ok());
-        set.is_none_or(|ms| ms >= REMEMBERED_MS)
+        // In a cluster, a broker's clock may jump ahead of this client's.
+        let faults = self
+            .script
+            .faults
+            .iter()
+            .filter(|_| self.script.is_cluster());
+        let jumps = faults.map(|it| match it.what {
+            Fault::WallJump { ms } => ms.max(0),
+            _ => 0,
+        });
+        set.unwrap_or(DEFAULT_EXPIRATION_MS) - jumps.sum::<i64>() >= REMEMBERED_MS
     }
 
     fn recipe(&self, task: &mut Task, produce: &Produce, place: Place, number: u16) -> Recipe {

@@ -107,13 +107,13 @@ pub(super) fn topology(stream: &mut Stream, size: Profile) -> Topology {
         _ => return Topology::default(),
     };
     let dedicated = match size {
-        _ if exceeds_tolerance && stream.coin() => 0,
-        Profile::Quorum => count - stream.within(1, 2),
+        _ if exceeds_tolerance && !stream.one_in(6) => 0,
+        Profile::Quorum => count - stream.pick(&[1, 2, 2]),
         _ if stream.one_in(8) => count - 2,
         _ => stream.within(0, count.saturating_sub(3)),
     };
     let racks = *stream.pick(&[0, 0, 2, 3]);
-    let (has_older, has_skew, has_firewall) = (stream.one_in(4), stream.coin(), stream.one_in(4));
+    let (has_older, has_skew, has_firewall) = (stream.coin(), stream.coin(), !stream.one_in(3));
     let node = |at| {
         let mut node = NodeScript {
             role: match at {

@@ -11,7 +11,8 @@ use super::{Profile, faults};
 use crate::draw::Stream;
 use crate::node_config;
 use crate::script::{
-    Aim, BreakHow, Chance, Direction, Fault, MS, Nanos, SECOND, Script, Target, TimedFault, Trigger,
+    Aim, BreakHow, Chance, Direction, Fault, MS, Nanos, SECOND, Script, Target, TimedFault,
+    Trigger, US,
 };
 
 /// Kinds of fault. Each is off in half of the seeds.
@@ -101,7 +102,7 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
         .filter(|_| stream.coin())
         .collect();
     // Either all voters lose their history and the other disks are spared, or any disk is lost.
-    let loses_quorum = script.topology.exceeds_tolerance && !stream.one_in(3);
+    let loses_quorum = script.topology.exceeds_tolerance && !stream.one_in(4);
     if loses_quorum {
         kinds.retain(|it| {
             ![Kind::Wipe, Kind::Unmount, Kind::Restore, Kind::LoseReplica].contains(it)
@@ -140,7 +141,12 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
     }
     generator.background(script);
     if loses_quorum {
-        generator.lose_quorum(script.horizon);
+        generator.lose_quorum(script);
+    } else if generator
+        .stream
+        .one_in(if focus == Focus::Metadata { 2 } else { 4 })
+    {
+        generator.churn(profile, script);
     }
     if generator
         .stream
@@ -216,6 +222,16 @@ fn keep_guarded(script: &mut Script) {
     });
 }
 
+/// Partitions a node from these peers. Clients still reach it.
+fn cut_off(peers: u8, lasts: Nanos) -> Fault {
+    Fault::Isolate {
+        peers,
+        direction: Direction::Both,
+        clients: false,
+        lasts,
+    }
+}
+
 struct Generator<'a> {
     stream: &'a mut Stream,
     kinds: Vec<Kind>,
@@ -229,23 +245,33 @@ struct Generator<'a> {
 impl Generator<'_> {
     /// Adds up to four faults that occur together, or wait for the same event.
     fn episode(&mut self, at: Nanos) {
-        let trigger = match (self.stream.below(13), self.focus) {
+        let trigger = match (self.stream.below(14), self.focus) {
             (0, _) => Trigger::LeaderChange,
             (1, _) => Trigger::IsrChange,
             (2, _) | (5, Focus::Metadata) => Trigger::Election,
-            (3 | 4, _) | (5 | 6, Focus::Replication) => Trigger::IsrProposal,
+            (3 | 4 | 13, _) | (5 | 6 | 8, Focus::Replication) => Trigger::IsrProposal,
             (7, _) => Trigger::Start,
             (5..=9, _) => self.request(),
+            (10, _) if self.nodes > 3 && self.kinds.contains(&Kind::Partition) => {
+                return self.split(at);
+            }
             _ => return self.timed_episode(at),
         };
+        // The trigger, and the timeouts that follow it, need time before the faults end.
+        let at = at - at.saturating_sub(STARTUP) / 3;
         // Most of these events occur only while the cluster recovers from another fault.
         if trigger == Trigger::IsrProposal || self.stream.coin() {
             let kind = self.often_a_restart();
-            self.push(kind, at, None);
+            let follower = Aim::Follower(self.stream.below(1_000) as u32);
+            let cause = self.push(kind, at, None);
+            if trigger == Trigger::IsrProposal {
+                cause.aim = follower;
+            }
         }
         let has_link = matches!(trigger, Trigger::Request(_) | Trigger::IsrProposal);
         let mut delay = 0;
-        for nth in 0..self.stream.within(1 + u64::from(has_link), 4) {
+        let most = self.stream.within(2, 4);
+        for nth in 0..self.stream.within(1 + u64::from(has_link), most) {
             // A request is often held up while one of the nodes that it concerns restarts.
             let kind = match (nth, has_link, self.stream.below(6)) {
                 (0, true, 0..=3) => Kind::StallPeers,
@@ -253,10 +279,15 @@ impl Generator<'_> {
                 (1, true, _) => self.often_a_restart(),
                 _ => *self.stream.pick(&self.kinds),
             };
-            let end = *self.stream.pick(&[Aim::Source, Aim::Target, Aim::Target]);
+            let end = if self.stream.one_in(4) {
+                Aim::Source
+            } else {
+                Aim::Target
+            };
             let fault = self.push(kind, at, Some((trigger, delay)));
             if nth == 1 && has_link {
-                fault.aim = end;
+                // The node returns while the request is still pending.
+                (fault.aim, fault.down) = (end, fault.down.min(SECOND));
             }
             delay += self.stream.size(10_000, 2 * SECOND);
         }
@@ -281,7 +312,7 @@ impl Generator<'_> {
         let is_restart = |kind: &Kind| matches!(kind, Kind::Kill | Kind::PowerCut | Kind::Stop);
         let restart = self.kinds.iter().copied().find(is_restart);
         let any = *self.stream.pick(&self.kinds);
-        restart.filter(|_| !self.stream.one_in(4)).unwrap_or(any)
+        restart.filter(|_| !self.stream.one_in(6)).unwrap_or(any)
     }
 
     /// Adds the faults that are not part of an episode.
@@ -311,7 +342,7 @@ impl Generator<'_> {
             self.add(STARTUP, Aim::All, Fault::SlowReads { lasts: horizon });
         }
         // One or two kinds of request fail or stall again and again.
-        for _ in 0..self.stream.below(3) {
+        for _ in 0..self.stream.below(3) + u64::from(self.focus == Focus::Transactions) {
             let trigger = self.request();
             for _ in 0..self.stream.size(8, 120) {
                 let what = match self.stream.below(4) {
@@ -329,9 +360,57 @@ impl Generator<'_> {
         }
     }
 
+    /// Deposes several leaders in a row, some just after their election. Their logs diverge, and
+    /// each returns with uncommitted records while its successor is away.
+    fn churn(&mut self, profile: Profile, script: &Script) {
+        let nth = self.stream.below(1_000) as u32;
+        let leader = match self.focus {
+            Focus::Metadata => Aim::Controller,
+            Focus::Replication => Aim::Leader(nth),
+            _ => *self.stream.pick(&[Aim::Leader(nth), Aim::Coordinator(nth)]),
+        };
+        let (election, timeout) = match leader {
+            Aim::Controller => (Trigger::Election, "controller.quorum.fetch.timeout.ms"),
+            _ => (Trigger::LeaderChange, "broker.session.timeout.ms"),
+        };
+        let failover = script.setting(timeout).map_or(SECOND, |ms| ms * MS);
+        let mut at = self.stream.within(STARTUP, script.horizon / 2);
+        for round in 0..self.stream.within(3, 12) {
+            // An outage may extend the horizon, and needs that time without other faults.
+            let Some(left) = script.horizon.checked_sub(at) else {
+                return;
+            };
+            let lasts = self.stream.within(failover, 5 * failover / 2).min(left);
+            let what = match (profile, self.stream.below(4)) {
+                (Profile::Crashes, 0 | 1) => Fault::Pause { lasts },
+                (Profile::Crashes, _) | (Profile::Mixed, 0) => Fault::Kill { effects: None },
+                _ => cut_off(u8::MAX, lasts),
+            };
+            let delay = self.stream.size(100 * US, 300 * MS);
+            let follows_election = round > 0 && self.stream.coin();
+            let fault = self.add(at, leader, what);
+            fault.down = lasts;
+            if follows_election {
+                fault.at -= failover / 2;
+                (fault.aim, fault.after) = (Aim::Source, Some((election, delay)));
+            }
+            at += self.stream.within(failover, 3 * failover / 2);
+        }
+    }
+
+    /// Splits the network into two sides, each of which stays connected.
+    fn split(&mut self, at: Nanos) {
+        let side = self.stream.within(1, (1 << self.nodes) - 2) as u8;
+        let lasts = self.lasts();
+        for node in (0..self.nodes).filter(|node| side >> node & 1 == 1) {
+            self.add(at, Aim::Node(node as i32 + 1), cut_off(!side, lasts));
+        }
+    }
+
     /// Makes all voters lose their disks together. Later restarts advance the epoch of their new
     /// history, which the other nodes would otherwise ignore.
-    fn lose_quorum(&mut self, horizon: Nanos) {
+    fn lose_quorum(&mut self, script: &Script) {
+        let horizon = script.horizon;
         let at = self.stream.size(STARTUP, horizon / 2);
         let kind = *self.stream.pick(&[
             Kind::Wipe,
@@ -343,7 +422,13 @@ impl Generator<'_> {
         let (what, backup) = (self.fault(kind), self.stream.below(at));
         self.add(backup, Aim::Voters, Fault::Backup);
         self.add(at, Aim::Voters, what);
-        for _ in 0..self.stream.within(0, 4) {
+        // The other nodes may meet that history only after it has grown.
+        if !self.stream.one_in(3) {
+            let others = u8::MAX << script.topology.controllers().count();
+            let lasts = self.stream.within(horizon / 4, horizon);
+            self.add(at, Aim::Voters, cut_off(others, lasts));
+        }
+        for _ in 0..self.stream.within(1, 5) {
             let at = self.stream.within(at, horizon);
             self.add(at, Aim::Voters, Fault::Kill { effects: None });
         }
@@ -469,7 +554,7 @@ impl Generator<'_> {
                 lasts,
             },
             Kind::StallPeers => Fault::StallPeers {
-                lasts: stream.size(3 * SECOND, 40 * SECOND),
+                lasts: stream.size(5 * SECOND, 40 * SECOND),
             },
             Kind::BreakPeers => Fault::BreakPeers {
                 how: faults::break_how(stream),

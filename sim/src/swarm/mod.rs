@@ -121,7 +121,8 @@ fn generate(seed: u64, profile: Profile) -> Script {
         // With the production limits, one read from memory loads all of a small log.
         script.limits = Some(seed);
     }
-    script.aged |= focus == Focus::Transactions && stream(23).one_in(4);
+    script.aged |=
+        matches!(focus, Focus::Transactions | Focus::Coordinators) && stream(23).one_in(3);
     add_clients(draw, focus, &mut script);
     let may_have_groups = matches!(focus, Focus::Everything | Focus::Coordinators) && !is_secured;
     let has_groups = is_groups || may_have_groups && stream(30).one_in(6);
@@ -162,6 +163,7 @@ fn shape(draw: Draw, profile: Profile) -> (Profile, Profile, u64) {
     let size = match (profile, stream(13).below(8)) {
         (Profile::Single | Profile::Cluster | Profile::Quorum, _) => profile,
         (Profile::Mixed, 0) => Profile::Quorum,
+        (Profile::Mixed, 5) if stream(27).coin() => Profile::Quorum,
         (Profile::Groups, 0..=5) | (Profile::Share, 0..=6) => Profile::Cluster,
         (_, 0..=4) => Profile::Cluster,
         _ => Profile::Single,

@@ -3,7 +3,7 @@
 
 use super::cluster::{Focus, STARTUP, add_client, partitions};
 use crate::draw::Stream;
-use crate::script::{ConfigResource, MS, Nanos, Operation, Place, SECOND, Script, Versions};
+use crate::script::{ConfigResource, MS, Nanos, Operation, Place, SECOND, Script, US, Versions};
 
 /// Configs that may change at any time without deleting data: the topic's name, the broker's name,
 /// and the range of values.
@@ -61,10 +61,9 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
         let hot = [0, 1].map(|partition| Place { topic, partition });
         repeat(stream, count, &|stream| reassign(stream, script, &hot, 0));
     }
-    add_cancellations(stream, &mut ops);
+    add_cancellations(stream, script, &mut ops);
     if script.is_cluster() && matches!(focus, Focus::Everything | Focus::Replication) {
-        let load = steady_load(stream, script.horizon, &places);
-        add_client(script, stream.coin(), load);
+        add_load(stream, focus, script, &places, &mut ops);
     }
     if !ops.is_empty() {
         add_client(script, false, ops);
@@ -155,8 +154,8 @@ pub(super) fn reassign(
     }
 }
 
-/// Cancels some of the moves while they may still be in progress.
-fn add_cancellations(stream: &mut Stream, ops: &mut Vec<(Nanos, Operation)>) {
+/// Cancels some of the moves while they may still be in progress, often because of a fault.
+fn add_cancellations(stream: &mut Stream, script: &Script, ops: &mut Vec<(Nanos, Operation)>) {
     let mut cancellations = Vec::new();
     for (at, op) in ops.iter() {
         if let Operation::Reassign { place, replicas } = op
@@ -164,26 +163,61 @@ fn add_cancellations(stream: &mut Stream, ops: &mut Vec<(Nanos, Operation)>) {
             && stream.one_in(4)
         {
             let (place, replicas) = (*place, Vec::new());
-            let at = at + stream.size(10 * MS, 5 * SECOND);
+            let outages = script.faults.iter().filter(|it| it.down > 0);
+            let later: Vec<Nanos> = outages.map(|it| it.at).filter(|it| at < it).collect();
+            let cause = match later.is_empty() || stream.coin() {
+                true => *at,
+                false => *stream.pick(&later),
+            };
+            let at = cause + stream.size(10 * MS, 5 * SECOND);
             cancellations.push((at, Operation::Reassign { place, replicas }));
         }
     }
     ops.append(&mut cancellations);
 }
 
-fn steady_load(stream: &mut Stream, horizon: Nanos, places: &[Place]) -> Vec<(Nanos, Operation)> {
+/// Adds a producer that keeps a few partitions busy. The operator may move their leaders, and a lag
+/// monitor may list their offsets.
+fn add_load(
+    stream: &mut Stream,
+    focus: Focus,
+    script: &mut Script,
+    places: &[Place],
+    ops: &mut Vec<(Nanos, Operation)>,
+) {
     // Transactions have their own topics, whose numbers come last.
     let plain = places.iter().filter(|place| place.topic < 100).count();
+    if plain == 0 {
+        return;
+    }
     let hot: Vec<Place> = (0..stream.within(1, 4))
-        .filter(|_| plain > 0)
         .map(|_| *stream.pick(&places[..plain]))
         .collect();
-    let interval = (horizon / stream.size(40, 400)).max(10 * MS);
-    let times = (STARTUP..horizon)
-        .step_by(interval as usize)
-        .filter(|_| !hot.is_empty());
-    let produce = |at| {
-        let (places, bytes) = (vec![*stream.pick(&hot)], stream.size(100, 400) as u32);
+    let interval = (script.horizon / stream.size(40, 400)).max(10 * MS);
+    let times = (STARTUP..script.horizon).step_by(interval as usize);
+    let mut writes: Vec<_> = times.map(|at| (at, *stream.pick(&hot))).collect();
+    let moves_leaders = focus == Focus::Replication && stream.coin();
+    for _ in 0..stream.size(4, 24) * u64::from(moves_leaders) {
+        let (at, place) = (stream.within(STARTUP, script.horizon), *stream.pick(&hot));
+        ops.push((at - 200 * MS, reassign(stream, script, &[place], 0)));
+        ops.push((at, Operation::ElectLeaders));
+        // A steady load alone rarely has a write in flight when the leader changes.
+        writes.extend((0..6).map(|_| (at + stream.size(50 * US, 20 * MS), place)));
+    }
+    if stream.one_in(3) {
+        let list = |&(at, place)| {
+            (
+                at,
+                Operation::ListOffsets {
+                    places: vec![place],
+                    timestamp: -1,
+                },
+            )
+        };
+        add_client(script, false, writes.iter().map(list).collect());
+    }
+    let produce = |(at, place)| {
+        let (places, bytes) = (vec![place], stream.size(100, 400) as u32);
         (
             at,
             Operation::Produce {
@@ -196,5 +230,6 @@ fn steady_load(stream: &mut Stream, horizon: Nanos, places: &[Place]) -> Vec<(Na
             },
         )
     };
-    times.map(produce).collect()
+    let load = writes.into_iter().map(produce).collect();
+    add_client(script, stream.coin(), load);
 }

@@ -12,11 +12,24 @@ use crate::script::{
 /// The first topic and group number. Other clients use lower numbers.
 const FIRST: u32 = 101;
 
+/// How long the producers of a seed live.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lifetime {
+    /// Each sends InitProducerId once and is then idle at first, so it outlives its coordinator.
+    Long,
+    /// Each transaction has a new id, so partitions keep meeting new producers.
+    Short,
+    /// Half of the producers change their id now and then.
+    Mixed,
+}
+
 /// The optional features of a transactional workload. Each seed enables a random subset.
 #[derive(Clone, Copy, Debug)]
 struct Features {
     offsets: bool,
-    older: bool,
+    /// How many of four producers use transaction version 1.
+    older: u64,
+    lifetime: Lifetime,
     /// Two producers share a transactional id.
     zombies: bool,
     pauses: bool,
@@ -37,17 +50,24 @@ struct Features {
 
 impl Features {
     fn draw(stream: &mut Stream, latency: Nanos) -> Features {
+        let (lifetime, older) = *stream.pick(&[
+            (Lifetime::Long, [0, 0, 0, 2]),
+            (Lifetime::Short, [2, 3, 4, 4]),
+            (Lifetime::Mixed, [0, 2, 2, 4]),
+        ]);
+        let is_steady = lifetime == Lifetime::Long;
         Features {
             offsets: !stream.one_in(3),
-            older: !stream.one_in(4),
-            zombies: stream.coin(),
-            pauses: stream.coin(),
-            abandons: stream.coin(),
+            older: *stream.pick(&older),
+            lifetime,
+            zombies: !is_steady && !stream.one_in(3),
+            pauses: !is_steady && !stream.one_in(3),
+            abandons: !is_steady && stream.coin(),
             aborts: stream.coin(),
-            pipelined: !stream.one_in(4),
+            pipelined: !stream.one_in(8),
             short_timeout: stream.coin(),
             random_versions: stream.one_in(3),
-            bursts: stream.coin(),
+            bursts: stream.one_in(3),
             mixed: stream.coin(),
             rolls: stream.coin(),
             slow: stream.one_in(3),
@@ -65,6 +85,8 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     // A cluster costs more to start, so it gets more work.
     let is_cluster = script.is_cluster();
     let scale = 1 + u64::from(is_cluster);
+    let is_long_lived = features.lifetime == Lifetime::Long;
+    script.aged |= is_long_lived && stream.coin();
     settings(stream, script);
     let topics: Vec<(u32, i32)> = (0..stream.within(1, 2) as u32)
         .map(|nth| (FIRST + nth, stream.within(1, 3) as i32))
@@ -89,7 +111,7 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     let creations = creations.map(|topic| (0, create(stream, &features, *topic)));
     let mut creations: Vec<(Nanos, Operation)> = creations.collect();
     for id in 1..=stream.within(1, 2 + scale) as u32 {
-        let many = if features.zombies && stream.coin() {
+        let many = if features.zombies && (id == 1 || stream.one_in(3)) {
             2
         } else {
             1
@@ -99,16 +121,18 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
             false => stream.size(2_000, 20_000),
         };
         for _ in 0..many {
-            let older = features.older && stream.coin();
+            let older = stream.below(4) < features.older;
             let mut ops = std::mem::take(&mut creations);
-            // A short-lived producer changes its id, so partitions keep meeting new producer ids.
-            let is_short_lived = stream.coin();
+            let changes_id = features.lifetime == Lifetime::Mixed && stream.coin();
             let (mut id, mut times) = (id, times(stream, &features, horizon, scale));
             // The internal topics are then created before the faults of a cluster start.
-            times.extend(is_cluster.then_some(0));
+            times.extend((is_cluster || is_long_lived).then_some(0));
             times.sort_unstable();
             for at in times {
-                id += 10 * u32::from(is_short_lived && stream.coin());
+                id += 10
+                    * u32::from(
+                        features.lifetime == Lifetime::Short || changes_id && stream.coin(),
+                    );
                 ops.push((
                     at,
                     transact(stream, &features, id, older, timeout_ms, &places),
@@ -209,7 +233,10 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
 
 /// Generates start times, either uniformly or in one burst.
 fn times(stream: &mut Stream, features: &Features, horizon: Nanos, scale: u64) -> Vec<Nanos> {
-    let begin = (horizon / 10).min(300 * MS);
+    let begin = match features.lifetime {
+        Lifetime::Long => stream.within(horizon / 4, 3 * horizon / 4),
+        Lifetime::Short | Lifetime::Mixed => (horizon / 10).min(300 * MS),
+    };
     let end = horizon - horizon / 20;
     let start = stream.within(begin, end);
     let many = stream.size(4 * scale, 60);
@@ -233,7 +260,18 @@ fn transact(
     timeout_ms: u64,
     places: &[Place],
 ) -> Operation {
-    let writes = (0..stream.size(1, 6)).map(|_| some(stream, places));
+    // The batches of one key follow each other on one connection.
+    let has_one_key = stream.one_in(if features.lifetime == Lifetime::Short {
+        2
+    } else {
+        8
+    });
+    let targets = match has_one_key {
+        true => std::slice::from_ref(stream.pick(places)),
+        false => places,
+    };
+    let least = 1 + u64::from(features.lifetime == Lifetime::Short);
+    let writes = (0..stream.size(least, 6)).map(|_| some(stream, targets));
     let writes: Vec<Vec<Place>> = writes.collect();
     let offsets = features.offsets && stream.coin();
     let pauses = features.pauses && stream.one_in(4);
@@ -246,6 +284,7 @@ fn transact(
         bytes: stream.size(100, 1_500) as u32,
         offsets: offsets.then(|| (FIRST + stream.below(2) as u32, some(stream, places))),
         pause: match pauses {
+            true if timeout_ms < 1_000 && stream.coin() => 2 * timeout_ms * MS,
             true => stream.size(1, 2 * timeout_ms) * MS,
             false => 0,
         },
@@ -265,7 +304,7 @@ fn transact(
 
 /// Generates a read of the transactions' results, or a non-transactional write.
 fn read_or_write(stream: &mut Stream, features: &Features, places: &[Place]) -> Operation {
-    match stream.below(8) {
+    match stream.below(10) {
         0 | 1 if features.mixed => Operation::Produce {
             places: some(stream, places),
             acks: -1,
@@ -281,6 +320,10 @@ fn read_or_write(stream: &mut Stream, features: &Features, places: &[Place]) -> 
         4 => Operation::Seek {
             place: *stream.pick(places),
             to_end: false,
+        },
+        5 | 6 => Operation::ListOffsets {
+            places: places.to_vec(),
+            timestamp: -1,
         },
         _ => Operation::Fetch {
             places: some(stream, places),
