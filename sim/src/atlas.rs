@@ -163,6 +163,16 @@ impl Atlas {
         (since, away)
     }
 
+    /// When the longest of the faults began that keep a node away now.
+    pub fn away_since(&self, node: NodeId, now: Nanos) -> Option<Nanos> {
+        self.entries()
+            .zip(&self.nodes)
+            .find_map(|((at, entry), of)| {
+                let is_away = matches!(entry, Entry::Away { until } if now < *until);
+                (is_away && *of == Some(node)).then_some(at)
+            })
+    }
+
     /// All entries, in order of time.
     pub fn entries(&self) -> impl Iterator<Item = (Nanos, &Entry)> {
         self.entries.iter().map(|(at, entry)| (*at, entry))

@@ -1,17 +1,18 @@
 //! Replays `__consumer_offsets` from disk into each group's last metadata and committed offsets.
 //!
-//! The replay shares only the codecs with the broker. A transactional commit takes effect at its
-//! marker, unless a later record has committed the same partition.
+//! The replay shares only codecs and data types with the broker. A transactional commit takes
+//! effect at its marker, unless a later record has committed the same partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_coordinator::{ClassicGroupMetadata, CommittedOffset, StoredMember};
+use ottla_machine::Offset;
 use ottla_media::Media;
-use ottla_protocol::messages::GroupRecord;
+use ottla_protocol::messages::{GroupMetadataValue, GroupRecord};
 use ottla_record::{Batches, COMMIT, HEADER_LEN, control_kind};
 
-use crate::groups::Commit;
 use crate::on_disk;
 
 /// The group coordinator's internal topic.
@@ -24,22 +25,9 @@ const MAX_DECOMPRESSED: usize = 64 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
     /// Its last GroupMetadata record, if any.
-    pub formed: Option<GroupMetadataRecord>,
+    pub formed: Option<ClassicGroupMetadata>,
     /// Its committed offsets, by topic and partition.
-    pub commits: BTreeMap<(Arc<str>, i32), Commit>,
-}
-
-/// The content of a GroupMetadata record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupMetadataRecord {
-    /// Its generation.
-    pub generation: i32,
-    /// Its assignor.
-    pub protocol: Option<Arc<str>>,
-    /// Its leader's member id.
-    pub leader: Option<Arc<str>>,
-    /// Each member's id, `group.instance.id` and assignment.
-    pub members: Vec<(Arc<str>, Option<Arc<str>>, Bytes)>,
+    pub commits: BTreeMap<(Arc<str>, i32), CommittedOffset>,
 }
 
 /// Replays all partitions on a disk.
@@ -114,11 +102,10 @@ pub fn fold(
 /// Group, topic and partition.
 type Key = (Arc<str>, Arc<str>, i32);
 
-/// The log offset of each commit, and the pending commits of open transactions.
+/// The pending commits of open transactions, by producer id.
 #[derive(Default)]
 struct Offsets {
-    at: BTreeMap<Key, i64>,
-    pending: BTreeMap<i64, BTreeMap<Key, (i64, Commit)>>,
+    pending: BTreeMap<i64, BTreeMap<Key, CommittedOffset>>,
 }
 
 impl Offsets {
@@ -133,74 +120,73 @@ impl Offsets {
             GroupRecord::OffsetCommit(key, value) => {
                 let topic: Arc<str> = Arc::from(&*key.topic);
                 let key = (Arc::from(&*key.group), topic, key.partition);
-                let commit = value.map(|value| Commit {
+                let commit = value.map(|value| CommittedOffset {
                     offset: value.offset,
-                    metadata: Arc::from(&*value.metadata),
+                    leader_epoch: value.leader_epoch,
+                    metadata: (*value.metadata).into(),
+                    commit_timestamp: value.commit_timestamp,
+                    expire_timestamp: value.expire_timestamp,
+                    topic_id: value.topic_id,
+                    at: Offset(at),
                 });
                 match (producer, commit) {
                     (Some(producer), Some(commit)) => {
                         let pending = self.pending.entry(producer).or_default();
-                        pending.insert(key, (at, commit));
+                        pending.insert(key, commit);
                     }
-                    (_, commit) => {
-                        if commit.is_none() {
-                            let pending = self.pending.values_mut();
-                            pending.for_each(|commits| _ = commits.remove(&key));
-                        }
-                        self.put(at, key, commit, groups);
+                    (None, Some(commit)) => {
+                        let group = groups.entry(key.0).or_default();
+                        group.commits.insert((key.1, key.2), commit);
+                    }
+                    (_, None) => {
+                        let pending = self.pending.values_mut();
+                        pending.for_each(|commits| _ = commits.remove(&key));
+                        let group = groups.entry(key.0).or_default();
+                        group.commits.remove(&(key.1, key.2));
                     }
                 }
             }
             GroupRecord::GroupMetadata(key, value) => {
                 let group = groups.entry(Arc::from(&*key.group)).or_default();
-                group.formed = value.map(|value| {
-                    let members = value.members.iter();
-                    let members = members.map(|member| {
-                        let instance = member.group_instance_id.as_deref().map(Arc::from);
-                        let assignment = Bytes::copy_from_slice(&member.assignment);
-                        (Arc::from(&*member.member_id), instance, assignment)
-                    });
-                    GroupMetadataRecord {
-                        generation: value.generation,
-                        protocol: value.protocol.as_deref().map(Arc::from),
-                        leader: value.leader.as_deref().map(Arc::from),
-                        members: members.collect(),
-                    }
-                });
+                group.formed = value.as_ref().map(metadata);
             }
             _ => {}
-        }
-    }
-
-    fn put(
-        &mut self,
-        at: i64,
-        key: Key,
-        commit: Option<Commit>,
-        groups: &mut BTreeMap<Arc<str>, Group>,
-    ) {
-        let group = groups.entry(Arc::clone(&key.0)).or_default();
-        let of = (Arc::clone(&key.1), key.2);
-        match commit {
-            Some(commit) => {
-                group.commits.insert(of, commit);
-                self.at.insert(key, at);
-            }
-            None => {
-                group.commits.remove(&of);
-                self.at.remove(&key);
-            }
         }
     }
 
     /// Applies a transaction marker.
     fn end(&mut self, producer: i64, commits: bool, groups: &mut BTreeMap<Arc<str>, Group>) {
         let pending = self.pending.remove(&producer).unwrap_or_default();
-        for (key, (at, commit)) in pending.into_iter().filter(|_| commits) {
-            if self.at.get(&key).is_none_or(|newer| *newer < at) {
-                self.put(at, key, Some(commit), groups);
+        for ((group, topic, index), commit) in pending.into_iter().filter(|_| commits) {
+            let (commits, key) = (
+                &mut groups.entry(group).or_default().commits,
+                (topic, index),
+            );
+            if commits.get(&key).is_none_or(|other| other.at < commit.at) {
+                commits.insert(key, commit);
             }
         }
+    }
+}
+
+fn metadata(value: &GroupMetadataValue<'_>) -> ClassicGroupMetadata {
+    let members = value.members.iter().map(|member| StoredMember {
+        id: Arc::from(&*member.member_id),
+        instance: member.group_instance_id.as_deref().map(Arc::from),
+        client_id: Arc::from(&*member.client_id),
+        client_host: Arc::from(&*member.client_host),
+        rebalance_timeout_ms: member.rebalance_timeout,
+        session_timeout_ms: member.session_timeout,
+        subscription: Bytes::copy_from_slice(&member.subscription),
+        assignment: Bytes::copy_from_slice(&member.assignment),
+    });
+    ClassicGroupMetadata {
+        protocol_type: Arc::from(&*value.protocol_type),
+        generation: value.generation,
+        protocol: value.protocol.as_deref().map(Arc::from),
+        leader: value.leader.as_deref().map(Arc::from),
+        since: value.current_state_timestamp,
+        members: members.collect(),
     }
 }
 

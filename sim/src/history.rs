@@ -139,6 +139,7 @@ pub enum Ask {
     },
     DescribeConfigs {
         name: Arc<str>,
+        documentation: bool,
     },
     DeleteRecords {
         parts: Vec<(Named, i64)>,
@@ -389,6 +390,8 @@ pub enum Seen<'a> {
     },
     /// A user has sent a login or a request, or has received its response.
     User(&'a Arc<UserRequest>, Option<Outcome>),
+    /// The node has logged this warning.
+    Warned(&'a str),
     /// A process has started.
     Started {
         /// Its id ([`crate::topology::life`]).

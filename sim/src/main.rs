@@ -116,7 +116,7 @@ fn with_script(file: &Path, act: impl FnOnce(Script) -> ExitCode) -> ExitCode {
 
 /// Runs the seeds, reports their failures and writes the output files.
 fn campaign(hunt: &Hunt, outputs: &Outputs) -> Result<Summary, ExitCode> {
-    let summary = hunt::hunt(hunt, |summary| eprintln!("{}", line(summary)));
+    let summary = hunt::hunt(hunt, show_progress);
     if let Some(file) = &outputs.hashes {
         let lines: Vec<String> = hunt::lines(&summary.hashes).collect();
         if let Err(why) = fs::write(file, lines.join("\n") + "\n") {
@@ -290,7 +290,7 @@ fn coverage(args: CoverageArgs) -> ExitCode {
             profile,
             ..hunt.clone()
         };
-        let more = hunt::hunt(&hunt, |summary| eprintln!("{}", line(summary)));
+        let more = hunt::hunt(&hunt, show_progress);
         println!("profile {profile:?}: {}", line(&more));
         show_failures(&hunt, &more, args.outputs.save.as_deref());
         for (site, count) in more.sites {
@@ -387,6 +387,13 @@ fn show(name: &str, script: &Arc<Script>, report: &Report) {
     if let Some(failure) = &report.failure {
         print!("{}", failing::describe(name, script, failure));
     }
+}
+
+/// Names the first failing seeds, so that they can be examined while a long campaign continues.
+fn show_progress(summary: &Summary) {
+    let failed = summary.failures.iter().take(8);
+    let seeds: String = failed.map(|(seed, _)| format!(", seed {seed}")).collect();
+    eprintln!("{}{seeds}", line(summary));
 }
 
 fn line(summary: &Summary) -> String {

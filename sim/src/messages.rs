@@ -16,7 +16,7 @@ pub fn say(seen: &Seen<'_>) -> String {
         Seen::User(it, None) => format!("#{} to {} {:?}", it.id, it.node.0, it.body),
         Seen::User(it, Some(outcome)) => format!("#{} -> {outcome:?}", it.id),
         Seen::DiskLost => "has lost data".to_owned(),
-        Seen::Cluster(_) | Seen::Tick => String::new(),
+        Seen::Cluster(_) | Seen::Tick | Seen::Warned(_) => String::new(),
         Seen::Answered(asked, reply) => format!("#{} -> {}", asked.number, response(reply)),
         Seen::Lost(asked) => format!("#{} -> no response: connection lost", asked.number),
         Seen::HungUp { client, open } => {

@@ -118,16 +118,20 @@ fn timeouts(script: &Script) -> QuorumSettings {
     }
 }
 
+/// How long the quorum may take to notice that its leader is down, and to elect another.
+pub fn election_time(script: &Script) -> Nanos {
+    let quorum = timeouts(script);
+    (2 * quorum.fetch_timeout_ms + 6 * quorum.election_timeout_ms) as u64 * MS
+}
+
 /// How long the nodes of a script may take to recover from a fault: a few rounds of elections,
 /// then a broker session, and time to connect again.
 pub fn recovery_time(script: &Script) -> Nanos {
     if !script.is_cluster() {
         return 0;
     }
-    let quorum = timeouts(script);
-    let election = 2 * quorum.fetch_timeout_ms + 6 * quorum.election_timeout_ms;
     let session = script.setting("broker.session.timeout.ms").unwrap_or(9_000);
-    (election as u64 + session) * MS + 12 * SECOND
+    election_time(script) + session * MS + 12 * SECOND
 }
 
 /// The `min.insync.replicas` that a node applies to a topic.
@@ -136,4 +140,11 @@ pub fn min_isr(script: &Script, image: &Image, topic: &str, node: NodeId) -> usi
     image
         .layers(Some(topic), node, &settings)
         .integer("min.insync.replicas") as usize
+}
+
+/// Whether a controller may elect an out-of-sync replica of a topic.
+pub fn allows_unclean(script: &Script, image: &Image, topic: &str, node: NodeId) -> bool {
+    let settings = settings(script, node);
+    let layers = image.layers(Some(topic), node, &settings);
+    layers.text("unclean.leader.election.enable").as_deref() == Some("true")
 }

@@ -30,6 +30,16 @@ pub struct LoggedTransaction {
     pub status: i8,
     /// Its topics and partitions.
     pub partitions: BTreeSet<(String, i32)>,
+    /// The previous and the next producer id, or -1.
+    pub other_ids: (i64, i64),
+    /// Its timeout.
+    pub timeout_ms: i32,
+    /// The wall time at which it started, or -1.
+    pub started_ms: i64,
+    /// The wall time of the record.
+    pub updated_ms: i64,
+    /// The client's transaction version.
+    pub version: i16,
 }
 
 /// The state of each transactional id.
@@ -85,6 +95,11 @@ fn apply(
         producer: (value.producer_id, value.producer_epoch),
         status: value.transaction_status,
         partitions: partitions.collect(),
+        other_ids: (value.previous_producer_id, value.next_producer_id),
+        timeout_ms: value.transaction_timeout_ms,
+        started_ms: value.transaction_start_timestamp_ms,
+        updated_ms: value.transaction_last_update_timestamp_ms,
+        version: value.client_transaction_version,
     };
     Ok((log.insert(id, transaction.clone()), Some(transaction)))
 }

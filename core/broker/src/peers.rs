@@ -338,7 +338,12 @@ impl Peers {
     /// Builds the fetch for a round in the session with its leader. No round may be skipped,
     /// because each lists only changes.
     pub fn fetch_for(&mut self, round: FetchRound) -> ReplicaFetch {
-        self.sessions.entry(round.leader).or_default().next(round)
+        self.session(round.leader).next(round)
+    }
+
+    fn session(&mut self, leader: NodeId) -> &mut ReplicaSession {
+        let session = self.sessions.entry(leader);
+        session.or_insert_with(|| ReplicaSession::new(self.switch))
     }
 
     /// Records the incarnation of a leader to which a fetch is sent.
@@ -451,7 +456,7 @@ impl Peers {
             }
             (PeerCall::Called(id, _), result) => PeerResult::Called(id, result.ok()),
             (PeerCall::Replicate(fetch, _), result) => {
-                let session = self.sessions.entry(fetch.leader).or_default();
+                let session = self.session(fetch.leader);
                 let read = result.ok();
                 let read = read.and_then(|(version, body)| {
                     replicas::read_response(&fetch, session, version, &body)

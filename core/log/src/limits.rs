@@ -42,6 +42,10 @@ pub const CACHE_BYTES: Limit = Limit::new("bytes of a tail", 128 << 10, 1);
 /// size suggests.
 pub const CACHE_BATCHES: Limit = Limit::new("batches of a tail", 16 << 10, 1);
 
+/// Batches smaller than this are coalesced, so that they form one allocation and one part of a
+/// response instead of many.
+pub const SMALL_BATCH: Limit = Limit::new("a small batch", 4 << 10, 1);
+
 /// Batches of at least this size are not cached in memory after they are written. In measurements,
 /// sending from the page cache costs the same as sending from memory at 4 KiB, and a third less at
 /// 16 KiB. It also saves a copy, and lets the receive buffer be reused while it is still in the CPU

@@ -418,8 +418,13 @@ impl Client {
         let version = self.version(ApiKey::DescribeConfigs, &mut task.stream, 0, i16::MAX);
         let name = self.topics.name(topic);
         let frame = self.frame(ApiKey::DescribeConfigs, version);
-        let bytes = frame.describe_configs(&name, task.stream.coin());
-        self.send_request(task, frame, Ask::DescribeConfigs { name }, bytes, 0, acts);
+        let (synonyms, documentation) = (task.stream.coin(), version >= 3 && task.stream.coin());
+        let bytes = frame.describe_configs(&name, synonyms, documentation);
+        let ask = Ask::DescribeConfigs {
+            name,
+            documentation,
+        };
+        self.send_request(task, frame, ask, bytes, 0, acts);
     }
 
     fn send_epoch_end(

@@ -16,7 +16,7 @@ use ottla_protocol::messages::{
     FetchResponse, IncrementalAlterConfigsRequest, VoteRequest, VoteResponse,
     WriteTxnMarkersRequest,
 };
-use ottla_protocol::{ApiKey, DecodeError, Reader, Records, RequestHeader, ResponseHeader, Uuid};
+use ottla_protocol::{ApiKey, DecodeError, Reader, Records, RequestHeader, ResponseHeader};
 
 use super::{Link, NodeId};
 use crate::places::Partition;
@@ -366,11 +366,9 @@ pub(super) fn older_registration(frame: &[u8]) -> Option<Bytes> {
 /// The frame with a later leader epoch in its first batch of a partition, if it has one.
 fn with_later_epoch(frame: &Bytes, response: &FetchResponse<'_>) -> Option<Bytes> {
     const EPOCH: usize = 12;
-    let topics = response
+    let records = response
         .responses
         .iter()
-        .filter(|it| it.topic_id != Uuid(1u128.to_be_bytes()));
-    let records = topics
         .flat_map(|topic| &topic.partitions)
         .find_map(|it| match it.records {
             Some(Records::Bytes(bytes)) if bytes.len() > EPOCH + 4 => Some(bytes),

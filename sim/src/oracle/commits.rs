@@ -134,7 +134,11 @@ impl Oracle for Commits {
             }
             let of = (Arc::clone(topic), *index);
             let shown = groups.get(group).and_then(|group| group.commits.get(&of));
-            let said = self.check_offset(scene, key, asked, shown);
+            let shown = shown.map(|it| Commit {
+                offset: it.offset,
+                metadata: Arc::from(&*it.metadata),
+            });
+            let said = self.check_offset(scene, key, asked, shown.as_ref());
             let said = said.map_err(|what| format!("after a restart {what}"));
             if let Err(what) = said {
                 return fired(NAME, what);

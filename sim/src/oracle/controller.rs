@@ -1,10 +1,14 @@
 //! The controller's decisions, checked as each batch of metadata is committed.
 //!
-//! - A partition's leader is in its ISR, and the ISR and the ELR are replicas. A new leader has a
-//!   new leader epoch, and epochs never decrease.
+//! - A partition's leader is in its ISR, and the ISR and the ELR are replicas. A new leader or
+//!   the removal of a replica starts a new leader epoch, and epochs never decrease.
 //! - Only an active broker joins an ISR or is elected.
+//! - Only members of the ISR join the ELR.
+//! - Unless the topic allows unclean elections, a reassignment keeps a member of the ISR, or else of
+//!   the ELR, or else the last known leader.
 //! - A new partition spans as many racks as it can.
-//! - A running broker is not fenced before its session expires, unless its ports were refused.
+//! - A running broker is not fenced or replaced before its session expires, unless its ports were
+//!   refused.
 //! - A feature changes only to a level that every registered voter supports.
 //! - Producer id blocks never overlap, and a client gets an id only once its block is committed.
 //! - Config values are stored without surrounding spaces.
@@ -16,17 +20,18 @@ use std::collections::BTreeSet;
 
 use ottla_machine::NodeId;
 use ottla_metadata::{Delta, Image};
+use ottla_protocol::Uuid;
 
 use super::metadata_replay::differs;
 use super::{Oracle, Rest, Scene, Verdict, fired};
 use crate::atlas::Entry;
-use crate::history::{Reply, Seen};
+use crate::history::{Partition, Reply, Seen};
 use crate::net::RpcEvent;
 use crate::observer::{Assignment, ClusterEvent, MetadataCommit, describe_assignment};
 use crate::script::{Chance, MS, Nanos, Operation, Place};
 use crate::topology::{MAX_NODES, index};
 use crate::transactions::TransactionResponse;
-use crate::{group_log, transactions};
+use crate::{group_log, node_config, transactions};
 
 const NAME: &str = "controller";
 
@@ -78,7 +83,12 @@ impl Oracle for Controller {
                 before,
                 after,
             }) => {
-                let Some(why) = self.broken_rule(before.as_ref(), after) else {
+                let is_unclean = before
+                    .as_ref()
+                    .is_some_and(|it| removes_candidates(it, after))
+                    && !self.allows_unclean(scene, *partition);
+                let unclean = is_unclean.then_some("the last complete replicas were removed");
+                let Some(why) = self.broken_rule(before.as_ref(), after).or(unclean) else {
                     return Ok(());
                 };
                 let before = before
@@ -184,7 +194,6 @@ impl Controller {
             if let (Some(old), Some(new)) = (before.broker(id), after.broker(id))
                 && old.is_active()
                 && new.fenced
-                && old.epoch == new.epoch
             {
                 self.on_fenced(scene, id, commit.epoch)?;
             }
@@ -231,6 +240,14 @@ impl Controller {
         )
     }
 
+    fn allows_unclean(&self, scene: &Scene<'_>, partition: Partition) -> bool {
+        self.image
+            .topic(Uuid(partition.topic))
+            .is_some_and(|topic| {
+                node_config::allows_unclean(scene.script, &self.image, &topic.name, scene.node)
+            })
+    }
+
     fn broken_rule(&self, before: Option<&Assignment>, after: &Assignment) -> Option<&'static str> {
         let is_active = |id: &NodeId| self.image.broker(*id).is_some_and(|it| it.is_active());
         if after.has_leader() && !after.isr.contains(&after.leader) {
@@ -260,11 +277,38 @@ impl Controller {
             return (used.len() < available.len().min(after.replicas.len()))
                 .then_some("a rack is unused");
         };
-        let least = before.leader_epoch.0 + i32::from(before.leader != after.leader);
+        let is_complete = |id: &NodeId| before.isr.contains(id) || before.elr.contains(id);
+        if is_next(before, after) && !after.elr.iter().all(is_complete) {
+            return Some("an out-of-sync replica became eligible");
+        }
+        let needs_epoch = before.leader != after.leader || removes_replica(before, after);
+        let least = before.leader_epoch.0 + i32::from(needs_epoch);
         let is_stale =
             after.leader_epoch.0 < least || after.partition_epoch <= before.partition_epoch;
         is_stale.then_some("an epoch has not advanced")
     }
+}
+
+fn removes_replica(before: &Assignment, after: &Assignment) -> bool {
+    before
+        .replicas
+        .iter()
+        .any(|id| !after.replicas.contains(id))
+}
+
+/// Whether the change is a single one. The state between two changes in one batch is not observed.
+fn is_next(before: &Assignment, after: &Assignment) -> bool {
+    after.partition_epoch - 1 == before.partition_epoch
+}
+
+/// Whether a change removes all of the best candidates for leadership.
+fn removes_candidates(before: &Assignment, after: &Assignment) -> bool {
+    let is_removed = |id: &NodeId| !after.replicas.contains(id);
+    let mut candidates = [&before.isr, &before.elr, &before.last_known_elr].into_iter();
+    let best = candidates.find(|it| !it.is_empty());
+    // The proposal that completes a reassignment may admit the next leader.
+    let completes = after.has_leader() && before.removing.iter().any(is_removed);
+    is_next(before, after) && !completes && best.is_some_and(|it| it.iter().all(is_removed))
 }
 
 fn check_features(scene: &Scene<'_>, before: &Image, after: &Image) -> Verdict {

@@ -1,6 +1,6 @@
 //! An acknowledged DeleteRecords request deletes at least the requested records, and they never
-//! reappear, even after a crash. In a cluster, every in-sync replica has the new log start offset on
-//! its disk when the leader responds.
+//! reappear, even after a crash. In a cluster, every member of the ISR and the ELR has the new log
+//! start offset on its disk when the leader responds.
 
 use std::collections::BTreeMap;
 
@@ -147,11 +147,13 @@ fn assignment<'a>(scene: &Scene<'a>, of: Partition) -> Option<&'a ottla_metadata
     found.map(|it| &**it)
 }
 
-/// Checks the disks of an ISR that has not changed since partition epoch `epoch`.
+/// Checks the disks of an ISR and ELR that have not changed since partition epoch `epoch`.
 fn check_replicas(scene: &Scene<'_>, partition: Partition, epoch: i32, start: i64) -> Verdict {
     let unchanged = assignment(scene, partition).filter(|it| it.partition_epoch == epoch);
-    let isr = unchanged.into_iter().flat_map(|it| &it.isr);
-    for node in isr.filter(|it| scene.observer.losses[index(**it)].is_none()) {
+    let candidates = unchanged
+        .into_iter()
+        .flat_map(|it| it.isr.iter().chain(&it.elr));
+    for node in candidates.filter(|it| scene.observer.losses[index(**it)].is_none()) {
         let dir = &scene.observer.partitions[&partition].log.dir;
         let durable = scene.view(*node).media.durable_image();
         let checkpoint = on_disk::checkpoint(&durable, "log-start-offset-checkpoint");

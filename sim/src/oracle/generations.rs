@@ -215,6 +215,9 @@ impl Generations {
                 }
                 if leader == member {
                     self.leaders.insert(of, *generation);
+                } else {
+                    // A new coordinator may reuse an unsynced generation with another leader.
+                    self.leaders.remove(&of);
                 }
             }
             _ => {}

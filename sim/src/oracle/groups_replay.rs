@@ -4,11 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_coordinator::{Groups, StoredGroup};
+use ottla_coordinator::{CommittedOffset, Groups, StoredGroup};
 
 use super::{Oracle, Scene, Verdict, excuses, fired};
-use crate::group_log::{self, Group, GroupMetadataRecord};
-use crate::groups::Commit;
+use crate::group_log::{self, Group};
 use crate::observer::ReplicaState;
 use ottla_machine::NodeId;
 
@@ -111,26 +110,11 @@ fn differs(dir: &str, held: &Groups, replayed: &BTreeMap<Arc<str>, Group>) -> Ve
 }
 
 fn shown(stored: &StoredGroup) -> Group {
-    let formed = stored.metadata.as_ref().map(|it| {
-        let members = it.members.iter().map(|member| {
-            let id = Arc::clone(&member.id);
-            (id, member.instance.clone(), member.assignment.clone())
-        });
-        GroupMetadataRecord {
-            generation: it.generation,
-            protocol: it.protocol.clone(),
-            leader: it.leader.clone(),
-            members: members.collect(),
-        }
-    });
+    let formed = stored.metadata.as_deref().cloned();
     let mut commits = BTreeMap::new();
     for (topic, partitions) in &stored.topics {
         for (index, commit) in partitions {
-            let shown = Commit {
-                offset: commit.offset,
-                metadata: Arc::from(&*commit.metadata),
-            };
-            commits.insert((Arc::clone(topic), *index), shown);
+            commits.insert((Arc::clone(topic), *index), CommittedOffset::clone(commit));
         }
     }
     Group { formed, commits }

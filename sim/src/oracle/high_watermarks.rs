@@ -1,12 +1,16 @@
 //! The latest offset never decreases. Once ListOffsets has returned it, no later request gets a
 //! lower high watermark or latest offset, and neither does one pipelined on the same connection.
 //! In a cluster, or with `log.flush.on.ack=true`, this also applies across crashes.
+//!
+//! The last stable offset, which ListOffsets returns with `read_committed`, never decreases either,
+//! unless only the log start offset had raised it. As in Kafka, the next leader may lack that start.
 
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Named, Partition, Reply, Seen, SentRequest};
 use crate::ledger::same;
+use crate::observer::Guarantee;
 use crate::script::Nanos;
 
 /// The latest offsets that were returned for one partition.
@@ -20,7 +24,14 @@ struct LatestOffsets {
 
 #[derive(Clone, Debug, Default)]
 pub struct HighWatermarks {
-    told: BTreeMap<Partition, LatestOffsets>,
+    told: BTreeMap<(Partition, End), LatestOffsets>,
+}
+
+/// The end of a log that a response reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum End {
+    HighWatermark,
+    LastStable,
 }
 
 const NAME: &str = "high-watermarks";
@@ -41,7 +52,13 @@ impl Oracle for HighWatermarks {
                 },
             ) => {
                 for (named, fetched) in parts.iter().filter(|(_, fetched)| fetched.error == 0) {
-                    self.check(scene, asked, named, fetched.high_watermark)?;
+                    self.check(
+                        scene,
+                        asked,
+                        named,
+                        End::HighWatermark,
+                        fetched.high_watermark,
+                    )?;
                 }
             }
             Seen::Answered(asked, Reply::ListOffsets { parts: answers }) => {
@@ -50,10 +67,13 @@ impl Oracle for HighWatermarks {
                 };
                 for (named, listed) in answers.iter().filter(|(_, listed)| listed.error == 0) {
                     let latest = |(of, time): &(Named, i64)| same(of, named) && *time == LATEST;
-                    if parts.iter().any(latest) && !scene.may_stop_at_open_transaction(asked, named)
-                    {
-                        self.check(scene, asked, named, listed.offset)?;
-                        self.record(scene, asked, named, listed.offset);
+                    if parts.iter().any(latest) {
+                        let kind = match scene.may_stop_at_open_transaction(asked, named) {
+                            true => End::LastStable,
+                            false => End::HighWatermark,
+                        };
+                        self.check(scene, asked, named, kind, listed.offset)?;
+                        self.record(scene, asked, named, kind, listed.offset);
                     }
                 }
             }
@@ -69,11 +89,18 @@ fn may_fall_in_crash(scene: &Scene<'_>) -> bool {
 }
 
 impl HighWatermarks {
-    fn check(&self, scene: &Scene<'_>, asked: &SentRequest, named: &Named, end: i64) -> Verdict {
+    fn check(
+        &self,
+        scene: &Scene<'_>,
+        asked: &SentRequest,
+        named: &Named,
+        kind: End,
+        end: i64,
+    ) -> Verdict {
         let Some(partition) = scene.ledger.sure(named) else {
             return Ok(());
         };
-        let Some(told) = self.told.get(&partition) else {
+        let Some(told) = self.told.get(&(partition, kind)) else {
             return Ok(());
         };
         if scene.atlas.damaged_from(partition).is_some() || !scene.is_from_leader(asked, named) {
@@ -89,21 +116,33 @@ impl HighWatermarks {
         fired(
             NAME,
             format!(
-                "{}: the latest offset was {least}, but the later request #{} got {end}",
+                "{}: the latest offset was {least}, but the later request #{} got {end} ({kind:?})",
                 scene.name(partition),
                 asked.number
             ),
         )
     }
 
-    fn record(&mut self, scene: &Scene<'_>, asked: &SentRequest, named: &Named, end: i64) {
+    fn record(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &SentRequest,
+        named: &Named,
+        kind: End,
+        end: i64,
+    ) {
         let Some(partition) = scene.ledger.sure(named) else {
             return;
         };
         if may_fall_in_crash(scene) && scene.ledger.died_since(asked.at) {
             return;
         }
-        let told = self.told.entry(partition).or_default();
+        let truth = scene.observer.partitions.get(&partition);
+        let truth = truth.filter(|_| scene.observer.guarantee == Guarantee::Full);
+        if kind == End::LastStable && truth.is_none_or(|it| end <= it.highest_start) {
+            return;
+        }
+        let told = self.told.entry((partition, kind)).or_default();
         if told.grew.last().is_none_or(|(_, last)| *last < end) {
             told.grew.push((scene.at, end));
         }

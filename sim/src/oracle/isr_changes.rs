@@ -2,6 +2,8 @@
 //!
 //! - The controller admits a replica only for a proposal that is based on the current leader epoch
 //!   and partition epoch, and that names the replica's current broker epoch.
+//! - Without a proposal, it admits only a new leader: from the ELR, else the last known leader, or
+//!   any replica if the topic allows unclean elections.
 //! - Until it gets a response, a leader repeats its proposal unchanged. A newer broker epoch would
 //!   vouch for a process that has not caught up.
 
@@ -27,7 +29,8 @@ pub struct IsrChanges {
     proposed: BTreeMap<IsrBasis, BTreeSet<(NodeId, i64)>>,
     /// Each leader's proposals since its last response.
     unanswered: BTreeMap<(NodeId, IsrBasis), Members>,
-    /// The metadata after the batch that is being checked.
+    /// The metadata before and after the batch that is being checked.
+    previous: Image,
     image: Image,
 }
 
@@ -59,7 +62,7 @@ impl Oracle for IsrChanges {
             }
             Seen::Died { .. } | Seen::Cluster(ClusterEvent::Elected { .. }) => self.forget(node),
             Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) => {
-                self.image = commit.after.clone();
+                (self.previous, self.image) = (commit.before.clone(), commit.after.clone());
             }
             Seen::Cluster(ClusterEvent::PartitionChanged {
                 partition,
@@ -94,8 +97,16 @@ impl IsrChanges {
             partition_epoch: before.partition_epoch,
         };
         let proposed = self.proposed.get(&basis);
-        // An election from outside the ISR admits the new leader.
-        let is_admitted = |id: &&NodeId| !before.isr.contains(id) && **id != after.leader;
+        let truth = scene.observer.partitions.get(&partition);
+        let is_disqualified = |id: &NodeId| {
+            let epoch = |image: &Image| image.broker(*id).map(|it| it.epoch);
+            !after.replicas.contains(id) || epoch(&self.previous) != epoch(&self.image)
+        };
+        let is_eligible = before.elr.contains(&after.leader)
+            || before.elr.iter().all(is_disqualified) && before.last_known_elr == [after.leader]
+            || truth.is_none_or(|it| it.unclean);
+        let is_elected = |id: NodeId| id == after.leader && is_eligible;
+        let is_admitted = |id: &&NodeId| !before.isr.contains(id) && !is_elected(**id);
         for id in after.isr.iter().filter(is_admitted) {
             let member = (*id, self.image.broker(*id).map_or(-1, |it| it.epoch));
             if !proposed.is_some_and(|it| it.contains(&member)) {

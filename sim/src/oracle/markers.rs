@@ -33,6 +33,8 @@ pub struct Markers {
     log: TransactionLog,
     /// Every status that was committed for each producer id and epoch.
     logged: BTreeSet<(Epoch, i8)>,
+    /// Every partition that an ongoing transaction of each producer id and epoch has had.
+    added: BTreeSet<(Epoch, (String, i32))>,
     /// The producers that have committed records without a marker, and where.
     open: BTreeSet<(i64, Partition)>,
     /// The last marker of each producer in each partition, and its coordinator's epoch.
@@ -102,6 +104,11 @@ impl Markers {
                         NAME,
                         format!("the coordinator went from {before:?} to {after:?}"),
                     );
+                }
+                if let Some(ongoing) = after.as_ref().filter(|it| it.status == ONGOING) {
+                    let partitions = ongoing.partitions.iter().cloned();
+                    self.added
+                        .extend(partitions.map(|it| (ongoing.producer, it)));
                 }
                 self.logged.extend(after.map(|it| (it.producer, it.status)));
                 let completed =
@@ -176,7 +183,7 @@ impl Markers {
         Ok(())
     }
 
-    /// Whether the committed log has the epoch or the commit that a response reports.
+    /// Whether the committed log has the epoch, the transaction or the outcome that a response reports.
     fn has_logged(&self, ask: &Ask, reply: &TransactionResponse) -> bool {
         match (ask, reply) {
             (_, TransactionResponse::Init { error: 0, producer }) => self
@@ -192,6 +199,27 @@ impl Markers {
                 self.logged
                     .contains(&((of.producer.0, epoch), PREPARE_COMMIT))
             }
+            (
+                Ask::Transaction(TransactionRequest::End { of, commit: false }),
+                TransactionResponse::End { error: 0, next },
+            ) => {
+                let epoch = of.producer.1.wrapping_add(next.is_some().into());
+                // An empty transaction completes without being prepared.
+                self.logged
+                    .contains(&((of.producer.0, epoch), PREPARE_ABORT))
+                    || next.is_some_and(|next| self.logged.contains(&(next, COMPLETE_ABORT)))
+            }
+            (
+                Ask::Transaction(TransactionRequest::AddOffsets { of, .. }),
+                TransactionResponse::AddOffsets { error: 0 },
+            ) => self.logged.contains(&(of.producer, ONGOING)),
+            (
+                Ask::Transaction(TransactionRequest::AddPartitions { of, .. }),
+                TransactionResponse::AddPartitions { parts },
+            ) => parts.iter().all(|(named, error)| {
+                let partition = (named.topic.to_string(), named.index);
+                *error != 0 || self.added.contains(&(of.producer, partition))
+            }),
             _ => true,
         }
     }

@@ -46,6 +46,7 @@ mod recovery;
 mod refusal;
 mod replication;
 mod replies;
+mod responses;
 mod retention;
 mod security;
 mod share;
@@ -365,6 +366,7 @@ impl Oracles {
                 Box::<quorum::Quorum>::default(),
                 Box::<controller::Controller>::default(),
                 Box::<replication::Replication>::default(),
+                Box::<responses::Responses>::default(),
                 Box::<isr_changes::IsrChanges>::default(),
                 Box::<convergence::Convergence>::default(),
                 Box::<markers::Markers>::default(),
@@ -428,7 +430,11 @@ impl Oracles {
         }
         let is_internal = matches!(
             seen,
-            Seen::Rpc(_) | Seen::User(..) | Seen::Tick | Seen::Cluster(ClusterEvent::Committed(..))
+            Seen::Rpc(_)
+                | Seen::User(..)
+                | Seen::Tick
+                | Seen::Warned(_)
+                | Seen::Cluster(ClusterEvent::Committed(..))
         );
         if !of_clients || is_internal {
             return Ok(());

@@ -1,16 +1,23 @@
-//! Metrics and Metadata responses describe the cluster as it is.
+//! Metrics, warnings and Metadata responses describe the cluster as it is.
 //!
 //! - In an idle cluster, each partition's end offset is reported once, by its leader, and each
 //!   committed offset has a lag, wherever its partition is.
 //! - Metadata lists a replica as offline if its broker is fenced or lacks its directory.
+//! - An isolated node stops reporting that it is ready, unless it is the only voter.
+//! - A broker warns of each setting in its file that a dynamic config overrides.
 
 use std::collections::BTreeMap;
 
 use ottla_machine::{Inspect, Machine, Offset};
+use ottla_metadata::{Image, Resource};
 use ottla_protocol::Uuid;
 
 use super::{Oracle, Rest, Scene, Verdict, fired};
 use crate::history::{Ask, Reply, Seen, TopicMetadata};
+use crate::node_config;
+use crate::observer::NodeView;
+use crate::script::{Nanos, SECOND};
+use crate::topology::{MAX_NODES, index};
 
 const NAME: &str = "monitoring";
 /// The first version of Metadata with topic ids. All such versions have offline replicas.
@@ -21,6 +28,10 @@ const WITH_IDS: i16 = 10;
 pub struct Monitoring {
     /// For each open Metadata request, the broker's image when it was sent.
     images: BTreeMap<u64, Offset>,
+    /// When each node was last seen paused or down.
+    stopped_at: [Nanos; MAX_NODES],
+    /// The warnings of each node's current process.
+    warnings: [String; MAX_NODES],
 }
 
 impl Oracle for Monitoring {
@@ -48,6 +59,14 @@ impl Oracle for Monitoring {
                         .try_for_each(|topic| check_offline_replicas(scene, topic));
                 }
             }
+            Seen::Started { .. } => self.warnings[index(scene.node)].clear(),
+            Seen::Warned(text) => self.warnings[index(scene.node)].push_str(text),
+            Seen::Tick => {
+                return scene
+                    .nodes
+                    .iter()
+                    .try_for_each(|node| self.check_readiness(scene, node));
+            }
             _ => {}
         }
         Ok(())
@@ -57,6 +76,7 @@ impl Oracle for Monitoring {
         let Some(broker) = scene.broker else {
             return Ok(());
         };
+        self.check_overrides(scene, broker.image())?;
         let mut gauges = Gauges::default();
         broker.inspect(&mut gauges);
         for (partition, topic, assignment) in scene
@@ -97,6 +117,54 @@ impl Oracle for Monitoring {
             }
         }
         Ok(())
+    }
+}
+
+impl Monitoring {
+    fn check_overrides(&self, scene: &Scene<'_>, image: &Image) -> Verdict {
+        let node = scene.script.topology.node(scene.node);
+        let file: BTreeMap<_, _> = scene.script.settings.iter().chain(&node.settings).collect();
+        let layers = [Resource::broker(scene.node), Resource::cluster()];
+        for (name, value) in file.into_iter().filter(|_| node.role.is_broker()) {
+            let dynamic = layers
+                .iter()
+                .find_map(|it| image.config(it)?.get(name.as_str()));
+            if dynamic.is_some_and(|it| **it != **value)
+                && !self.warnings[index(scene.node)].contains(name)
+            {
+                return fired(
+                    NAME,
+                    format!("{name}={value} is overridden without a warning"),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn check_readiness(&mut self, scene: &Scene<'_>, node: &NodeView<'_>) -> Verdict {
+        let stopped_at = &mut self.stopped_at[index(node.id)];
+        let Some(broker) = node.broker.filter(|_| node.is_running) else {
+            *stopped_at = scene.at;
+            return Ok(());
+        };
+        let Some(since) = scene.atlas.away_since(node.id, scene.at) else {
+            return Ok(());
+        };
+        let due = since.max(*stopped_at) + node_config::election_time(scene.script) + SECOND;
+        if scene.at <= due || broker.unready_reason().is_some() {
+            return Ok(());
+        }
+        let sets = scene.observer.metadata.voter_sets(node.media);
+        match sets
+            .iter()
+            .any(|voters| voters.iter().all(|(id, _)| *id == node.id))
+        {
+            true => Ok(()),
+            false => fired(
+                NAME,
+                format!("node {} is isolated, but reports that it is ready", node.id),
+            ),
+        }
     }
 }
 

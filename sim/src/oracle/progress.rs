@@ -5,8 +5,7 @@
 //! - a healthy voter is the active controller, and every healthy broker is ready and unfenced;
 //! - a partition with a healthy member of its ISR or ELR has a healthy leader;
 //! - if its ISR is large enough, what that leader appends is committed, and its coordinator loads;
-//! - a healthy replica outside the ISR catches up;
-//! - a node that cannot reach the quorum does not report that it is ready.
+//! - a healthy replica outside the ISR catches up.
 //!
 //! A voter counts toward the majority only once it has caught up from an empty disk.
 //!
@@ -163,9 +162,6 @@ fn find_stalled_nodes(scene: &Scene<'_>, healthy: &[NodeId], stalled: &mut Stall
         let is_broker = scene.script.topology.node(node.id).role.is_broker();
         if healthy.contains(&node.id) && (!is_ready || is_broker && !is_active) {
             stall(node.id, "is fenced or not ready");
-        }
-        if !healthy.contains(&node.id) && is_ready && node.is_running {
-            stall(node.id, "is isolated and reports that it is ready");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The rules of KRaft, checked at each vote, election and commit.
 //!
-//! - A voter grants one vote per epoch, and has synced it before the candidate receives it.
+//! - A voter grants one vote per epoch, and has synced it before the candidate receives it. It
+//!   still has that vote after a restart.
 //! - It votes only for a log that is as up to date as its own. After it has lost its disk, it votes
 //!   only once it has caught up.
 //! - The voters change one at a time, and a removal leaves a live majority.
@@ -15,9 +16,9 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::NodeId;
+use ottla_media::Media;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::atlas::Entry;
 use crate::history::Seen;
 use crate::net::{Rpc, RpcEvent, Vote};
 use crate::observer::{
@@ -64,6 +65,9 @@ impl Oracle for Quorum {
                 return self.on_commit(scene, commit.end);
             }
             Seen::Started { .. } => self.matching[node] = LogCursor::default(),
+            Seen::Ready { .. } | Seen::Died { .. } if !self.has_lost_disk[node] => {
+                return self.check_vote_kept(scene);
+            }
             Seen::DiskLost => {
                 self.votes.retain(|(voter, _), _| *voter != scene.node);
                 self.durable[node] = LogCursor::default();
@@ -153,6 +157,23 @@ impl Quorum {
         }
     }
 
+    /// Compares the node's `quorum-state` with the last vote that another node received from it.
+    fn check_vote_kept(&self, scene: &Scene<'_>) -> Verdict {
+        let node = scene.node;
+        let mut votes = self.votes.range((node, 0)..=(node, i32::MAX));
+        let Some(((_, epoch), candidate)) = votes.rfind(|(_, it)| **it != node) else {
+            return Ok(());
+        };
+        let [stored, voted, _] = election_state(scene.media);
+        match stored > *epoch || (stored, voted) == (*epoch, candidate.0) {
+            true => Ok(()),
+            false => fired(
+                NAME,
+                format!("node {node} has forgotten its vote for {candidate} in epoch {epoch}"),
+            ),
+        }
+    }
+
     /// Checks the uncommitted voter changes in the controller's log.
     fn check_voter_change(&self, scene: &Scene<'_>) -> Verdict {
         let Some((node, ..)) = scene.observer.controller else {
@@ -180,10 +201,10 @@ impl Quorum {
             return Ok(());
         };
         let may_be_live = |id| {
-            let is_away = |(at, entry): (Nanos, &Entry)| {
-                at <= since && matches!(entry, Entry::Away { until } if *until > scene.at)
-            };
-            !scene.atlas.of(id).entries().any(is_away)
+            scene
+                .atlas
+                .away_since(id, scene.at)
+                .is_none_or(|at| since < at)
         };
         match is_majority(new, may_be_live) {
             true => Ok(()),
@@ -388,10 +409,14 @@ fn has_committed(
 
 /// Whether `quorum-state` would keep the voter from voting again in this epoch after a power loss.
 fn has_synced_vote(scene: &Scene<'_>, voter: NodeId, epoch: i32) -> bool {
-    let disk = scene.view(voter).media.durable_image();
-    let text = on_disk::file(&disk, &format!("{METADATA_DIR}/quorum-state")).unwrap_or_default();
+    let [stored, voted, leader] = election_state(&scene.view(voter).media.durable_image());
+    (stored, voted >= 0 || leader >= 0) >= (epoch, true)
+}
+
+/// The epoch, the vote and the leader in a disk's `quorum-state`. Each is -1 if it is missing.
+fn election_state(disk: &Media) -> [i32; 3] {
+    let text = on_disk::file(disk, &format!("{METADATA_DIR}/quorum-state")).unwrap_or_default();
     let state: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
-    let field = |name: &str| state[name].as_i64().unwrap_or(-1);
-    let has_decided = field("votedId") >= 0 || field("leaderId") >= 0;
-    (field("leaderEpoch"), has_decided) >= (epoch.into(), true)
+    ["leaderEpoch", "votedId", "leaderId"]
+        .map(|name| state[name].as_i64().map_or(-1, |it| it as i32))
 }

@@ -118,5 +118,13 @@ fn as_logged(transaction: &Transaction) -> LoggedTransaction {
         producer: (transaction.producer_id.0, transaction.epoch),
         status: status.map_or(-1, |code| code as i8),
         partitions: partitions.collect(),
+        other_ids: (
+            transaction.previous_producer_id.0,
+            transaction.next_producer_id.0,
+        ),
+        timeout_ms: transaction.timeout_ms,
+        started_ms: transaction.started_ms,
+        updated_ms: transaction.updated_ms,
+        version: transaction.version,
     }
 }

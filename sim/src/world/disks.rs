@@ -55,7 +55,7 @@ impl World {
             }
             Fault::Damage(ref what) => self.damage(id, what),
             Fault::Wipe if self.may_lose(id, Extent::Everything) => {
-                self.replace_disk(id, Extent::Everything, |_| empty);
+                self.replace_disk(id, Extent::Everything, |_| formatted(empty));
                 if !self.script.is_cluster() {
                     self.atlas.note(self.now, Entry::Wiped);
                 }
@@ -402,6 +402,13 @@ impl World {
             }
         }
     }
+}
+
+/// The disk as a new ext4 volume.
+fn formatted(mut disk: Media) -> Media {
+    let made = disk.make_dir("lost+found").and_then(|()| disk.sync_dir(""));
+    made.expect("an empty disk has space");
+    disk
 }
 
 /// The smallest replication factor or `min.insync.replicas` that any partition may ever have.

@@ -371,7 +371,7 @@ impl World {
     /// Shows the oracles an event that concerns this node.
     fn tell(&mut self, lane: Lane, node: NodeId, seen: &Seen<'_>) {
         match seen {
-            Seen::Tick => {}
+            Seen::Tick | Seen::Warned(_) => {}
             Seen::Cluster(event) => self.lines.say(self.now, lane, || {
                 format!("node {node} {}", self.observer.describe(event))
             }),

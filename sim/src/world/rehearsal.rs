@@ -3,10 +3,13 @@
 
 use std::sync::Arc;
 
+use ottla_broker::Broker;
+
 use super::World;
 use crate::draw::Domain;
+use crate::net::NODE;
 use crate::oracle::{Rehearsal, Stage, Verdict, Violation};
-use crate::script::{Arm, Chances, Nanos, SECOND, Script};
+use crate::script::{Arm, Chances, Nanos, SECOND, Script, Topology};
 use crate::topology::index;
 
 /// How long the nodes may take to start.
@@ -65,11 +68,36 @@ impl World {
         })
     }
 
-    fn restart_copy(&self) -> Result<World, String> {
+    /// Restarts a single node with two more static voters. It must join them or refuse to start.
+    pub(super) fn rehearse_with_other_voters(&mut self) {
+        let mut topology = self.script.topology.clone();
+        topology.nodes.resize(3, Default::default());
+        topology.dynamic_quorum = false;
+        let mut copy = self.copy(topology);
+        let leads_alone = |world: &World| {
+            let log = world.view(NODE).broker.and_then(Broker::metadata_log);
+            log.is_some_and(|it| it.leads)
+                && world
+                    .brokers()
+                    .filter_map(Broker::metadata_log)
+                    .all(|it| it.leads || it.assigned.0 == 0)
+                && world.view(NODE).ready
+        };
+        copy.run_until(|world| leads_alone(world) || has_died(world) || world.now > PATIENCE);
+        if leads_alone(&copy) {
+            self.fail(Violation {
+                oracle: "quorum",
+                what: "a former single node serves alone although it has other voters".to_owned(),
+            });
+        }
+    }
+
+    /// A run that has not started, with copies of the disks.
+    fn copy(&self, topology: Topology) -> World {
         let mut script = Script {
             seed: self.around.draw.at(Domain::Fork, self.counts.lives, 1),
             planted: self.script.planted.clone(),
-            topology: self.script.topology.clone(),
+            topology,
             arm: Arm::Contract,
             horizon: Nanos::MAX / 2,
             settings: self.script.settings.clone(),
@@ -93,8 +121,12 @@ impl World {
         for (own, original) in copy.around.nodes.iter_mut().zip(&self.around.nodes) {
             own.media = original.media.clone();
         }
+        copy
+    }
+
+    fn restart_copy(&self) -> Result<World, String> {
+        let mut copy = self.copy(self.script.topology.clone());
         let is_ready = |world: &World| world.nodes.iter().all(|node| node.ready);
-        let has_died = |world: &World| world.counts.lives > world.brokers().count() as u64;
         copy.run_until(|world| is_ready(world) || has_died(world) || world.now > PATIENCE);
         let (since, started) = (copy.now, is_ready(&copy));
         copy.over_at(since + REST, crate::agenda::Over::Rest);
@@ -111,4 +143,8 @@ impl World {
             (None, None) => Ok(copy),
         }
     }
+}
+
+fn has_died(world: &World) -> bool {
+    world.counts.lives > world.brokers().count() as u64
 }

@@ -1,7 +1,7 @@
 //! Schedules the turns of each node, and passes their results to the observer and the oracles.
 
 use ottla_broker::{Broker, BrokerReply, LogPhase, StopReason};
-use ottla_machine::{DiskOp, Effect, Event, NodeId, Output, Spent};
+use ottla_machine::{DiskOp, Effect, Event, Level, NodeId, Output, Spent};
 
 use super::process::{TurnOutcome, Watch};
 use super::{Counts, World};
@@ -216,6 +216,9 @@ impl World {
             self.lines.say(now, Lane::Node(id), || {
                 format!("logs {:?}: {}", note.level, note.text)
             });
+            if note.level == Level::Warn {
+                self.tell(Lane::Node(id), id, &Seen::Warned(&note.text));
+            }
         }
         for (basis, members) in proposals {
             let event = ClusterEvent::IsrProposedLocally(basis, members);
@@ -291,15 +294,7 @@ impl World {
         else {
             return;
         };
-        let settings = node_config::settings(&self.script, controller);
-        if self
-            .observer
-            .image()
-            .layers(Some(&topic), controller, &settings)
-            .text("unclean.leader.election.enable")
-            .as_deref()
-            == Some("true")
-        {
+        if node_config::allows_unclean(&self.script, self.observer.image(), &topic, controller) {
             self.observer
                 .partitions
                 .entry(*partition)

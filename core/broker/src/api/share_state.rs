@@ -111,9 +111,9 @@ pub(super) fn on_response(
         }
     };
     for &id in operations {
-        let key = &context.calls.share_state.request(id).key;
-        let response = responses.remove(&(key.topic_id, key.partition));
-        plant!(context.switch, "unanswered-share-write-counts-as-done" => let response = response.or((share_state_codec::api_key(&context.calls.share_state.request(id).operation) == ApiKey::WriteShareGroupState).then_some(Response::Done)));
+        let share = &context.calls.share_state.request(id).key;
+        let response = responses.remove(&(share.topic_id, share.partition));
+        plant!(context.switch, "unanswered-share-write-counts-as-done" => let response = response.or((key == ApiKey::WriteShareGroupState).then_some(Response::Done)));
         on_result(context, now, id, response.unwrap_or_else(unavailable));
     }
 }

@@ -38,7 +38,7 @@ mod round;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_machine::{Rng, Switch, Ticket, Time, Timers, plant};
+use ottla_machine::{Rng, Switch, Ticket, Time, Timers, age, plant};
 use ottla_protocol::ErrorCode;
 use slab::Slab;
 
@@ -182,6 +182,7 @@ impl Sessions {
             session.id = self.new_id();
         }
         session.epoch = 1;
+        age!(self.switch => if session.follower().is_some() { session.epoch = i32::MAX - 5 });
         self.insert(session)
     }
 

@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{LeaderEpoch, NodeId};
+use ottla_machine::{LeaderEpoch, NodeId, Switch, age};
 use ottla_shard::{FetchPosition, FetchRound, Fetched, PartitionId};
 
 /// The session epoch of a full fetch. It closes the session that it names, and requests a new one.
@@ -52,9 +52,17 @@ pub(crate) struct ReplicaSession {
     /// leader fills a response in request order and exceeds `replica.fetch.max.bytes` only for the
     /// first partition.
     served: Option<PartitionId>,
+    switch: Switch,
 }
 
 impl ReplicaSession {
+    pub fn new(switch: Switch) -> ReplicaSession {
+        ReplicaSession {
+            switch,
+            ..ReplicaSession::default()
+        }
+    }
+
     /// Builds the fetch for this round. The fetch after it is full unless this one gets a response.
     pub fn next(&mut self, round: FetchRound) -> ReplicaFetch {
         let (mut wanted, mut forgotten) = (round.wanted, round.forgotten);
@@ -94,6 +102,7 @@ impl ReplicaSession {
         self.id = session_id;
         if session_id != 0 {
             self.epoch = fetch.session_epoch.checked_add(1).unwrap_or(1);
+            age!(self.switch => if fetch.is_full() { self.epoch = i32::MAX - 5 });
         }
         if let Some(first) = fetched.iter().find(|it| !it.records.is_empty()) {
             self.served = Some(first.partition);

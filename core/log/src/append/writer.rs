@@ -24,7 +24,9 @@ use smallvec::SmallVec;
 
 use crate::disk::DirectoryState;
 use crate::disk::ops::PendingOp;
-use crate::limits::{FIRST_ALLOCATION, LARGE_BATCH, MAX_ALLOCATION, PIN_SHARE, WRITE_BYTES};
+use crate::limits::{
+    FIRST_ALLOCATION, LARGE_BATCH, MAX_ALLOCATION, PIN_SHARE, SMALL_BATCH, WRITE_BYTES,
+};
 use crate::read::tail_cache::{BatchKind, Cached, CachedBytes};
 use crate::{Dirty, Log, LogEvent, LogPhase};
 
@@ -414,7 +416,8 @@ impl Log {
     /// Whether to copy a batch instead of keeping a reference to its request buffer.
     fn is_copied(&self, pending: &crate::append::Pending) -> bool {
         let len = pending.records.len();
-        len < SMALL || (len < LARGE_BATCH.of(self.switch) && len * PIN_SHARE < pending.pins)
+        len < SMALL_BATCH.of(self.switch)
+            || (len < LARGE_BATCH.of(self.switch) && len * PIN_SHARE < pending.pins)
     }
 
     /// The amount of space to preallocate for a file of this size.
@@ -478,7 +481,3 @@ fn activity(waiting: &PendingOp) -> &'static str {
         _ => "writing to a segment",
     }
 }
-
-/// Batches smaller than this are coalesced, so that they form one allocation and one part of a
-/// response instead of many.
-const SMALL: usize = 4 << 10;

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, plant, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, age, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::raft::role::{Ballot, RaftRole};
@@ -66,6 +66,7 @@ impl Quorum {
             self.raft.role = RaftRole::Unattached { until };
             return;
         };
+        age!(fx => let next = next.max(i32::MAX - 100_000));
         self.state.epoch = LeaderEpoch(next);
         self.state.leader = None;
         self.state.voted = Some((self.identity.node, self.identity.directory_id));

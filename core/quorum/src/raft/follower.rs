@@ -293,7 +293,9 @@ impl Quorum {
                 .and_then(|batch| CommittedBatch::new(records.slice_ref(batch.bytes())))
                 .map_err(|why| why.to_string())?;
             // A leader that is deposed during a read may send records that its successor wrote.
-            if batch.epoch > self.state.epoch || batch.base_offset != self.tail().1 {
+            let is_later = batch.epoch > self.state.epoch;
+            plant!(self.raft.switch, "metadata-of-later-epoch-replicated" => let is_later = false);
+            if is_later || batch.base_offset != self.tail().1 {
                 let (offset, epoch) = (batch.base_offset, batch.epoch);
                 return Err(format!("it has offset {offset} and epoch {epoch}"));
             }

@@ -124,6 +124,7 @@ impl Quorum {
                 && self.raft.settings.voters.len() > 1
                 && !self.state.catching_up =>
             {
+                plant!(self.raft.switch, "only-voter-ignores-new-voters" => return Ok(()));
                 Err(was_only_voter(self.identity.node))
             }
             _ if self.raft.settings.names_others() => Ok(()),

@@ -96,9 +96,9 @@ impl CoordinatorHost<'_> {
         let first = parts.first();
         plant!(fx, "loader-drops-bytes-before-file-range" => let first = parts.iter().find(|it| matches!(it, Part::File { .. })).or(first));
         match first {
-            Some(Part::Bytes(_)) => {
+            Some(Part::Bytes(part)) => {
                 let bytes = read.records.leading_bytes();
-                plant!(fx, "loader-drops-batch-split-across-parts" => let bytes = parts.iter().map_while(|it| if let Part::Bytes(part) = it { Some(part) } else { None }).flat_map(|part| part.slice(..ottla_record::Batches::new(part).map_while(Result::ok).map(|it| it.header().size()).sum::<usize>())).collect());
+                plant!(fx, "loader-drops-batch-split-across-parts" => let bytes = part.clone());
                 self.resume(slot, LoadState::Replaying(bytes));
             }
             Some(&Part::File {

@@ -73,7 +73,10 @@ pub(crate) fn response(
             delete_topic(reader, version, (!by_id).then_some(name), id)
         }
         Ask::Admin(operation) => admin(reader, version, operation),
-        Ask::DescribeConfigs { name } => describe_configs(reader, version, name),
+        Ask::DescribeConfigs {
+            name,
+            documentation,
+        } => describe_configs(reader, version, name, *documentation),
         Ask::Group(ask) => groups::response(reader, version, ask).map(Reply::Group),
         Ask::Modern(ask) => {
             modern::response(reader, version, ask).map(|it| Reply::Modern(it.into()))
@@ -402,13 +405,23 @@ fn delete_topic(
     }
 }
 
-fn describe_configs(reader: &mut Reader<'_>, version: i16, name: &str) -> Result<Reply, Invalid> {
+fn describe_configs(
+    reader: &mut Reader<'_>,
+    version: i16,
+    name: &str,
+    documentation: bool,
+) -> Result<Reply, Invalid> {
     let response = DescribeConfigsResponse::decode(reader, version)?;
     let [entry] = &response.results[..] else {
         return invalid(format!("{} resources, expected 1", response.results.len()));
     };
     if entry.resource_name != name {
         return invalid(format!("resource {}, expected {name}", entry.resource_name));
+    }
+    if documentation && entry.configs.iter().any(|it| it.documentation.is_none()) {
+        return invalid(format!(
+            "a config of {name} lacks the requested documentation"
+        ));
     }
     let settings = entry.configs.iter().map(|setting| {
         (

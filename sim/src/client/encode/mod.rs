@@ -229,7 +229,7 @@ impl Frame {
         self.of(|w| request.encode(w, self.version))
     }
 
-    pub fn describe_configs(self, name: &str, synonyms: bool) -> Bytes {
+    pub fn describe_configs(self, name: &str, synonyms: bool, documentation: bool) -> Bytes {
         let request = DescribeConfigsRequest {
             resources: vec![DescribeConfigsResource {
                 resource_type: TOPIC,
@@ -237,7 +237,7 @@ impl Frame {
                 configuration_keys: None,
             }],
             include_synonyms: synonyms,
-            include_documentation: false,
+            include_documentation: documentation,
         };
         self.of(|w| request.encode(w, self.version))
     }

@@ -1,0 +1,98 @@
+//! Responses agree with what is committed when the client receives them. These rules need no later
+//! failover to expose a premature acknowledgement.
+//!
+//! - A batch is acknowledged with `acks=all` only below a leader's high watermark.
+//! - In a cluster, the latest offset that the leader lists covers everything that was committed
+//!   when the request was sent (KIP-207).
+//!
+//! A partition is exempt after an unclean election that its topic allows.
+
+use std::collections::BTreeMap;
+
+use super::{Oracle, Scene, Verdict, fired};
+use crate::history::{Ask, Listed, Named, Partition, Produced, Reply, Seen, SentRequest};
+use crate::observer::PartitionTruth;
+
+const NAME: &str = "responses";
+const LATEST: i64 = -1;
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct Responses {
+    /// For each ListOffsets request in flight, the committed ends when it was sent.
+    ends: BTreeMap<u64, BTreeMap<Partition, i64>>,
+}
+
+impl Oracle for Responses {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        match seen {
+            Seen::SentRequest(asked) if scene.script.is_cluster() => self.on_sent(scene, asked),
+            Seen::Lost(asked) => _ = self.ends.remove(&asked.number),
+            Seen::Answered(asked, Reply::ListOffsets { parts }) => {
+                return self.check_listed(scene, asked, parts);
+            }
+            Seen::Answered(asked, Reply::Produce { parts })
+                if matches!(asked.ask, Ask::Produce { acks: -1, .. }) =>
+            {
+                return check_acknowledged(scene, parts);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Responses {
+    fn on_sent(&mut self, scene: &Scene<'_>, asked: &SentRequest) {
+        if let Ask::ListOffsets { parts, .. } = &asked.ask {
+            let latest = parts.iter().filter(|(_, timestamp)| *timestamp == LATEST);
+            let truths = latest.filter_map(|(named, _)| truth_of(scene, named));
+            let ends = truths.map(|(partition, truth)| (partition, truth.log.end()));
+            self.ends.insert(asked.number, ends.collect());
+        }
+    }
+
+    fn check_listed(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &SentRequest,
+        parts: &[(Named, Listed)],
+    ) -> Verdict {
+        let ends = self.ends.remove(&asked.number).unwrap_or_default();
+        for (named, listed) in parts.iter().filter(|(_, it)| it.error == 0) {
+            if let Some((partition, truth)) = truth_of(scene, named)
+                && let Some(end) = ends.get(&partition).filter(|end| listed.offset < **end)
+                && scene.is_from_leader(asked, named)
+                && !scene.may_stop_at_open_transaction(asked, named)
+            {
+                let (dir, offset) = (&truth.log.dir, listed.offset);
+                let what = format!("{dir}: the leader listed {offset}, but {end} was committed");
+                return fired(NAME, what);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_acknowledged(scene: &Scene<'_>, parts: &[(Named, Produced)]) -> Verdict {
+    for (named, produced) in parts.iter().filter(|(_, it)| it.error == 0) {
+        if let Some((_, truth)) = truth_of(scene, named)
+            && truth.highest_watermark <= produced.base_offset
+        {
+            let (dir, offset) = (&truth.log.dir, produced.base_offset);
+            let what = format!("{dir}: offset {offset} was acknowledged before it was committed");
+            return fired(NAME, what);
+        }
+    }
+    Ok(())
+}
+
+fn truth_of<'a>(scene: &Scene<'a>, named: &Named) -> Option<(Partition, &'a PartitionTruth)> {
+    let partition = scene.ledger.sure(named)?;
+    let truth = scene.observer.partitions.get(&partition)?;
+    (!truth.unclean).then_some((partition, truth))
+}
