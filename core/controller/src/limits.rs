@@ -50,5 +50,9 @@ pub const PRODUCER_IDS: i64 = 1_000;
 pub const TOPIC_NAME: usize = 249;
 
 /// The least time between two registrations that show that their sender is alive. Delayed requests
-/// of a dead process arrive together when the network recovers.
+/// of a dead process usually arrive together when the network recovers.
 pub const CLAIM_MS: i64 = 100;
+
+/// How long a registration that was not repeated is remembered at least. Kafka's brokers retry
+/// after one heartbeat interval.
+pub const CLAIM_EXPIRY_MS: i64 = 60_000;

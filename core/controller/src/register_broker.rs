@@ -120,11 +120,11 @@ fn retire(
     // process that holds one proves that the old incarnation is dead. Only another machine with the
     // same id has to wait.
     let outlives = ctx.is_own(old.id) || new.dirs.iter().any(|dir| old.dirs.contains(dir));
-    let clean = (old.served_epoch..=old.epoch).contains(&new.previous_epoch);
     // A request without the old epoch may be a delayed one of an even earlier process. It would
     // fence a running broker, and remove its complete replicas from the ELR.
-    let is_newer =
-        clean || ctx.is_own(old.id) || soft.sessions.claim(old.id, new.incarnation, ctx.now.mono);
+    let is_newer = new.previous_epoch == old.epoch
+        || ctx.is_own(old.id)
+        || soft.sessions.claim(old.id, new.incarnation, ctx.now.mono);
     plant!(ctx.view.switch, "late-registration-replaces-live-broker" => let is_newer = true);
     if !is_newer || old.is_active() && soft.sessions.has(old.id) && !outlives {
         let why = format!(
@@ -137,6 +137,7 @@ fn retire(
         leave(draft, ctx, old.id, false);
         fence(draft, old.id, old.epoch);
     }
+    let clean = (old.served_epoch..=old.epoch).contains(&new.previous_epoch);
     plant!(ctx.view.switch, "unclean-broker-stays-eligible" => let clean = true);
     if !clean {
         leave(draft, ctx, old.id, true);

@@ -14,6 +14,8 @@ use crate::view::{Deadlines, DecisionContext, Timer};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BrokerSessions {
     sessions: BTreeMap<NodeId, BrokerSession>,
+    /// When other incarnations first tried to register, since each broker's last heartbeat.
+    claims: BTreeMap<(NodeId, Uuid), Time>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -22,8 +24,6 @@ struct BrokerSession {
     metadata_offset: Option<Offset>,
     /// The offset that all active brokers must apply before this broker may shut down.
     leaves_at: Option<Offset>,
-    /// Another incarnation that has tried to register since the last heartbeat, and when.
-    claim: Option<(Uuid, Time)>,
 }
 
 impl BrokerSessions {
@@ -34,7 +34,8 @@ impl BrokerSessions {
         ctx: &DecisionContext<'_>,
         timers: &mut Deadlines,
     ) {
-        self.sessions.entry(node).or_default().claim = None;
+        self.sessions.entry(node).or_default();
+        self.claims.retain(|(id, _), _| *id != node);
         if !ctx.is_own(node) {
             let session = ctx.view.statics.integer("broker.session.timeout.ms");
             let deadline = ctx.now.mono.after_ms(session);
@@ -47,14 +48,12 @@ impl BrokerSessions {
         self.sessions.entry(node).or_default().metadata_offset = Some(to);
     }
 
-    /// Records that another incarnation wants to replace the session, and returns whether it may.
-    /// It has to repeat its request, with no heartbeat of the session's owner in between.
+    /// Records that another incarnation wants to replace a broker, and returns whether it may. It
+    /// has to repeat its request, with no heartbeat of that broker in between.
     pub(crate) fn claim(&mut self, node: NodeId, incarnation: Uuid, now: Time) -> bool {
-        let Some(session) = self.sessions.get_mut(&node) else {
-            return true;
-        };
-        session.claim.take_if(|(other, _)| *other != incarnation);
-        let (_, since) = session.claim.get_or_insert((incarnation, now));
+        let since = *self.claims.entry((node, incarnation)).or_insert(now);
+        self.claims
+            .retain(|_, at| now < at.after_ms(limits::CLAIM_EXPIRY_MS));
         since.after_ms(limits::CLAIM_MS) <= now
     }
 

@@ -75,8 +75,8 @@ pub(super) struct Membership {
     heartbeat_interval_ms: Option<i64>,
     /// The high watermark that the last heartbeat reported.
     reported_offset: Offset,
-    /// Whether the warning about a duplicate registration has been logged.
-    waits: bool,
+    /// How often the controller has reported a duplicate registration, up to two.
+    duplicates: u8,
 }
 
 impl Membership {
@@ -92,7 +92,7 @@ impl Membership {
             heartbeat_interval_ms: None,
             alone_since: None,
             reported_offset: Offset(-1),
-            waits: false,
+            duplicates: 0,
         }
     }
 
@@ -297,8 +297,13 @@ impl Membership {
             ErrorCode::NotController => return self.on_no_response(now),
             _ if self.heartbeat_interval_ms.is_none() => return Transition::Refused(why),
             // Kafka's controller waits for the session to expire even after a clean shutdown.
-            ErrorCode::DuplicateBrokerRegistration if !self.waits => {
-                self.waits = true;
+            // Ottla's rejects only the first attempt after a crash, which deserves no warning.
+            ErrorCode::DuplicateBrokerRegistration if self.duplicates == 0 => {
+                self.duplicates = 1;
+                return self.on_no_response(now);
+            }
+            ErrorCode::DuplicateBrokerRegistration if self.duplicates == 1 => {
+                self.duplicates = 2;
                 self.on_no_response(now);
                 return Transition::Waits(format!(
                     "broker {} is still registered by another process; waiting for that session \

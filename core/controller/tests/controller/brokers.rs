@@ -147,6 +147,20 @@ fn delayed_registration_does_not_replace_a_running_broker() {
 }
 
 #[test]
+fn delayed_registration_does_not_replace_a_fenced_broker() {
+    let mut world = World::one_broker(&[]);
+    let first = world.join(TWO, 1, -1);
+    let id = world.topic("t", &[&[2]]);
+    let epoch = world.register(TWO, 3, first).unwrap();
+    assert!(world.try_register(registration(TWO, 2, first)).is_err());
+    // The session expires.
+    world.wait(9_000);
+    assert!(world.try_register(registration(TWO, 1, -1)).is_err());
+    assert_eq!(world.image().broker(TWO).map(|it| it.epoch), Some(epoch));
+    assert_eq!(world.partition(id, 0).elr, [TWO]);
+}
+
+#[test]
 fn new_controller_starts_sessions_for_unfenced_brokers() {
     let mut world = World::one_broker(&[]);
     world.join(TWO, 1, -1);
