@@ -25,11 +25,12 @@ fn seed_determines_the_run_with_or_without_a_trace() {
 
 #[test]
 fn seeds_vary_in_host_size_and_faults() {
-    let scripts: Vec<_> = (1..=60)
+    // About one seed in 30 has no faults.
+    let scripts: Vec<_> = (1..=240)
         .map(|seed| swarm::script(seed, Profile::Mixed))
         .collect();
     for arm in [Arm::Contract, Arm::DriverCore] {
-        assert!(scripts.iter().filter(|script| script.arm == arm).count() > 15);
+        assert!(scripts.iter().filter(|script| script.arm == arm).count() > 90);
     }
     assert!(scripts.iter().any(|script| script.faults.is_empty()));
     assert!(scripts.iter().any(|script| script.faults.len() > 10));
