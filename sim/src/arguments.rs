@@ -71,17 +71,8 @@ pub enum Command {
     /// seed fails. Ignores --planted
     Coverage(CoverageArgs),
     /// Same as `hunt --profile cluster`: seeds with two to five nodes
-    Cluster {
-        /// The first and last seed
-        #[arg(long, value_name = "A..B", value_parser = seeds)]
-        seeds: RangeInclusive<u64>,
-        /// Enable a planted bug
-        #[arg(long, value_name = "ID", value_parser = planted)]
-        planted: Option<String>,
-        /// The number of threads
-        #[arg(long, default_value_t = 2)]
-        jobs: usize,
-    },
+    #[command(mut_arg("profile", |arg| arg.default_value("cluster").hide(true)))]
+    Cluster(HuntArgs),
     /// Print the client history of a cluster seed for jepsen/check; exit with 1 if the seed fails
     History {
         /// The seed, as in `run --profile cluster`
@@ -203,7 +194,7 @@ impl Generator {
     }
 }
 
-#[derive(Args, Default)]
+#[derive(Args)]
 pub struct Outputs {
     /// Shrink the first failure and save it in this directory
     #[arg(long, value_name = "DIR")]
@@ -236,9 +227,11 @@ fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
     (first <= last).then_some(first..=last).ok_or_else(invalid)
 }
 
-fn planted(id: &str) -> Result<String, String> {
+pub fn planted(id: &str) -> Result<String, String> {
     match PLANTED.iter().any(|bug| bug.id == id) {
         true => Ok(id.to_owned()),
-        false => Err("unknown planted bug; see the lists in sim/planted/".to_owned()),
+        false => Err(format!(
+            "unknown planted bug {id}; see the lists in sim/planted/"
+        )),
     }
 }

@@ -19,7 +19,7 @@ use ottla_sim::swarm::Profile;
 use ottla_sim::world::{Failure, Report, World};
 use ottla_sim::{determinism, failing, panics, shrink, sites, text};
 
-use arguments::{Arguments, Command, CoverageArgs, Generator, HuntArgs, MutantsArgs, Outputs};
+use arguments::{Arguments, Command, CoverageArgs, HuntArgs, MutantsArgs, Outputs};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -32,7 +32,7 @@ fn main() -> ExitCode {
             generator,
             trace,
         } => run(&format!("seed {seed}"), generator.script(seed), trace),
-        Command::Hunt(args) => hunt_seeds(args),
+        Command::Hunt(args) | Command::Cluster(args) => hunt_seeds(args),
         Command::Replay { file, trace } => replay(&file, trace),
         Command::Trace { file } => replay(&file, true),
         Command::Shrink {
@@ -52,22 +52,6 @@ fn main() -> ExitCode {
         }
         Command::Mutants(args) => search_planted(args),
         Command::Coverage(args) => coverage(args),
-        Command::Cluster {
-            seeds,
-            planted,
-            jobs,
-        } => hunt_seeds(HuntArgs {
-            seeds,
-            generator: Generator {
-                profile: Profile::Cluster,
-                planted,
-            },
-            jobs,
-            first: false,
-            minutes: None,
-            json: false,
-            outputs: Outputs::default(),
-        }),
         Command::History { seed, planted } => history(seed, planted.as_deref()),
         Command::CheckDeterminism {
             seeds,
@@ -104,7 +88,15 @@ fn starting(from: Option<u64>, many: usize) -> Vec<u64> {
 fn with_script(file: &Path, act: impl FnOnce(Script) -> ExitCode) -> ExitCode {
     let script = fs::read_to_string(file)
         .map_err(|why| why.to_string())
-        .and_then(|text| text::parse(&text));
+        .and_then(|text| text::parse(&text))
+        .and_then(|script| {
+            script
+                .planted
+                .as_deref()
+                .map(arguments::planted)
+                .transpose()?;
+            Ok(script)
+        });
     match script {
         Ok(script) => act(script),
         Err(why) => {
@@ -171,8 +163,13 @@ fn hunt_seeds(args: HuntArgs) -> ExitCode {
 /// Prints every failure. With `save`, shrinks the first and stores it in that directory.
 fn show_failures(hunt: &Hunt, summary: &Summary, save: Option<&Path>) {
     let script = |seed| hunt::script(seed, hunt.profile, hunt.planted.as_deref());
+    let profile = Profile::ALL.iter().filter(|(_, it)| *it == hunt.profile);
+    let profile = profile.map(|(name, _)| format!(" --profile {name}"));
+    let planted = hunt.planted.iter().map(|id| format!(" --planted {id}"));
+    let flags: String = profile.chain(planted).collect();
     for (seed, report) in &summary.failures {
         show(&format!("seed {seed}"), &script(*seed), report);
+        println!("  to reproduce: ottla-sim run {seed}{flags} --trace");
     }
     if let (Some(folder), Some((seed, _))) = (save, summary.failures.first())
         && let Some(text) = shrunk_text(&script(*seed), &format!("seed {seed}"), 60)

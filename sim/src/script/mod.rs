@@ -27,6 +27,7 @@ pub use operations::{
 
 /// Everything that is decided before a run.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(deny_unknown_fields)]
 pub struct Script {
     /// The seed for the random choices made during the run.
     pub seed: u64,
