@@ -3,18 +3,23 @@
 //! It would keep such a record forever if compaction had removed the tombstone while the replica
 //! was away. The rule ends once a replica is rolled back, because that may undo a tombstone too.
 //! It exempts tombstones that may have expired before a new replica started to copy the log, if
-//! that replica had an older directory or the leader changed meanwhile.
+//! that replica had an older directory or the leader changed meanwhile. It also exempts those of a
+//! replica that did not learn of a smaller ISR within `delete.retention.ms` (`docs/cluster.md`).
 
 use std::collections::BTreeMap;
 
 use ottla_machine::NodeId;
 use ottla_media::Media;
+use ottla_metadata::Image;
+use ottla_protocol::Uuid;
 use ottla_record::Batch;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
-use crate::observer::{ClusterEvent, LogCursor, StoredBatch};
+use crate::node_config;
+use crate::observer::{ClusterEvent, LogCursor, ReplicaState, StoredBatch};
 use crate::on_disk::{self, DECOMPRESSED_LIMIT};
+use crate::script::Nanos;
 
 const NAME: &str = "convergence";
 
@@ -26,6 +31,10 @@ type Newest = BTreeMap<u64, (i64, bool)>;
 pub struct Convergence {
     /// The committed records outside transactions.
     committed: BTreeMap<Partition, Newest>,
+    /// Since when a replica has wrongly believed that the ISR has all replicas.
+    outdated: BTreeMap<(NodeId, Partition), Nanos>,
+    /// The offset below which such a replica may have removed tombstones.
+    expired_below: BTreeMap<Partition, i64>,
 }
 
 impl Oracle for Convergence {
@@ -56,9 +65,41 @@ impl Oracle for Convergence {
         }
         Ok(())
     }
+
+    fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
+        for replica in replicas {
+            if self.committed.contains_key(&replica.partition) {
+                self.note_outdated_isr(scene, replica);
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Convergence {
+    fn note_outdated_isr(&mut self, scene: &Scene<'_>, replica: &ReplicaState) {
+        let (node, partition) = (scene.node, replica.partition);
+        let (Some(broker), Some(truth)) = (scene.broker, scene.observer.partitions.get(&partition))
+        else {
+            return;
+        };
+        let is_full = |image: &Image| {
+            let assignment = image.partition(Uuid(partition.topic), partition.index);
+            assignment.is_some_and(|it| it.isr.len() == it.replicas.len())
+        };
+        if !is_full(broker.image()) || is_full(scene.observer.image()) {
+            self.outdated.remove(&(node, partition));
+            return;
+        }
+        let since = *self.outdated.entry((node, partition)).or_insert(scene.at);
+        let settings = node_config::settings(scene.script, node);
+        let layers = broker.image().layers(Some(&truth.topic), node, &settings);
+        if layers.integer("delete.retention.ms") <= scene.clock.aged(since, since, scene.at) {
+            let below = self.expired_below.entry(partition).or_default();
+            *below = replica.high_watermark.max(*below);
+        }
+    }
+
     fn check(&self, scene: &Scene<'_>, node: NodeId, partition: Partition) -> Verdict {
         let truth = scene
             .observer
@@ -76,6 +117,10 @@ impl Convergence {
             if let Some((newer, _)) = committed.get(&key)
                 && has_value
                 && *newer >= truth.missed_below
+                && self
+                    .expired_below
+                    .get(&partition)
+                    .is_none_or(|it| it <= newer)
                 && (truth.highest_start..*newer).contains(&offset)
             {
                 return fired(
