@@ -75,6 +75,17 @@ impl ReplicaState {
     }
 }
 
+/// A replica that does not lead after a turn, but may have led during it.
+#[derive(Clone, Copy, Debug)]
+pub struct FollowerState {
+    /// Its partition.
+    pub partition: Partition,
+    /// Its high watermark.
+    pub high_watermark: i64,
+    /// Whether its log is closing. The final flush may then commit more.
+    pub is_closing: bool,
+}
+
 /// A decision that the observer has seen.
 #[derive(Clone)]
 pub enum ClusterEvent {
@@ -293,13 +304,14 @@ impl Observer {
     pub fn observe_follower(
         &mut self,
         node: &NodeView<'_>,
-        (partition, high_watermark): (Partition, i64),
+        replica: FollowerState,
         events: &mut Vec<ClusterEvent>,
     ) {
-        if let Some(truth) = self.partitions.get_mut(&partition)
-            && std::mem::take(&mut truth.acting[index(node.id)])
+        if let Some(truth) = self.partitions.get_mut(&replica.partition)
+            && truth.acting[index(node.id)]
         {
-            events.extend(truth.commit(partition, node, high_watermark, false));
+            truth.acting[index(node.id)] = replica.is_closing;
+            events.extend(truth.commit(replica.partition, node, replica.high_watermark, false));
         }
     }
 

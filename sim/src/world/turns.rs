@@ -10,7 +10,7 @@ use crate::atlas::Entry;
 use crate::draw::Domain;
 use crate::history::{Death, Seen};
 use crate::net::IsrBasis;
-use crate::observer::{ClusterEvent, Guarantee, ReplicaState};
+use crate::observer::{ClusterEvent, FollowerState, Guarantee, ReplicaState};
 use crate::oracle::{Verdict, Violation, step_budget};
 use crate::places::Partition;
 use crate::script::Nanos;
@@ -34,8 +34,8 @@ struct Watcher<'a> {
     lines: &'a mut Lines,
     /// The last state of each replica that the turn has touched.
     replicas: Vec<ReplicaState>,
-    /// The high watermarks of those that do not lead, including closed ones and those being deleted.
-    followers: Vec<(Partition, i64)>,
+    /// Those that do not lead, including closing ones and those being deleted.
+    followers: Vec<FollowerState>,
     /// The [`local_proposals`] before the turn, followed by its new ones. A proposal may be
     /// committed in the turn that makes it.
     proposals: Vec<Proposal>,
@@ -105,8 +105,14 @@ impl Watch for Watcher<'_> {
             };
             // The final flush of a leader's log can advance its high watermark.
             let has_offsets = replica.is_open() || replica.phase == Some(LogPhase::Closed);
-            if replica.leaving || has_offsets && replica.leader_epoch.is_none() {
-                self.followers.push((partition, replica.high_watermark.0));
+            let is_closing = replica.phase == Some(LogPhase::Closing) && !replica.leaving;
+            if replica.leaving || is_closing || has_offsets && replica.leader_epoch.is_none() {
+                let high_watermark = replica.high_watermark.0;
+                self.followers.push(FollowerState {
+                    partition,
+                    high_watermark,
+                    is_closing,
+                });
             }
             self.replicas.retain(|it| it.partition != partition);
             self.replicas.extend(ReplicaState::of(&replica));
@@ -232,7 +238,7 @@ impl World {
         self.after_turn(id, turned);
     }
 
-    fn observe(&mut self, id: NodeId, replicas: &[ReplicaState], followers: &[(Partition, i64)]) {
+    fn observe(&mut self, id: NodeId, replicas: &[ReplicaState], followers: &[FollowerState]) {
         if self.observer.guarantee != Guarantee::Full {
             return;
         }
