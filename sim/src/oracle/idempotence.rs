@@ -194,6 +194,11 @@ fn over(scene: &Scene<'_>) -> Verdict {
     for (partition, book) in
         books.filter(|(of, _)| !scene.atlas.has_corrupt_producer_snapshot(**of))
     {
+        // After an unclean election, the fetched batches belong to two different logs.
+        let truth = scene.observer.partitions.get(partition);
+        if truth.is_some_and(|it| it.unclean) {
+            continue;
+        }
         let mut copies: BTreeMap<(u32, u32, u16), u32> = BTreeMap::new();
         let mut last: BTreeMap<i64, (Producer, i32)> = BTreeMap::new();
         let mut next = None;
