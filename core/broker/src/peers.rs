@@ -37,7 +37,7 @@ use ottla_channel::{
 use ottla_controller::{Request, Response};
 use ottla_machine::{
     CloseReason, Conn, Effects, Emit, Endpoint, Level, NodeId, Now, Offset, Rng, Switch, Ticket,
-    Time, plant,
+    Time, age, plant,
 };
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, EncodeError, Writer};
@@ -555,9 +555,12 @@ impl Peers {
     /// Advertised addresses can change with every restart of a broker, so channels must not pile
     /// up.
     fn drop_unused_channels(&mut self, now: Now) {
+        plant!(self.switch, "unused-channels-retained" => return);
+        let retention_ms = limits::UNUSED_CHANNEL_MS;
+        age!(self.switch => let retention_ms = 1_000);
         let is_unused = |channel: &Channel<PeerEnvelope>| {
             let since = channel.unused_since();
-            since.is_some_and(|it| it.after_ms(limits::UNUSED_CHANNEL_MS) <= now.mono)
+            since.is_some_and(|it| it.after_ms(retention_ms) <= now.mono)
         };
         if !self.channels.values().any(is_unused) {
             return;
@@ -565,6 +568,14 @@ impl Peers {
         self.channels.retain(|_, channel| !is_unused(channel));
         let is_used = |at: &Endpoint| self.channels.keys().any(|(it, _)| it == at);
         self.unsupported.retain(|(at, _)| is_used(at));
+    }
+
+    /// Whether some channel had been unused for this long when the latest request ended.
+    pub fn has_unused_channel(&self, for_ms: i64) -> bool {
+        let outcomes = self.channels.values().filter_map(Channel::outcome);
+        let latest = outcomes.map(|(at, _)| at).max();
+        let mut unused = self.channels.values().filter_map(Channel::unused_since);
+        unused.any(|since| Some(since.after_ms(for_ms)) <= latest)
     }
 
     /// The failure of the last request to the controller at this address, if it failed.

@@ -340,7 +340,9 @@ fn on_bad_batch(
         partition.metadata.leader,
         &rejection.message,
     );
-    if rejection.kind == RejectionKind::OldFormat {
+    let is_old_format = rejection.kind == RejectionKind::OldFormat;
+    plant!(fx, "old-format-reported-as-corrupt" => let is_old_format = false);
+    if is_old_format {
         let text = format!(
             "{name}: cannot replicate from node {leader}: {why}, and Ottla supports only format 2 \
              (Kafka 0.11 and later). Delete the old records there (ottla topic trim), or \

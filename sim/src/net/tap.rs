@@ -6,7 +6,8 @@
 //! - ApiVersions offers only older versions.
 //! - ControllerRegistration supports no upgrade of `metadata.version`.
 //! - A Fetch response sometimes carries a batch of a later leader epoch. Kafka sends that when it
-//!   truncates and rewrites a file while it sends from it (KAFKA-18991).
+//!   truncates and rewrites a file while it sends from it (KAFKA-18991). More rarely the batch
+//!   claims message format 1, which Kafka still serves from old logs.
 
 use std::collections::VecDeque;
 
@@ -19,6 +20,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, RequestHeader, ResponseHeader};
 
 use super::{Link, NodeId};
+use crate::draw::mix;
 use crate::places::Partition;
 use crate::script::Nanos;
 
@@ -41,6 +43,15 @@ const KAFKA_3_9: [(ApiKey, i16); 11] = [
     (ApiKey::AddRaftVoter, 0),
 ];
 
+/// The APIs that Kafka's tools need with `--bootstrap-controller` (KIP-919).
+const OF_CONTROLLER_TOOLS: [ApiKey; 5] = [
+    ApiKey::DescribeCluster,
+    ApiKey::DescribeConfigs,
+    ApiKey::DescribeQuorum,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::UpdateFeatures,
+];
+
 /// Something that one node sent to another, or received from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rpc {
@@ -61,6 +72,10 @@ pub enum RpcEvent {
     Request(ApiKey),
     /// A request was sent in a version that its receiver lacks.
     UnofferedVersion(ApiKey, i16),
+    /// A controller does not offer an API that Kafka's tools need.
+    UnofferedApi(ApiKey),
+    /// A follower received messages of format 1.
+    OldFormatFetched,
     /// A broker forwarded a broker config that it should have rejected.
     InvalidConfigForwarded,
     /// A leader proposed this ISR, with the broker epoch of each member.
@@ -333,9 +348,16 @@ impl Tap {
             }
         } else if request.key == ApiKey::Fetch && request.is_decoded {
             let response = FetchResponse::decode(&mut body, version)?;
-            return Ok(with_later_epoch(&frame, &response).unwrap_or_else(|| frame.clone()));
+            return Ok(self
+                .with_unusable_batch(&frame, &response, out)
+                .unwrap_or_else(|| frame.clone()));
         } else if request.key == ApiKey::ApiVersions && self.older {
             let mut response = ApiVersionsResponse::decode(&mut body, version)?;
+            let offers = |key: ApiKey| response.api_keys.iter().any(|it| it.api_key == key.code());
+            let missing = OF_CONTROLLER_TOOLS.into_iter().find(|key| !offers(*key));
+            if let Some(key) = missing.filter(|_| offers(ApiKey::Vote)) {
+                self.report(RpcEvent::UnofferedApi(key), out);
+            }
             for api in &mut response.api_keys {
                 api.max_version = api.max_version.min(self.newest(api.api_key));
             }
@@ -346,6 +368,35 @@ impl Tap {
             return Ok(rewritten.expect("a decoded response can be encoded").bytes);
         }
         Ok(frame)
+    }
+
+    /// The frame with a later leader epoch or an old format in its first batch, if it has one.
+    fn with_unusable_batch(
+        &self,
+        frame: &Bytes,
+        response: &FetchResponse<'_>,
+        out: &mut Vec<Rpc>,
+    ) -> Option<Bytes> {
+        const EPOCH: usize = 12;
+        const MAGIC: usize = 16;
+        const METADATA_TOPIC: [u8; 16] = 1_u128.to_be_bytes();
+        let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
+        let records = partitions.find_map(|it| match it.records {
+            Some(Records::Bytes(bytes)) if bytes.len() > MAGIC => Some(bytes),
+            _ => None,
+        })?;
+        let at = records.as_ptr().addr() - frame.as_ptr().addr();
+        let mut frame = frame.to_vec();
+        let batch = &mut frame[at..];
+        let is_metadata = response.responses[0].topic_id.0 == METADATA_TOPIC;
+        if !is_metadata && mix(self.link.0 + u64::from(self.fetches)).is_multiple_of(8) {
+            batch[MAGIC] = 1;
+            self.report(RpcEvent::OldFormatFetched, out);
+        } else {
+            let epoch = i32::from_be_bytes(*batch[EPOCH..].first_chunk()?) + 10_000;
+            batch[EPOCH..MAGIC].copy_from_slice(&epoch.to_be_bytes());
+        }
+        Some(frame.into())
     }
 }
 
@@ -360,24 +411,6 @@ pub(super) fn older_registration(frame: &[u8]) -> Option<Bytes> {
     let at = frame.windows(NAME.len()).position(|it| it == NAME)? + NAME.len() + 2;
     let mut frame = frame.to_vec();
     frame[at..at + 2].copy_from_slice(&INITIAL_METADATA_VERSION.to_be_bytes());
-    Some(frame.into())
-}
-
-/// The frame with a later leader epoch in its first batch of a partition, if it has one.
-fn with_later_epoch(frame: &Bytes, response: &FetchResponse<'_>) -> Option<Bytes> {
-    const EPOCH: usize = 12;
-    let records = response
-        .responses
-        .iter()
-        .flat_map(|topic| &topic.partitions)
-        .find_map(|it| match it.records {
-            Some(Records::Bytes(bytes)) if bytes.len() > EPOCH + 4 => Some(bytes),
-            _ => None,
-        })?;
-    let at = records.as_ptr().addr() - frame.as_ptr().addr() + EPOCH;
-    let epoch = i32::from_be_bytes(*frame[at..].first_chunk()?) + 10_000;
-    let mut frame = frame.to_vec();
-    frame[at..at + 4].copy_from_slice(&epoch.to_be_bytes());
     Some(frame.into())
 }
 

@@ -1,4 +1,4 @@
-//! Checks the bounds on the work of a step, and on a node's connections and request memory.
+//! Checks the bounds on a step's work, and on a node's connections, channels and request memory.
 
 use ottla_machine::limits::{STEP_BYTES, STEP_PARTITIONS, STEP_RECORDS};
 use ottla_machine::{Inspect, Spent};
@@ -29,6 +29,8 @@ const BOUNDS: &str = "resource-bounds";
 const OVER: i64 = 100 << 20;
 /// The default of `queued.max.request.bytes`.
 const BUDGET: i64 = 512 << 20;
+/// An aged node drops an unused channel after a second instead of five minutes.
+const AGED_CHANNEL_MS: i64 = 1_000;
 
 impl Oracle for ResourceBounds {
     fn name(&self) -> &'static str {
@@ -39,6 +41,9 @@ impl Oracle for ResourceBounds {
         let Some(broker) = scene.broker else {
             return Ok(());
         };
+        if scene.script.aged && broker.has_unused_channel(AGED_CHANNEL_MS) {
+            return fired(BOUNDS, "the node retains an unused channel".to_owned());
+        }
         let mut gauges = Gauges::default();
         ottla_machine::Machine::inspect(broker, &mut gauges);
         gauges.within(scene.script)

@@ -1,6 +1,7 @@
 //! A replica of a compacted log joins the ISR without any record that was replaced or deleted.
+//! Its leader then still has the tombstones that were committed while the ISR lacked a replica.
 //!
-//! It would keep such a record forever if compaction had removed the tombstone while the replica
+//! The replica would keep a deleted record forever if compaction removed the tombstone while it
 //! was away. The rule ends once a replica is rolled back, because that may undo a tombstone too.
 //! It exempts tombstones that may have expired before a new replica started to copy the log, if
 //! that replica had an older directory or the leader changed meanwhile. It also exempts those of a
@@ -17,7 +18,7 @@ use ottla_record::Batch;
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
 use crate::node_config;
-use crate::observer::{ClusterEvent, LogCursor, ReplicaState, StoredBatch};
+use crate::observer::{ClusterEvent, LogCursor, PartitionTruth, ReplicaState, StoredBatch};
 use crate::on_disk::{self, DECOMPRESSED_LIMIT};
 use crate::script::Nanos;
 
@@ -58,6 +59,9 @@ impl Oracle for Convergence {
                 before: Some(before),
                 after,
             }) => {
+                if before.has_leader() && before.isr.len() < before.replicas.len() {
+                    self.check_tombstones(scene, before.leader, *partition)?;
+                }
                 let mut admitted = after.isr.iter().filter(|id| !before.isr.contains(id));
                 return admitted.try_for_each(|id| self.check(scene, *id, *partition));
             }
@@ -100,35 +104,62 @@ impl Convergence {
         }
     }
 
-    fn check(&self, scene: &Scene<'_>, node: NodeId, partition: Partition) -> Verdict {
-        let truth = scene
-            .observer
-            .partitions
-            .get(&partition)
-            .filter(|it| !it.unclean);
-        let (Some(truth), Some(committed)) = (truth, self.committed.get(&partition)) else {
-            return Ok(());
-        };
-        let (media, dir, mut own) = (scene.view(node).media, &truth.log.dir, Newest::new());
-        for batch in LogCursor::default().read(media, dir, truth.log.end()) {
+    /// What is committed in a partition and what a node has of it, if the rules apply.
+    fn compare<'a>(
+        &self,
+        scene: &'a Scene<'_>,
+        node: NodeId,
+        partition: Partition,
+    ) -> Option<(&'a PartitionTruth, &Newest, Newest)> {
+        let truth = scene.observer.partitions.get(&partition)?;
+        let committed = self.committed.get(&partition).filter(|_| !truth.unclean)?;
+        let (media, mut own) = (scene.view(node).media, Newest::new());
+        for batch in LogCursor::default().read(media, &truth.log.dir, truth.log.end()) {
             add(&mut own, media, &batch);
         }
+        Some((truth, committed, own))
+    }
+
+    fn may_have_expired(&self, partition: Partition, offset: i64) -> bool {
+        self.expired_below.get(&partition) > Some(&offset)
+    }
+
+    fn check(&self, scene: &Scene<'_>, node: NodeId, partition: Partition) -> Verdict {
+        let Some((truth, committed, own)) = self.compare(scene, node, partition) else {
+            return Ok(());
+        };
         for (key, (offset, has_value)) in own {
             if let Some((newer, _)) = committed.get(&key)
                 && has_value
                 && *newer >= truth.missed_below
-                && self
-                    .expired_below
-                    .get(&partition)
-                    .is_none_or(|it| it <= newer)
+                && !self.may_have_expired(partition, *newer)
                 && (truth.highest_start..*newer).contains(&offset)
             {
-                return fired(
-                    NAME,
-                    format!(
-                        "{dir}: node {node} has record {offset}, but not {newer}, which replaced it"
-                    ),
-                );
+                let what = format!("has record {offset}, but not {newer}, which replaced it");
+                return fired(NAME, format!("{}: node {node} {what}", truth.log.dir));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_tombstones(&self, scene: &Scene<'_>, leader: NodeId, partition: Partition) -> Verdict {
+        let leads = scene.observer.has_led_since(leader, partition, scene.at);
+        let Some((truth, committed, own)) = self.compare(scene, leader, partition) else {
+            return Ok(());
+        };
+        // During a swap, the records may be in a file that is not a segment yet.
+        let paths = scene.view(leader).media.paths();
+        if !leads || paths.keys().any(|path| path.ends_with(".swap")) {
+            return Ok(());
+        }
+        for (key, &(offset, has_value)) in committed {
+            if !has_value
+                && offset >= truth.expirable_below.max(truth.highest_start)
+                && !self.may_have_expired(partition, offset)
+                && !own.contains_key(key)
+            {
+                let what = format!("removed tombstone {offset} while a replica was away");
+                return fired(NAME, format!("{}: node {leader} {what}", truth.log.dir));
             }
         }
         Ok(())

@@ -6,6 +6,7 @@
 //!   for them. A late or repeated marker must not end the producer's next transaction.
 //! - No marker follows one of a newer coordinator, unless the partition may have forgotten that one.
 //! - The coordinator's log follows Kafka's state machine, and a producer's epoch never decreases.
+//! - No producer gets epoch 32767, which is reserved for fencing.
 //! - The coordinator sends a marker, or responds to a client, only once its decision is committed.
 //! - A marker never waits in a socket behind another request, where it could be executed late.
 //! - The coordinator completes a transaction only when none of its records is open, and none of its
@@ -56,6 +57,9 @@ impl Oracle for Markers {
                 }
             }
             Seen::Rpc(rpc) => self.on_rpc(rpc),
+            Seen::Answered(_, Reply::Transaction(reply)) if grants_unusable_epoch(reply) => {
+                fired(NAME, format!("no marker can bump the epoch of {reply:?}"))
+            }
             Seen::Answered(asked, Reply::Transaction(reply))
                 if !self.has_logged(&asked.ask, reply) =>
             {
@@ -69,6 +73,14 @@ impl Oracle for Markers {
             }
             _ => Ok(()),
         }
+    }
+}
+
+fn grants_unusable_epoch(reply: &TransactionResponse) -> bool {
+    match reply {
+        TransactionResponse::Init { error: 0, producer } => producer.1 == i16::MAX,
+        TransactionResponse::End { error: 0, next } => next.is_some_and(|it| it.1 == i16::MAX),
+        _ => false,
     }
 }
 

@@ -5,6 +5,7 @@
 //! - Metadata lists a replica as offline if its broker is fenced or lacks its directory.
 //! - An isolated node stops reporting that it is ready, unless it is the only voter.
 //! - A broker warns of each setting in its file that a dynamic config overrides.
+//! - No warning calls messages of an old format damaged.
 
 use std::collections::BTreeMap;
 
@@ -60,6 +61,9 @@ impl Oracle for Monitoring {
                 }
             }
             Seen::Started { .. } => self.warnings[index(scene.node)].clear(),
+            Seen::Warned(text) if text.contains("format 1") && text.contains("damaged") => {
+                return fired(NAME, format!("a warning blames a healthy leader: {text}"));
+            }
             Seen::Warned(text) => self.warnings[index(scene.node)].push_str(text),
             Seen::Tick => {
                 return scene

@@ -3,6 +3,7 @@
 //! At that moment the oracle notes the committed batches on each intact disk: those of the metadata
 //! log, and those of every replica that no client or setting may shorten. They must stay there.
 //! The node must also keep the topics that it knows, even if it is offered a snapshot without them.
+//! Its warnings must not advise the operator to discard its data.
 //!
 //! The exception is the gap that `docs/controllers.md` describes. After a controller was restored
 //! from a backup, a node may accept a snapshot of the rolled-back history if it cannot compare its
@@ -65,6 +66,9 @@ impl Oracle for Preservation {
                     *node != scene.node && !(is_silent && partition.is_some())
                 });
                 Ok(())
+            }
+            Seen::Warned(text) if text.contains("on an empty directory") => {
+                fired(NAME, format!("a warning advises discarding data: {text}"))
             }
             Seen::Died { .. } => self.sweep(scene),
             Seen::Tick => scene

@@ -12,6 +12,7 @@
 //! - A leader resigns if it cannot reach a majority.
 //! - Below its high watermark, every node's log consists of the committed batches.
 //! - No node sends an API version that its peer has not offered, or forwards an invalid config.
+//! - A controller offers the APIs that Kafka's tools send to it.
 
 use std::collections::BTreeMap;
 
@@ -115,6 +116,7 @@ impl Quorum {
                 NAME,
                 format!("node {from} sent {key} v{version} to node {to}, which does not offer it"),
             ),
+            RpcEvent::UnofferedApi(key) => fired(NAME, format!("controller {to} lacks {key}")),
             RpcEvent::InvalidConfigForwarded => fired(
                 NAME,
                 format!("node {from} forwarded an invalid broker config"),

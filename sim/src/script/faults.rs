@@ -324,6 +324,17 @@ pub enum Fault {
         #[serde(with = "crate::nanos")]
         lasts: Nanos,
     },
+    /// Every request between nodes with this API key stalls its connection, whatever the aim.
+    SlowRequests {
+        /// The API key.
+        key: i16,
+        /// The longest stall.
+        #[serde(with = "crate::nanos")]
+        delay: Nanos,
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
     /// Some connections between the node and others break; selected as for `StallPeers`.
     BreakPeers {
         /// How.

@@ -220,7 +220,7 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
         }
     }
     // Only a configured id lets two histories share it.
-    if stream.one_in(3) || script.topology.exceeds_tolerance && !stream.one_in(6) {
+    if stream.one_in(3) || script.topology.exceeds_tolerance && !stream.one_in(3) {
         script
             .settings
             .insert("cluster.id".to_owned(), "b3R0bGEtc2ltdWxhdGlvbg".to_owned());

@@ -140,6 +140,10 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
         generator.episode(at);
     }
     generator.background(script);
+    generator.slow_requests(script.horizon);
+    if profile != Profile::Network && !script.topology.exceeds_tolerance {
+        generator.degraded_losses(script.horizon);
+    }
     if loses_quorum {
         generator.lose_quorum(script);
     } else if generator
@@ -251,7 +255,7 @@ impl Generator<'_> {
             (2, _) | (5, Focus::Metadata) => Trigger::Election,
             (3 | 4 | 13, _) | (5 | 6 | 8, Focus::Replication) => Trigger::IsrProposal,
             (7, _) => Trigger::Start,
-            (5..=9, _) => self.request(),
+            (5..=9, _) => Trigger::Request(self.request()),
             (10, _) if self.nodes > 3 && self.kinds.contains(&Kind::Partition) => {
                 return self.split(at);
             }
@@ -343,7 +347,7 @@ impl Generator<'_> {
         }
         // One or two kinds of request fail or stall again and again.
         for _ in 0..self.stream.below(3) + u64::from(self.focus == Focus::Transactions) {
-            let trigger = self.request();
+            let trigger = Trigger::Request(self.request());
             for _ in 0..self.stream.size(8, 120) {
                 let what = match self.stream.below(4) {
                     0 => Fault::StallPeers {
@@ -357,6 +361,39 @@ impl Generator<'_> {
                 let at = self.stream.within(STARTUP, horizon);
                 self.add(at, Aim::Source, what).after = Some((trigger, 0));
             }
+        }
+    }
+
+    /// Makes a few kinds of request slow, so that they are in flight when other things happen.
+    fn slow_requests(&mut self, lasts: Nanos) {
+        let kinds = match self.focus {
+            Focus::Coordinators => self.stream.within(1, 3),
+            Focus::Transactions => self.stream.below(3),
+            _ => self.stream.one_in(6).into(),
+        };
+        for _ in 0..kinds {
+            let (key, delay) = (self.request(), self.stream.size(30 * MS, SECOND));
+            self.add(STARTUP, Aim::All, Fault::SlowRequests { key, delay, lasts });
+        }
+    }
+
+    /// Makes a node return without its disk while another one is down.
+    fn degraded_losses(&mut self, horizon: Nanos) {
+        let (aim, of_eight): (fn(u32) -> Aim, _) = match self.focus {
+            Focus::Metadata => (Aim::Standby, 6),
+            _ => (*self.stream.pick(&[Aim::Standby, Aim::Follower]), 1),
+        };
+        if self.nodes < 3 || self.stream.below(8) >= of_eight {
+            return;
+        }
+        for _ in 0..self.stream.within(1, 2) {
+            let at = self.stream.size(STARTUP, horizon);
+            let nth = self.stream.below(1_000) as u32;
+            self.add(at, aim(nth), Fault::Kill { effects: None }).down =
+                self.stream.size(SECOND, 4 * SECOND);
+            let kind = *self.stream.pick(&[Kind::Wipe, Kind::Unmount]);
+            let (at, loss) = (at + self.stream.size(MS, SECOND), self.fault(kind));
+            self.add(at, aim(nth + 1), loss).down = self.stream.size(10 * MS, SECOND);
         }
     }
 
@@ -457,8 +494,8 @@ impl Generator<'_> {
         })
     }
 
-    /// A request between nodes, usually one of the subsystem in focus.
-    fn request(&mut self) -> Trigger {
+    /// The API key of a request between nodes, usually one of the subsystem in focus.
+    fn request(&mut self) -> i16 {
         let any = *self
             .stream
             .pick(&[&OF_QUORUM[..], &OF_REPLICATION, &OF_TRANSACTIONS]);
@@ -470,7 +507,7 @@ impl Generator<'_> {
             Focus::Share => &OF_SHARE_GROUPS,
             Focus::Transactions | Focus::Coordinators => &OF_TRANSACTIONS,
         };
-        Trigger::Request(self.stream.pick(requests).code())
+        self.stream.pick(requests).code()
     }
 
     /// After the other faults, takes a minority away for longer than a failover may take. Returns

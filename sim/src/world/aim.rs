@@ -4,11 +4,15 @@ use ottla_machine::NodeId;
 
 use super::{Phase, World};
 use crate::agenda::{Occasion, ScheduledEvent};
+use crate::atlas::{Entry, Slow};
 use crate::history::Seen;
 use crate::net::RpcEvent;
 use crate::observer::{Assignment, ClusterEvent};
-use crate::script::{Aim, Trigger};
+use crate::script::{Aim, Nanos, SECOND, Trigger};
 use crate::trace::Lane;
+
+/// How long a follower waits before it fetches messages of an old format again.
+const OLD_FORMAT_BACKOFF: Nanos = 5 * SECOND;
 
 impl World {
     /// Injects a fault that is due, or arms it if it has a trigger.
@@ -43,10 +47,16 @@ impl World {
             };
             if let RpcEvent::Request(key) = rpc.event {
                 self.trigger(Trigger::Request(key.code()), towards(rpc.to));
+                self.delay_if_slow(key, rpc.link);
                 self.lines.say(self.now, Lane::Node(rpc.from), || {
                     format!("sends {key} to node {}", rpc.to)
                 });
                 continue;
+            }
+            if rpc.event == RpcEvent::OldFormatFetched {
+                let (what, until) = (Slow::Node, self.now + OLD_FORMAT_BACKOFF);
+                self.atlas
+                    .note_for(rpc.from, self.now, Entry::Late { what, until });
             }
             if let RpcEvent::IsrProposed(basis, members) = &rpc.event
                 && let Some(current) = self.observer.assignment(basis.partition)

@@ -1,6 +1,7 @@
 //! Injects each scheduled fault and ends it when it expires.
 
 use ottla_machine::NodeId;
+use ottla_protocol::ApiKey;
 
 use super::process::{Crash, StopOpening};
 use super::{Phase, World};
@@ -165,6 +166,10 @@ impl World {
                         .cut(LinkSelector::Link(link), self.until(lasts));
                 }
             }
+            Fault::SlowRequests { key, delay, lasts } => {
+                self.late(id, Slow::Node, lasts);
+                self.slow_requests.insert(key, (delay, self.end_of(lasts)));
+            }
             Fault::BreakPeers { how } => {
                 let lasts = match how {
                     BreakHow::HalfOpen { lasts } | BreakHow::LateRequest { after: lasts } => lasts,
@@ -193,6 +198,16 @@ impl World {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Stalls the connection of a request that was just sent, if its kind is slow.
+    pub(super) fn delay_if_slow(&mut self, key: ApiKey, link: Link) {
+        if let Some(&(most, until)) = self.slow_requests.get(&key.code()) {
+            let draw = self.around.draw;
+            let delay = draw.below(Domain::Crash, link.0, self.now, most.max(1));
+            let until = until.min(self.until(delay));
+            self.around.net.cut(LinkSelector::Link(link), until);
         }
     }
 

@@ -113,6 +113,8 @@ pub struct World {
     awake: Vec<Option<Nanos>>,
     /// The faults that wait for their triggers, by their position in the script.
     armed: Vec<usize>,
+    /// The longest delay and the end of each `Fault::SlowRequests`, by API key.
+    slow_requests: BTreeMap<i16, (Nanos, Nanos)>,
     /// The operator's voter changes that have no response yet, by connection.
     voter_changes: BTreeMap<Link, (Bytes, PipelinedLogin)>,
     phase: Phase,
@@ -157,6 +159,7 @@ impl World {
             users: Vec::new(),
             awake: Vec::new(),
             armed: Vec::new(),
+            slow_requests: BTreeMap::new(),
             voter_changes: BTreeMap::new(),
             phase: Phase::Faulty,
             patience: Nanos::MAX,

@@ -64,6 +64,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     }
     let of_controller = context.config.is_controller_listener(call.listener);
     let api_keys = table(of_controller).iter().filter_map(|api| {
+        plant!(context.switch, "controller-hides-configs" => if of_controller && api.key == ApiKey::DescribeConfigs { return None });
         let (min_version, max_version) = match of_controller {
             true => advertised(api),
             false => usable_versions(context, api)?,

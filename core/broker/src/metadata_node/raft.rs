@@ -2,7 +2,9 @@
 //! responses of other nodes. Committed records go to `loader`, and leadership changes to
 //! `controller`.
 
-use ottla_machine::{DiskOutput, Emit, Fault, LeaderEpoch, Level, Now, Offset, Op, Ticket, Time};
+use ottla_machine::{
+    DiskOutput, Emit, Fault, LeaderEpoch, Level, Now, Offset, Op, Ticket, Time, plant,
+};
 use ottla_protocol::ErrorCode;
 use ottla_quorum::{Peer, PeerRequest, PeerResponse, QuorumEvent, Unreachable};
 
@@ -55,7 +57,7 @@ impl MetadataNode {
         self.due = Some(Time::ZERO);
         let refusal = response.as_ref().map(|it| it.error);
         if refusal == Ok(ErrorCode::InconsistentClusterId) {
-            self.warn_of_foreign_controller(number);
+            self.warn_of_foreign_controller(number, fx);
         }
         self.quorum
             .on_response(now, number, response, fx, &mut self.events);
@@ -64,7 +66,7 @@ impl MetadataNode {
 
     /// Both sides log this, and neither can tell which one is misplaced, so it gives no advice that
     /// would cost the healthy one its data.
-    fn warn_of_foreign_controller(&mut self, number: u64) {
+    fn warn_of_foreign_controller(&mut self, number: u64, fx: &impl Emit) {
         let Some(Peer { endpoint, .. }) = self.quorum.addressee(number) else {
             return;
         };
@@ -76,6 +78,7 @@ impl MetadataNode {
                  addresses",
                 endpoint.host, endpoint.port, self.settings.booted.meta.cluster_id
             );
+            plant!(fx, "healthy-node-told-to-discard-data" => let text = text + ", or start on an empty directory");
             self.outbox.push_back(MetadataNodeEvent::Warning(text));
         }
     }

@@ -71,6 +71,11 @@ impl Broker {
         all.map(|connection| (connection.listener, &*connection.client_id))
     }
 
+    /// Whether the node retains a channel to another node that it has not used for this long.
+    pub fn has_unused_channel(&self, for_ms: i64) -> bool {
+        self.peers.iter().any(|it| it.has_unused_channel(for_ms))
+    }
+
     /// The client id, topic and partition of every pending fetch.
     pub fn waiting_fetches(&self) -> impl Iterator<Item = (&str, &str, i32)> {
         self.front.iter().flat_map(|front| {

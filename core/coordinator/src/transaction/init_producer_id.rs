@@ -26,7 +26,7 @@ pub(super) fn init_producer_id<E: Emit>(
     let now = turn.wall();
     let Some(transaction) = turn.hard.get(id) else {
         let first = Transaction::new(fresh, timeout_ms, now);
-        age!(turn.fx => let first = Transaction { epoch: super::LAST_EPOCH - (now % 12) as i16, ..first });
+        age!(turn.fx => let first = Transaction { epoch: super::LAST_EPOCH - (now % 4) as i16, ..first });
         return Ok(grant(turn, id, first));
     };
     let current = (transaction.producer_id, transaction.epoch);
