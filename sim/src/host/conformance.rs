@@ -151,9 +151,8 @@ impl Network for Wire {
                 return client_observation;
             }
             if self.rig.is_ready() {
-                self.rig.turn();
-                let events: Vec<TestEvent> =
-                    std::iter::from_fn(|| self.rig.event().map(TestEvent::of)).collect();
+                let events = self.rig.events_now().into_iter();
+                let events: Vec<TestEvent> = events.map(TestEvent::of).collect();
                 if !events.is_empty() {
                     return Observation::Turn(events);
                 }

@@ -8,16 +8,21 @@ pub(super) use ottla_conformance::{
     DONE, Disk, DiskResult, ROOT, bytes, list, make_dir, open, opened, read, remove, rename, sync,
     write,
 };
-use ottla_machine::{DiskOp, Effect, Effects, Emit, Event, Op, Output, Owner, Switch};
+use ottla_machine::{
+    Conn, DiskOp, Effect, Effects, Emit, Event, File, Mode, Op, Output, Owner, Switch,
+};
 use ottla_media::Fate;
 
 use crate::agenda::ScheduledEvent;
+use crate::chance::Dice;
 use crate::draw::Draw;
 use crate::host::contract::Contract;
 use crate::host::driver::DriverHost;
 use crate::host::{Host, Outside, Surroundings};
-use crate::net::{ClientSocketEvent, NODE, Net, NetContext, Notification};
+use crate::net::{ClientSocketEvent, Link, NODE, Net, NetContext, Notification};
 use crate::script::{Arm, Chance, Chances, MS, Nanos, Span, Topology, US, Weather};
+
+pub(super) const CLIENT: u32 = 1;
 
 /// One process and its surroundings.
 #[derive(Clone)]
@@ -111,6 +116,32 @@ impl Rig {
         }
     }
 
+    /// Makes this fault hit every later call.
+    pub(super) fn fail_always(&mut self, chance: Chance) {
+        let (node, rates) = (&mut self.around.nodes[0], [(chance, 1)].into());
+        node.dice = Dice::new(node.draw, 0, Chances { rates, only: None });
+    }
+
+    /// Creates the file `a` with handle 1.
+    pub(super) fn create_file(&mut self, content: &[u8]) {
+        self.each(vec![open(1, ROOT, "a", Mode::Create), write(1, 0, content)]);
+    }
+
+    /// Adds a synced file of 2048 bytes, with 4096 allocated. This fault hits every later call.
+    pub(super) fn with_failing_file(mut self, chance: Chance) -> Rig {
+        let file = File(1);
+        self.each(vec![
+            open(1, ROOT, "a", Mode::Create),
+            DiskOp::Allocate { file, to: 4096 },
+            write(1, 0, &[1; 2048]),
+            sync(1),
+            DiskOp::SyncDir(ROOT),
+            make_dir(ROOT, "t", 7),
+        ]);
+        self.fail_always(chance);
+        self
+    }
+
     /// Calls the host.
     pub(super) fn on_host<T>(
         &mut self,
@@ -159,6 +190,36 @@ impl Rig {
         self.on_host(|host, outside| host.turn(outside));
     }
 
+    /// Takes a turn and returns its events.
+    pub(super) fn events_now(&mut self) -> Vec<Event<Broker>> {
+        self.turn();
+        std::iter::from_fn(|| self.event()).collect()
+    }
+
+    /// The events of the next turn that has any. Empty if none will come.
+    pub(super) fn next_turn(&mut self) -> Vec<Event<Broker>> {
+        loop {
+            if self.is_ready() {
+                let events = self.events_now();
+                if !events.is_empty() {
+                    return events;
+                }
+            }
+            if !self.happen() && !self.is_ready() {
+                return Vec::new();
+            }
+        }
+    }
+
+    pub(super) fn connect(&mut self) -> (Link, Conn) {
+        let link = self.on_net(|net, air| net.connect(CLIENT, NODE, 0, air));
+        let events = self.next_turn();
+        let [Event::Opened(conn, _)] = events[..] else {
+            panic!("expected Opened, got {events:?}");
+        };
+        (link, conn)
+    }
+
     /// Handles the next scheduled event. Returns false if there is none.
     pub(super) fn happen(&mut self) -> bool {
         let Some((at, what)) = self.around.agenda.take() else {
@@ -194,8 +255,7 @@ impl Rig {
     /// Takes the completions that are ready.
     pub(super) fn dones(&mut self) -> Vec<(u64, DiskResult)> {
         let mut dones = Vec::new();
-        self.turn();
-        while let Some(event) = self.event() {
+        for event in self.events_now() {
             let (Op { seq, .. }, result) = match event {
                 Event::Done(op, result) => (op, result),
                 Event::Sent(..) => continue,
@@ -261,4 +321,29 @@ impl Disk for Rig {
         let durable = self.around.nodes[0].media.durable_image();
         crate::on_disk::file(&durable, path).map(|bytes| bytes.to_vec())
     }
+}
+
+/// Runs one operation of each kind, and returns the results.
+pub(super) fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, DiskResult)> {
+    let file = File(1);
+    let ops = [
+        ("write", write(1, 0, b"x")),
+        ("write beyond", write(1, 4000, &[1; 200])),
+        ("allocate", DiskOp::Allocate { file, to: 9000 }),
+        ("truncate", DiskOp::Truncate { file, len: 1000 }),
+        ("read", read(1, 0, 1)),
+        ("sync", sync(1)),
+        ("open", open(2, ROOT, "a", Mode::Read)),
+        ("create", open(3, ROOT, "new", Mode::Create)),
+        ("make", make_dir(ROOT, "d", 8)),
+        ("rename", rename((ROOT, "a"), (ROOT, "b"))),
+        ("remove", remove(ROOT, "none")),
+        ("sync dir", DiskOp::SyncDir(ROOT)),
+        ("list", list(ROOT, None, 1)),
+        ("space", DiskOp::Space(ROOT)),
+        ("close", DiskOp::Close(file)),
+    ];
+    ops.into_iter()
+        .map(|(what, op)| (what, rig.run(op)))
+        .collect()
 }

@@ -4,16 +4,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ottla_broker::Broker;
-use ottla_machine::{
-    CloseReason, Conn, DiskOp, DiskOutput, Effect, Event, Fault, File, Mode, Want,
-};
+use ottla_machine::{CloseReason, DiskOp, DiskOutput, Effect, Event, Fault, File, Mode, Want};
 
-use crate::host::rig::{
-    DONE, Disk, DiskResult, ROOT, Rig, bytes, list, make_dir, open, read, remove, rename, sync,
-    write,
-};
-use crate::net::{Link, LinkSelector, NODE};
+use crate::host::rig::{DONE, Disk, ROOT, Rig, one_of_each, open, read, sync, write};
+use crate::net::LinkSelector;
 use crate::script::{Arm, BreakHow, Chance, MS, SECOND};
 
 const FILE: File = File(1);
@@ -26,46 +20,8 @@ fn failing(seed: u64, many: u64, chances: &[Chance]) -> Rig {
     }
 }
 
-/// A synced file of 2048 bytes, with 4096 allocated. This fault hits every later call.
 fn with_file(seed: u64, chance: Chance) -> Rig {
-    let mut rig = failing(seed, 0, &[]);
-    rig.each(vec![
-        open(1, ROOT, "a", Mode::Create),
-        DiskOp::Allocate {
-            file: FILE,
-            to: 4096,
-        },
-        write(1, 0, &[1; 2048]),
-        sync(1),
-        DiskOp::SyncDir(ROOT),
-        make_dir(ROOT, "t", 7),
-    ]);
-    rig.around.nodes[0].dice = failing(seed, 1, &[chance]).around.nodes[0].dice.clone();
-    rig
-}
-
-/// Runs one operation of each kind, and returns the results.
-fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, DiskResult)> {
-    let file = FILE;
-    let ops = [
-        ("write", write(1, 0, b"x")),
-        ("write beyond", write(1, 4000, &[1; 200])),
-        ("allocate", DiskOp::Allocate { file, to: 9000 }),
-        ("truncate", DiskOp::Truncate { file, len: 1000 }),
-        ("read", read(1, 0, 1)),
-        ("sync", sync(1)),
-        ("open", open(2, ROOT, "a", Mode::Read)),
-        ("create", open(3, ROOT, "new", Mode::Create)),
-        ("make", make_dir(ROOT, "d", 8)),
-        ("rename", rename((ROOT, "a"), (ROOT, "b"))),
-        ("remove", remove(ROOT, "none")),
-        ("sync dir", DiskOp::SyncDir(ROOT)),
-        ("list", list(ROOT, None, 1)),
-        ("space", DiskOp::Space(ROOT)),
-        ("close", DiskOp::Close(file)),
-    ];
-    let ops = ops.into_iter();
-    ops.map(|(what, op)| (what, rig.run(op))).collect()
+    failing(seed, 0, &[]).with_failing_file(chance)
 }
 
 #[test]
@@ -163,20 +119,6 @@ fn a_failed_write_leaves_any_of_its_sectors() {
 }
 
 #[test]
-fn failed_sync_loses_data() {
-    for (chance, shown) in [(Chance::SyncFailsKeeps, 2), (Chance::SyncFailsReverts, 1)] {
-        let mut rig = with_file(3, chance);
-        assert_eq!(rig.run(write(1, 0, &[2; 512])), DONE);
-        assert_eq!(rig.run(sync(1)), Err(Fault::Broken));
-        rig.around.nodes[0].dice.stop();
-        assert_eq!(bytes(&rig.run(read(1, 0, 1))), [shown], "{chance:?}");
-        assert_eq!(rig.run(sync(1)), DONE);
-        rig.loses_power();
-        assert_eq!(rig.bytes("a").expect("the file exists")[0], 1, "{chance:?}");
-    }
-}
-
-#[test]
 fn lanes_complete_in_any_order() {
     let mut orders = BTreeSet::new();
     for seed in 0..100 {
@@ -215,10 +157,6 @@ fn a_stall_holds_the_lanes_until_it_is_over() {
         let least = if early { 5 * SECOND } else { 20 * SECOND };
         assert!((least..least + 2 * SECOND).contains(&lasted), "{lasted}");
     }
-    let mut rig = with_file(1, Chance::Stall);
-    let before = rig.now;
-    assert_eq!(rig.run(sync(1)), DONE);
-    assert!(rig.now - before > SECOND);
 }
 
 /// Issues `effects` writes in one turn, kills the process, and counts those that were stored.
@@ -256,40 +194,10 @@ fn only_some_incarnations_delay_results() {
     assert!((5..25).contains(&late), "{late} of 29 incarnations");
 }
 
-impl Rig {
-    fn events_now(&mut self) -> Vec<Event<Broker>> {
-        self.turn();
-        std::iter::from_fn(|| self.event()).collect()
-    }
-
-    /// The next events. Empty if none will come.
-    fn next_events(&mut self) -> Vec<Event<Broker>> {
-        loop {
-            let events = if self.is_ready() {
-                self.events_now()
-            } else {
-                Vec::new()
-            };
-            if !events.is_empty() || (!self.is_ready() && !self.happen()) {
-                return events;
-            }
-        }
-    }
-
-    fn dials(&mut self) -> (Link, Conn) {
-        let link = self.on_net(|net, air| net.connect(1, NODE, 0, air));
-        let events = self.next_events();
-        let [Event::Opened(conn, _)] = events[..] else {
-            panic!("expected Opened, got {events:?}");
-        };
-        (link, conn)
-    }
-}
-
 #[test]
 fn blocked_receive_fails_when_the_connection_times_out() {
     let mut rig = failing(4, 0, &[]);
-    let (_, conn) = rig.dials();
+    let (_, conn) = rig.connect();
     let want = Want {
         carry: Bytes::new(),
         least: 1,
@@ -303,7 +211,7 @@ fn blocked_receive_fails_when_the_connection_times_out() {
     let how = BreakHow::HalfOpen { lasts: MS };
     rig.on_net(|net, air| net.break_links(LinkSelector::All, how, air, &mut out));
     rig.deliver(out);
-    let events = rig.next_events();
+    let events = rig.next_turn();
     assert!(
         matches!(events[..], [Event::Closed(_, CloseReason::TimedOut)]),
         "{events:?}"
@@ -316,7 +224,7 @@ fn without_descriptors_a_connection_waits_to_be_accepted() {
     for seed in 0..40 {
         let mut rig = failing(seed, 2, &[Chance::Busy]);
         let before = rig.now;
-        rig.dials();
+        rig.connect();
         waited += u64::from(rig.now - before >= 100 * MS);
     }
     assert!((5..35).contains(&waited), "{waited} of 40");

@@ -5,42 +5,17 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use ottla_broker::Broker;
 use ottla_machine::{
-    CloseMode, CloseReason, Conn, DiskOp, Effect, Event, Fault, File, Mode, Part, Parts, Want,
+    CloseMode, CloseReason, Conn, DiskOp, Effect, Event, Fault, File, Part, Parts, Want,
 };
 
-use super::{DONE, Disk, ROOT, Rig, bytes, open, read, remove, sync, write};
-use crate::net::{ClientSocketEvent, Link, NODE};
+use super::{DONE, Disk, ROOT, Rig, bytes, read, remove, sync, write};
+use crate::host::rig::CLIENT;
+use crate::net::ClientSocketEvent;
 use crate::script::Chance;
 
 const SEEDS: std::ops::Range<u64> = 0..40;
-const CLIENT: u32 = 1;
 
 impl Rig {
-    /// The events of the next turn that has any. Empty if none will come.
-    fn next_turn(&mut self) -> Vec<Event<Broker>> {
-        loop {
-            if self.is_ready() {
-                self.turn();
-                let events: Vec<_> = std::iter::from_fn(|| self.event()).collect();
-                if !events.is_empty() {
-                    return events;
-                }
-            }
-            if !self.happen() && !self.is_ready() {
-                return Vec::new();
-            }
-        }
-    }
-
-    fn connect(&mut self) -> (Link, Conn) {
-        let link = self.on_net(|net, air| net.connect(CLIENT, NODE, 0, air));
-        let events = self.next_turn();
-        let [Event::Opened(conn, _)] = events[..] else {
-            panic!("expected Opened, got {events:?}");
-        };
-        (link, conn)
-    }
-
     fn send(&mut self, conn: Conn, parts: Vec<Part>) {
         self.take(Effect::Send(conn, Parts(parts)));
     }
@@ -72,10 +47,7 @@ fn range(file: u64, position: u64, length: u32) -> Part {
 /// A file of 50,000 bytes.
 fn with_file(seed: u64) -> Rig {
     let mut rig = Rig::new(seed);
-    rig.each(vec![
-        open(1, ROOT, "a", Mode::Create),
-        write(1, 0, &[7; 50_000]),
-    ]);
+    rig.create_file(&[7; 50_000]);
     rig
 }
 
@@ -125,10 +97,7 @@ fn sent_is_reported_before_or_after_arrival() {
 fn sent_range_does_not_keep_its_file_open() {
     for (seed, mut rig) in Rig::both(SEEDS) {
         let (free, _) = rig.around.nodes[0].media.space();
-        rig.each(vec![
-            open(1, ROOT, "a", Mode::Create),
-            write(1, 0, &[7; 50_000]),
-        ]);
+        rig.create_file(&[7; 50_000]);
         let (_, conn) = rig.connect();
         rig.send(conn, vec![range(1, 0, 50_000)]);
         if seed % 2 == 0 {
@@ -147,10 +116,7 @@ fn sent_range_does_not_keep_its_file_open() {
 fn close_now_may_leave_a_range_partly_sent() {
     let mut partly = 0;
     for (_, mut rig) in Rig::both(SEEDS) {
-        rig.each(vec![
-            open(1, ROOT, "a", Mode::Create),
-            write(1, 0, &[7; 50_000]),
-        ]);
+        rig.create_file(&[7; 50_000]);
         let (_, conn) = rig.connect();
         rig.send(conn, vec![range(1, 0, 50_000)]);
         rig.happen();
@@ -208,9 +174,7 @@ fn failed_read_of_a_range_closes_the_connection() {
     for seed in SEEDS {
         let mut rig = with_file(seed);
         let (_, conn) = rig.connect();
-        rig.around.nodes[0].dice = Rig::failing(seed, 1, &[Chance::ReadFails]).around.nodes[0]
-            .dice
-            .clone();
+        rig.fail_always(Chance::ReadFails);
         rig.send(conn, vec![range(1, 0, 10)]);
         let turns = rig.turns();
         let events: Vec<_> = turns.iter().flatten().collect();

@@ -16,10 +16,7 @@ fn crash_leaves_any_part_of_a_write() {
     let mut left = BTreeSet::new();
     for seed in 0..400 {
         let mut rig = Rig::new(seed);
-        rig.each(vec![
-            open(1, ROOT, "a", Mode::Create),
-            write(1, 0, &[1; 4096]),
-        ]);
+        rig.create_file(&[1; 4096]);
         rig.issue(write(1, 0, &[2; 4096]));
         let stages = Draw::new(seed).below(Domain::Crash, 0, 0, 3);
         let ended = (0..stages).any(|_| !rig.dones().is_empty() | !rig.happen());

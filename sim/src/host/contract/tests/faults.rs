@@ -4,32 +4,14 @@ use std::collections::BTreeSet;
 
 use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Mode};
 
-use super::{
-    DONE, Disk, DiskResult, ROOT, Rig, bytes, list, make_dir, open, opened, read, remove, rename,
-    sync, write,
-};
+use super::{DONE, Disk, DiskResult, ROOT, Rig, bytes, make_dir, open, opened, read, sync, write};
+use crate::host::rig::one_of_each;
 use crate::script::{Chance, SECOND};
 
 const FILE: File = File(1);
 
-/// A rig with an open, synced file, in which this fault hits every later call.
 fn with_file(seed: u64, chance: Chance) -> Rig {
-    let mut rig = Rig::new(seed);
-    rig.each(vec![
-        open(1, ROOT, "a", Mode::Create),
-        DiskOp::Allocate {
-            file: FILE,
-            to: 4096,
-        },
-        write(1, 0, &[1; 2048]),
-        sync(1),
-        DiskOp::SyncDir(ROOT),
-        make_dir(ROOT, "t", 7),
-    ]);
-    rig.around.nodes[0].dice = Rig::failing(seed, 1, &[chance]).around.nodes[0]
-        .dice
-        .clone();
-    rig
+    Rig::new(seed).with_failing_file(chance)
 }
 
 fn heal(rig: &mut Rig) {
@@ -82,8 +64,8 @@ fn a_failed_truncation_is_done_or_not() {
 #[test]
 fn failed_sync_loses_data_immediately_or_at_power_loss() {
     for (chance, shown) in [(Chance::SyncFailsKeeps, 2), (Chance::SyncFailsReverts, 1)] {
-        for seed in 0..20 {
-            let mut rig = with_file(seed, chance);
+        for (_, rig) in Rig::both(0..20) {
+            let mut rig = rig.with_failing_file(chance);
             assert_eq!(rig.run(write(1, 0, &[2; 512])), DONE);
             assert_eq!(rig.run(sync(1)), Err(Fault::Broken));
             assert_eq!(rig.around.nodes[0].failed, [format!("{} a", chance.name())]);
@@ -116,31 +98,6 @@ fn reads_fail() {
     assert_eq!(rig.around.nodes[0].failed, ["read-fails a"]);
     heal(&mut rig);
     assert_eq!(bytes(&rig.run(read(1, 0, 2))), [1, 1]);
-}
-
-/// Runs one operation of each kind, and returns the results.
-fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, DiskResult)> {
-    let file = FILE;
-    let ops = [
-        ("write", write(1, 0, b"x")),
-        ("write beyond", write(1, 4000, &[1; 200])),
-        ("allocate", DiskOp::Allocate { file, to: 9000 }),
-        ("truncate", DiskOp::Truncate { file, len: 1000 }),
-        ("read", read(1, 0, 1)),
-        ("sync", sync(1)),
-        ("open", open(2, ROOT, "a", Mode::Read)),
-        ("create", open(3, ROOT, "new", Mode::Create)),
-        ("make", make_dir(ROOT, "d", 8)),
-        ("rename", rename((ROOT, "a"), (ROOT, "b"))),
-        ("remove", remove(ROOT, "none")),
-        ("sync dir", DiskOp::SyncDir(ROOT)),
-        ("list", list(ROOT, None, 1)),
-        ("space", DiskOp::Space(ROOT)),
-        ("close", DiskOp::Close(file)),
-    ];
-    ops.into_iter()
-        .map(|(what, op)| (what, rig.run(op)))
-        .collect()
 }
 
 fn failing(results: &[(&'static str, DiskResult)], fault: Fault) -> Vec<&'static str> {
@@ -219,10 +176,12 @@ fn failed_directory_operation_may_take_effect() {
 
 #[test]
 fn a_stall_takes_seconds() {
-    let mut rig = with_file(1, Chance::Stall);
-    let before = rig.now;
-    assert_eq!(rig.run(sync(1)), DONE);
-    assert!(rig.now - before > SECOND);
+    for rig in Rig::arms(1) {
+        let mut rig = rig.with_failing_file(Chance::Stall);
+        let before = rig.now;
+        assert_eq!(rig.run(sync(1)), DONE);
+        assert!(rig.now - before > SECOND);
+    }
 }
 
 #[test]
