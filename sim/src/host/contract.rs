@@ -23,7 +23,7 @@ mod tests;
 use ottla_broker::Broker;
 use ottla_machine::{Dir, Effect, Event, Output};
 
-use self::connections::Connections;
+use self::connections::{Connections, Context};
 use self::disk::Disk;
 use self::ready::{Coming, Ready};
 use super::{Host, HostEvent, Outside};
@@ -46,19 +46,29 @@ impl Contract {
             ready: Ready::default(),
         }
     }
+
+    fn split<'a, 'b>(
+        &'a mut self,
+        outside: &'a mut Outside<'b>,
+    ) -> (&'a mut Connections, Context<'a, 'b>) {
+        let cx = Context {
+            disk: &mut self.disk,
+            outside,
+            ready: &mut self.ready,
+        };
+        (&mut self.connections, cx)
+    }
 }
 
 impl Host for Contract {
     fn take(&mut self, effect: Effect<Broker>, outside: &mut Outside<'_>) {
-        let (disk, ready) = (&mut self.disk, &mut self.ready);
+        let (connections, cx) = &mut self.split(outside);
         match effect {
-            Effect::Disk(op, what) => disk.take(op, what, outside, ready),
-            Effect::Receive(conn, want) => {
-                self.connections.receive(conn, want, disk, outside, ready);
-            }
-            Effect::Send(conn, parts) => self.connections.send(conn, parts, disk, outside, ready),
-            Effect::Close(conn, how) => self.connections.close(conn, how, disk, outside, ready),
-            Effect::Connect(conn, to, _) => self.connections.connect(conn, &to, outside),
+            Effect::Disk(op, what) => cx.disk.take(op, what, cx.outside, cx.ready),
+            Effect::Receive(conn, want) => connections.receive(conn, want, cx),
+            Effect::Send(conn, parts) => connections.send(conn, parts, cx),
+            Effect::Close(conn, how) => connections.close(conn, how, cx),
+            Effect::Connect(conn, to, _) => connections.connect(conn, &to, cx.outside),
             Effect::Reply(_) | Effect::Work(..) | Effect::Note(_) => {
                 unreachable!("the effect is not for a host")
             }
@@ -66,15 +76,15 @@ impl Host for Contract {
     }
 
     fn net(&mut self, tell: SocketEvent, outside: &mut Outside<'_>) {
-        let (disk, ready) = (&mut self.disk, &mut self.ready);
-        self.connections.on_tell(tell, disk, outside, ready);
+        let (connections, cx) = &mut self.split(outside);
+        connections.on_tell(tell, cx);
     }
 
     fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>) {
-        let (disk, ready) = (&mut self.disk, &mut self.ready);
+        let (connections, cx) = &mut self.split(outside);
         match event {
-            HostEvent::Stage(number) => disk.on_stage(number, outside, ready),
-            HostEvent::Poll(conn) => self.connections.on_look(conn, disk, outside, ready),
+            HostEvent::Stage(number) => cx.disk.on_stage(number, cx.outside, cx.ready),
+            HostEvent::Poll(conn) => connections.on_look(conn, cx),
         }
     }
 

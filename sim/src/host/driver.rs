@@ -28,7 +28,6 @@ use self::files::Files;
 use self::lane::Lane;
 use self::sockets::Sockets;
 use super::{Host, HostEvent, Outside};
-use crate::agenda::ScheduledEvent;
 use crate::draw::{Domain, entity};
 use crate::net::SocketEvent;
 
@@ -142,10 +141,7 @@ impl DriverHost {
         let own = entity("late");
         let n = u64::from(outside.life) << 32 | self.stages;
         let at = outside.now + disk.draw(outside.draw, Domain::DiskLatency, own, n);
-        let stage = HostEvent::Stage(self.stages);
-        outside
-            .agenda
-            .at(at, ScheduledEvent::Host(outside.life, stage));
+        outside.schedule(at, HostEvent::Stage(self.stages));
     }
 }
 

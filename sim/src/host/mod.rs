@@ -15,8 +15,8 @@ use ottla_broker::Broker;
 use ottla_machine::{Effect, Endpoint, Event, NodeId};
 use ottla_media::Media;
 
-use crate::agenda::Agenda;
 pub use crate::agenda::HostEvent;
+use crate::agenda::{Agenda, ScheduledEvent};
 use crate::chance::Dice;
 use crate::draw::Draw;
 use crate::net::{Link, Net, NetContext, SocketEvent};
@@ -57,6 +57,11 @@ impl Outside<'_> {
     /// The extra time that a read takes, given six random bits.
     fn read_delay(&self, bits: u64) -> Nanos {
         u64::from(self.now < self.slow_reads) * bits * MS
+    }
+
+    /// Schedules an event for this host.
+    fn schedule(&mut self, at: Nanos, event: HostEvent) {
+        self.agenda.at(at, ScheduledEvent::Host(self.life, event));
     }
 
     /// Opens a connection to another node.

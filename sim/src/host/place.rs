@@ -30,9 +30,14 @@ impl Place {
         (self.bits >> from) & ((1 << count) - 1)
     }
 
+    /// Whether this fault hits the call.
+    pub(super) fn fires(&self, chance: Chance, outside: &mut Outside<'_>) -> bool {
+        outside.dice.fires(chance, self.entity, self.n)
+    }
+
     /// Whether this call fails. Records the failure for the atlas.
     pub(super) fn fails(&self, chance: Chance, path: &str, outside: &mut Outside<'_>) -> bool {
-        let fails = outside.dice.fires(chance, self.entity, self.n)
+        let fails = self.fires(chance, outside)
             || chance == Chance::SyncFailsKeeps && is_segment(path) && outside.dice.fails_armed();
         if fails {
             outside.failed.push(format!("{} {path}", chance.name()));
@@ -42,7 +47,7 @@ impl Place {
 
     /// How long this call stalls, given 16 random bits. Records the stall for the atlas.
     pub(super) fn stall(&self, bits: u64, outside: &mut Outside<'_>) -> Nanos {
-        if !outside.dice.fires(Chance::Stall, self.entity, self.n) {
+        if !self.fires(Chance::Stall, outside) {
             return 0;
         }
         let lasts = (1 + bits % 20) * SECOND;

@@ -20,7 +20,6 @@ use ottla_machine::{CloseMode, CloseReason, Conn, Fault, File, Part, Parts, Peer
 
 use super::disk::Disk;
 use super::ready::{Coming, Line, Ready};
-use crate::agenda::ScheduledEvent;
 use crate::draw::{Domain, entity};
 use crate::host::{HostEvent, Outside};
 use crate::net::{Got, Link, SocketEvent, Took};
@@ -192,8 +191,7 @@ impl State {
     fn poll_later(&mut self, conn: Conn, by: Span, outside: &mut Outside<'_>) {
         self.draws += 1;
         let after = by.draw(outside.draw, Domain::Connection, self.entity, self.draws);
-        let poll = ScheduledEvent::Host(outside.life, HostEvent::Poll(conn.0));
-        outside.agenda.at(outside.now + after, poll);
+        outside.schedule(outside.now + after, HostEvent::Poll(conn.0));
     }
 
     /// Queues a range, which is read now or when the socket has space.
@@ -260,17 +258,12 @@ impl State {
         outside: &mut Outside<'_>,
     ) -> Result<(), CloseReason> {
         if let Some(Out::Range(range)) = self.queue.front_mut() {
-            let Range {
-                file,
-                place,
-                at,
-                end,
-            } = *range;
+            let (at, end) = (range.at, range.end);
             let portion = (end - at).min(PORTION);
             let read = disk
                 .files()
-                .read_range(place, at, portion as usize, outside);
-            let bytes = read.map_err(|fault| CloseReason::Disk(file, fault))?;
+                .read_range(range.place, at, portion as usize, outside);
+            let bytes = read.map_err(|fault| CloseReason::Disk(range.file, fault))?;
             range.at += portion;
             if range.at == end {
                 self.queue.pop_front();
@@ -339,17 +332,22 @@ impl State {
     /// Releases the ranges within the first `sent` bytes.
     fn unpin(&mut self, sent: u64, disk: &mut Disk, outside: &mut Outside<'_>) {
         while let Some(pinned) = self.pinned.pop_front_if(|pinned| pinned.until <= sent) {
-            let PinnedRange {
-                until,
-                slot,
-                at,
-                end,
-            } = pinned;
-            let was_sent = until <= self.sent;
-            disk.files()
-                .unqueue(slot, (at, end), was_sent, outside.media);
+            let was_sent = pinned.until <= self.sent;
+            disk.files().unqueue(
+                pinned.slot,
+                (pinned.at, pinned.end),
+                was_sent,
+                outside.media,
+            );
         }
     }
+}
+
+/// The rest of the host, for a call to its connections.
+pub(super) struct Context<'a, 'b> {
+    pub disk: &'a mut Disk,
+    pub outside: &'a mut Outside<'b>,
+    pub ready: &'a mut Ready,
 }
 
 impl Connections {
@@ -364,13 +362,7 @@ impl Connections {
     }
 
     /// Handles a notification from the network.
-    pub(super) fn on_tell(
-        &mut self,
-        tell: SocketEvent,
-        disk: &mut Disk,
-        outside: &mut Outside<'_>,
-        ready: &mut Ready,
-    ) {
+    pub(super) fn on_tell(&mut self, tell: SocketEvent, cx: &mut Context<'_, '_>) {
         let link = match tell {
             SocketEvent::Incoming {
                 link,
@@ -380,9 +372,9 @@ impl Connections {
                 self.accepted += 2;
                 let conn = Conn(self.accepted);
                 let mut state = State::new(link, entity(&address));
-                let bits = state.bits(outside);
+                let bits = state.bits(cx.outside);
                 let opened = Coming::Opened(conn, Peer { listener, address });
-                ready.push_in(&mut state.line, bits, opened);
+                cx.ready.push_in(&mut state.line, bits, opened);
                 self.links.insert(link, conn);
                 self.states.insert(conn, state);
                 return;
@@ -396,11 +388,11 @@ impl Connections {
             return;
         };
         match tell {
-            SocketEvent::Gone(_, why) => self.end(conn, why, outside, ready),
+            SocketEvent::Gone(_, why) => self.end(conn, why, cx),
             SocketEvent::Connected(_, address) => {
                 if let Some(state) = self.states.get_mut(&conn) {
                     state.connecting = false;
-                    let bits = state.bits(outside);
+                    let bits = state.bits(cx.outside);
                     let opened = Coming::Opened(
                         conn,
                         Peer {
@@ -408,17 +400,17 @@ impl Connections {
                             address,
                         },
                     );
-                    ready.push_in(&mut state.line, bits, opened);
+                    cx.ready.push_in(&mut state.line, bits, opened);
                 }
-                self.poll(conn, disk, outside, ready);
+                self.poll(conn, cx);
             }
             SocketEvent::Writable(_) => {
                 if let Some(state) = self.states.get_mut(&conn) {
                     state.full = false;
                 }
-                self.poll(conn, disk, outside, ready);
+                self.poll(conn, cx);
             }
-            _ => self.poll(conn, disk, outside, ready),
+            _ => self.poll(conn, cx),
         }
     }
 
@@ -430,14 +422,7 @@ impl Connections {
     }
 
     /// Performs a `Receive`.
-    pub(super) fn receive(
-        &mut self,
-        conn: Conn,
-        want: Want,
-        disk: &mut Disk,
-        outside: &mut Outside<'_>,
-        ready: &mut Ready,
-    ) {
+    pub(super) fn receive(&mut self, conn: Conn, want: Want, cx: &mut Context<'_, '_>) {
         let Some(state) = self.states.get_mut(&conn) else {
             return;
         };
@@ -445,27 +430,20 @@ impl Connections {
         if state.phase != Phase::Open {
             return;
         }
-        let bits = state.bits(outside);
+        let bits = state.bits(cx.outside);
         state.reading = Some(Reading::new(want, bits));
-        self.poll_soon(conn, bits >> 56, disk, outside, ready);
+        self.poll_soon(conn, bits >> 56, cx);
     }
 
     /// Performs a `Send`.
-    pub(super) fn send(
-        &mut self,
-        conn: Conn,
-        parts: Parts,
-        disk: &mut Disk,
-        outside: &mut Outside<'_>,
-        ready: &mut Ready,
-    ) {
+    pub(super) fn send(&mut self, conn: Conn, parts: Parts, cx: &mut Context<'_, '_>) {
         let Some(state) = self.states.get_mut(&conn) else {
             return;
         };
         if state.phase != Phase::Open {
             return;
         }
-        let bits = state.bits(outside);
+        let bits = state.bits(cx.outside);
         for (nth, part) in parts.0.into_iter().enumerate() {
             if part.is_empty() {
                 continue;
@@ -480,24 +458,17 @@ impl Connections {
                     length,
                 } => {
                     let range = (file, position, position + u64::from(length));
-                    if let Err(fault) = state.queue_range(range, at_once, disk, outside) {
-                        return self.end(conn, CloseReason::Disk(file, fault), outside, ready);
+                    if let Err(fault) = state.queue_range(range, at_once, cx.disk, cx.outside) {
+                        return self.end(conn, CloseReason::Disk(file, fault), cx);
                     }
                 }
             }
         }
-        self.poll_soon(conn, bits >> 56, disk, outside, ready);
+        self.poll_soon(conn, bits >> 56, cx);
     }
 
     /// Performs a `Close`.
-    pub(super) fn close(
-        &mut self,
-        conn: Conn,
-        how: CloseMode,
-        disk: &mut Disk,
-        outside: &mut Outside<'_>,
-        ready: &mut Ready,
-    ) {
+    pub(super) fn close(&mut self, conn: Conn, how: CloseMode, cx: &mut Context<'_, '_>) {
         let Some(state) = self.states.get_mut(&conn) else {
             return;
         };
@@ -507,31 +478,23 @@ impl Connections {
                 state.reading = None;
             }
             (CloseMode::Drained, Phase::Draining | Phase::Closing) => {}
-            (CloseMode::Drained, Phase::Open) => {
-                self.end(conn, CloseReason::Requested, outside, ready)
-            }
+            (CloseMode::Drained, Phase::Open) => self.end(conn, CloseReason::Requested, cx),
             (CloseMode::Now, _) => {
                 // From here on, the machine may overwrite the queued ranges.
-                state.unpin(u64::MAX, disk, outside);
+                state.unpin(u64::MAX, cx.disk, cx.outside);
                 state.queue.clear();
-                self.end(conn, CloseReason::Requested, outside, ready);
+                self.end(conn, CloseReason::Requested, cx);
             }
         }
     }
 
     /// Performs a deferred poll.
-    pub(super) fn on_look(
-        &mut self,
-        conn: u64,
-        disk: &mut Disk,
-        outside: &mut Outside<'_>,
-        ready: &mut Ready,
-    ) {
+    pub(super) fn on_look(&mut self, conn: u64, cx: &mut Context<'_, '_>) {
         let conn = Conn(conn);
         if let Some(state) = self.states.get_mut(&conn) {
             state.later = false;
             self.count(conn);
-            self.poll(conn, disk, outside, ready);
+            self.poll(conn, cx);
         }
     }
 
@@ -582,14 +545,7 @@ impl Connections {
     }
 
     /// Polls now or, one time in eight, later.
-    fn poll_soon(
-        &mut self,
-        conn: Conn,
-        bits: u64,
-        disk: &mut Disk,
-        outside: &mut Outside<'_>,
-        ready: &mut Ready,
-    ) {
+    fn poll_soon(&mut self, conn: Conn, bits: u64, cx: &mut Context<'_, '_>) {
         let Some(state) = self.states.get_mut(&conn) else {
             return;
         };
@@ -598,14 +554,14 @@ impl Connections {
         }
         if bits.is_multiple_of(8) {
             state.later = true;
-            state.poll_later(conn, outside.weather.wake, outside);
+            state.poll_later(conn, cx.outside.weather.wake, cx.outside);
         } else {
-            self.poll(conn, disk, outside, ready);
+            self.poll(conn, cx);
         }
     }
 
     /// Sends and receives as much as possible.
-    fn poll(&mut self, conn: Conn, disk: &mut Disk, outside: &mut Outside<'_>, ready: &mut Ready) {
+    fn poll(&mut self, conn: Conn, cx: &mut Context<'_, '_>) {
         let Some(state) = self.states.get_mut(&conn) else {
             return;
         };
@@ -613,14 +569,14 @@ impl Connections {
             return;
         }
         let before = state.sent;
-        let gone = state.send_on(&mut self.pieces, disk, outside).err();
+        let gone = state.send_on(&mut self.pieces, cx.disk, cx.outside).err();
         let counts = state.sent > before;
-        let gone = gone.or_else(|| state.read_on(conn, outside, ready).err());
+        let gone = gone.or_else(|| state.read_on(conn, cx.outside, cx.ready).err());
         if counts {
             self.count(conn);
         }
         if let Some(why) = gone {
-            self.end(conn, why, outside, ready);
+            self.end(conn, why, cx);
         }
     }
 
@@ -637,7 +593,7 @@ impl Connections {
     }
 
     /// Drops the queued output and closes. The first reason takes precedence.
-    fn end(&mut self, conn: Conn, why: CloseReason, outside: &mut Outside<'_>, ready: &mut Ready) {
+    fn end(&mut self, conn: Conn, why: CloseReason, cx: &mut Context<'_, '_>) {
         let Some(state) = self.states.get_mut(&conn) else {
             return;
         };
@@ -649,9 +605,10 @@ impl Connections {
         state.queue.clear();
         self.links.remove(&state.link);
         let link = state.link;
-        let bits = state.bits(outside);
-        ready.push_in(&mut state.line, bits, Coming::Closed(conn, why));
-        let (net, mut air) = outside.air();
+        let bits = state.bits(cx.outside);
+        cx.ready
+            .push_in(&mut state.line, bits, Coming::Closed(conn, why));
+        let (net, mut air) = cx.outside.air();
         net.node_close(link, &mut air);
     }
 }

@@ -22,7 +22,6 @@ use super::names::{self, Names};
 use super::ready::{Coming, Ready};
 use super::slots::Slots;
 use super::task::{Ending, Stage, Task, done, ends_with, fault};
-use crate::agenda::ScheduledEvent;
 use crate::draw::entity;
 use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
@@ -230,10 +229,7 @@ impl Disk {
 }
 
 fn schedule(at: Nanos, number: u32, outside: &mut Outside<'_>) {
-    let stage = HostEvent::Stage(number.into());
-    outside
-        .agenda
-        .at(at, ScheduledEvent::Host(outside.life, stage));
+    outside.schedule(at, HostEvent::Stage(number.into()));
 }
 
 pub(super) fn length(bytes: &[Bytes]) -> u64 {

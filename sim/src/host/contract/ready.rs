@@ -1,8 +1,7 @@
 //! The events that are ready for the machine. An event may overtake a few others, but none of its
 //! own [`Line`]. A random key, chosen on insertion, decides the order without a search.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_machine::{CloseReason, Conn, DiskOutput, Fault, Op, Peer};
@@ -21,33 +20,6 @@ pub(super) enum Coming {
     Done(Op, Result<DiskOutput, Fault>),
 }
 
-#[derive(Clone, Debug)]
-struct Entry {
-    key: u64,
-    number: u64,
-    what: Coming,
-}
-
-impl PartialEq for Entry {
-    fn eq(&self, other: &Entry) -> bool {
-        self.number == other.number
-    }
-}
-
-impl Eq for Entry {}
-
-impl PartialOrd for Entry {
-    fn partial_cmp(&self, other: &Entry) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Entry {
-    fn cmp(&self, other: &Entry) -> std::cmp::Ordering {
-        (self.key, self.number).cmp(&(other.key, other.number))
-    }
-}
-
 /// A sequence that stays in order (a connection, or a file's changes), as its last key.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Line(u64);
@@ -55,7 +27,8 @@ pub(super) struct Line(u64);
 /// The queue of ready events.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ready {
-    heap: BinaryHeap<Reverse<Entry>>,
+    /// By key and number.
+    events: BTreeMap<(u64, u64), Coming>,
     number: u64,
 }
 
@@ -69,19 +42,15 @@ impl Ready {
     pub(super) fn push_in(&mut self, line: &mut Line, drawn: u64, what: Coming) {
         self.number += 1;
         line.0 = line.0.max(self.number + drawn % OVERTAKES);
-        self.heap.push(Reverse(Entry {
-            key: line.0,
-            number: self.number,
-            what,
-        }));
+        self.events.insert((line.0, self.number), what);
     }
 
     /// Takes the next event.
     pub(super) fn pop(&mut self) -> Option<Coming> {
-        self.heap.pop().map(|Reverse(entry)| entry.what)
+        self.events.pop_first().map(|(_, what)| what)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.heap.is_empty()
+        self.events.is_empty()
     }
 }

@@ -37,6 +37,27 @@ struct Open {
     writable: bool,
 }
 
+impl Open {
+    /// Injects the faults that end a call before it has any effect.
+    fn begin_call(&self, place: Place, outside: &mut Outside<'_>) -> Result<(), Errno> {
+        if interrupted(place, outside) {
+            return Err(Errno::Interrupted);
+        }
+        if place.fails(Chance::Busy, &self.path, outside) {
+            return Err(Errno::NoMemory);
+        }
+        Ok(())
+    }
+
+    /// The same for a call that changes the file.
+    fn begin_change(&self, place: Place, outside: &mut Outside<'_>) -> Result<(), Errno> {
+        if !self.writable {
+            return Err(EBADF);
+        }
+        self.begin_call(place, outside)
+    }
+}
+
 /// The file descriptors of one incarnation.
 #[derive(Clone, Debug)]
 pub(super) struct Files {
@@ -208,21 +229,9 @@ impl Files {
         outside: &mut Outside<'_>,
     ) -> Result<usize, Errno> {
         let open = self.at(file);
-        if !open.writable {
-            return Err(EBADF);
-        }
-        if interrupted(place, outside) {
-            return Err(Errno::Interrupted);
-        }
-        if place.fails(Chance::Busy, &open.path, outside) {
-            return Err(Errno::NoMemory);
-        }
+        open.begin_change(place, outside)?;
         let mut most: usize = bufs.iter().map(Bytes::len).sum();
-        if most > 1
-            && outside
-                .dice
-                .fires(Chance::ShortWrite, place.entity, place.n)
-        {
+        if most > 1 && place.fires(Chance::ShortWrite, outside) {
             most = short(most, place, outside);
         }
         let beyond = at + most as u64 > open.room;
@@ -270,16 +279,11 @@ impl Files {
         outside: &mut Outside<'_>,
     ) -> Result<Bytes, Errno> {
         let open = self.at(file);
-        if interrupted(place, outside) {
-            return Err(Errno::Interrupted);
-        }
-        if place.fails(Chance::Busy, &open.path, outside) {
-            return Err(Errno::NoMemory);
-        }
+        open.begin_call(place, outside)?;
         if place.fails(Chance::ReadFails, &open.path, outside) {
             return Err(EIO);
         }
-        if len > 1 && outside.dice.fires(Chance::ShortRead, place.entity, place.n) {
+        if len > 1 && place.fires(Chance::ShortRead, outside) {
             len = short(len, place, outside);
         }
         outside.media.read(open.node, at, len).map_err(errno)
@@ -312,15 +316,7 @@ impl Files {
         outside: &mut Outside<'_>,
     ) -> Result<(), Errno> {
         let open = self.at(file);
-        if !open.writable {
-            return Err(EBADF);
-        }
-        if interrupted(place, outside) {
-            return Err(Errno::Interrupted);
-        }
-        if place.fails(Chance::Busy, &open.path, outside) {
-            return Err(Errno::NoMemory);
-        }
+        open.begin_change(place, outside)?;
         if outside.full || place.fails(Chance::Full, &open.path, outside) {
             return Err(Errno::NoSpace);
         }
@@ -337,15 +333,7 @@ impl Files {
         outside: &mut Outside<'_>,
     ) -> Result<(), Errno> {
         let open = self.at(file);
-        if !open.writable {
-            return Err(EBADF);
-        }
-        if interrupted(place, outside) {
-            return Err(Errno::Interrupted);
-        }
-        if place.fails(Chance::Busy, &open.path, outside) {
-            return Err(Errno::NoMemory);
-        }
+        open.begin_change(place, outside)?;
         let fails = place.fails(Chance::WriteFails, &open.path, outside);
         if !fails || place.bits(20, 1) == 0 {
             outside.media.truncate(open.node, len).map_err(errno)?;
@@ -463,8 +451,7 @@ impl Files {
 
 /// Whether this call is interrupted before it has any effect.
 pub(super) fn interrupted(place: Place, outside: &mut Outside<'_>) -> bool {
-    let (entity, n) = (place.entity, place.n);
-    outside.dice.fires(Chance::Interrupted, entity, n)
+    place.fires(Chance::Interrupted, outside)
 }
 
 /// A length of at least 1 and less than `most`, which must exceed 1.

@@ -8,7 +8,6 @@ use ottla_media::{Covered, CoveredNames};
 
 use super::Finished;
 use super::files::Files;
-use crate::agenda::ScheduledEvent;
 use crate::draw::Domain;
 use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
@@ -86,14 +85,7 @@ impl Lane {
             call => Remaining::Call(call),
         };
         self.running = Some((id, place, rest));
-        self.schedule(outside.now + lasts, outside);
-    }
-
-    fn schedule(&self, at: u64, outside: &mut Outside<'_>) {
-        let stage = HostEvent::Stage(self.stage);
-        outside
-            .agenda
-            .at(at, ScheduledEvent::Host(outside.life, stage));
+        outside.schedule(outside.now + lasts, HostEvent::Stage(self.stage));
     }
 
     /// Completes the running call and starts the next, unless the disk is stalled.
@@ -105,7 +97,7 @@ impl Lane {
         if outside.now < outside.stalled {
             // Check again soon, because a stall can end early.
             let at = outside.stalled.min(outside.now + SECOND);
-            self.schedule(at, outside);
+            outside.schedule(at, HostEvent::Stage(self.stage));
             return None;
         }
         let (id, place, rest) = self.running.take()?;

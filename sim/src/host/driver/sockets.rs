@@ -10,7 +10,6 @@ use ottla_machine::{CloseReason, Conn};
 
 use super::Finished;
 use super::files::{Files, interrupted, short};
-use crate::agenda::ScheduledEvent;
 use crate::draw::{Domain, entity};
 use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
@@ -112,7 +111,7 @@ impl Socket {
         }
         let spare = buf.capacity() - buf.len();
         let mut left = if spare > 0 { room.min(spare) } else { room };
-        if left > 1 && outside.dice.fires(Chance::ShortRead, place.entity, place.n) {
+        if left > 1 && place.fires(Chance::ShortRead, outside) {
             left = short(left.min(64), place, outside);
         }
         let before = buf.len();
@@ -178,9 +177,7 @@ impl Socket {
         if interrupted(place, outside) {
             return Some(Err(Errno::Interrupted));
         }
-        let is_short = outside
-            .dice
-            .fires(Chance::ShortWrite, place.entity, place.n);
+        let is_short = place.fires(Chance::ShortWrite, outside);
         let all = bufs.iter().map(Bytes::len).sum::<usize>();
         if is_short && all > 1 {
             let mut left = short(all, place, outside);
@@ -216,11 +213,7 @@ impl Socket {
         let (net, air) = outside.air();
         // Read only what the socket accepts, but at least one byte, so that `Writable` follows.
         let mut most = len.min(net.room(self.link, &air).max(1));
-        if most > 1
-            && outside
-                .dice
-                .fires(Chance::ShortWrite, place.entity, place.n)
-        {
+        if most > 1 && place.fires(Chance::ShortWrite, outside) {
             most = short(most, place, outside);
         }
         let bytes = match files.range((file, at, most), warm, outside) {
@@ -315,8 +308,7 @@ impl Sockets {
         if outside.dice.fires(Chance::Busy, entity, n) {
             self.incoming.push_front(accepted);
             self.paused = true;
-            let look = ScheduledEvent::Host(outside.life, HostEvent::Poll(0));
-            outside.agenda.at(outside.now + ACCEPT_PAUSE, look);
+            outside.schedule(outside.now + ACCEPT_PAUSE, HostEvent::Poll(0));
             return None;
         }
         Some(accepted)
