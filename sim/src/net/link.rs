@@ -216,6 +216,14 @@ impl State {
         self.pipe(to).is_due(now)
     }
 
+    fn for_node(&self, event: SocketEvent) -> Notification {
+        Notification::Node(self.node, event)
+    }
+
+    fn for_client(&self, event: ClientSocketEvent) -> Notification {
+        Notification::Client(self.client, event)
+    }
+
     fn pipe(&mut self, to: Side) -> &mut Pipe {
         match to {
             Side::Client => &mut self.down,
@@ -365,18 +373,15 @@ impl State {
                 self.node_end = NodeEnd::Open;
                 self.down.push(Packet::Syn, air);
                 self.down.plan(link, Side::Client, air);
-                out.push(Notification::Node(
-                    self.node,
-                    SocketEvent::Incoming {
-                        link,
-                        listener: self.listener,
-                        address: self.address(),
-                    },
-                ));
+                out.push(self.for_node(SocketEvent::Incoming {
+                    link,
+                    listener: self.listener,
+                    address: self.address(),
+                }));
             }
             (Packet::Bytes(bytes), NodeEnd::Open) => {
                 if self.unread.is_empty() {
-                    out.push(Notification::Node(self.node, SocketEvent::Readable(link)));
+                    out.push(self.for_node(SocketEvent::Readable(link)));
                 }
                 self.unread.push_back(bytes);
             }
@@ -387,7 +392,7 @@ impl State {
             (Packet::Finish, _) => {
                 self.finished = true;
                 if self.unread.is_empty() && self.node_end == NodeEnd::Open {
-                    out.push(Notification::Node(self.node, SocketEvent::Readable(link)));
+                    out.push(self.for_node(SocketEvent::Readable(link)));
                 }
             }
             (Packet::Break, _) => {
@@ -408,10 +413,7 @@ impl State {
             (Packet::Syn, ClientEnd::Closed) => self.end_later(Side::Node, CloseReason::Reset, air),
             (Packet::Syn, _) => {
                 self.client_end = ClientEnd::Open;
-                out.push(Notification::Client(
-                    self.client,
-                    ClientSocketEvent::Connected(link),
-                ));
+                out.push(self.for_client(ClientSocketEvent::Connected(link)));
                 self.refill(air);
             }
             (Packet::Bytes(_), ClientEnd::Closed) if !self.black_hole => {
@@ -422,11 +424,11 @@ impl State {
                 self.down.inside -= bytes.len();
                 if end == ClientEnd::Open {
                     let tell = ClientSocketEvent::Received(link, bytes);
-                    out.push(Notification::Client(self.client, tell));
+                    out.push(self.for_client(tell));
                 }
                 if self.wants_room && self.node_end == NodeEnd::Open {
                     self.wants_room = false;
-                    out.push(Notification::Node(self.node, SocketEvent::Writable(link)));
+                    out.push(self.for_node(SocketEvent::Writable(link)));
                 }
             }
             (Packet::Finish, _) => self.end(Side::Client, CloseReason::Eof, air, out),
@@ -452,15 +454,9 @@ impl State {
             self.client_end = ClientEnd::Closed;
             self.lost_by = why;
             if self.hung_up {
-                out.push(Notification::Client(
-                    self.client,
-                    ClientSocketEvent::HungUp(self.link),
-                ));
+                out.push(self.for_client(ClientSocketEvent::HungUp(self.link)));
             }
-            out.push(Notification::Client(
-                self.client,
-                ClientSocketEvent::Gone(self.link),
-            ));
+            out.push(self.for_client(ClientSocketEvent::Gone(self.link)));
             if self.black_hole {
                 self.finish_up(air);
             } else {
@@ -474,10 +470,7 @@ impl State {
             // As on Linux, bytes that arrived before the reset stay readable.
             self.node_end = NodeEnd::Broken(why);
             if std::mem::take(&mut self.wants_room) {
-                out.push(Notification::Node(
-                    self.node,
-                    SocketEvent::Writable(self.link),
-                ));
+                out.push(self.for_node(SocketEvent::Writable(self.link)));
             }
             return;
         }
@@ -487,10 +480,7 @@ impl State {
     fn node_gone(&mut self, why: CloseReason, out: &mut Vec<Notification>) {
         self.node_end = NodeEnd::Closed;
         self.unread.clear();
-        out.push(Notification::Node(
-            self.node,
-            SocketEvent::Gone(self.link, why),
-        ));
+        out.push(self.for_node(SocketEvent::Gone(self.link, why)));
     }
 
     /// Closes the node's end with a FIN or a reset.

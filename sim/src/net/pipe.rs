@@ -31,7 +31,7 @@ pub(super) struct Item {
 }
 
 /// One direction.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Pipe {
     entity: u64,
     drawn: u64,
@@ -56,15 +56,7 @@ impl Pipe {
     pub(super) fn new(entity: u64) -> Pipe {
         Pipe {
             entity,
-            drawn: 0,
-            last: 0,
-            wire: VecDeque::new(),
-            waiting: VecDeque::new(),
-            finishes: false,
-            lingers: 0,
-            inside: 0,
-            is_shut: false,
-            due: None,
+            ..Pipe::default()
         }
     }
 

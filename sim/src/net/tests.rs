@@ -69,6 +69,13 @@ impl Wire {
         wire
     }
 
+    /// A network without random faults, and a connection of client 1.
+    fn with_link(seed: u64, weather: Weather) -> (Wire, Link) {
+        let mut wire = Wire::new(seed, weather, &[]);
+        let link = wire.connected(1);
+        (wire, link)
+    }
+
     fn with<T>(
         &mut self,
         act: impl FnOnce(&mut Net, &mut NetContext<'_>, &mut Vec<Notification>) -> T,
@@ -213,8 +220,7 @@ fn all_bytes_arrive_in_order() {
 
 #[test]
 fn large_sends_are_segmented() {
-    let mut wire = Wire::new(5, weather(1_000, 100_000), &[]);
-    let link = wire.connected(1);
+    let (mut wire, link) = Wire::with_link(5, weather(1_000, 100_000));
     assert_eq!(
         wire.node_sends(link, &text(link, 0, 50_000)),
         Took::Some(50_000)
@@ -290,8 +296,7 @@ fn some_connections_are_refused() {
 
 #[test]
 fn a_reader_that_does_not_read_stops_the_sender() {
-    let mut wire = Wire::new(3, weather(1000, 4_000), &[]);
-    let link = wire.connected(1);
+    let (mut wire, link) = Wire::with_link(3, weather(1000, 4_000));
     wire.with(|net, air, _| net.reading(1, false, air));
     assert_eq!(
         wire.node_sends(link, &text(link, 0, 5_000)),
@@ -314,8 +319,7 @@ fn a_reader_that_does_not_read_stops_the_sender() {
 
 #[test]
 fn node_that_does_not_read_blocks_the_client() {
-    let mut wire = Wire::new(3, weather(1000, 4_000), &[]);
-    let link = wire.connected(1);
+    let (mut wire, link) = Wire::with_link(3, weather(1000, 4_000));
     wire.client_sends(link, &text(link, 0, 10_000));
     wire.run(SECOND);
     let unread = |wire: &Wire| {
@@ -341,8 +345,7 @@ fn node_that_does_not_read_blocks_the_client() {
 
 #[test]
 fn partition_delays_data() {
-    let mut wire = Wire::new(8, weather(1000, 4_000), &[]);
-    let link = wire.connected(1);
+    let (mut wire, link) = Wire::with_link(8, weather(1000, 4_000));
     let other = wire.connected(2);
     let until = wire.now + 10 * SECOND;
     wire.net.cut(LinkSelector::Client(1), until);
@@ -384,8 +387,7 @@ fn long_partition_times_out_the_sender() {
 
 #[test]
 fn client_detects_a_crash_after_the_partition_heals() {
-    let mut wire = Wire::new(8, weather(1000, 4_000), &[]);
-    let link = wire.connected(1);
+    let (mut wire, link) = Wire::with_link(8, weather(1000, 4_000));
     let until = wire.now + 5 * SECOND;
     wire.net.cut(LinkSelector::All, until);
     wire.with(|net, air, _| net.process_died(NODE, air));
@@ -401,8 +403,7 @@ fn client_detects_a_crash_after_the_partition_heals() {
 fn half_open_end_is_not_notified_until_it_sends() {
     let lasts = 100 * SECOND;
     for sends in [false, true] {
-        let mut wire = Wire::new(4, weather(1000, 4_000), &[]);
-        let link = wire.connected(1);
+        let (mut wire, link) = Wire::with_link(4, weather(1000, 4_000));
         wire.breaks(1, BreakHow::HalfOpen { lasts });
         assert!(wire.client_saw(1, &ClientSocketEvent::Gone(link)));
         wire.run(lasts / 2);
@@ -422,8 +423,7 @@ fn half_open_end_is_not_notified_until_it_sends() {
 fn a_late_request_comes_when_its_client_is_gone() {
     let after = 20 * SECOND;
     for sent_before in [false, true] {
-        let mut wire = Wire::new(4, weather(1000, 4_000), &[]);
-        let link = wire.connected(1);
+        let (mut wire, link) = Wire::with_link(4, weather(1000, 4_000));
         if sent_before {
             wire.client_sends(link, b"request");
         }
@@ -492,8 +492,7 @@ fn accepted_bytes_can_be_lost() {
 
 #[test]
 fn orderly_close_delivers_everything() {
-    let mut wire = Wire::new(2, weather(10, 4_000), &[]);
-    let link = wire.connected(1);
+    let (mut wire, link) = Wire::with_link(2, weather(10, 4_000));
     wire.node_sends(link, &text(link, 0, 3_000));
     wire.with(|net, air, _| net.node_close(link, air));
     wire.run(SECOND);
@@ -509,8 +508,7 @@ fn orderly_close_delivers_everything() {
 
 #[test]
 fn close_with_unread_bytes_resets() {
-    let mut wire = Wire::new(2, weather(10, 4_000), &[]);
-    let link = wire.connected(1);
+    let (mut wire, link) = Wire::with_link(2, weather(10, 4_000));
     wire.client_sends(link, b"request");
     wire.run(SECOND);
     wire.node_sends(link, &text(link, 0, 4_000));
@@ -524,8 +522,7 @@ fn close_with_unread_bytes_resets() {
 fn bytes_before_a_reset_are_sometimes_readable() {
     let (mut read, mut lost) = (0, 0);
     for seed in 0..40 {
-        let mut wire = Wire::new(seed, weather(1000, 4_000), &[]);
-        let link = wire.connected(1);
+        let (mut wire, link) = Wire::with_link(seed, weather(1000, 4_000));
         wire.client_sends(link, b"request");
         wire.node_sends(link, b"answer");
         // The client closes with an unread response.
@@ -553,9 +550,6 @@ struct Fuzzer {
     /// The bytes that the client and the node have sent on each link.
     sent: BTreeMap<Link, [usize; 2]>,
     read: BTreeMap<Link, usize>,
-    /// Ends that were closed by their owners.
-    client_closed: BTreeSet<Link>,
-    node_closed: BTreeSet<Link>,
     checked: usize,
     node_open: BTreeSet<Link>,
     client_open: BTreeMap<Link, u32>,
@@ -571,8 +565,6 @@ impl Fuzzer {
             drawn,
             sent: BTreeMap::new(),
             read: BTreeMap::new(),
-            client_closed: BTreeSet::new(),
-            node_closed: BTreeSet::new(),
             checked: 0,
             node_open: BTreeSet::new(),
             client_open: BTreeMap::new(),
@@ -652,9 +644,7 @@ impl Fuzzer {
             36..52 => self.node_reads(link, len),
             52 => {
                 self.wire.with(|net, air, _| net.client_close(link, air));
-                if self.client_open.remove(&link).is_some() {
-                    self.client_closed.insert(link);
-                }
+                self.client_open.remove(&link);
             }
             53 => self.node_closes(link),
             54 => self.inject_fault(client),
@@ -688,9 +678,7 @@ impl Fuzzer {
 
     fn node_closes(&mut self, link: Link) {
         self.wire.with(|net, air, _| net.node_close(link, air));
-        if self.node_open.remove(&link) {
-            self.node_closed.insert(link);
-        }
+        self.node_open.remove(&link);
     }
 
     fn inject_fault(&mut self, client: u32) {
