@@ -8,62 +8,36 @@ use crate::draw::{Domain, Draw, mix};
 use crate::script::{Chance, Chances, Fired};
 
 impl Chance {
-    /// Every fault, with its name in scripts and its description.
-    pub const ALL: [(Chance, &'static str, &'static str); 14] = [
-        (
-            Chance::SyncFailsKeeps,
-            "sync-fails-keeps",
-            "a sync fails; its data stays readable until a power loss",
-        ),
-        (
-            Chance::SyncFailsReverts,
-            "sync-fails-reverts",
-            "a sync fails; its data is lost immediately",
-        ),
-        (
-            Chance::SyncDirFails,
-            "sync-dir-fails",
-            "a sync of a directory fails",
-        ),
-        (
-            Chance::WriteFails,
-            "write-fails",
-            "a write fails and stores any of its sectors",
-        ),
-        (Chance::ReadFails, "read-fails", "a read fails"),
-        (
-            Chance::NamesFail,
-            "names-fail",
-            "an open, rename, removal or listing fails",
-        ),
-        (Chance::Busy, "busy", "temporarily out of file descriptors"),
-        (Chance::Full, "full", "temporarily out of disk space"),
-        (
-            Chance::ShortWrite,
-            "short-write",
-            "a system call writes or sends less than it was given",
-        ),
-        (
-            Chance::ShortRead,
-            "short-read",
-            "a system call reads or receives less than is available",
-        ),
-        (
-            Chance::Interrupted,
-            "interrupted",
-            "a system call is interrupted",
-        ),
-        (
-            Chance::SegmentBreaks,
-            "segment-breaks",
-            "a connection breaks in the middle of a segment",
-        ),
-        (
-            Chance::AcceptRefused,
-            "accept-refused",
-            "a connection is refused",
-        ),
-        (Chance::Stall, "stall", "a disk operation takes seconds"),
+    /// Every fault, with its name in scripts.
+    pub const ALL: [(Chance, &'static str); 14] = [
+        // A sync fails; its data stays readable until a power loss.
+        (Chance::SyncFailsKeeps, "sync-fails-keeps"),
+        // A sync fails; its data is lost immediately.
+        (Chance::SyncFailsReverts, "sync-fails-reverts"),
+        // A sync of a directory fails.
+        (Chance::SyncDirFails, "sync-dir-fails"),
+        // A write fails and stores any of its sectors.
+        (Chance::WriteFails, "write-fails"),
+        // A read fails.
+        (Chance::ReadFails, "read-fails"),
+        // An open, rename, removal or listing fails.
+        (Chance::NamesFail, "names-fail"),
+        // Temporarily out of file descriptors.
+        (Chance::Busy, "busy"),
+        // Temporarily out of disk space.
+        (Chance::Full, "full"),
+        // A system call writes or sends less than it was given.
+        (Chance::ShortWrite, "short-write"),
+        // A system call reads or receives less than is available.
+        (Chance::ShortRead, "short-read"),
+        // A system call is interrupted.
+        (Chance::Interrupted, "interrupted"),
+        // A connection breaks in the middle of a segment.
+        (Chance::SegmentBreaks, "segment-breaks"),
+        // A connection is refused.
+        (Chance::AcceptRefused, "accept-refused"),
+        // A disk operation takes seconds.
+        (Chance::Stall, "stall"),
     ];
 
     /// Its name in scripts.

@@ -348,10 +348,7 @@ mod tests {
             damage,
             path: path.clone(),
             from: first as u64,
-            partition: Some(Partition {
-                topic: TOPIC,
-                index: if dir == "t1-12" { 12 } else { 0 },
-            }),
+            partition: Some(Partition::new(TOPIC, if dir == "t1-12" { 12 } else { 0 })),
             offset,
         }
     }

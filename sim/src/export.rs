@@ -5,13 +5,12 @@
 //! last client read, and the deaths of nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use ottla_machine::NodeId;
 use serde_json::{Value, json};
 
 use crate::history::{Ask, Death, Fetched, Named, Produced, RecordId, Reply, Seen, SentRequest};
-use crate::ledger::same;
+use crate::ledger::requested;
 use crate::oracle::read_committed;
 use crate::script::{Nanos, Operation, Script};
 use crate::transactions::{Name, TransactionRequest, TransactionResponse};
@@ -118,12 +117,9 @@ impl Export {
         let Ask::Produce { parts, .. } = &asked.ask else {
             return;
         };
-        let batch = parts
-            .iter()
-            .find(|(of, _)| same(of, named))
-            .map(|(_, batch)| Arc::clone(batch));
+        let batch = requested(parts, named);
         let batch = batch.filter(|_| produced.error == 0 && self.lasting.contains(&*named.topic));
-        let Some((batch, producer)) = batch.as_ref().and_then(|it| Some((it, it.producer?))) else {
+        let Some((batch, producer)) = batch.and_then(|it| Some((it, it.producer?))) else {
             return;
         };
         let (began, ended) = (seconds(asked.at), seconds(self.now));
@@ -141,7 +137,7 @@ impl Export {
             // Sequences start anywhere and wrap around, so count from the producer's first.
             let first = *self
                 .first_sequences
-                .entry((producer.id, producer.epoch, partition(named)))
+                .entry((producer.id, producer.epoch, named.to_string()))
                 .or_insert(producer.sequence);
             let number = if batch.transactional {
                 transaction
@@ -149,7 +145,7 @@ impl Export {
                 i64::from((producer.sequence.wrapping_sub(first) << 1) >> 1) + (1 << 30)
             };
             self.writes.entry(*id).or_insert_with(|| json!({
-                "op": "write", "who": who, "number": number, "partition": partition(named), "value": value(*id),
+                "op": "write", "who": who, "number": number, "partition": named.to_string(), "value": value(*id),
                 "began": began, "ended": ended, "offset": offset, "transaction": transaction,
             }));
         }
@@ -171,7 +167,7 @@ impl Export {
                 let records = batch
                     .records
                     .iter()
-                    .filter_map(|(offset, _, id, _)| Some(((partition(named), *offset), (*id)?)));
+                    .filter_map(|(offset, _, id, _)| Some(((named.to_string(), *offset), (*id)?)));
                 self.reads.extend(records);
             }
         }
@@ -199,10 +195,6 @@ impl Export {
 
 fn seconds(at: Nanos) -> Value {
     json!(at as f64 / 1e9)
-}
-
-fn partition(named: &Named) -> String {
-    format!("{}-{}", named.topic, named.index)
 }
 
 fn value(id: RecordId) -> String {

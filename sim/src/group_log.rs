@@ -3,7 +3,7 @@
 //! The replay shares only codecs and data types with the broker. A transactional commit takes
 //! effect at its marker, unless a later record has committed the same partition.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,9 +17,6 @@ use crate::on_disk;
 
 /// The group coordinator's internal topic.
 pub const TOPIC: &str = "__consumer_offsets";
-
-/// Exceeds the decompressed size of any simulated batch.
-const MAX_DECOMPRESSED: usize = 64 << 20;
 
 /// A group's state according to the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,7 +73,7 @@ pub fn fold(
             at += header.size();
             end = header.next_offset();
             let records = batch
-                .records(MAX_DECOMPRESSED)
+                .records(on_disk::DECOMPRESSED_LIMIT)
                 .map_err(|error| format!("{error:?}"))?;
             for record in records.iter() {
                 let record = record.map_err(|error| format!("{error:?}"))?;
@@ -188,12 +185,6 @@ fn metadata(value: &GroupMetadataValue<'_>) -> ClassicGroupMetadata {
         since: value.current_state_timestamp,
         members: members.collect(),
     }
-}
-
-/// The directories of the topic's partitions.
-pub fn dirs(media: &Media) -> BTreeSet<String> {
-    let names = on_disk::names(media, "").into_iter();
-    names.filter(|name| name.starts_with(TOPIC)).collect()
 }
 
 #[cfg(test)]

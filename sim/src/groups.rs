@@ -203,19 +203,14 @@ impl Subscription {
 
     /// Encodes the subscription with `padding` bytes of user data.
     pub fn padded(&self, padding: usize) -> Bytes {
-        let mut owned: Vec<consumer_protocol_subscription::TopicPartition<'_>> = Vec::new();
-        for (topic, index) in &self.owned {
-            match owned.last_mut().filter(|last| *last.topic == **topic) {
-                Some(last) => last.partitions.push(*index),
-                None => owned.push(consumer_protocol_subscription::TopicPartition {
-                    topic: (**topic).into(),
-                    partitions: vec![*index],
-                }),
-            }
-        }
+        let topics = self.owned.chunk_by(|a, b| a.0 == b.0);
+        let owned = topics.map(|parts| consumer_protocol_subscription::TopicPartition {
+            topic: (*parts[0].0).into(),
+            partitions: parts.iter().map(|it| it.1).collect(),
+        });
         let subscription = ConsumerProtocolSubscription {
             topics: self.topics.iter().map(|topic| (**topic).into()).collect(),
-            owned_partitions: owned,
+            owned_partitions: owned.collect(),
             user_data: (padding > 0).then(|| vec![b'.'; padding].into()),
             ..ConsumerProtocolSubscription::default()
         };
@@ -250,18 +245,13 @@ impl Subscription {
 impl Assignment {
     /// Encodes the assignment.
     pub fn bytes(&self) -> Bytes {
-        let mut owned: Vec<consumer_protocol_assignment::TopicPartition<'_>> = Vec::new();
-        for (topic, index) in &self.owned {
-            match owned.last_mut().filter(|last| *last.topic == **topic) {
-                Some(last) => last.partitions.push(*index),
-                None => owned.push(consumer_protocol_assignment::TopicPartition {
-                    topic: (**topic).into(),
-                    partitions: vec![*index],
-                }),
-            }
-        }
+        let topics = self.owned.chunk_by(|a, b| a.0 == b.0);
+        let owned = topics.map(|parts| consumer_protocol_assignment::TopicPartition {
+            topic: (*parts[0].0).into(),
+            partitions: parts.iter().map(|it| it.1).collect(),
+        });
         let assignment = ConsumerProtocolAssignment {
-            assigned_partitions: owned,
+            assigned_partitions: owned.collect(),
             user_data: Some((&self.mark[..]).into()),
         };
         let bytes = data(|w| {

@@ -90,8 +90,6 @@ pub struct Topic {
     pub name: Arc<str>,
     /// When its deletion was first requested.
     pub delete_asked: Option<Nanos>,
-    /// When its deletion was acknowledged.
-    pub deleted: Option<Nanos>,
     /// When a client first saw it.
     pub since: Nanos,
 }
@@ -189,11 +187,10 @@ impl Ledger {
         }
         ledger.compacted.insert(group_log::TOPIC.into());
         ledger.compacted.insert(transactions::TOPIC.into());
-        let ops = script.clients.iter().flat_map(|client| &client.ops);
-        for op in ops {
+        for op in script.operations() {
             if let Operation::CreateTopic {
                 topic, settings, ..
-            } = &op.what
+            } = op
                 && settings
                     .iter()
                     .any(|(name, value)| name == "cleanup.policy" && value.contains("compact"))
@@ -300,10 +297,13 @@ impl Ledger {
     pub fn sure(&self, named: &Named) -> Option<Partition> {
         let known = named.id != [0; 16];
         let sure = known && (named.by_id || !self.unsure.contains(&named.topic));
-        sure.then_some(Partition {
-            topic: named.id,
-            index: named.index,
-        })
+        sure.then_some(Partition::new(named.id, named.index))
+    }
+
+    /// That partition and its book, if it has one.
+    pub fn book(&self, named: &Named) -> Option<(Partition, &Book)> {
+        let partition = self.sure(named)?;
+        Some((partition, self.books.get(&partition)?))
     }
 
     /// Whether the topic may be deleted. A delayed deletion by name may even predate the topic.
@@ -331,7 +331,7 @@ impl Ledger {
             Seen::Died { how, .. } => self.died(at, how, atlas, media),
             Seen::Cluster(event) if self.is_cluster => self.on_cluster(at, event),
             Seen::DiskLost => self.rolled_back |= on_disk::directory_id(media).is_some(),
-            Seen::Started { .. } => self.started(at, atlas, media),
+            Seen::Started { .. } => self.started(at, atlas),
             Seen::Visited { left } => left.iter().for_each(|left| self.visited(at, left)),
             _ => {}
         }
@@ -411,11 +411,11 @@ impl Ledger {
         match (&asked.ask, reply) {
             (Ask::Produce { acks, parts, .. }, Reply::Produce { parts: answers }) => {
                 for (named, produced) in answers {
-                    let batch = parts.iter().find(|(asked, _)| same(asked, named));
+                    let batch = requested(parts, named);
                     let weak = *acks != -1 || !atlas.flush_on_ack;
                     // A new leader may lack what only the old one had.
                     let revocable = *acks != -1 && self.is_cluster;
-                    if let Some((_, batch)) = batch.filter(|_| !(late && weak || revocable)) {
+                    if let Some(batch) = batch.filter(|_| !(late && weak || revocable)) {
                         self.produced(at, asked, *acks, named, batch, produced);
                     }
                 }
@@ -439,11 +439,6 @@ impl Ledger {
             ) => {
                 self.known(at, *id, name);
             }
-            (Ask::DeleteTopic { id, by_id, .. }, Reply::DeleteTopic { error: 0 }) if *by_id => {
-                if let Some(topic) = self.topics.get_mut(id) {
-                    topic.deleted.get_or_insert(at);
-                }
-            }
             _ => {}
         }
     }
@@ -453,7 +448,6 @@ impl Ledger {
             self.topics.entry(id).or_insert_with(|| Topic {
                 name: Arc::clone(name),
                 delete_asked: None,
-                deleted: None,
                 since: at,
             });
         }
@@ -637,7 +631,7 @@ impl Ledger {
         }
     }
 
-    fn started(&mut self, at: Nanos, atlas: &Atlas, _media: &Media) {
+    fn started(&mut self, at: Nanos, atlas: &Atlas) {
         if atlas.wiped().is_some() {
             let names = self.topics.values().map(|topic| Arc::clone(&topic.name));
             self.unsure.extend(names);
@@ -679,4 +673,10 @@ pub fn same(asked: &Named, answered: &Named) -> bool {
         asked.topic == answered.topic
     };
     topic && asked.index == answered.index
+}
+
+/// The value that a request has for a partition of its response.
+pub fn requested<'a, T>(parts: &'a [(Named, T)], answered: &Named) -> Option<&'a T> {
+    let found = parts.iter().find(|(asked, _)| same(asked, answered));
+    found.map(|(_, value)| value)
 }

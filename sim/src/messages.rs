@@ -65,12 +65,7 @@ fn request(ask: &Ask) -> String {
                         producer.id, producer.epoch, producer.sequence
                     )
                 });
-                format!(
-                    "{}-{} {} records{producer}",
-                    named.topic,
-                    named.index,
-                    batch.records.len()
-                )
+                format!("{named} {} records{producer}", batch.records.len())
             });
             let again = again.map_or(String::new(), |number| format!(" (retry of #{number})"));
             format!(
@@ -86,7 +81,7 @@ fn request(ask: &Ask) -> String {
         } => {
             let wanted = wanted
                 .iter()
-                .map(|(named, from, _)| format!("{}-{} from {from}", named.topic, named.index));
+                .map(|(named, from, _)| format!("{named} from {from}"));
             let wanted = wanted.collect::<Vec<_>>().join(", ");
             format!("Fetch session {session:?} wait {max_wait_ms} ms: {wanted}")
         }
@@ -109,9 +104,7 @@ fn response(reply: &Reply) -> String {
                     .map(|batch| format!("{}..={}", batch.base_offset, batch.last_offset))
                     .collect();
                 format!(
-                    "{}-{} error {} hw {} [{}]",
-                    named.topic,
-                    named.index,
+                    "{named} error {} hw {} [{}]",
                     fetched.error,
                     fetched.high_watermark,
                     batches.join(" ")

@@ -1,5 +1,6 @@
 //! The identifiers of topics, partitions and producers in requests and logs.
 
+use std::fmt;
 use std::sync::Arc;
 
 /// A topic's id.
@@ -12,6 +13,13 @@ pub struct Partition {
     pub topic: TopicId,
     /// The partition's index.
     pub index: i32,
+}
+
+impl Partition {
+    /// The partition with this index.
+    pub fn new(topic: TopicId, index: i32) -> Partition {
+        Partition { topic, index }
+    }
 }
 
 /// A partition as a request names it.
@@ -27,6 +35,12 @@ pub struct Named {
     pub index: i32,
 }
 
+impl fmt::Display for Named {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.index)
+    }
+}
+
 /// The producer of an idempotent batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Producer {
@@ -36,4 +50,15 @@ pub struct Producer {
     pub epoch: i16,
     /// The batch's first sequence.
     pub sequence: i32,
+}
+
+impl Producer {
+    /// The producer of a batch that starts at `sequence`.
+    pub fn new(id: i64, epoch: i16, sequence: i32) -> Producer {
+        Producer {
+            id,
+            epoch,
+            sequence,
+        }
+    }
 }

@@ -81,10 +81,7 @@ impl Tail {
     /// Returns `None` for an empty log or an internal topic.
     fn of(media: &Media, dir: &str) -> Option<Tail> {
         let (topic, index) = dir.rsplit_once('-')?;
-        let partition = Partition {
-            topic: on_disk::topic_id(media, dir)?,
-            index: index.parse().ok()?,
-        };
+        let partition = Partition::new(on_disk::topic_id(media, dir)?, index.parse().ok()?);
         let mut tail = Tail {
             partition,
             topic: topic.into(),
@@ -149,11 +146,7 @@ impl Visitor {
             if tail.open.contains_key(&id) && stream.one_in(3) {
                 self.end(tail, id, stream.coin());
             } else {
-                let producer = Producer {
-                    id,
-                    epoch: 0,
-                    sequence: sequences[nth as usize],
-                };
+                let producer = Producer::new(id, 0, sequences[nth as usize]);
                 sequences[nth as usize] += self.write(tail, producer, stream);
             }
         }
