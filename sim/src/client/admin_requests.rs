@@ -21,7 +21,7 @@ use ottla_protocol::messages::{
 
 use super::encode::Frame;
 use super::task::Task;
-use super::{Act, Client, Sent};
+use super::{Client, Sent};
 use crate::history::Ask;
 use crate::net::NodeId;
 use crate::script::share::share_group_name;
@@ -34,12 +34,7 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 impl Client {
-    pub(super) fn send_admin(
-        &mut self,
-        mut task: Task,
-        operation: &Operation,
-        acts: &mut Vec<Act>,
-    ) -> Sent {
+    pub(super) fn send_admin(&mut self, mut task: Task, operation: &Operation) -> Sent {
         let (key, is_ready) = match operation {
             Operation::Reassign { .. } => (ApiKey::AlterPartitionReassignments, self.select_any()),
             Operation::CreatePartitions { .. } => (ApiKey::CreatePartitions, self.select_any()),
@@ -59,12 +54,11 @@ impl Client {
         if !is_ready {
             return Sent::Blocked(task);
         }
-        let version = self.version(key, &mut task.stream, 0, i16::MAX);
+        let frame = self.frame_since(key, 0, &mut task);
         let timeout_ms = self.timeout_ms(&mut task.stream);
-        let frame = self.frame(key, version);
         let bytes = encode(frame, operation, timeout_ms);
         let ask = Ask::Admin(operation.clone());
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
         Sent::Done
     }
 }

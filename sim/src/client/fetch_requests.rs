@@ -9,7 +9,7 @@ use super::reader::{FetchTarget, Plan};
 use super::sending::Places;
 use super::task::{INTERNAL, List, Task, TaskKind};
 use super::topics::{self, NO_ID};
-use super::{Act, Client, Sent};
+use super::{Client, Sent};
 use crate::draw::Stream;
 use crate::history::{Ask, Fetched, Named, SentRequest};
 use crate::script::{MS, Operation, Place};
@@ -25,7 +25,7 @@ fn wrong_session(stream: &mut Stream, (id, epoch): (i32, i32)) -> (i32, i32) {
 }
 
 impl Client {
-    pub(super) fn send_fetch(&mut self, mut task: Task, acts: &mut Vec<Act>) -> Sent {
+    pub(super) fn send_fetch(&mut self, mut task: Task) -> Sent {
         let TaskKind::Fetch { index, places } = &task.kind else {
             return Sent::Done;
         };
@@ -86,7 +86,7 @@ impl Client {
         if plan.session.1 > 0 && task.stream.one_in(20) {
             plan.session = wrong_session(&mut task.stream, plan.session);
         }
-        self.send_fetch_plan(task, version, limits, plan, acts);
+        self.send_fetch_plan(task, version, limits, plan);
         Sent::Done
     }
 
@@ -174,14 +174,7 @@ impl Client {
         }
     }
 
-    pub(super) fn send_fetch_plan(
-        &mut self,
-        task: Task,
-        version: i16,
-        limits: Limits,
-        plan: Plan,
-        acts: &mut Vec<Act>,
-    ) {
+    pub(super) fn send_fetch_plan(&mut self, task: Task, version: i16, limits: Limits, plan: Plan) {
         let frame = self.frame(ApiKey::Fetch, version);
         let bytes = frame.fetch(limits, plan.session, &plan.send, &plan.forget);
         let ask = Ask::Fetch {
@@ -194,7 +187,7 @@ impl Client {
             epochs: plan.epochs,
         };
         let waits = u64::from(limits.max_wait_ms.max(0).unsigned_abs()) * MS;
-        self.send_request(task, frame, ask, bytes, waits, acts);
+        self.send_request(task, frame, ask, bytes, waits);
     }
 
     pub(super) fn on_fetched(

@@ -9,12 +9,13 @@ use bytes::Bytes;
 use ottla_protocol::ApiKey;
 
 use super::member::{
-    COORDINATOR_NOT_AVAILABLE, JoinConfig, Joined, NOT_COORDINATOR, State, Step, takes_id,
+    COORDINATOR_NOT_AVAILABLE, JoinConfig, NOT_COORDINATOR, State, Step, takes_id,
 };
+use super::operations::sorted;
 use super::sending::Places;
 use super::task::{INTERNAL, PendingCommit, Task, TaskKind};
 use super::topics::{self, Found};
-use super::{Act, Client, Sent, is_retriable};
+use super::{Client, Sent, is_retriable};
 use crate::groups::{
     Assignment, Commit, GroupRequest, GroupResponse, NO_GENERATION, Subscription, Who,
 };
@@ -44,7 +45,6 @@ impl Client {
         index: usize,
         until: Nanos,
         operation: &Operation,
-        acts: &mut Vec<Act>,
     ) {
         let now = self.now;
         match operation {
@@ -77,7 +77,7 @@ impl Client {
             Operation::Vanish { closes } => {
                 self.member.vanish();
                 if *closes {
-                    self.close_connection(acts);
+                    self.close_connection();
                 }
             }
             Operation::CommitOffsets { ahead, late } => {
@@ -158,10 +158,7 @@ impl Client {
     }
 
     fn standalone_commit(&mut self, group: u32, places: &[Place], ahead: i64) -> PendingCommit {
-        let mut places = places.to_vec();
-        places.sort_unstable();
-        places.dedup();
-        let offsets = places.into_iter().map(|place| {
+        let offsets = sorted(places).into_iter().map(|place| {
             let position = self.member.standalone.entry((group, place)).or_insert(0);
             *position = (*position + ahead).max(0);
             (place, *position)
@@ -174,7 +171,7 @@ impl Client {
     }
 
     /// Sends the member's next request if possible. Returns whether it did.
-    pub(super) fn send_member(&mut self, acts: &mut Vec<Act>) -> bool {
+    pub(super) fn send_member(&mut self) -> bool {
         let Some(step) = self.member.next(self.now) else {
             return false;
         };
@@ -198,15 +195,15 @@ impl Client {
         self.member.busy = true;
         let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Member);
         match step {
-            Step::FindCoordinator => self.send_find(task, who.group, false, acts),
-            Step::Join => self.send_join(task, who, &config, acts),
-            Step::Sync => self.send_sync(task, who, &partitions, acts),
+            Step::FindCoordinator => self.send_find(task, who.group, false),
+            Step::Join => self.send_join(task, who, &config),
+            Step::Sync => self.send_sync(task, who, &partitions),
             Step::Fetch => {
                 let owned = self.owned();
-                self.send_offset_fetch(task, who.group.clone(), Some(&owned), Some(who), acts);
+                self.send_offset_fetch(task, who.group.clone(), Some(&owned), Some(who));
             }
-            Step::Heartbeat => self.send_heartbeat(task, who, acts),
-            Step::Leave => self.send_leave(task, who, acts),
+            Step::Heartbeat => self.send_heartbeat(task, who),
+            Step::Leave => self.send_leave(task, who),
         }
         true
     }
@@ -230,22 +227,15 @@ impl Client {
         known.then_some(partitions)
     }
 
-    pub(super) fn send_find(
-        &mut self,
-        mut task: Task,
-        group: Arc<str>,
-        transactional: bool,
-        acts: &mut Vec<Act>,
-    ) {
+    pub(super) fn send_find(&mut self, mut task: Task, group: Arc<str>, transactional: bool) {
         let least = i16::from(transactional);
-        let version = self.version(ApiKey::FindCoordinator, &mut task.stream, least, i16::MAX);
-        let frame = self.frame(ApiKey::FindCoordinator, version);
+        let frame = self.frame_since(ApiKey::FindCoordinator, least, &mut task);
         let bytes = frame.find_coordinator(&group, transactional);
         let ask = Ask::Group(GroupRequest::FindCoordinator { group });
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 
-    fn send_join(&mut self, mut task: Task, who: Who, config: &JoinConfig, acts: &mut Vec<Act>) {
+    fn send_join(&mut self, mut task: Task, who: Who, config: &JoinConfig) {
         let who = Who {
             generation: NO_GENERATION,
             ..who
@@ -273,7 +263,7 @@ impl Client {
             protocols,
         });
         let waits = u64::from(config.rebalance_ms.unsigned_abs()) * MS + JOIN_SLACK;
-        self.send_request(task, frame, ask, bytes, waits, acts);
+        self.send_request(task, frame, ask, bytes, waits);
     }
 
     /// Requests a member id without joining, which works from version 4 on (KIP-394).
@@ -283,11 +273,9 @@ impl Client {
         group: Arc<str>,
         session_ms: i32,
         assignors: &[Assignor],
-        acts: &mut Vec<Act>,
     ) {
         let who = non_member(group);
-        let version = self.version(ApiKey::JoinGroup, &mut task.stream, 4, i16::MAX);
-        let frame = self.frame(ApiKey::JoinGroup, version);
+        let frame = self.frame_since(ApiKey::JoinGroup, 4, &mut task);
         let wants = Subscription::default().bytes();
         let protocols = assignors.iter().map(|it| (it.name().into(), wants.clone()));
         let protocols: Vec<(Arc<str>, Bytes)> = protocols.collect();
@@ -299,19 +287,12 @@ impl Client {
             topics: Vec::new(),
             protocols,
         });
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 
-    fn send_sync(
-        &mut self,
-        mut task: Task,
-        who: Who,
-        partitions: &BTreeMap<Arc<str>, i32>,
-        acts: &mut Vec<Act>,
-    ) {
+    fn send_sync(&mut self, mut task: Task, who: Who, partitions: &BTreeMap<Arc<str>, i32>) {
         let least = if who.instance.is_some() { 3 } else { 0 };
-        let version = self.version(ApiKey::SyncGroup, &mut task.stream, least, i16::MAX);
-        let frame = self.frame(ApiKey::SyncGroup, version);
+        let frame = self.frame_since(ApiKey::SyncGroup, least, &mut task);
         // A group whose assignments have user data cannot be upgraded.
         let mark = match modern::group_number(&who.group) {
             Some(_) => Bytes::new(),
@@ -324,29 +305,27 @@ impl Client {
         let rebalance = rebalance.map_or(0, |config| config.rebalance_ms);
         let waits = u64::from(rebalance.unsigned_abs()) * MS;
         let ask = Ask::Group(GroupRequest::Sync { who, assignments });
-        self.send_request(task, frame, ask, bytes, waits, acts);
+        self.send_request(task, frame, ask, bytes, waits);
     }
 
-    fn send_heartbeat(&mut self, mut task: Task, who: Who, acts: &mut Vec<Act>) {
+    fn send_heartbeat(&mut self, mut task: Task, who: Who) {
         let least = if who.instance.is_some() { 3 } else { 0 };
-        let version = self.version(ApiKey::Heartbeat, &mut task.stream, least, i16::MAX);
-        let frame = self.frame(ApiKey::Heartbeat, version);
+        let frame = self.frame_since(ApiKey::Heartbeat, least, &mut task);
         let bytes = frame.heartbeat(&who);
         let ask = Ask::Group(GroupRequest::Heartbeat { who });
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 
-    fn send_leave(&mut self, mut task: Task, who: Who, acts: &mut Vec<Act>) {
+    fn send_leave(&mut self, mut task: Task, who: Who) {
         let least = if who.instance.is_some() { 3 } else { 0 };
-        let version = self.version(ApiKey::LeaveGroup, &mut task.stream, least, i16::MAX);
-        let frame = self.frame(ApiKey::LeaveGroup, version);
+        let frame = self.frame_since(ApiKey::LeaveGroup, least, &mut task);
         let bytes = frame.leave_group(&who);
         let ask = Ask::Group(GroupRequest::Leave { who });
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 
     /// Sends OffsetCommit. The commit metadata identifies the request.
-    pub(super) fn send_commit(&mut self, mut task: Task, acts: &mut Vec<Act>) -> Sent {
+    pub(super) fn send_commit(&mut self, mut task: Task) -> Sent {
         let TaskKind::Commit(pending) = &task.kind else {
             return Sent::Done;
         };
@@ -395,17 +374,12 @@ impl Client {
         let parts: Vec<(Named, Commit)> = parts.collect();
         let bytes = frame.offset_commit(&who, &parts);
         let ask = Ask::Group(GroupRequest::Commit { who, parts });
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
         Sent::Done
     }
 
     /// Sends a group request that needs no membership.
-    pub(super) fn send_group(
-        &mut self,
-        task: Task,
-        operation: &Operation,
-        acts: &mut Vec<Act>,
-    ) -> Sent {
+    pub(super) fn send_group(&mut self, task: Task, operation: &Operation) -> Sent {
         let is_ready = match operation {
             Operation::KnockAtGroup { group, .. }
             | Operation::FetchOffsets { group, .. }
@@ -418,26 +392,21 @@ impl Client {
         if !is_ready {
             return Sent::Blocked(task);
         }
-        self.send_to_coordinator(task, operation, acts)
+        self.send_to_coordinator(task, operation)
     }
 
-    fn send_to_coordinator(
-        &mut self,
-        mut task: Task,
-        operation: &Operation,
-        acts: &mut Vec<Act>,
-    ) -> Sent {
-        let (key, ask, group) = match operation {
+    fn send_to_coordinator(&mut self, mut task: Task, operation: &Operation) -> Sent {
+        let (frame, bytes, ask) = match operation {
             Operation::KnockAtGroup {
                 group,
                 session_ms,
                 assignors,
             } => {
-                self.send_member_id_request(task, group_name(*group), *session_ms, assignors, acts);
+                self.send_member_id_request(task, group_name(*group), *session_ms, assignors);
                 return Sent::Done;
             }
             &Operation::DescribeModern { group, streams } => {
-                return self.send_modern_describe(task, (group, streams), acts);
+                return self.send_modern_describe(task, (group, streams));
             }
             Operation::FetchOffsets { group, places } => {
                 if let Some(places) = places
@@ -448,47 +417,36 @@ impl Client {
                 let group = group_name(*group);
                 let who = self.modern.as_ref().map(|it| it.live.who.clone());
                 let who = who.or(self.member.who()).filter(|who| who.group == group);
-                self.send_offset_fetch(task, group, places.as_deref(), who, acts);
+                self.send_offset_fetch(task, group, places.as_deref(), who);
                 return Sent::Done;
             }
             Operation::DeleteOffsets { group, places } => {
                 let group = group_name(*group);
-                let mut places = places.clone();
-                places.sort_unstable();
-                places.dedup();
+                let places = sorted(places);
                 let parts = places.iter().map(|place| self.topics.named(*place, false));
                 let parts: Vec<Named> = parts.collect();
-                let version = self.version(ApiKey::OffsetDelete, &mut task.stream, 0, i16::MAX);
-                let frame = self.frame(ApiKey::OffsetDelete, version);
+                let frame = self.frame_since(ApiKey::OffsetDelete, 0, &mut task);
                 let bytes = frame.offset_delete(&group, &parts);
-                let ask = Ask::Group(GroupRequest::DeleteOffsets { group, parts });
-                self.send_request(task, frame, ask, bytes, 0, acts);
-                return Sent::Done;
+                (frame, bytes, GroupRequest::DeleteOffsets { group, parts })
             }
             Operation::DescribeGroup { group } => {
                 let group = group_name(*group);
-                let ask = GroupRequest::Describe {
-                    group: group.clone(),
-                };
-                (ApiKey::DescribeGroups, ask, group)
+                let frame = self.frame_since(ApiKey::DescribeGroups, 0, &mut task);
+                let bytes = frame.describe_group(&group);
+                (frame, bytes, GroupRequest::Describe { group })
             }
             Operation::DeleteGroup { group } => {
                 let group = group_name(*group);
-                let ask = GroupRequest::Delete {
-                    group: group.clone(),
-                };
-                (ApiKey::DeleteGroups, ask, group)
+                let frame = self.frame_since(ApiKey::DeleteGroups, 0, &mut task);
+                let bytes = frame.delete_group(&group);
+                (frame, bytes, GroupRequest::Delete { group })
             }
-            _ => (ApiKey::ListGroups, GroupRequest::List, Arc::from("")),
+            _ => {
+                let frame = self.frame_since(ApiKey::ListGroups, 0, &mut task);
+                (frame, frame.list_groups(), GroupRequest::List)
+            }
         };
-        let version = self.version(key, &mut task.stream, 0, i16::MAX);
-        let frame = self.frame(key, version);
-        let bytes = match key {
-            ApiKey::DescribeGroups => frame.describe_group(&group),
-            ApiKey::DeleteGroups => frame.delete_group(&group),
-            _ => frame.list_groups(),
-        };
-        self.send_request(task, frame, Ask::Group(ask), bytes, 0, acts);
+        self.send_request(task, frame, Ask::Group(ask), bytes, 0);
         Sent::Done
     }
 
@@ -498,13 +456,8 @@ impl Client {
         group: Arc<str>,
         places: Option<&[Place]>,
         who: Option<Who>,
-        acts: &mut Vec<Act>,
     ) {
-        let mut places = places.map(<[Place]>::to_vec);
-        if let Some(places) = &mut places {
-            places.sort_unstable();
-            places.dedup();
-        }
+        let places = places.map(sorted);
         let mut known = places.iter().flatten();
         let ids = known.all(|place| self.topics.named(*place, true).by_id);
         // From version 10 on, a request for all offsets may return topic ids unknown to the client.
@@ -530,7 +483,7 @@ impl Client {
             who,
             stable,
         });
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 
     pub(super) fn on_group(&mut self, task: Task, ask: &Ask, reply: &GroupResponse, sent: Nanos) {
@@ -605,18 +558,7 @@ impl Client {
             ) => {
                 return is_retriable(*error) || self.member.on_error(*error);
             }
-            (
-                GroupRequest::Join { who, .. },
-                GroupResponse::Join {
-                    error,
-                    generation,
-                    protocol,
-                    leader,
-                    member,
-                    skip_assignment,
-                    members,
-                },
-            ) => {
+            (GroupRequest::Join { who, .. }, GroupResponse::Join { error, .. }) => {
                 let pending = self.member.who().map(|now| Who {
                     generation: NO_GENERATION,
                     ..now
@@ -627,16 +569,7 @@ impl Client {
                 if !takes_id(*error) {
                     return self.member.on_error(*error);
                 }
-                let joined = Joined {
-                    error: *error,
-                    generation: *generation,
-                    protocol: protocol.as_deref(),
-                    leader,
-                    member,
-                    skip_assignment: *skip_assignment,
-                    members,
-                };
-                self.member.on_joined(now, joined);
+                self.member.on_joined(now, reply);
             }
             (GroupRequest::Sync { who, .. }, GroupResponse::Sync { error, assignment }) => {
                 if !self.member.is(who) || self.member.state != State::Syncing {

@@ -22,7 +22,9 @@ use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;
 
-use crate::groups::{Assignment, MemberDescription, NO_GENERATION, Owned, Subscription, Who};
+use crate::groups::{
+    Assignment, GroupResponse, MemberDescription, NO_GENERATION, Owned, Subscription, Who,
+};
 use crate::script::{Assignor, MS, Nanos, Place};
 
 pub(super) const NOT_COORDINATOR: i16 = 16;
@@ -38,8 +40,9 @@ const LEAVE_ATTEMPTS: u32 = 3;
 /// After this many of the longest timeouts, the coordinator has expired every dead member.
 const RENEWAL: u64 = 3;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum State {
+    #[default]
     Out,
     Joining,
     Syncing,
@@ -72,7 +75,7 @@ pub(crate) struct JoinConfig {
 }
 
 /// A client's group membership.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
     pub state: State,
     pub config: Option<JoinConfig>,
@@ -111,27 +114,8 @@ pub(crate) struct Member {
 impl Member {
     pub fn new() -> Member {
         Member {
-            state: State::Out,
-            config: None,
-            id: Arc::from(""),
             generation: NO_GENERATION,
-            assignor: None,
-            led: Vec::new(),
-            owned: Vec::new(),
-            positions: BTreeMap::new(),
-            standalone: BTreeMap::new(),
-            busy: false,
-            not_before: 0,
-            sync_at: 0,
-            frozen: 0,
-            failures: 0,
-            found: false,
-            fetched: false,
-            beat_at: 0,
-            finishing: false,
-            since: 0,
-            proven: false,
-            renewed: false,
+            ..Member::default()
         }
     }
 
@@ -336,20 +320,28 @@ impl Member {
     }
 
     /// Handles a JoinGroup response with no error or MEMBER_ID_REQUIRED.
-    pub fn on_joined(&mut self, now: Nanos, joined: Joined<'_>) {
+    pub fn on_joined(&mut self, now: Nanos, response: &GroupResponse) {
+        let GroupResponse::Join {
+            error,
+            generation,
+            protocol,
+            leader,
+            member,
+            skip_assignment,
+            members,
+        } = response
+        else {
+            unreachable!("not a JoinGroup response");
+        };
         self.failures = 0;
-        self.id = Arc::clone(joined.member);
-        if joined.error == MEMBER_ID_REQUIRED {
+        self.id = Arc::clone(member);
+        if *error == MEMBER_ID_REQUIRED {
             return;
         }
-        self.generation = joined.generation;
-        self.assignor = joined.protocol.and_then(Assignor::named);
-        let leads = **joined.leader == **joined.member && !joined.skip_assignment;
-        self.led = if leads {
-            joined.members.to_vec()
-        } else {
-            Vec::new()
-        };
+        self.generation = *generation;
+        self.assignor = protocol.as_deref().and_then(Assignor::named);
+        let leads = leader == member && !skip_assignment;
+        self.led = if leads { members.to_vec() } else { Vec::new() };
         self.state = State::Syncing;
         let dawdle = self.config.as_ref().map_or(0, |config| config.dawdle);
         self.sync_at = if self.finishing { 0 } else { now + dawdle };
@@ -414,17 +406,6 @@ impl Member {
             self.vanish();
         }
     }
-}
-
-/// A JoinGroup response.
-pub(crate) struct Joined<'a> {
-    pub error: i16,
-    pub generation: i32,
-    pub protocol: Option<&'a str>,
-    pub leader: &'a Arc<str>,
-    pub member: &'a Arc<str>,
-    pub skip_assignment: bool,
-    pub members: &'a [MemberDescription],
 }
 
 /// Whether a JoinGroup response with this error carries a member id.

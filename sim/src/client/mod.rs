@@ -133,6 +133,8 @@ pub struct Client {
     orders: u64,
     /// The number of random streams created for internal tasks.
     internal: u64,
+    /// The effects of the current event.
+    acts: Vec<Act>,
 }
 
 /// The result of an attempt to send a task.
@@ -172,6 +174,7 @@ impl Client {
             is_held: false,
             orders: 0,
             internal: 0,
+            acts: Vec::new(),
         }
     }
 
@@ -225,15 +228,10 @@ impl Client {
         {
             also(op.at);
         }
-        if let Some(when) = self.member.wake_at().filter(|when| *when > self.now) {
-            also(when);
-        }
         let modern = self.modern.as_ref().and_then(ModernMember::wake_at);
-        if let Some(when) = modern.filter(|when| *when > self.now) {
-            also(when);
-        }
         let transactor = self.transactor.wake_at(self.now);
-        if let Some(when) = transactor.filter(|when| *when > self.now) {
+        let timers = [self.member.wake_at(), modern, transactor].into_iter();
+        for when in timers.flatten().filter(|when| *when > self.now) {
             also(when);
         }
         if let Some(when) = self.share.as_ref().and_then(|it| it.wake_at(self.now)) {
@@ -248,8 +246,9 @@ impl Client {
     /// Handles the passage of time.
     pub fn on_time(&mut self, now: Nanos, wall_ms: i64, acts: &mut Vec<Act>) {
         (self.now, self.wall) = (now, wall_ms);
-        self.expire_timeouts(acts);
-        self.advance(acts);
+        self.expire_timeouts();
+        self.advance();
+        acts.append(&mut self.acts);
     }
 
     /// Receives the link for an [`Act::Connect`].
@@ -293,25 +292,26 @@ impl Client {
                 let mechanism = self.script.security.as_ref().map(|it| it.brokers);
                 if let Some((login, bytes)) = PipelinedLogin::start(mechanism, APP) {
                     connection.login = login;
-                    acts.push(Act::Send(link, bytes));
+                    self.acts.push(Act::Send(link, bytes));
                 }
-                self.negotiate_versions(acts);
+                self.negotiate_versions();
             }
             ClientSocketEvent::Received(_, bytes) => {
                 let bytes = connection.login.strip(bytes);
                 connection.feed(bytes);
-                self.read(acts);
+                self.read();
             }
             ClientSocketEvent::HungUp(_) => {
                 let open = connection
                     .in_flight
                     .iter()
                     .map(|request| Arc::clone(&request.asked));
-                acts.push(Act::HungUp(connection.node, open.collect()));
+                self.acts.push(Act::HungUp(connection.node, open.collect()));
             }
-            ClientSocketEvent::Gone(_) => self.on_disconnected(acts),
+            ClientSocketEvent::Gone(_) => self.on_disconnected(),
         }
-        self.advance(acts);
+        self.advance();
+        acts.append(&mut self.acts);
     }
 
     /// Starts no operations until [`Client::release`].
@@ -426,7 +426,7 @@ impl Client {
         }
     }
 
-    fn expire_timeouts(&mut self, acts: &mut Vec<Act>) {
+    fn expire_timeouts(&mut self) {
         for at in 0..self.connections.len() {
             let connection = &self.connections[at];
             let deadline = match connection.state {
@@ -439,7 +439,7 @@ impl Client {
             };
             if deadline.is_some_and(|deadline| deadline <= self.now) {
                 self.choose(at);
-                self.close_connection(acts);
+                self.close_connection();
             }
         }
         let now = self.now;
@@ -456,11 +456,11 @@ impl Client {
     }
 
     /// Does all the work that is possible now.
-    fn advance(&mut self, acts: &mut Vec<Act>) {
+    fn advance(&mut self) {
         loop {
-            let begun = self.begin(acts);
-            let sent = self.send(acts);
-            let closed = self.maintain_connections(acts);
+            let begun = self.begin();
+            let sent = self.send();
+            let closed = self.maintain_connections();
             if !begun && !sent && !closed {
                 return;
             }
@@ -469,7 +469,7 @@ impl Client {
 
     /// Opens the connections that requests wait for, and closes those that are no longer needed.
     /// Returns whether it closed one.
-    fn maintain_connections(&mut self, acts: &mut Vec<Act>) -> bool {
+    fn maintain_connections(&mut self) -> bool {
         let (now, listener, is_over) = (self.now, self.me().listener, self.is_over());
         let mut closed = false;
         for connection in &mut self.connections {
@@ -477,14 +477,14 @@ impl Client {
                 State::Up { link }
                     if connection.in_flight.is_empty() && (connection.draining || is_over) =>
                 {
-                    acts.push(Act::Close(link));
+                    self.acts.push(Act::Close(link));
                     connection.failures = 0;
                     connection.down(now);
                     closed = true;
                 }
                 State::Down { until } if until <= now && std::mem::take(&mut connection.wanted) => {
                     connection.state = State::Requested { since: now };
-                    acts.push(Act::Connect {
+                    self.acts.push(Act::Connect {
                         node: connection.node,
                         listener,
                     });
@@ -496,58 +496,60 @@ impl Client {
     }
 
     /// Handles all complete frames on the current connection.
-    fn read(&mut self, acts: &mut Vec<Act>) {
+    fn read(&mut self) {
         loop {
             match self.connections[self.at].frame() {
                 Ok(None) => return,
                 Ok(Some(frame)) => {
-                    if let Err(error) = self.on_frame(&frame, acts) {
-                        return self.garbled(error, acts);
+                    if let Err(error) = self.on_frame(&frame) {
+                        return self.garbled(error);
                     }
                     if !matches!(self.connections[self.at].state, State::Up { .. }) {
                         return;
                     }
                 }
-                Err(error) => return self.garbled(error, acts),
+                Err(error) => return self.garbled(error),
             }
         }
     }
 
     /// Handles the response to the oldest in-flight request.
-    fn on_frame(&mut self, frame: &Bytes, acts: &mut Vec<Act>) -> Result<(), String> {
+    fn on_frame(&mut self, frame: &Bytes) -> Result<(), String> {
         let Some(request) = self.connections[self.at].in_flight.front() else {
             return Err("response without a request".to_owned());
         };
         let (key, version) = (request.key, request.version);
         let reply = decode::response(key, version, request.correlation, &request.asked.ask, frame)?;
         if self.script.security.is_some() {
-            acts.extend(decode::throttle_time(key, version, frame).map(Act::Throttled));
+            self.acts
+                .extend(decode::throttle_time(key, version, frame).map(Act::Throttled));
         }
         if let Some(request) = self.connections[self.at].in_flight.pop_front() {
             self.connections[self.at].failures = 0;
-            let mut next = Vec::new();
+            // The response precedes the effects that it causes.
+            let at = self.acts.len();
             self.learn_coordinator(&request.asked.ask, &reply);
-            self.on_answer(request.task, version, &request.asked, &reply, &mut next);
-            acts.push(Act::Answered(request.asked, reply));
-            acts.append(&mut next);
+            self.on_answer(request.task, version, &request.asked, &reply);
+            self.acts.insert(at, Act::Answered(request.asked, reply));
         }
         Ok(())
     }
 
-    fn garbled(&mut self, error: String, acts: &mut Vec<Act>) {
-        acts.push(Act::Garbled(self.connections[self.at].node, error));
-        self.close_connection(acts);
+    fn garbled(&mut self, error: String) {
+        self.acts
+            .push(Act::Garbled(self.connections[self.at].node, error));
+        self.close_connection();
     }
 
-    fn close_connection(&mut self, acts: &mut Vec<Act>) {
+    fn close_connection(&mut self) {
         if let Some(link) = self.connections[self.at].link() {
-            acts.push(Act::Close(link));
+            self.acts.push(Act::Close(link));
         }
-        self.on_disconnected(acts);
+        self.on_disconnected();
     }
 
     /// Backs off, and reports the connection's in-flight requests as lost.
-    fn on_disconnected(&mut self, acts: &mut Vec<Act>) {
+    fn on_disconnected(&mut self) {
         let backoff = self.backoff(
             self.connections[self.at].failures,
             self.connections[self.at].opened,
@@ -555,7 +557,7 @@ impl Client {
         self.connections[self.at].failures += 1;
         self.forget_routes();
         for request in self.connections[self.at].down(self.now + backoff) {
-            acts.push(Act::Lost(Arc::clone(&request.asked)));
+            self.acts.push(Act::Lost(Arc::clone(&request.asked)));
             self.on_lost(request.task, &request.asked);
         }
     }

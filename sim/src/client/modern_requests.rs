@@ -10,7 +10,7 @@ use super::group_requests::group_name;
 use super::member::State;
 use super::modern_member::ModernMember;
 use super::task::{INTERNAL, Task, TaskKind};
-use super::{Act, Client, Sent, topics};
+use super::{Client, Sent, topics};
 use crate::groups::{GroupResponse, Who};
 use crate::history::{Ask, Reply};
 use crate::modern::{self, Held, LiveMember, ModernRequest, Protocol};
@@ -109,7 +109,7 @@ impl Client {
     }
 
     /// Sends the modern member's next request if it is due. Returns whether it did.
-    pub(super) fn send_modern(&mut self, acts: &mut Vec<Act>) -> bool {
+    pub(super) fn send_modern(&mut self) -> bool {
         let is_due = |it: &&ModernMember| it.wake_at().is_some_and(|at| at <= self.now);
         let Some(member) = self.modern.as_ref().filter(is_due) else {
             return false;
@@ -127,7 +127,7 @@ impl Client {
         let heartbeat = is_found.then(|| member.heartbeat(self.now));
         let mut task = self.task(INTERNAL, Nanos::MAX, TaskKind::Modern(who.member));
         let Some(heartbeat) = heartbeat else {
-            self.send_find(task, who.group, false, acts);
+            self.send_find(task, who.group, false);
             return true;
         };
         // Version 0 of ConsumerGroupHeartbeat cannot remove a regular expression.
@@ -135,11 +135,10 @@ impl Client {
             Protocol::Consumer => (ApiKey::ConsumerGroupHeartbeat, 1),
             Protocol::Streams => (ApiKey::StreamsGroupHeartbeat, 0),
         };
-        let version = self.version(key, &mut task.stream, least, i16::MAX);
-        let frame = self.frame(key, version);
+        let frame = self.frame_since(key, least, &mut task);
         let bytes = frame.modern_heartbeat(&heartbeat);
         let ask = Ask::Modern(ModernRequest::Heartbeat(Box::new(heartbeat)));
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
         true
     }
 
@@ -167,20 +166,16 @@ impl Client {
         &mut self,
         mut task: Task,
         (group, streams): (u32, bool),
-        acts: &mut Vec<Act>,
     ) -> Sent {
         let (key, protocol) = match streams {
             true => (ApiKey::StreamsGroupDescribe, Protocol::Streams),
             false => (ApiKey::ConsumerGroupDescribe, Protocol::Consumer),
         };
-        let (group, version) = (
-            group_name(group),
-            self.version(key, &mut task.stream, 0, i16::MAX),
-        );
-        let frame = self.frame(key, version);
+        let group = group_name(group);
+        let frame = self.frame_since(key, 0, &mut task);
         let bytes = frame.modern_describe(&group);
         let ask = Ask::Modern(ModernRequest::Describe(protocol, group));
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
         Sent::Done
     }
 }

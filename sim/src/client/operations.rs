@@ -12,7 +12,7 @@ use crate::script::{Nanos, Operation, Place};
 
 impl Client {
     /// Starts the next operation if it is due. Returns whether it did.
-    pub(super) fn begin(&mut self, acts: &mut Vec<Act>) -> bool {
+    pub(super) fn begin(&mut self) -> bool {
         if !self.may_begin() {
             return false;
         }
@@ -30,14 +30,14 @@ impl Client {
             .saturating_add(self.me().patience.saturating_mul(2));
         self.begin_modern_op(op.number, &op.what);
         match op.what {
-            Operation::Reconnect => self.reconnect(op.number, acts),
+            Operation::Reconnect => self.reconnect(op.number),
             Operation::Transact { .. } => self.begin_transaction(op.number, &op.what),
-            Operation::Share(ref it) => self.begin_share_op((op.number, index, until), it, acts),
+            Operation::Share(ref it) => self.begin_share_op((op.number, index, until), it),
             Operation::ProduceEverywhere => self.sweep = Some(Sweep::write(op.number, until)),
             Operation::ReadEverything => self.sweep = Some(Sweep::read(op.number, until)),
             _ => match self.task_kind(index, &op.what) {
                 Some(kind) => self.begin_task(op.number, until, kind),
-                None => self.begin_group_op(op.number, index, until, &op.what, acts),
+                None => self.begin_group_op(op.number, index, until, &op.what),
             },
         }
         true
@@ -142,7 +142,7 @@ impl Client {
 
     /// Closes the connection after its last response, or immediately. An immediate close sometimes
     /// sends an invalid frame length first.
-    fn reconnect(&mut self, number: u32, acts: &mut Vec<Act>) {
+    fn reconnect(&mut self, number: u32) {
         let State::Up { link } = self.connections[self.at].state else {
             return;
         };
@@ -151,9 +151,9 @@ impl Client {
             if stream.one_in(4) {
                 let length: i32 = *stream.pick(&[0, -1, i32::MIN, i32::MAX]);
                 let nonsense = Bytes::copy_from_slice(&length.to_be_bytes());
-                acts.push(Act::Send(link, nonsense));
+                self.acts.push(Act::Send(link, nonsense));
             }
-            self.close_connection(acts);
+            self.close_connection();
         } else {
             self.connections[self.at].draining = true;
         }
@@ -174,7 +174,7 @@ fn produce(index: usize, intent: Intent, acks: i16, places: &[Place]) -> TaskKin
 }
 
 /// Sorts and deduplicates partitions, which also groups them by topic.
-fn sorted(places: &[Place]) -> Vec<Place> {
+pub(super) fn sorted(places: &[Place]) -> Vec<Place> {
     let mut places = places.to_vec();
     places.sort_unstable();
     places.dedup();

@@ -18,7 +18,7 @@ use super::producer::EncodedBatch;
 use super::sending::Places;
 use super::task::{Intent, Produce, Task, TaskKind};
 use super::topics::{self, NO_ID};
-use super::{Act, Client, Sent, is_retriable};
+use super::{Client, Sent, is_retriable};
 use crate::batch::{self, Recipe};
 use crate::draw::Stream;
 use crate::history::{Ask, Batch, Named, Produced, Producer, SentRequest, Wrong};
@@ -54,7 +54,7 @@ enum Ready {
 }
 
 impl Client {
-    pub(super) fn send_produce(&mut self, task: Task, acts: &mut Vec<Act>) -> Sent {
+    pub(super) fn send_produce(&mut self, task: Task) -> Sent {
         let mut task = match self.route_produce(task) {
             Ok(task) => task,
             Err(sent) => return *sent,
@@ -79,7 +79,7 @@ impl Client {
         }
         let (acks, batches, first) = (produce.acks, produce.batches.clone(), produce.first);
         task.kind = TaskKind::Produce(produce);
-        self.send_batches(task, acks, &batches, first, acts);
+        self.send_batches(task, acks, &batches, first);
         Sent::Done
     }
 
@@ -205,11 +205,7 @@ impl Client {
                     )
                 }
             };
-            recipe.producer = Some(Producer {
-                id,
-                epoch,
-                sequence,
-            });
+            recipe.producer = Some(Producer::new(id, epoch, sequence));
         } else if produce.intent == Intent::Gap {
             return None;
         }
@@ -282,7 +278,6 @@ impl Client {
         acks: i16,
         batches: &[EncodedBatch],
         again: Option<u64>,
-        acts: &mut Vec<Act>,
     ) {
         let is_zstd = |encoded: &EncodedBatch| encoded.batch.codec == ZSTD;
         let least = if batches.iter().any(is_zstd) { 7 } else { 0 };
@@ -307,7 +302,7 @@ impl Client {
         let entries = parts.iter().map(|(named, _)| named).zip(bytes);
         let bytes = frame.produce(None, acks, timeout, entries);
         let ask = Ask::Produce { acks, parts, again };
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 
     pub(super) fn on_produced(

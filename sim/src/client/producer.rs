@@ -49,7 +49,7 @@ struct PartitionState {
     last_ack: Option<(TopicId, i64)>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Producer {
     /// Its id and epoch, once it has one.
     pub id: Option<(i64, i16)>,
@@ -67,11 +67,7 @@ impl Producer {
     pub fn new(first_sequence: i32) -> Producer {
         Producer {
             first_sequence,
-            id: None,
-            pending: false,
-            generation: 0,
-            partitions: BTreeMap::new(),
-            acked: VecDeque::new(),
+            ..Producer::default()
         }
     }
 

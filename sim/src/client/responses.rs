@@ -1,7 +1,7 @@
 //! Handles responses and lost requests: the task continues, is retried, or ends.
 
 use super::task::{Intent, Task, TaskKind};
-use super::{Act, Client, is_retriable, topics};
+use super::{Client, is_retriable, topics};
 use crate::history::{Listed, Named, Reply, SentRequest};
 use crate::script::{MS, Nanos};
 
@@ -28,7 +28,6 @@ impl Client {
         version: i16,
         asked: &SentRequest,
         reply: &Reply,
-        acts: &mut Vec<Act>,
     ) {
         if let TaskKind::Sweep(step) = &task.kind {
             return self.on_step(step, reply);
@@ -43,7 +42,7 @@ impl Client {
             return self.on_share_result(task, asked, Some(reply));
         }
         match reply {
-            Reply::ApiVersions { error, ranges } => self.on_versions(*error, ranges, acts),
+            Reply::ApiVersions { error, ranges } => self.on_versions(*error, ranges),
             Reply::Metadata { topics } => {
                 self.topics.update(self.now, topics);
                 if let TaskKind::Refresh { .. } = task.kind {
@@ -100,12 +99,12 @@ impl Client {
         }
     }
 
-    fn on_versions(&mut self, error: i16, ranges: &[(i16, i16, i16)], acts: &mut Vec<Act>) {
+    fn on_versions(&mut self, error: i16, ranges: &[(i16, i16, i16)]) {
         if error == UNSUPPORTED_VERSION {
             let own = ranges.iter().find(|range| range.0 == 18);
             let known = own.map_or(0, |range| range.2);
             let most = ottla_protocol::versions(ottla_protocol::ApiKey::ApiVersions);
-            return self.send_versions(known.min(*most.end()), acts);
+            return self.send_versions(known.min(*most.end()));
         }
         if error == 0 {
             self.connections[self.at].ranges = Some(ranges.into());

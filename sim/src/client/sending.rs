@@ -32,27 +32,27 @@ pub(super) enum Places {
 
 impl Client {
     /// Sends the next request if possible. Returns whether it made progress.
-    pub(super) fn send(&mut self, acts: &mut Vec<Act>) -> bool {
+    pub(super) fn send(&mut self) -> bool {
         if self.member.frozen > self.now {
             return false;
         }
-        self.send_internal(acts)
-            || self.send_sweep(acts)
-            || self.send_member(acts)
-            || self.send_modern(acts)
-            || self.send_transaction(acts)
-            || self.send_share(acts)
-            || self.send_tasks(acts)
-            || self.send_internal(acts)
+        self.send_internal()
+            || self.send_sweep()
+            || self.send_member()
+            || self.send_modern()
+            || self.send_transaction()
+            || self.send_share()
+            || self.send_tasks()
+            || self.send_internal()
     }
 
     /// Requests the metadata or the producer id that other tasks wait for.
-    fn send_internal(&mut self, acts: &mut Vec<Act>) -> bool {
+    fn send_internal(&mut self) -> bool {
         if self.topics.needs_refresh() && self.topics.not_before <= self.now && self.select_any() {
             let (topics, creates) = self.topics.next();
             let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Refresh { topics, creates });
             self.topics.pending = true;
-            self.send_refresh(task, acts);
+            self.send_refresh(task);
             return true;
         }
         let waits = |task: &Task| match &task.kind {
@@ -70,13 +70,13 @@ impl Client {
         false
     }
 
-    fn send_tasks(&mut self, acts: &mut Vec<Act>) -> bool {
+    fn send_tasks(&mut self) -> bool {
         let mut at = 0;
         while at < self.tasks.len() {
             if self.tasks[at].not_before <= self.now {
                 let task = self.tasks.remove(at);
                 // It may have queued other tasks behind itself.
-                match self.send_task(task, acts) {
+                match self.send_task(task) {
                     Sent::Done => return true,
                     Sent::Blocked(task) => self.tasks.insert(at, task),
                 }
@@ -86,7 +86,7 @@ impl Client {
         false
     }
 
-    fn send_task(&mut self, mut task: Task, acts: &mut Vec<Act>) -> Sent {
+    fn send_task(&mut self, mut task: Task) -> Sent {
         let script = Arc::clone(&self.script);
         let ops = &script.clients[self.place].ops;
         let operation = |index: usize| &ops[index].what;
@@ -94,54 +94,54 @@ impl Client {
             return Sent::Blocked(task);
         }
         match &mut task.kind {
-            &mut TaskKind::Admin(index) => return self.send_admin(task, operation(index), acts),
+            &mut TaskKind::Admin(index) => return self.send_admin(task, operation(index)),
             TaskKind::ProducerId { renew } => {
                 if *renew && !self.producer.is_idle() {
                     return Sent::Blocked(task);
                 }
-                self.send_producer_id(task, acts);
+                self.send_producer_id(task);
             }
-            &mut TaskKind::Create(index) => self.send_create(task, operation(index), acts),
+            &mut TaskKind::Create(index) => self.send_create(task, operation(index)),
             TaskKind::Delete(index) => {
                 if let Operation::DeleteTopic { topic, by_id } = operation(*index) {
-                    return self.send_delete(task, *topic, *by_id, acts);
+                    return self.send_delete(task, *topic, *by_id);
                 }
             }
             TaskKind::Metadata(index) => {
                 if let Operation::Metadata { topics } = operation(*index) {
                     let creates = topics.is_some() && task.stream.one_in(16);
-                    self.send_metadata(task, topics.as_deref(), creates, acts);
+                    self.send_metadata(task, topics.as_deref(), creates);
                 }
             }
             TaskKind::Configs(index) => {
                 if let Operation::DescribeConfigs { topic } = operation(*index) {
-                    self.send_configs(task, *topic, acts);
+                    self.send_configs(task, *topic);
                 }
             }
             TaskKind::EpochEnd(index) => {
                 if let Operation::EpochEnd { place, epoch } = operation(*index) {
-                    return self.send_epoch_end(task, *place, *epoch, acts);
+                    return self.send_epoch_end(task, *place, *epoch);
                 }
             }
             TaskKind::DeleteRecords(index) => {
                 if let Operation::DeleteRecords { place, back } = operation(*index) {
-                    return self.send_delete_records(task, *place, *back, acts);
+                    return self.send_delete_records(task, *place, *back);
                 }
             }
             TaskKind::List(list) => {
                 let list = list.clone();
-                return self.send_seek(task, list, acts);
+                return self.send_seek(task, list);
             }
-            TaskKind::Fetch { .. } => return self.send_fetch(task, acts),
-            TaskKind::Produce(_) => return self.send_produce(task, acts),
-            TaskKind::Commit(_) => return self.send_commit(task, acts),
-            &mut TaskKind::Group(index) => return self.send_group(task, operation(index), acts),
+            TaskKind::Fetch { .. } => return self.send_fetch(task),
+            TaskKind::Produce(_) => return self.send_produce(task),
+            TaskKind::Commit(_) => return self.send_commit(task),
+            &mut TaskKind::Group(index) => return self.send_group(task, operation(index)),
             &mut TaskKind::ShareAdmin(index) => {
-                return self.send_share_admin(task, operation(index), acts);
+                return self.send_share_admin(task, operation(index));
             }
             TaskKind::Find(group) => {
                 let group = Arc::clone(group);
-                self.send_find(task, group, false, acts);
+                self.send_find(task, group, false);
             }
             TaskKind::Versions
             | TaskKind::Refresh { .. }
@@ -217,6 +217,12 @@ impl Client {
         }
     }
 
+    /// The header of a task's request, in version `least` or a later one if possible.
+    pub(super) fn frame_since(&mut self, key: ApiKey, least: i16, task: &mut Task) -> Frame {
+        let version = self.version(key, &mut task.stream, least, i16::MAX);
+        self.frame(key, version)
+    }
+
     /// Reports a request to the oracles, sends it, and queues it as in flight.
     pub(super) fn send_request(
         &mut self,
@@ -225,7 +231,6 @@ impl Client {
         ask: Ask,
         bytes: Bytes,
         waits: Nanos,
-        acts: &mut Vec<Act>,
     ) {
         let State::Up { link } = self.connections[self.at].state else {
             unreachable!("a request needs an open connection");
@@ -239,10 +244,10 @@ impl Client {
             version: frame.version,
             ask,
         });
-        acts.push(Act::SentRequest(Arc::clone(&asked)));
-        acts.push(Act::Send(link, bytes));
+        self.acts.push(Act::SentRequest(Arc::clone(&asked)));
+        self.acts.push(Act::Send(link, bytes));
         if matches!(asked.ask, Ask::Produce { acks: 0, .. }) {
-            acts.push(Act::Lost(asked));
+            self.acts.push(Act::Lost(asked));
             return;
         }
         let patience = self.request_timeout();
@@ -263,7 +268,7 @@ impl Client {
     }
 
     /// Sends ApiVersions on a new connection. Sometimes skips it, or uses an unknown version.
-    pub(super) fn negotiate_versions(&mut self, acts: &mut Vec<Act>) {
+    pub(super) fn negotiate_versions(&mut self) {
         let entity =
             u64::from(self.id()) << 32 | (self.at as u64) << 24 | self.connections[self.at].opened;
         let mut stream = self.draw.stream(Domain::ClientVersion, entity);
@@ -277,18 +282,18 @@ impl Client {
         } else {
             self.version(ApiKey::ApiVersions, &mut stream, 0, i16::MAX)
         };
-        self.send_versions(version, acts);
+        self.send_versions(version);
     }
 
-    pub(super) fn send_versions(&mut self, version: i16, acts: &mut Vec<Act>) {
+    pub(super) fn send_versions(&mut self, version: i16) {
         let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Versions);
         let known = ottla_protocol::versions(ApiKey::ApiVersions);
         let frame = self.frame(ApiKey::ApiVersions, version);
         let bytes = frame.api_versions(version.min(*known.end()));
-        self.send_request(task, frame, Ask::ApiVersions, bytes, 0, acts);
+        self.send_request(task, frame, Ask::ApiVersions, bytes, 0);
     }
 
-    fn send_refresh(&mut self, mut task: Task, acts: &mut Vec<Act>) {
+    fn send_refresh(&mut self, mut task: Task) {
         let TaskKind::Refresh { topics, creates } = &task.kind else {
             return;
         };
@@ -299,16 +304,10 @@ impl Client {
             (false, false) => 4,
         };
         let version = self.version(ApiKey::Metadata, &mut task.stream, least, i16::MAX);
-        self.send_metadata_in(version, task, Some(&topics), creates, acts);
+        self.send_metadata_in(version, task, Some(&topics), creates);
     }
 
-    pub(super) fn send_metadata(
-        &mut self,
-        mut task: Task,
-        topics: Option<&[u32]>,
-        creates: bool,
-        acts: &mut Vec<Act>,
-    ) {
+    pub(super) fn send_metadata(&mut self, mut task: Task, topics: Option<&[u32]>, creates: bool) {
         let least = match topics {
             None => 0,
             // In version 0, an empty list means all topics. Versions up to 3 always auto-create.
@@ -317,7 +316,7 @@ impl Client {
             Some(_) => 4,
         };
         let version = self.version(ApiKey::Metadata, &mut task.stream, least, i16::MAX);
-        self.send_metadata_in(version, task, topics, creates, acts);
+        self.send_metadata_in(version, task, topics, creates);
     }
 
     fn send_metadata_in(
@@ -326,7 +325,6 @@ impl Client {
         task: Task,
         topics: Option<&[u32]>,
         creates: bool,
-        acts: &mut Vec<Act>,
     ) {
         let topics = topics.map(|numbers| {
             let names = numbers.iter().map(|number| self.topics.name(*number));
@@ -338,15 +336,14 @@ impl Client {
             .map(|names| names.iter().map(|name| &**name));
         let bytes = frame.metadata(names, creates);
         let ask = Ask::Metadata { topics, creates };
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 
-    pub(super) fn send_producer_id(&mut self, mut task: Task, acts: &mut Vec<Act>) {
-        let version = self.version(ApiKey::InitProducerId, &mut task.stream, 0, i16::MAX);
-        let frame = self.frame(ApiKey::InitProducerId, version);
+    pub(super) fn send_producer_id(&mut self, mut task: Task) {
+        let frame = self.frame_since(ApiKey::InitProducerId, 0, &mut task);
         let bytes = frame.init_producer_id();
         let ask = Ask::InitProducerId;
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 
     /// A request's `timeout_ms`: usually the client's timeout, sometimes as short as a disk write.
@@ -360,7 +357,7 @@ impl Client {
         timeout as i32
     }
 
-    fn send_create(&mut self, mut task: Task, operation: &Operation, acts: &mut Vec<Act>) {
+    fn send_create(&mut self, mut task: Task, operation: &Operation) {
         let &Operation::CreateTopic {
             topic,
             partitions,
@@ -388,33 +385,26 @@ impl Client {
             partitions,
             settings: settings.to_vec(),
         };
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 
-    fn send_delete(
-        &mut self,
-        mut task: Task,
-        topic: u32,
-        by_id: bool,
-        acts: &mut Vec<Act>,
-    ) -> Sent {
+    fn send_delete(&mut self, mut task: Task, topic: u32, by_id: bool) -> Sent {
         if by_id && self.topics.find(self.now, topic) == Found::Unknown {
             return Sent::Blocked(task);
         }
         let id = self.topics.id(topic);
         let by_id = by_id && id != NO_ID;
         let least = if by_id { 6 } else { 0 };
-        let version = self.version(ApiKey::DeleteTopics, &mut task.stream, least, i16::MAX);
+        let frame = self.frame_since(ApiKey::DeleteTopics, least, &mut task);
         let timeout = self.timeout_ms(&mut task.stream);
         let name = self.topics.name(topic);
-        let frame = self.frame(ApiKey::DeleteTopics, version);
         let bytes = frame.delete_topic(&name, by_id.then_some(id), timeout);
         let ask = Ask::DeleteTopic { name, id, by_id };
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
         Sent::Done
     }
 
-    fn send_configs(&mut self, mut task: Task, topic: u32, acts: &mut Vec<Act>) {
+    fn send_configs(&mut self, mut task: Task, topic: u32) {
         let version = self.version(ApiKey::DescribeConfigs, &mut task.stream, 0, i16::MAX);
         let name = self.topics.name(topic);
         let frame = self.frame(ApiKey::DescribeConfigs, version);
@@ -424,16 +414,10 @@ impl Client {
             name,
             documentation,
         };
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 
-    fn send_epoch_end(
-        &mut self,
-        task: Task,
-        place: Place,
-        epoch: i32,
-        acts: &mut Vec<Act>,
-    ) -> Sent {
+    fn send_epoch_end(&mut self, task: Task, place: Place, epoch: i32) -> Sent {
         let (mut task, place) = match self.reach_partition(task, place) {
             Ok(reached) => reached,
             Err(sent) => return *sent,
@@ -450,17 +434,11 @@ impl Client {
             parts: vec![(named, epoch)],
             epochs: vec![leader_epoch],
         };
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
         Sent::Done
     }
 
-    fn send_delete_records(
-        &mut self,
-        task: Task,
-        place: Place,
-        back: Option<u32>,
-        acts: &mut Vec<Act>,
-    ) -> Sent {
+    fn send_delete_records(&mut self, task: Task, place: Place, back: Option<u32>) -> Sent {
         let (mut task, place) = match self.reach_partition(task, place) {
             Ok(reached) => reached,
             Err(sent) => return *sent,
@@ -472,15 +450,14 @@ impl Client {
         // Sometimes use an offset far beyond the end of the log.
         let beyond = i64::from(task.stream.one_in(16)) * NEVER;
         let before = back.map_or(-1, |back| (read - i64::from(back)).max(beyond));
-        let version = self.version(ApiKey::DeleteRecords, &mut task.stream, 0, i16::MAX);
+        let frame = self.frame_since(ApiKey::DeleteRecords, 0, &mut task);
         let timeout = self.timeout_ms(&mut task.stream);
         let named = self.topics.named(place, false);
-        let frame = self.frame(ApiKey::DeleteRecords, version);
         let bytes = frame.delete_records(&named, before, timeout);
         let ask = Ask::DeleteRecords {
             parts: vec![(named, before)],
         };
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
         Sent::Done
     }
 
@@ -495,7 +472,7 @@ impl Client {
         }
     }
 
-    fn send_seek(&mut self, mut task: Task, mut list: List, acts: &mut Vec<Act>) -> Sent {
+    fn send_seek(&mut self, mut task: Task, mut list: List) -> Sent {
         match self.resolve(task.raw, &list.places) {
             Places::At(places) => list.places = places,
             Places::Later => return Sent::Blocked(task),
@@ -522,17 +499,11 @@ impl Client {
                 .iter()
                 .for_each(|place| self.reader.start_reset(*place));
         }
-        self.send_list(task, &places, timestamp, acts);
+        self.send_list(task, &places, timestamp);
         Sent::Done
     }
 
-    pub(super) fn send_list(
-        &mut self,
-        mut task: Task,
-        places: &[Place],
-        timestamp: i64,
-        acts: &mut Vec<Act>,
-    ) {
+    pub(super) fn send_list(&mut self, mut task: Task, places: &[Place], timestamp: i64) {
         let committed = self.me().committed;
         let least = if committed { 2 } else { 0 };
         let version = self.version(ApiKey::ListOffsets, &mut task.stream, least, i16::MAX);
@@ -554,6 +525,6 @@ impl Client {
             parts,
             epochs,
         };
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 }

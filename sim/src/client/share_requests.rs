@@ -9,7 +9,7 @@ use ottla_protocol::{ApiKey, ErrorCode};
 use super::share_consumer::{ShareConsumer, ShareMember};
 use super::task::{INTERNAL, Task, TaskKind};
 use super::topics::Found;
-use super::{Act, Client, Sent, is_retriable};
+use super::{Client, Sent, is_retriable};
 use crate::history::{Ask, Named, Partition, Reply, SentRequest};
 use crate::script::share::{ShareOperation, share_group_name};
 use crate::script::{MS, Nanos, Operation, Place};
@@ -32,7 +32,6 @@ impl Client {
         &mut self,
         (number, index, until): (u32, usize, Nanos),
         operation: &ShareOperation,
-        acts: &mut Vec<Act>,
     ) {
         match operation {
             ShareOperation::Consume(script) => {
@@ -47,7 +46,7 @@ impl Client {
                 consumer.start();
             }
             ShareOperation::Close => self.share.iter_mut().for_each(|it| it.close(self.now)),
-            ShareOperation::Crash => self.stop_share_consumer(acts),
+            ShareOperation::Crash => self.stop_share_consumer(),
             _ => {
                 let task = self.task(number, until, TaskKind::ShareAdmin(index));
                 self.enqueue(task);
@@ -55,12 +54,12 @@ impl Client {
         }
     }
 
-    fn stop_share_consumer(&mut self, acts: &mut Vec<Act>) {
+    fn stop_share_consumer(&mut self) {
         self.share.iter_mut().for_each(|it| it.member = None);
         for at in 0..self.connections.len() {
             if self.connections[at].link().is_some() {
                 self.choose(at);
-                self.close_connection(acts);
+                self.close_connection();
             }
         }
     }
@@ -70,24 +69,24 @@ impl Client {
     }
 
     /// Sends the share consumer's next request if possible. Returns whether it made progress.
-    pub(super) fn send_share(&mut self, acts: &mut Vec<Act>) -> bool {
+    pub(super) fn send_share(&mut self) -> bool {
         let Some(consumer) = self.share.as_mut().filter(|it| !it.is_idle()) else {
             return false;
         };
         match consumer.member.as_ref().map(|it| it.closes_by) {
             None => consumer.start(),
-            Some(Some(deadline)) if deadline <= self.now => self.stop_share_consumer(acts),
+            Some(Some(deadline)) if deadline <= self.now => self.stop_share_consumer(),
             Some(_) => {
                 let mut connections = 0..self.connections.len();
-                return self.send_to_share_group(acts).is_some()
-                    || connections.any(|at| self.send_in_share_session(at, acts).is_some());
+                return self.send_to_share_group().is_some()
+                    || connections.any(|at| self.send_in_share_session(at).is_some());
             }
         }
         true
     }
 
     /// Sends the consumer's next request to its group coordinator, if one is due.
-    fn send_to_share_group(&mut self, acts: &mut Vec<Act>) -> Option<()> {
+    fn send_to_share_group(&mut self) -> Option<()> {
         let consumer = self.share.as_ref()?;
         let member = consumer.member.as_ref().filter(|it| !it.is_busy)?;
         let has_closed = |_| member.sessions.iter().all(|it| it.epoch == OPEN);
@@ -118,8 +117,8 @@ impl Client {
         self.share_member()?.is_busy = true;
         let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Share);
         match self.coordinators.contains_key(&group) {
-            true => self.send_share_request(task, group, request, acts),
-            false => self.send_find(task, group, false, acts),
+            true => self.send_share_request(task, group, request),
+            false => self.send_find(task, group, false),
         }
         Some(())
     }
@@ -168,7 +167,7 @@ impl Client {
     }
 
     /// Sends the next request of the share session on a connection, if one is due.
-    fn send_in_share_session(&mut self, at: usize, acts: &mut Vec<Act>) -> Option<()> {
+    fn send_in_share_session(&mut self, at: usize) -> Option<()> {
         let (now, consumer) = (self.now, self.share.as_ref()?);
         let member = consumer.member.as_ref()?;
         let session = Some(&member.sessions[at]).filter(|it| !it.is_busy)?;
@@ -220,16 +219,11 @@ impl Client {
         }
         let group = share_group_name(script.group);
         let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Share);
-        self.send_share_request(task, group, ShareRequest::Session(request), acts);
+        self.send_share_request(task, group, ShareRequest::Session(request));
         Some(())
     }
 
-    pub(super) fn send_share_admin(
-        &mut self,
-        task: Task,
-        operation: &Operation,
-        acts: &mut Vec<Act>,
-    ) -> Sent {
+    pub(super) fn send_share_admin(&mut self, task: Task, operation: &Operation) -> Sent {
         let Some((group, request)) = self.share_admin_request(operation) else {
             return Sent::Blocked(task);
         };
@@ -241,8 +235,8 @@ impl Client {
             return Sent::Blocked(task);
         }
         match self.coordinators.contains_key(&group) {
-            true => self.send_share_request(task, group, request, acts),
-            false => self.send_find(task, group, false, acts),
+            true => self.send_share_request(task, group, request),
+            false => self.send_find(task, group, false),
         }
         Sent::Done
     }
@@ -259,8 +253,9 @@ impl Client {
             ),
             ShareOperation::AlterOffsets { group, topic, back } => {
                 let parts = self.partitions_of(&[topic])?.into_iter().map(|named| {
-                    let (topic, index) = (named.id, named.index);
-                    let end = self.described_ends.get(&Partition { topic, index });
+                    let end = self
+                        .described_ends
+                        .get(&Partition::new(named.id, named.index));
                     (named, end.map_or(0, |end| 0.max(end - i64::from(back))))
                 });
                 (group, ShareRequest::AlterOffsets(parts.collect()))
@@ -273,13 +268,7 @@ impl Client {
         })
     }
 
-    fn send_share_request(
-        &mut self,
-        mut task: Task,
-        group: Arc<str>,
-        request: ShareRequest,
-        acts: &mut Vec<Act>,
-    ) {
+    fn send_share_request(&mut self, mut task: Task, group: Arc<str>, request: ShareRequest) {
         let (key, least, waits) = match &request {
             ShareRequest::Heartbeat { .. } => (ApiKey::ShareGroupHeartbeat, 0, 0),
             ShareRequest::Session(it) => {
@@ -295,10 +284,9 @@ impl Client {
             ShareRequest::DeleteOffsets(_) => (ApiKey::DeleteShareGroupOffsets, 0, 0),
             ShareRequest::DeleteGroup => (ApiKey::DeleteGroups, 0, 0),
         };
-        let version = self.version(key, &mut task.stream, least, i16::MAX);
-        let frame = self.frame(key, version);
+        let frame = self.frame_since(key, least, &mut task);
         let bytes = frame.share(&group, &request);
-        self.send_request(task, frame, Ask::Share(group, request), bytes, waits, acts);
+        self.send_request(task, frame, Ask::Share(group, request), bytes, waits);
     }
 
     /// Handles the response to a share task's request, or its loss.

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::Client;
 use super::encode::Limits;
 use super::producer::EncodedBatch;
 use super::reader::FetchTarget;
 use super::sweep::{Step, Sweep};
 use super::task::{INTERNAL, Task, TaskKind};
-use super::{Act, Client};
 use crate::batch::{self, Recipe};
 use crate::history::{Partition, Producer, Reply};
 use crate::net::NodeId;
@@ -25,7 +25,7 @@ pub struct Hurt {
 
 impl Client {
     /// Sends the sweep's next step if possible. Returns whether it made progress.
-    pub(super) fn send_sweep(&mut self, acts: &mut Vec<Act>) -> bool {
+    pub(super) fn send_sweep(&mut self) -> bool {
         let now = self.now;
         let Some(sweep) = self
             .sweep
@@ -34,12 +34,7 @@ impl Client {
         else {
             return false;
         };
-        let (op, draw, wall, client) = (
-            sweep.op,
-            self.draw,
-            self.wall,
-            self.script.clients[self.place].id,
-        );
+        let (op, client) = (sweep.op, self.script.clients[self.place].id);
         let step = sweep.next(|place, batch, (id, epoch)| {
             let recipe = Recipe {
                 client,
@@ -48,16 +43,12 @@ impl Client {
                 records: 1 + u32::from(batch % 3),
                 bytes: 150,
                 codec: 0,
-                time: wall,
+                time: self.wall,
                 keyed: true,
                 keys: batch::KEYS,
-                producer: Some(Producer {
-                    id,
-                    epoch,
-                    sequence: 0,
-                }),
+                producer: Some(Producer::new(id, epoch, 0)),
             };
-            let (batch, bytes) = batch::make(draw, &recipe);
+            let (batch, bytes) = batch::make(self.draw, &recipe);
             EncodedBatch {
                 place,
                 batch: Arc::new(batch),
@@ -83,7 +74,7 @@ impl Client {
             return false;
         }
         let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Sweep(step.clone()));
-        self.send_step(task, step, acts);
+        self.send_step(task, step);
         true
     }
 
@@ -107,12 +98,12 @@ impl Client {
         Some(self.leader(first))
     }
 
-    fn send_step(&mut self, mut task: Task, step: Step, acts: &mut Vec<Act>) {
+    fn send_step(&mut self, mut task: Task, step: Step) {
         match step {
-            Step::Topics => self.send_metadata(task, None, false, acts),
-            Step::ProducerId => self.send_producer_id(task, acts),
-            Step::Produce(batches) => self.send_batches(task, -1, &batches, None, acts),
-            Step::List { places, timestamp } => self.send_list(task, &places, timestamp, acts),
+            Step::Topics => self.send_metadata(task, None, false),
+            Step::ProducerId => self.send_producer_id(task),
+            Step::Produce(batches) => self.send_batches(task, -1, &batches, None),
+            Step::List { places, timestamp } => self.send_list(task, &places, timestamp),
             Step::Fetch(from) => {
                 let version =
                     self.fetch_version(&mut task.stream, None, from.iter().map(|from| from.0));
@@ -132,7 +123,7 @@ impl Client {
                     committed: self.me().committed,
                 };
                 let plan = self.reader.sessionless(targets, false);
-                self.send_fetch_plan(task, version, limits, plan, acts);
+                self.send_fetch_plan(task, version, limits, plan);
             }
         }
     }
@@ -170,10 +161,10 @@ impl Client {
             }
         }
         let is_hurt = |place: &Place| {
-            hurt.partitions.contains(&Partition {
-                topic: self.topics.id(place.topic),
-                index: place.partition,
-            })
+            hurt.partitions.contains(&Partition::new(
+                self.topics.id(place.topic),
+                place.partition,
+            ))
         };
         let left = self.sweep.as_ref().map(Sweep::left).unwrap_or_default();
         if !left.is_empty() && left.iter().all(is_hurt) {

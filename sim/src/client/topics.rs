@@ -56,7 +56,7 @@ pub(crate) enum Found {
     },
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Topics {
     topics: BTreeMap<u32, Topic>,
     wanted: BTreeSet<u32>,
@@ -71,18 +71,11 @@ pub(crate) struct Topics {
 impl Topics {
     /// Creates a cache that knows only which topics the script creates.
     pub fn new(script: &Script) -> Topics {
-        let mut topics = Topics {
-            topics: BTreeMap::new(),
-            wanted: BTreeSet::new(),
-            wants_ids: false,
-            pending: false,
-            not_before: 0,
-        };
-        let ops = script.clients.iter().flat_map(|client| &client.ops);
-        for op in ops {
+        let mut topics = Topics::default();
+        for op in script.operations() {
             if let Operation::CreateTopic {
                 topic, settings, ..
-            } = &op.what
+            } = op
             {
                 let topic = topics.topic(*topic);
                 topic.scripted = true;

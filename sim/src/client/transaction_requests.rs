@@ -12,7 +12,7 @@ use super::sending::Places;
 use super::task::{INTERNAL, Task, TaskKind};
 use super::topics::{self, NO_ID};
 use super::transactor::{Outcome, Step, TxnSpec};
-use super::{Act, Client, is_retriable};
+use super::{Client, is_retriable};
 use crate::batch::{self, Recipe};
 use crate::groups::{Commit, GroupResponse};
 use crate::history::{Ask, Named, Produced, Producer, Reply, SentRequest};
@@ -80,7 +80,7 @@ impl Client {
     }
 
     /// Sends the transaction's next request if possible. Returns whether it made progress.
-    pub(super) fn send_transaction(&mut self, acts: &mut Vec<Act>) -> bool {
+    pub(super) fn send_transaction(&mut self) -> bool {
         let Some(step) = self.transactor.next(self.now) else {
             return false;
         };
@@ -136,16 +136,16 @@ impl Client {
         let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Transact(step));
         self.transactor.on_sent(self.now, step);
         match (step, self.transactor.of(client)) {
-            (Step::FindCoordinator, _) => self.send_find(task, spec.id, true, acts),
+            (Step::FindCoordinator, _) => self.send_find(task, spec.id, true),
             (Step::FindGroup, _) => {
                 let group = spec.offsets.map(|(group, _)| group);
-                self.send_find(task, group.unwrap_or_default(), false, acts);
+                self.send_find(task, group.unwrap_or_default(), false);
             }
-            (Step::Init, _) => self.send_init(task, &spec, acts),
+            (Step::Init, _) => self.send_init(task, &spec),
             (_, None) => unreachable!("InitProducerId comes first"),
-            (Step::Write(at), Some(_)) => self.send_writes(task, &spec, at, acts),
-            (Step::Offsets, Some(of)) => self.send_offsets(task, &spec, of, &places, acts),
-            (_, Some(of)) => self.send_rest(task, step, &spec, of, &places, acts),
+            (Step::Write(at), Some(_)) => self.send_writes(task, &spec, at),
+            (Step::Offsets, Some(of)) => self.send_offsets(task, &spec, of, &places),
+            (_, Some(of)) => self.send_rest(task, step, &spec, of, &places),
         }
         true
     }
@@ -182,29 +182,20 @@ impl Client {
         self.now + self.backoff(self.transactor.failures, self.orders)
     }
 
-    fn send_init(&mut self, mut task: Task, spec: &TxnSpec, acts: &mut Vec<Act>) {
+    fn send_init(&mut self, mut task: Task, spec: &TxnSpec) {
         let known = self.transactor.known();
         let least = if known.is_some() { KNOWN_SINCE } else { 0 };
-        let version = self.version(ApiKey::InitProducerId, &mut task.stream, least, i16::MAX);
-        let frame = self.frame(ApiKey::InitProducerId, version);
+        let frame = self.frame_since(ApiKey::InitProducerId, least, &mut task);
         let bytes = frame.init_transactions(&spec.id, spec.timeout_ms, known);
         let ask = TransactionRequest::Init {
             id: Arc::clone(&spec.id),
             known,
             timeout_ms: spec.timeout_ms,
         };
-        self.send_request(task, frame, Ask::Transaction(ask), bytes, 0, acts);
+        self.send_request(task, frame, Ask::Transaction(ask), bytes, 0);
     }
 
-    fn send_rest(
-        &mut self,
-        mut task: Task,
-        step: Step,
-        spec: &TxnSpec,
-        of: Of,
-        places: &[Place],
-        acts: &mut Vec<Act>,
-    ) {
+    fn send_rest(&mut self, mut task: Task, step: Step, spec: &TxnSpec, of: Of, places: &[Place]) {
         let (key, least, most) = match (step, spec.older) {
             (Step::AddPartitions, _) => (ApiKey::AddPartitionsToTxn, 0, ADD_PARTITIONS),
             (Step::AddOffsets, _) => (ApiKey::AddOffsetsToTxn, 0, i16::MAX),
@@ -232,10 +223,10 @@ impl Client {
                 (TransactionRequest::End { of, commit }, bytes)
             }
         };
-        self.send_request(task, frame, Ask::Transaction(ask), bytes, 0, acts);
+        self.send_request(task, frame, Ask::Transaction(ask), bytes, 0);
     }
 
-    fn send_writes(&mut self, mut task: Task, spec: &TxnSpec, at: usize, acts: &mut Vec<Act>) {
+    fn send_writes(&mut self, mut task: Task, spec: &TxnSpec, at: usize) {
         let Some(write) = self.transactor.open.as_ref().map(|open| &open.writes[at]) else {
             return;
         };
@@ -270,7 +261,7 @@ impl Client {
             parts,
             again,
         };
-        self.send_request(task, frame, ask, bytes, 0, acts);
+        self.send_request(task, frame, ask, bytes, 0);
     }
 
     /// Builds a write's batches on its first attempt.
@@ -297,11 +288,7 @@ impl Client {
                 time: self.wall,
                 keyed: false,
                 keys: batch::KEYS,
-                producer: Some(Producer {
-                    id,
-                    epoch,
-                    sequence,
-                }),
+                producer: Some(Producer::new(id, epoch, sequence)),
             };
             let (batch, bytes) = batch::make_transactional(self.draw, &recipe);
             batches.push(EncodedBatch {
@@ -316,14 +303,7 @@ impl Client {
     }
 
     /// Sends TxnOffsetCommit. The commit metadata identifies the transaction.
-    fn send_offsets(
-        &mut self,
-        mut task: Task,
-        spec: &TxnSpec,
-        of: Of,
-        places: &[Place],
-        acts: &mut Vec<Act>,
-    ) {
+    fn send_offsets(&mut self, mut task: Task, spec: &TxnSpec, of: Of, places: &[Place]) {
         let lacks_id = |place: &Place| self.topics.id(place.topic) == NO_ID;
         let (least, most) = match spec.older {
             true if spec.member.is_some() => (MEMBER_SINCE, OLDER_COMMIT),
@@ -355,7 +335,7 @@ impl Client {
             who,
             parts,
         };
-        self.send_request(task, frame, Ask::Transaction(ask), bytes, 0, acts);
+        self.send_request(task, frame, Ask::Transaction(ask), bytes, 0);
     }
 
     pub(super) fn on_transacted(&mut self, step: Step, asked: &SentRequest, reply: &Reply) {

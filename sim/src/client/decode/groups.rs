@@ -33,11 +33,7 @@ pub(super) fn response(
             error: HeartbeatResponse::decode(reader, version)?.error_code,
         },
         GroupRequest::Leave { who } => leave(reader, version, &who.member)?,
-        GroupRequest::Commit { parts, .. } => commit(
-            reader,
-            version,
-            Parts::new(parts.iter().map(|part| &part.0)),
-        )?,
+        GroupRequest::Commit { parts, .. } => commit(reader, version, Parts::of(parts))?,
         GroupRequest::Fetch { group, parts, .. } => {
             fetch(reader, version, group, parts.as_deref())?
         }

@@ -45,10 +45,7 @@ pub(crate) fn response(
         Ask::ApiVersions => api_versions(reader, version),
         Ask::Metadata { .. } => metadata(reader, version),
         Ask::InitProducerId => init_producer_id(reader, version),
-        Ask::Produce { parts, .. } => {
-            let parts = parts.iter().map(|(named, _)| named);
-            produce(reader, version, Parts::new(parts))
-        }
+        Ask::Produce { parts, .. } => produce(reader, version, Parts::of(parts)),
         Ask::Fetch {
             wanted, session, ..
         } => {
@@ -56,18 +53,9 @@ pub(crate) fn response(
             let is_full = session.1 <= 0;
             fetch(reader, version, parts, is_full)
         }
-        Ask::ListOffsets { parts, .. } => {
-            let parts = Parts::new(parts.iter().map(|(named, _)| named));
-            list_offsets(reader, version, parts)
-        }
-        Ask::EpochEnd { parts, .. } => {
-            let parts = Parts::new(parts.iter().map(|(named, _)| named));
-            epoch_end(reader, version, parts)
-        }
-        Ask::DeleteRecords { parts } => {
-            let parts = Parts::new(parts.iter().map(|(named, _)| named));
-            delete_records(reader, version, parts)
-        }
+        Ask::ListOffsets { parts, .. } => list_offsets(reader, version, Parts::of(parts)),
+        Ask::EpochEnd { parts, .. } => epoch_end(reader, version, Parts::of(parts)),
+        Ask::DeleteRecords { parts } => delete_records(reader, version, Parts::of(parts)),
         Ask::CreateTopic { name, .. } => create_topic(reader, version, name),
         Ask::DeleteTopic { name, id, by_id } => {
             delete_topic(reader, version, (!by_id).then_some(name), id)
@@ -152,6 +140,10 @@ impl<'a> Parts<'a> {
         }
     }
 
+    fn of<T>(entries: &'a [(Named, T)]) -> Parts<'a> {
+        Parts::new(entries.iter().map(|(named, _)| named))
+    }
+
     /// Marks a partition as listed. Fails if it was not requested or is listed twice.
     fn take(&mut self, name: &str, id: [u8; 16], index: i32) -> Result<&'a Named, Invalid> {
         let is = |named: &Named| {
@@ -180,7 +172,7 @@ impl<'a> Parts<'a> {
     /// Checks that the response has listed every partition.
     fn all(&self) -> Result<(), Invalid> {
         match self.asked.iter().find(|(_, entry)| !entry) {
-            Some((named, _)) => invalid(format!("{}-{} is missing", named.topic, named.index)),
+            Some((named, _)) => invalid(format!("{named} is missing")),
             None => Ok(()),
         }
     }

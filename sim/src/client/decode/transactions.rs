@@ -43,7 +43,7 @@ pub(super) fn response(
         },
         TransactionRequest::Commit { parts, .. } => {
             let response = TxnOffsetCommitResponse::decode(reader, version)?;
-            let mut asked = Parts::new(parts.iter().map(|(named, _)| named));
+            let mut asked = Parts::of(parts);
             let mut parts = Vec::new();
             for topic in &response.topics {
                 for entry in &topic.partitions {

@@ -23,7 +23,7 @@ use ottla_protocol::messages::{
     OffsetDeleteRequest, OffsetFetchRequest, SyncGroupRequest,
 };
 
-use super::Frame;
+use super::{Frame, by_topic};
 use crate::groups::{Commit, Who};
 use crate::history::Named;
 
@@ -122,30 +122,27 @@ impl Frame {
     }
 
     pub fn offset_commit(self, who: &Who, parts: &[(Named, Commit)]) -> Bytes {
-        let mut topics: Vec<OffsetCommitRequestTopic<'_>> = Vec::new();
-        for (named, commit) in parts {
+        let parts = parts.iter().map(|(named, commit)| {
             let partition = OffsetCommitRequestPartition {
                 partition_index: named.index,
                 committed_offset: commit.offset,
                 committed_leader_epoch: -1,
                 committed_metadata: Some(Cow::Borrowed(&commit.metadata)),
             };
-            match topics.last_mut().filter(|last| last.name == *named.topic) {
-                Some(topic) => topic.partitions.push(partition),
-                None => topics.push(OffsetCommitRequestTopic {
-                    name: Cow::Borrowed(&named.topic),
-                    topic_id: Uuid(named.id),
-                    partitions: vec![partition],
-                }),
-            }
-        }
+            (named, partition)
+        });
+        let topics = by_topic(parts).map(|(named, partitions)| OffsetCommitRequestTopic {
+            name: Cow::Borrowed(&named.topic),
+            topic_id: Uuid(named.id),
+            partitions,
+        });
         let request = OffsetCommitRequest {
             group_id: Cow::Borrowed(&who.group),
             generation_id_or_member_epoch: who.generation,
             member_id: Cow::Borrowed(&who.member),
             group_instance_id: who.instance.as_deref().map(Cow::Borrowed),
             retention_time_ms: -1,
-            topics,
+            topics: topics.collect(),
         };
         self.of(|w| request.encode(w, self.version))
     }
@@ -236,15 +233,5 @@ impl Frame {
 
 /// Groups adjacent partitions by topic.
 pub(super) fn grouped(parts: &[Named]) -> Vec<(&Named, Vec<i32>)> {
-    let mut topics: Vec<(&Named, Vec<i32>)> = Vec::new();
-    for named in parts {
-        match topics
-            .last_mut()
-            .filter(|(last, _)| last.topic == named.topic)
-        {
-            Some((_, indexes)) => indexes.push(named.index),
-            None => topics.push((named, vec![named.index])),
-        }
-    }
-    topics
+    by_topic(parts.iter().map(|named| (named, named.index))).collect()
 }

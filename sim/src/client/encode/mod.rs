@@ -6,6 +6,7 @@ mod share;
 mod transactions;
 
 use std::borrow::Cow;
+use std::vec::IntoIter;
 
 use bytes::Bytes;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -100,29 +101,23 @@ impl Frame {
         timeout_ms: i32,
         parts: impl Iterator<Item = (&'a Named, &'a Bytes)>,
     ) -> Bytes {
-        let mut topic_data: Vec<TopicProduceData<'a>> = Vec::new();
-        for (named, bytes) in parts {
+        let parts = parts.map(|(named, bytes)| {
             let partition = PartitionProduceData {
                 index: named.index,
                 records: Some(Records::Bytes(bytes)),
             };
-            let of = topic_data
-                .last_mut()
-                .filter(|last| last.name == *named.topic);
-            match of {
-                Some(topic) => topic.partition_data.to_mut().push(partition),
-                None => topic_data.push(TopicProduceData {
-                    name: Cow::Borrowed(&named.topic),
-                    topic_id: Uuid(named.id),
-                    partition_data: [partition].into(),
-                }),
-            }
-        }
+            (named, partition)
+        });
+        let topics = by_topic(parts).map(|(named, partitions)| TopicProduceData {
+            name: Cow::Borrowed(&named.topic),
+            topic_id: Uuid(named.id),
+            partition_data: partitions.into(),
+        });
         let request = ProduceRequest {
             transactional_id: transactional_id.map(Cow::Borrowed),
             acks,
             timeout_ms,
-            topic_data,
+            topic_data: topics.collect(),
         };
         self.of(|w| request.encode(w, self.version))
     }
@@ -132,25 +127,22 @@ impl Frame {
         committed: bool,
         parts: impl Iterator<Item = (&'a Named, i64, i32)>,
     ) -> Bytes {
-        let mut topics: Vec<ListOffsetsTopic<'a>> = Vec::new();
-        for (named, timestamp, current_leader_epoch) in parts {
+        let parts = parts.map(|(named, timestamp, current_leader_epoch)| {
             let partition = ListOffsetsPartition {
                 partition_index: named.index,
                 current_leader_epoch,
                 timestamp,
             };
-            match topics.last_mut().filter(|last| last.name == *named.topic) {
-                Some(topic) => topic.partitions.push(partition),
-                None => topics.push(ListOffsetsTopic {
-                    name: Cow::Borrowed(&named.topic),
-                    partitions: vec![partition],
-                }),
-            }
-        }
+            (named, partition)
+        });
+        let topics = by_topic(parts).map(|(named, partitions)| ListOffsetsTopic {
+            name: Cow::Borrowed(&named.topic),
+            partitions,
+        });
         let request = ListOffsetsRequest {
             replica_id: -1,
             isolation_level: committed.into(),
-            topics,
+            topics: topics.collect(),
             timeout_ms: 0,
         };
         self.of(|w| request.encode(w, self.version))
@@ -249,8 +241,7 @@ impl Frame {
         send: &[FetchTarget],
         forget: &[Named],
     ) -> Bytes {
-        let mut topics: Vec<FetchTopic<'_>> = Vec::new();
-        for target in send {
+        let parts = send.iter().map(|target| {
             let partition = FetchPartition {
                 partition: target.named.index,
                 current_leader_epoch: target.leader_epoch,
@@ -259,18 +250,13 @@ impl Frame {
                 partition_max_bytes: target.max_bytes,
                 ..FetchPartition::default()
             };
-            match topics
-                .last_mut()
-                .filter(|last| last.topic == *target.named.topic)
-            {
-                Some(topic) => topic.partitions.to_mut().push(partition),
-                None => topics.push(FetchTopic {
-                    topic: Cow::Borrowed(&target.named.topic),
-                    topic_id: Uuid(target.named.id),
-                    partitions: [partition].into(),
-                }),
-            }
-        }
+            (&target.named, partition)
+        });
+        let topics = by_topic(parts).map(|(named, partitions)| FetchTopic {
+            topic: Cow::Borrowed(&named.topic),
+            topic_id: Uuid(named.id),
+            partitions: partitions.into(),
+        });
         let forgotten = forget.iter().map(|named| ForgottenTopic {
             topic: Cow::Borrowed(&named.topic),
             topic_id: Uuid(named.id),
@@ -283,7 +269,7 @@ impl Frame {
             isolation_level: limits.committed.into(),
             session_id: session.0,
             session_epoch: session.1,
-            topics,
+            topics: topics.collect(),
             forgotten_topics_data: forgotten.collect(),
             ..FetchRequest::default()
         };
@@ -298,4 +284,16 @@ pub(crate) struct Limits {
     pub min_bytes: i32,
     pub max_bytes: i32,
     pub committed: bool,
+}
+
+/// Groups the entries of adjacent partitions by topic.
+fn by_topic<'a, T>(parts: impl Iterator<Item = (&'a Named, T)>) -> IntoIter<(&'a Named, Vec<T>)> {
+    let mut topics: Vec<(&Named, Vec<T>)> = Vec::new();
+    for (named, entry) in parts {
+        match topics.last_mut() {
+            Some((first, entries)) if first.topic == named.topic => entries.push(entry),
+            _ => topics.push((named, vec![entry])),
+        }
+    }
+    topics.into_iter()
 }

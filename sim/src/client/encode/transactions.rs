@@ -13,8 +13,8 @@ use ottla_protocol::messages::{
     TxnOffsetCommitRequest,
 };
 
-use super::Frame;
 use super::groups::grouped;
+use super::{Frame, by_topic};
 use crate::groups::{Commit, NO_GENERATION, Who};
 use crate::history::Named;
 use crate::transactions::{Epoch, Of};
@@ -65,23 +65,20 @@ impl Frame {
         who: Option<&Who>,
         parts: &[(Named, Commit)],
     ) -> Bytes {
-        let mut topics: Vec<TxnOffsetCommitRequestTopic<'_>> = Vec::new();
-        for (named, commit) in parts {
+        let parts = parts.iter().map(|(named, commit)| {
             let partition = TxnOffsetCommitRequestPartition {
                 partition_index: named.index,
                 committed_offset: commit.offset,
                 committed_leader_epoch: -1,
                 committed_metadata: Some(Cow::Borrowed(&commit.metadata)),
             };
-            match topics.last_mut().filter(|last| last.name == *named.topic) {
-                Some(topic) => topic.partitions.push(partition),
-                None => topics.push(TxnOffsetCommitRequestTopic {
-                    name: Cow::Borrowed(&named.topic),
-                    topic_id: Uuid(named.id),
-                    partitions: vec![partition],
-                }),
-            }
-        }
+            (named, partition)
+        });
+        let topics = by_topic(parts).map(|(named, partitions)| TxnOffsetCommitRequestTopic {
+            name: Cow::Borrowed(&named.topic),
+            topic_id: Uuid(named.id),
+            partitions,
+        });
         let request = TxnOffsetCommitRequest {
             transactional_id: Cow::Borrowed(&of.id),
             group_id: Cow::Borrowed(group),
@@ -90,7 +87,7 @@ impl Frame {
             generation_id_or_member_epoch: who.map_or(NO_GENERATION, |it| it.generation),
             member_id: Cow::Borrowed(who.map_or("", |it| &it.member)),
             group_instance_id: who.and_then(|it| it.instance.as_deref()).map(Cow::Borrowed),
-            topics,
+            topics: topics.collect(),
         };
         self.of(|w| request.encode(w, self.version))
     }
