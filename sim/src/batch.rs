@@ -426,11 +426,7 @@ mod tests {
             time: 1_700_000_000_000,
             keyed: false,
             keys: KEYS,
-            producer: Some(Producer {
-                id: 9,
-                epoch: 1,
-                sequence: 40,
-            }),
+            producer: Some(Producer::new(9, 1, 40)),
         }
     }
 

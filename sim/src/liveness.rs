@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::atlas::Atlas;
 use crate::history::Death;
-use crate::oracle::{Verdict, Violation};
+use crate::oracle::{Verdict, Violation, require};
 use crate::script::{
     ClientScript, MS, Nanos, Operation, Place, SECOND, Script, Span, TimedOp, Versions,
 };
@@ -152,13 +152,11 @@ pub fn may_end(how: &Death, atlas: &Atlas) -> Verdict {
         }
         Death::Panicked(_) => false,
     };
-    if excused {
-        return Ok(());
-    }
-    Err(Violation {
-        oracle: ORACLE,
-        what: format!("the node exited by itself, and no fault excuses it: {how:?}"),
-    })
+    require!(
+        excused,
+        ORACLE,
+        "the node exited by itself, and no fault excuses it: {how:?}"
+    )
 }
 
 /// Adds the final client, which starts now, writes to all partitions and reads them. If the run may
@@ -226,8 +224,7 @@ pub fn last_clients(script: &Script, now: Nanos) -> Script {
 
 /// The groups that the script uses.
 fn groups(script: &Script) -> BTreeSet<u32> {
-    let ops = script.clients.iter().flat_map(|client| &client.ops);
-    let groups = ops.filter_map(|op| match op.what {
+    let groups = script.operations().filter_map(|op| match *op {
         Operation::JoinGroup { group, .. } | Operation::CommitAlone { group, .. } => Some(group),
         _ => None,
     });
@@ -259,10 +256,7 @@ mod tests {
             damage: rig::SEGMENT_ROT,
             path: "t0-0/00000000000000000000.log".to_owned(),
             from: 0,
-            partition: Some(Partition {
-                topic: [1; 16],
-                index: 0,
-            }),
+            partition: Some(Partition::new([1; 16], 0)),
             offset: Some(0),
         }
     }

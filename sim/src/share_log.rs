@@ -119,8 +119,10 @@ impl State {
 pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<(Key, Change, i32), String> {
     macro_rules! key {
         ($key:expr) => {{
-            let (topic, index) = ($key.topic_id.0, $key.partition);
-            (Arc::from(&*$key.group_id), Partition { topic, index })
+            (
+                Arc::from(&*$key.group_id),
+                Partition::new($key.topic_id.0, $key.partition),
+            )
         }};
     }
     macro_rules! state {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::{Oracle, Scene, Verdict, fetch_offset, fired};
+use super::{Oracle, Scene, Verdict, fetch_offset, fired, require};
 use crate::history::{Fetched, FetchedBatch, Named, Partition, RecordId, Reply, Seen, SentRequest};
 use crate::ledger::{Acked, Book};
 use crate::security::accounts::NAMESPACE;
@@ -20,10 +20,6 @@ const NAME: &str = "acked-durability";
 const STORAGE: i16 = 56;
 
 impl Oracle for AckedDurability {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Answered(asked, Reply::Fetch { parts, .. }) => {
@@ -84,41 +80,25 @@ impl AckedDurability {
 
 /// Checks that a fetch has every acknowledged batch in its range.
 fn read(scene: &Scene<'_>, named: &Named, batches: &[FetchedBatch]) -> Verdict {
-    let Some(partition) = scene.ledger.sure(named) else {
+    let Some((partition, book)) = scene.ledger.book(named) else {
         return Ok(());
     };
-    let (Some(book), Some(first), Some(last)) = (
-        scene.ledger.books.get(&partition),
-        batches.first(),
-        batches.last(),
-    ) else {
+    let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
         return Ok(());
     };
+    let how = "a fetch returned other data";
     let range = first.base_offset..=last.last_offset;
     if scene.compacted(named) {
         return book.acked.range(range).try_for_each(|(base, acked)| {
             let there = batches.iter().find(|batch| batch.base_offset == *base);
-            compacted(
-                scene,
-                partition,
-                *base,
-                acked,
-                there,
-                "a fetch returned other data",
-            )
+            compacted(scene, partition, *base, acked, there, how)
         });
     }
     let mut read = batches.iter();
     for (base, acked) in book.acked.range(range) {
         let found = read.find(|batch| batch.base_offset >= *base);
         if !found.is_some_and(|batch| batch.base_offset == *base && has_records(batch, acked)) {
-            return lost(
-                scene,
-                partition,
-                *base,
-                acked,
-                "a fetch returned other data",
-            );
+            return lost(scene, partition, *base, acked, how);
         }
     }
     Ok(())
@@ -141,15 +121,11 @@ fn read_again(scene: &Scene<'_>, partition: Partition, book: &Book, range: Range
         return Ok(());
     }
     for (base, shown) in book.shown.range(range) {
-        if shown.last < scene.script.horizon {
-            return fired(
-                NAME,
-                format!(
-                    "{}: the batch at {base} was fetched but is missing at the end",
-                    scene.name(partition)
-                ),
-            );
-        }
+        require!(
+            scene.script.horizon <= shown.last,
+            "{}: the batch at {base} was fetched but is missing at the end",
+            scene.name(partition)
+        )?;
     }
     Ok(())
 }
@@ -184,14 +160,11 @@ fn has_records(batch: &FetchedBatch, acked: &Acked) -> bool {
 }
 
 fn lost(scene: &Scene<'_>, partition: Partition, base: i64, acked: &Acked, how: &str) -> Verdict {
-    fired(
-        NAME,
-        format!(
-            "the batch of {} records that {} acknowledged at {base} with acks={} is lost: {how}",
-            acked.batch.records.len(),
-            scene.name(partition),
-            acked.acks
-        ),
+    fired!(
+        "the batch of {} records that {} acknowledged at {base} with acks={} is lost: {how}",
+        acked.batch.records.len(),
+        scene.name(partition),
+        acked.acks
     )
 }
 
@@ -291,8 +264,7 @@ mod tests {
         let cut = |flush_on_ack| {
             let mut rig = Rig::<AckedDurability>::with("log.flush.on.ack", flush_on_ack);
             passes(rig.produce(&t, &one, 0));
-            rig.die(Death::PowerCut);
-            rig.start();
+            rig.restart(Death::PowerCut);
             rig.start_final_read();
             passes(rig.fetch(&t, 0, fetched(0, Vec::new())));
             rig.over()

@@ -15,10 +15,6 @@ pub struct AcksZero {
 const NAME: &str = "acks-zero";
 
 impl Oracle for AcksZero {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, _scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::SentRequest(asked) => {
@@ -32,12 +28,9 @@ impl Oracle for AcksZero {
                 Ok(())
             }
             Seen::Answered(asked, _) => match self.ended.get(&asked.link) {
-                Some(last) if *last < asked.number => fired(
-                    NAME,
-                    format!(
-                        "request #{last} had a corrupt batch with acks=0, but the later request #{} on its connection got a response",
-                        asked.number
-                    ),
+                Some(last) if *last < asked.number => fired!(
+                    "request #{last} had a corrupt batch with acks=0, but the later request #{} on its connection got a response",
+                    asked.number
                 ),
                 _ => Ok(()),
             },

@@ -85,10 +85,6 @@ pub struct Commits {
 const NAME: &str = "commits";
 
 impl Oracle for Commits {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.forgotten.see(scene, seen);
         match seen {
@@ -138,17 +134,15 @@ impl Oracle for Commits {
                 offset: it.offset,
                 metadata: Arc::from(&*it.metadata),
             });
-            let said = self.check_offset(scene, key, asked, shown.as_ref());
-            let said = said.map_err(|what| format!("after a restart {what}"));
-            if let Err(what) = said {
-                return fired(NAME, what);
+            if let Err(what) = self.check_offset(scene, key, asked, shown.as_ref()) {
+                return fired!("after a restart {what}");
             }
             let missing = shown.is_none().then(|| self.missing(scene, key, asked));
             if let Some(made) = missing.flatten()
                 && !made.may_have_expired(scene, now)
             {
                 let what = format!("{} was acknowledged but is missing", made.number);
-                return fired(NAME, format!("after a restart commit #{what}"));
+                return fired!("after a restart commit #{what}");
             }
         }
         Ok(())
@@ -332,7 +326,7 @@ impl Commits {
             }
             absent.remove(&key);
             if let Err(what) = self.check_offset(scene, &key, asked.at, Some(commit)) {
-                return fired(NAME, format!("#{}: {what}", asked.number));
+                return fired!("#{}: {what}", asked.number);
             }
             let lossy = excuses::lossy_since(scene, asked.at);
             let made = self.made.get_mut(&key);
@@ -474,6 +468,12 @@ mod tests {
         shows(-1, "")
     }
 
+    impl Rig<Commits> {
+        fn fetch_offset(&mut self, offset: i64, metadata: &str) -> Verdict {
+            self.exchange(look(None), &shows(offset, metadata))
+        }
+    }
+
     /// Two acknowledged commits of one member.
     fn two() -> Rig<Commits> {
         let mut rig = Rig::new();
@@ -485,20 +485,11 @@ mod tests {
 
     #[test]
     fn latest_acknowledged_commit_is_returned() {
-        passes(two().exchange(look(None), &shows(9, "two")));
-        fires(
-            two().exchange(look(None), &shows(5, "one")),
-            "came after it",
-        );
+        passes(two().fetch_offset(9, "two"));
+        fires(two().fetch_offset(5, "one"), "came after it");
         fires(two().exchange(look(None), &none()), "has nothing for t1-0");
-        fires(
-            two().exchange(look(None), &shows(5, "two")),
-            "which committed offset 9",
-        );
-        fires(
-            two().exchange(look(None), &shows(9, "three")),
-            "never committed",
-        );
+        fires(two().fetch_offset(5, "two"), "which committed offset 9");
+        fires(two().fetch_offset(9, "three"), "never committed");
     }
 
     #[test]
@@ -506,9 +497,8 @@ mod tests {
         let after = |flush: bool| {
             let mut rig = two();
             rig.atlas.flush_on_ack = flush;
-            rig.die(Death::PowerCut);
-            rig.start();
-            rig.exchange(look(None), &shows(5, "one"))
+            rig.restart(Death::PowerCut);
+            rig.fetch_offset(5, "one")
         };
         passes(after(false));
         fires(after(true), "came after it");
@@ -519,15 +509,12 @@ mod tests {
         let mut rig = two();
         let ask = commit(&who("a", 3), 11, "three");
         passes(rig.exchange(ask, &committed(22)));
-        fires(
-            rig.exchange(look(None), &shows(11, "three")),
-            "was rejected",
-        );
+        fires(rig.fetch_offset(11, "three"), "was rejected");
         let mut rig = two();
         rig.ask(commit(&who("b", 4), 11, "three"));
-        passes(rig.exchange(look(None), &shows(9, "two")));
-        passes(rig.exchange(look(None), &shows(11, "three")));
-        fires(rig.exchange(look(None), &shows(9, "two")), "came after it");
+        passes(rig.fetch_offset(9, "two"));
+        passes(rig.fetch_offset(11, "three"));
+        fires(rig.fetch_offset(9, "two"), "came after it");
     }
 
     #[test]
@@ -542,7 +529,7 @@ mod tests {
             let of = rig.oracle.made.values_mut().flat_map(BTreeMap::values_mut);
             let lost = of.into_iter().find(|made| made.offset == 5);
             lost.expect("the commit is recorded").link = 7;
-            rig.exchange(look(None), &shows(5, "old"))
+            rig.fetch_offset(5, "old")
         };
         passes(late(3));
         fires(late(4), "came after it");
@@ -558,21 +545,15 @@ mod tests {
         let done = Reply::Group(GroupResponse::DeleteOffsets { error: 0, parts });
         passes(rig.exchange(ask, &done));
         passes(rig.exchange(look(None), &none()));
-        rig.die(Death::Kill);
-        rig.start();
-        fires(rig.exchange(look(None), &shows(9, "two")), "has deleted");
+        rig.restart(Death::Kill);
+        fires(rig.fetch_offset(9, "two"), "has deleted");
     }
 
     #[test]
     fn offset_does_not_expire_while_a_member_subscribes() {
         let mut rig = Rig::<Commits>::new();
-        let settings = &mut Arc::make_mut(&mut rig.script).settings;
-        for (name, value) in [
-            ("offsets.retention.minutes", "1"),
-            ("offsets.retention.check.interval.ms", "1"),
-        ] {
-            settings.insert(name.to_owned(), value.to_owned());
-        }
+        rig.set("offsets.retention.minutes", "1");
+        rig.set("offsets.retention.check.interval.ms", "1");
         let a = who("a", 3);
         rig.ask(join(&a));
         passes(rig.exchange(commit(&a, 5, "one"), &committed(0)));

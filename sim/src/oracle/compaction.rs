@@ -23,10 +23,6 @@ const DAY_MS: u64 = 86_400_000;
 type Newest = BTreeMap<u64, (i64, Option<RecordId>)>;
 
 impl Oracle for Compaction {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         if let Seen::Answered(asked, Reply::CreateTopic { error: 0, id }) = seen
             && let (Ask::CreateTopic { settings, .. }, Some(id)) = (&asked.ask, id)
@@ -124,12 +120,9 @@ impl Compaction {
                     }
                     _ => continue,
                 };
-                return fired(
-                    NAME,
-                    format!(
-                        "{}: the record at {offset} is missing, but {what}",
-                        scene.name(partition)
-                    ),
+                return fired!(
+                    "{}: the record at {offset} is missing, but {what}",
+                    scene.name(partition)
                 );
             }
         }
@@ -151,7 +144,6 @@ impl Compaction {
 mod tests {
     use super::super::rig::{self, Rig, batch, fires, keyed, passes, topic};
     use super::{Compaction, Newest, Verdict};
-    use crate::history::{Ask, Reply};
     use crate::script::SECOND;
 
     /// Writes keys 1 and 2 twice, deletes key 9, and checks a disk that has `there` after `later`.
@@ -159,16 +151,7 @@ mod tests {
         let t = topic("t", 1);
         let mut rig = Rig::<Compaction>::new();
         rig.compact(&t);
-        let ask = Ask::CreateTopic {
-            name: t.topic.clone(),
-            partitions: 1,
-            settings: vec![("delete.retention.ms".to_owned(), "5000".to_owned())],
-        };
-        let reply = Reply::CreateTopic {
-            error: 0,
-            id: Some(t.id),
-        };
-        passes(rig.exchange(ask, &reply));
+        rig.create(&t, &[("delete.retention.ms", "5000")]);
         let keys = [Some(1), Some(2)];
         passes(rig.produce(&t, &keyed(&batch(1, 2), &keys), 0));
         passes(rig.produce(&t, &keyed(&batch(2, 2), &keys), 2));

@@ -23,7 +23,7 @@ use ottla_metadata::{Delta, Image};
 use ottla_protocol::Uuid;
 
 use super::metadata_replay::differs;
-use super::{Oracle, Rest, Scene, Verdict, fired};
+use super::{Oracle, Rest, Scene, Verdict, fired, require};
 use crate::atlas::Entry;
 use crate::history::{Partition, Reply, Seen};
 use crate::net::RpcEvent;
@@ -47,10 +47,6 @@ pub struct Controller {
 }
 
 impl Oracle for Controller {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Rpc(rpc) => {
@@ -68,10 +64,9 @@ impl Oracle for Controller {
                     error: 0,
                     producer: (producer, _),
                 }),
-            ) if *producer >= scene.observer.image().next_producer_id() => fired(
-                NAME,
-                format!("a client got producer id {producer} before its block was committed"),
-            ),
+            ) if *producer >= scene.observer.image().next_producer_id() => {
+                fired!("a client got producer id {producer} before its block was committed")
+            }
             Seen::Ready { .. } => {
                 self.ready_since[index(scene.node)] = scene.at;
                 self.sweep(scene)
@@ -95,7 +90,7 @@ impl Oracle for Controller {
                     .as_ref()
                     .map_or("nothing".to_owned(), describe_assignment);
                 let (name, after) = (scene.name(*partition), describe_assignment(after));
-                fired(NAME, format!("{name}: {why}; from {before} to {after}"))
+                fired!("{name}: {why}; from {before} to {after}")
             }
             _ => Ok(()),
         }
@@ -112,15 +107,11 @@ impl Oracle for Controller {
             broker.committed_image().map_or(-1, |it| it.offset.0),
             scene.observer.metadata.log.end(),
         );
-        if applied >= end {
-            return fired(
-                NAME,
-                format!(
-                    "node {} has applied offset {applied}, but only {end} records are committed",
-                    scene.node
-                ),
-            );
-        }
+        require!(
+            applied < end,
+            "node {} has applied offset {applied}, but only {end} records are committed",
+            scene.node
+        )?;
         let images = [
             broker.committed_image(),
             leads.and(broker.controller_image()),
@@ -154,12 +145,9 @@ impl Oracle for Controller {
                 .into_iter()
                 .flat_map(|it| &it.partitions);
             if let Some(few) = partitions.find(|it| (it.replicas.len() as u64) < wanted) {
-                return fired(
-                    NAME,
-                    format!(
-                        "{name} should have {wanted} replicas: {}",
-                        describe_assignment(few)
-                    ),
+                return fired!(
+                    "{name} should have {wanted} replicas: {}",
+                    describe_assignment(few)
                 );
             }
         }
@@ -171,12 +159,11 @@ impl Controller {
     fn on_commit(&mut self, scene: &Scene<'_>, commit: &MetadataCommit) -> Verdict {
         let (before, after) = (&commit.before, &commit.after);
         self.image = after.clone();
-        if after.next_producer_id() < before.next_producer_id() {
-            return fired(
-                NAME,
-                format!("the next producer id fell to {}", after.next_producer_id()),
-            );
-        }
+        require!(
+            before.next_producer_id() <= after.next_producer_id(),
+            "the next producer id fell to {}",
+            after.next_producer_id()
+        )?;
         check_features(scene, before, after)?;
         let delta = Delta::between(before, after);
         let mut configs = delta
@@ -185,10 +172,7 @@ impl Controller {
             .filter_map(|it| after.config(it))
             .flatten();
         if let Some((name, value)) = configs.find(|(_, value)| value.trim() != *value) {
-            return fired(
-                NAME,
-                format!("{name} is stored as {value:?}, which Kafka cannot load"),
-            );
+            return fired!("{name} is stored as {value:?}, which Kafka cannot load");
         }
         for id in delta.brokers {
             if let (Some(old), Some(new)) = (before.broker(id), after.broker(id))
@@ -234,10 +218,7 @@ impl Controller {
             return Ok(());
         }
         let age = (scene.at - renewed) / MS;
-        fired(
-            NAME,
-            format!("running broker {broker} was fenced {age} ms after its session was renewed"),
-        )
+        fired!("running broker {broker} was fenced {age} ms after its session was renewed")
     }
 
     fn allows_unclean(&self, scene: &Scene<'_>, partition: Partition) -> bool {
@@ -321,7 +302,7 @@ fn check_features(scene: &Scene<'_>, before: &Image, after: &Image) -> Verdict {
             let range = controller.features.iter().find(|it| it.name == name);
             let id = controller.id;
             if range.is_some_and(|it| it.max < level) && voters.iter().any(|(it, _)| *it == id) {
-                return fired(NAME, format!("voter {id} does not support {name} {level}"));
+                return fired!("voter {id} does not support {name} {level}");
             }
         }
     }

@@ -22,28 +22,14 @@ type Term = (u32, Option<LeaderEpoch>);
 const NAME: &str = "cursors";
 
 impl Oracle for Cursors {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
-        let Some(broker) = scene.broker else {
-            return Ok(());
-        };
-        for held in broker.touched() {
-            self.check(scene, &held)?;
-        }
-        Ok(())
+        let mut replicas = scene.broker.into_iter().flat_map(|it| it.touched());
+        replicas.try_for_each(|held| self.check(scene, &held))
     }
 
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
-        let Some(broker) = scene.broker else {
-            return Ok(());
-        };
-        for held in broker.logs() {
-            self.check(scene, &held)?;
-        }
-        Ok(())
+        let mut replicas = scene.broker.into_iter().flat_map(|it| it.logs());
+        replicas.try_for_each(|held| self.check(scene, &held))
     }
 }
 
@@ -68,18 +54,14 @@ impl Cursors {
         let ordered =
             start <= high && high <= promised && flushed <= written && written <= held.assigned.0;
         if led && !ordered {
-            return fired(
-                NAME,
-                format!(
-                    "{}-{}: offsets out of order: log start {start}, high watermark {high}, flushed {flushed}, written {written}, assigned {}",
-                    held.topic, held.id.index, held.assigned.0
-                ),
+            return fired!(
+                "{}-{}: offsets out of order: log start {start}, high watermark {high}, flushed {flushed}, written {written}, assigned {}",
+                held.topic,
+                held.id.index,
+                held.assigned.0
             );
         }
-        let partition = Partition {
-            topic: held.id.topic_id.0,
-            index: held.id.index,
-        };
+        let partition = Partition::new(held.id.topic_id.0, held.id.index);
         let term = (scene.life, held.leader_epoch);
         let before = self.seen.insert((scene.node, partition), (term, now));
         let before = before
@@ -87,12 +69,10 @@ impl Cursors {
             .map(|(_, before)| before);
         match before {
             Some(before) if led && now.iter().zip(before).any(|(now, before)| *now < before) => {
-                fired(
-                    NAME,
-                    format!(
-                        "{}-{}: log start, high watermark, flushed, written were {before:?} and are {now:?}",
-                        held.topic, held.id.index
-                    ),
+                fired!(
+                    "{}-{}: log start, high watermark, flushed, written were {before:?} and are {now:?}",
+                    held.topic,
+                    held.id.index
                 )
             }
             _ => Ok(()),

@@ -4,9 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::Uuid;
-
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::{Ask, Named, Partition, Reply, Seen, SentRequest};
 use crate::on_disk;
 use crate::topology::index;
@@ -25,10 +23,6 @@ pub struct Deletions {
 const NAME: &str = "deletions";
 
 impl Oracle for Deletions {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::SentRequest(asked) => {
@@ -37,7 +31,10 @@ impl Oracle for Deletions {
                 }
                 if let Ask::DeleteRecords { parts } = &asked.ask {
                     for partition in parts.iter().filter_map(|(it, _)| scene.ledger.sure(it)) {
-                        let epoch = assignment(scene, partition).map(|it| it.partition_epoch);
+                        let epoch = scene
+                            .observer
+                            .assignment(partition)
+                            .map(|it| it.partition_epoch);
                         self.epochs
                             .extend(epoch.map(|epoch| ((asked.number, partition), epoch)));
                     }
@@ -91,12 +88,9 @@ impl Deletions {
             };
             let wanted = parts.iter().find(|(of, _)| crate::ledger::same(of, named));
             if wanted.is_some_and(|(_, before)| start < before) {
-                return fired(
-                    NAME,
-                    format!(
-                        "{}: DeleteRecords for {wanted:?} returned low watermark {start}",
-                        named.topic
-                    ),
+                return fired!(
+                    "{}: DeleteRecords for {wanted:?} returned low watermark {start}",
+                    named.topic
                 );
             }
             if let Some(epoch) = self.epochs.remove(&(asked.number, partition))
@@ -130,26 +124,21 @@ impl Deletions {
         };
         let back = log_start >= 0 && log_start < start;
         if back || shown.is_some_and(|shown| shown >= 0 && shown < start) {
-            return fired(
-                NAME,
-                format!(
-                    "{}: everything below {start} was deleted, but a response has log start {log_start} and offset {shown:?}",
-                    scene.name(partition)
-                ),
+            return fired!(
+                "{}: everything below {start} was deleted, but a response has log start {log_start} and offset {shown:?}",
+                scene.name(partition)
             );
         }
         Ok(())
     }
 }
 
-fn assignment<'a>(scene: &Scene<'a>, of: Partition) -> Option<&'a ottla_metadata::Partition> {
-    let found = scene.observer.image().partition(Uuid(of.topic), of.index);
-    found.map(|it| &**it)
-}
-
 /// Checks the disks of an ISR and ELR that have not changed since partition epoch `epoch`.
 fn check_replicas(scene: &Scene<'_>, partition: Partition, epoch: i32, start: i64) -> Verdict {
-    let unchanged = assignment(scene, partition).filter(|it| it.partition_epoch == epoch);
+    let unchanged = scene
+        .observer
+        .assignment(partition)
+        .filter(|it| it.partition_epoch == epoch);
     let candidates = unchanged
         .into_iter()
         .flat_map(|it| it.isr.iter().chain(&it.elr));
@@ -159,10 +148,10 @@ fn check_replicas(scene: &Scene<'_>, partition: Partition, epoch: i32, start: i6
         let checkpoint = on_disk::checkpoint(&durable, "log-start-offset-checkpoint");
         let first_segment = on_disk::segments(&durable, dir).into_keys().next();
         let stored = checkpoint.get(dir).copied().max(first_segment).unwrap_or(0);
-        if stored < start {
-            let what = format!("{dir}: {start} was acknowledged, but node {node} has {stored}");
-            return fired(NAME, what);
-        }
+        require!(
+            start <= stored,
+            "{dir}: {start} was acknowledged, but node {node} has {stored}"
+        )?;
     }
     Ok(())
 }
@@ -173,20 +162,21 @@ mod tests {
     use super::Deletions;
     use crate::history::{Ask, Death, Reply};
 
+    /// Deletes the records below offset 2, and receives this low watermark and error.
+    fn delete(rig: &mut Rig<Deletions>, start: i64, error: i16) -> super::Verdict {
+        let parts = vec![(topic("t", 1), 2)];
+        let ask = Ask::DeleteRecords { parts };
+        let parts = vec![(topic("t", 1), start, error)];
+        rig.exchange(ask, &Reply::DeleteRecords { parts })
+    }
+
     #[test]
     fn deleted_records_do_not_reappear() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 2));
         let reading = |answered: i64, base: i64| {
             let mut rig = Rig::<Deletions>::new();
-            let ask = Ask::DeleteRecords {
-                parts: vec![(t.clone(), 2)],
-            };
-            let reply = Reply::DeleteRecords {
-                parts: vec![(t.clone(), answered, if answered < 0 { 7 } else { 0 })],
-            };
-            passes(rig.exchange(ask, &reply));
-            rig.die(Death::PowerCut);
-            rig.start();
+            passes(delete(&mut rig, answered, if answered < 0 { 7 } else { 0 }));
+            rig.restart(Death::PowerCut);
             let batch = if base == 0 {
                 shown(&one, 0)
             } else {
@@ -204,16 +194,6 @@ mod tests {
 
     #[test]
     fn low_watermark_reaches_the_requested_offset() {
-        let t = topic("t", 1);
-        let ask = Ask::DeleteRecords {
-            parts: vec![(t.clone(), 2)],
-        };
-        let reply = Reply::DeleteRecords {
-            parts: vec![(t.clone(), 1, 0)],
-        };
-        fires(
-            Rig::<Deletions>::new().exchange(ask, &reply),
-            "returned low watermark 1",
-        );
+        fires(delete(&mut Rig::new(), 1, 0), "returned low watermark 1");
     }
 }

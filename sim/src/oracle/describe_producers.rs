@@ -21,10 +21,6 @@ pub struct DescribeProducers {
 }
 
 impl Oracle for DescribeProducers {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::SentRequest(asked) => {
@@ -39,8 +35,7 @@ impl Oracle for DescribeProducers {
                 if let Some((node, place)) = self.servable.remove(&asked.number)
                     && *error == ErrorCode::NotLeaderOrFollower.code()
                 {
-                    let what = format!("node {node} has {place:?}, but does not describe it");
-                    return fired(NAME, what);
+                    return fired!("node {node} has {place:?}, but does not describe it");
                 }
             }
             _ => {}

@@ -3,7 +3,7 @@
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Partition, Reply, Seen};
-use crate::ledger::Book;
+use crate::ledger::{Book, requested};
 use crate::script::Nanos;
 
 /// The epoch information in one response.
@@ -27,10 +27,6 @@ const MAX_RESPONSES: usize = 2_000;
 const WITH_EPOCHS: i16 = 4;
 
 impl Oracle for Epochs {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Answered(asked, Reply::ListOffsets { parts }) if asked.version >= WITH_EPOCHS => {
@@ -62,10 +58,8 @@ impl Oracle for Epochs {
                     .iter()
                     .filter(|(named, _)| scene.is_from_leader(asked, named))
                 {
-                    let wanted = parts
-                        .iter()
-                        .find(|(asked, _)| crate::ledger::same(asked, named));
-                    if let (Some(partition), Some((_, wanted)), 0) =
+                    let wanted = requested(parts, named);
+                    if let (Some(partition), Some(wanted), 0) =
                         (scene.ledger.sure(named), wanted, ended.error)
                     {
                         let reported = Reported::Ends {
@@ -119,12 +113,9 @@ fn check(scene: &Scene<'_>, at: Nanos, partition: Partition, reported: &Reported
         Reported::Ends { asked, epoch, end } => ends(book, asked, epoch, end),
     };
     match odd {
-        Some(what) => fired(
-            NAME,
-            format!(
-                "{}: a response has {reported:?}, but {what}",
-                scene.name(partition)
-            ),
+        Some(what) => fired!(
+            "{}: a response has {reported:?}, but {what}",
+            scene.name(partition)
         ),
         None => Ok(()),
     }

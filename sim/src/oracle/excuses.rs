@@ -14,7 +14,7 @@ use crate::history::{Ask, Death, Reply, Seen};
 use crate::ledger::Sent;
 use crate::observer::ClusterEvent;
 use crate::script::share::{ShareOperation, share_group_name};
-use crate::script::{MS, Nanos, Operation};
+use crate::script::{Fault, MS, Nanos, Operation};
 
 /// The default of `offsets.retention.check.interval.ms`.
 const CHECKS: u64 = 600_000;
@@ -29,10 +29,7 @@ const AMPLE_QUEUE_BYTES: u64 = 1 << 20;
 
 /// The value of an integer setting.
 pub(super) fn setting(scene: &Scene<'_>, name: &str, otherwise: u64) -> u64 {
-    let value = scene.script.settings.get(name);
-    value
-        .and_then(|value| value.parse().ok())
-        .unwrap_or(otherwise)
+    scene.script.setting(name).unwrap_or(otherwise)
 }
 
 /// Whether the disk was wiped or the group's log corrupted since then. Both happen while the node
@@ -213,8 +210,7 @@ fn is_loading(reply: &GroupResponse) -> bool {
 
 /// The longest session timeout and the longest rebalance timeout of a group's members.
 pub(super) fn longest(scene: &Scene<'_>, wanted: &str) -> (Nanos, Nanos) {
-    let ops = scene.script.clients.iter().flat_map(|client| &client.ops);
-    let times = ops.filter_map(|op| match &op.what {
+    let times = scene.script.operations().filter_map(|op| match op {
         Operation::JoinGroup {
             group,
             session_ms,
@@ -252,15 +248,13 @@ pub(super) fn turns(scene: &Scene<'_>) -> Nanos {
 
 /// Whether `queued.max.request.bytes` is so low that a request may wait until others have arrived.
 pub(super) fn has_small_request_queue(scene: &Scene<'_>) -> bool {
-    let room = scene.script.settings.get("queued.max.request.bytes");
-    let room = room.and_then(|value| value.parse::<u64>().ok());
+    let room = scene.script.setting("queued.max.request.bytes");
     room.is_some_and(|room| room < AMPLE_QUEUE_BYTES || room < 2 * largest_request(scene))
 }
 
 /// The size of the script's largest Produce request.
 fn largest_request(scene: &Scene<'_>) -> u64 {
-    let ops = scene.script.clients.iter().flat_map(|client| &client.ops);
-    let bytes = ops.map(|op| match &op.what {
+    let bytes = scene.script.operations().map(|op| match op {
         Operation::Produce { places, bytes, .. } => places.len() as u64 * u64::from(*bytes),
         _ => 0,
     });
@@ -294,21 +288,23 @@ pub(super) fn lossy_since(scene: &Scene<'_>, since: Nanos) -> bool {
     !scene.atlas.flush_on_ack && scene.ledger.lossy.is_some_and(|lossy| lossy >= since)
 }
 
+/// Whether the wall clock, which times transactions, jumps or freezes.
+pub(super) fn clock_jumps(scene: &Scene<'_>) -> bool {
+    let mut faults = scene.script.faults.iter();
+    faults.any(|it| matches!(it.what, Fault::WallJump { .. } | Fault::WallFreeze { .. }))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{self, Rig, passes, topic};
-    use super::super::{Oracle, Verdict};
+    use super::super::Oracle;
+    use super::super::rig::{self, Rig, topic};
     use super::*;
     use crate::groups::Commit;
 
     #[derive(Default)]
     struct NoRules;
 
-    impl Oracle for NoRules {
-        fn name(&self) -> &'static str {
-            "no-rules"
-        }
-    }
+    impl Oracle for NoRules {}
 
     #[test]
     fn partition_error_shows_that_coordinator_is_loading() {
@@ -329,10 +325,7 @@ mod tests {
         let mut rig = Rig::<NoRules>::with("log.flush.on.ack", "false");
         let loses = |rig: &mut Rig<NoRules>, how: Death, wanted: bool| {
             rig.die(how.clone());
-            passes(rig.judge(None, |_, scene| {
-                assert_eq!(loses(scene, &how), wanted);
-                Ok(())
-            }));
+            assert_eq!(rig.judge(None, |_, scene| loses(scene, &how)), wanted);
             rig.start();
         };
         loses(&mut rig, Death::Kill, false);
@@ -346,15 +339,8 @@ mod tests {
     #[test]
     fn corruption_excuses_only_earlier_state_of_its_partition() {
         let mut rig = Rig::<NoRules>::with("offsets.topic.num.partitions", "2");
-        let hurt = |rig: &mut Rig<NoRules>, group: &str, since: Nanos, wanted: bool| {
-            passes(rig.judge(None, |_, scene| {
-                assert_eq!(
-                    group_corrupted_since(scene, group, since),
-                    wanted,
-                    "{group}"
-                );
-                Ok(())
-            }));
+        let hurt = |rig: &mut Rig<NoRules>, group: &str, since: Nanos| {
+            rig.judge(None, |_, scene| group_corrupted_since(scene, group, since))
         };
         let index = partition_of("g1", 2);
         assert_ne!(partition_of("g2", 2), index);
@@ -369,32 +355,28 @@ mod tests {
         rig.atlas.note(rig.at, damaged);
         let then = rig.at;
         rig.start();
-        hurt(&mut rig, "g1", 0, true);
-        hurt(&mut rig, "g1", then + 1, false);
-        hurt(&mut rig, "g2", 0, false);
+        assert!(hurt(&mut rig, "g1", 0));
+        assert!(!hurt(&mut rig, "g1", then + 1));
+        assert!(!hurt(&mut rig, "g2", 0));
         rig.atlas.note(rig.at, Entry::Wiped);
-        hurt(&mut rig, "g2", 0, true);
+        assert!(hurt(&mut rig, "g2", 0));
     }
 
     #[test]
     fn disk_error_excuses_reload_until_its_process_ends() {
-        let undone = |rig: &mut Rig<NoRules>, since: Nanos, wanted: bool| -> Verdict {
-            rig.judge(None, |_, scene| {
-                assert_eq!(undone_since(scene, since), wanted);
-                Ok(())
-            })
-        };
+        let undone =
+            |rig: &mut Rig<NoRules>, since| rig.judge(None, |_, scene| undone_since(scene, since));
         let mut rig = Rig::<NoRules>::new();
-        passes(undone(&mut rig, 0, false));
+        assert!(!undone(&mut rig, 0));
         let what = "a sync of t0-0".to_owned();
         rig.atlas.note(5 * MS, Entry::Failed { what });
         rig.at = 9 * MS;
-        passes(undone(&mut rig, 8 * MS, true));
+        assert!(undone(&mut rig, 8 * MS));
         rig.die(Death::Offline("a sync failed".to_owned()));
         rig.start();
-        passes(undone(&mut rig, 12 * MS, false));
+        assert!(!undone(&mut rig, 12 * MS));
         rig.atlas.note(20 * MS, Entry::Full { until: 30 * MS });
-        passes(undone(&mut rig, 25 * MS, true));
-        passes(undone(&mut rig, 35 * MS, false));
+        assert!(undone(&mut rig, 25 * MS));
+        assert!(!undone(&mut rig, 35 * MS));
     }
 }

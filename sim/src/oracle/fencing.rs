@@ -37,10 +37,6 @@ const FENCED_LEADER_EPOCH: i16 = 74;
 const UNKNOWN_LEADER_EPOCH: i16 = 75;
 
 impl Oracle for Fencing {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::SentRequest(asked) => {
@@ -115,12 +111,9 @@ impl Fencing {
                 return Ok(());
             }
         };
-        fired(
-            NAME,
-            format!(
-                "{}: a request with leader epoch {epoch} was {odd}, but the leader's was {known} before",
-                scene.name(requested.partition)
-            ),
+        fired!(
+            "{}: a request with leader epoch {epoch} was {odd}, but the leader's was {known} before",
+            scene.name(requested.partition)
         )
     }
 
@@ -130,11 +123,10 @@ impl Fencing {
             Reply::Metadata { topics } => {
                 for topic in topics.iter().filter(|topic| topic.id != [0; 16]) {
                     let partitions = topic.partitions.iter();
-                    told.extend(partitions.map(|(index, _, epoch, _)| {
-                        let topic = topic.id;
-                        let index = *index;
-                        (Partition { topic, index }, *epoch)
-                    }));
+                    told.extend(
+                        partitions
+                            .map(|(index, _, epoch, _)| (Partition::new(topic.id, *index), *epoch)),
+                    );
                 }
             }
             Reply::Fetch { parts, .. } => {
@@ -170,12 +162,9 @@ impl Fencing {
                 FENCED_LEADER_EPOCH if epoch >= last => "fenced",
                 _ => continue,
             };
-            return fired(
-                NAME,
-                format!(
-                    "{}: a request with leader epoch {epoch} was {odd}, but the leader's is {last} at the end",
-                    scene.name(*partition)
-                ),
+            return fired!(
+                "{}: a request with leader epoch {epoch} was {odd}, but the leader's is {last} at the end",
+                scene.name(*partition)
             );
         }
         Ok(())
@@ -228,9 +217,7 @@ mod tests {
         };
         let listed = Listed {
             error,
-            timestamp: -1,
-            offset: 0,
-            leader_epoch: -1,
+            ..rig::offset(0, -1)
         };
         let end = Ask::EpochEnd {
             parts: vec![(topic.clone(), 0)],
@@ -241,28 +228,12 @@ mod tests {
             leader_epoch: 0,
             end_offset: 0,
         };
-        let of = |part| (topic.clone(), part);
+        let listed = vec![(topic.clone(), listed)];
+        let ended = vec![(topic.clone(), ended)];
         [
-            (
-                fetch,
-                Reply::Fetch {
-                    error: 0,
-                    session: 0,
-                    parts: vec![of(fetched)],
-                },
-            ),
-            (
-                list,
-                Reply::ListOffsets {
-                    parts: vec![(topic.clone(), listed)],
-                },
-            ),
-            (
-                end,
-                Reply::EpochEnd {
-                    parts: vec![(topic.clone(), ended)],
-                },
-            ),
+            (fetch, rig::fetch_reply(topic, fetched)),
+            (list, Reply::ListOffsets { parts: listed }),
+            (end, Reply::EpochEnd { parts: ended }),
         ]
     }
 

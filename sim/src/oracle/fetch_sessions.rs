@@ -26,10 +26,6 @@ const NAME: &str = "fetch-sessions";
 const INVALID_FETCH_SESSION_EPOCH: i16 = 71;
 
 impl Oracle for FetchSessions {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, _scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Lost(asked) => {
@@ -71,12 +67,8 @@ impl FetchSessions {
         given: i32,
     ) -> Verdict {
         let (number, node) = (asked.number, asked.node);
-        let violation = |what: &str| {
-            fired(
-                NAME,
-                format!("fetch #{number} with epoch {epoch} of session {id} was {what}"),
-            )
-        };
+        let violation =
+            |what: &str| fired!("fetch #{number} with epoch {epoch} of session {id} was {what}");
         let next = self.next.get(&(node, id)).map_or(&[][..], Vec::as_slice);
         match error {
             0 if epoch <= 0 => {
@@ -119,42 +111,40 @@ mod tests {
         ask
     }
 
-    fn response(error: i16, session: i32) -> Reply {
-        Reply::Fetch {
-            error,
-            session,
-            parts: Vec::new(),
+    impl Rig<FetchSessions> {
+        /// Fetches with this session id and epoch, and receives this error and session id.
+        fn session_fetch(&mut self, requested: (i32, i32), error: i16, session: i32) -> Verdict {
+            let reply = Reply::Fetch {
+                error,
+                session,
+                parts: Vec::new(),
+            };
+            self.exchange(ask(requested), &reply)
         }
     }
 
     /// A session that was created and used once.
     fn used() -> Rig<FetchSessions> {
         let mut rig = Rig::new();
-        passes(rig.exchange(ask((0, 0)), &response(0, 7)));
-        passes(rig.exchange(ask((7, 1)), &response(0, 7)));
+        passes(rig.session_fetch((0, 0), 0, 7));
+        passes(rig.session_fetch((7, 1), 0, 7));
         rig
     }
 
     #[test]
     fn next_epoch_is_served() {
-        passes(used().exchange(ask((7, 2)), &response(0, 7)));
-        fires(used().exchange(ask((7, 2)), &response(71, 0)), "it is next");
+        passes(used().session_fetch((7, 2), 0, 7));
+        fires(used().session_fetch((7, 2), 71, 0), "it is next");
     }
 
     #[test]
     fn other_epochs_are_rejected() {
         for epoch in [1, 3] {
-            passes(used().exchange(ask((7, epoch)), &response(71, 0)));
-            fires(
-                used().exchange(ask((7, epoch)), &response(0, 7)),
-                "[2] is next",
-            );
+            passes(used().session_fetch((7, epoch), 71, 0));
+            fires(used().session_fetch((7, epoch), 0, 7), "[2] is next");
         }
-        passes(used().exchange(ask((8, 2)), &response(70, 0)));
-        fires(
-            used().exchange(ask((8, 2)), &response(0, 8)),
-            "no such session",
-        );
+        passes(used().session_fetch((8, 2), 70, 0));
+        fires(used().session_fetch((8, 2), 0, 8), "no such session");
     }
 
     #[test]
@@ -163,21 +153,18 @@ mod tests {
             let mut rig = used();
             let lost = rig.ask(ask((7, 2)));
             passes(rig.see(&Seen::Lost(&lost)));
-            passes(rig.exchange(ask((7, next)), &response(0, 7)));
+            passes(rig.session_fetch((7, next), 0, 7));
         }
         let mut rig = used();
         let lost = rig.ask(ask((7, 2)));
         passes(rig.see(&Seen::Lost(&lost)));
-        fires(rig.exchange(ask((7, 4)), &response(0, 7)), "is next");
+        fires(rig.session_fetch((7, 4), 0, 7), "is next");
     }
 
     #[test]
     fn closed_session_is_not_served() {
         let mut rig = used();
-        passes(rig.exchange(ask((7, -1)), &response(0, 0)));
-        fires(
-            rig.exchange(ask((7, 2)), &response(0, 7)),
-            "no such session",
-        );
+        passes(rig.session_fetch((7, -1), 0, 0));
+        fires(rig.session_fetch((7, 2), 0, 7), "no such session");
     }
 }

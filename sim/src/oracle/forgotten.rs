@@ -206,10 +206,6 @@ mod tests {
     struct Watcher(Forgotten);
 
     impl Oracle for Watcher {
-        fn name(&self) -> &'static str {
-            "watcher"
-        }
-
         fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
             self.0.see(scene, seen);
             Ok(())
@@ -223,10 +219,9 @@ mod tests {
 
     #[track_caller]
     fn assert_may_be_removed(rig: &mut Rig<Watcher>, since: Nanos, wanted: bool) {
-        passes(rig.judge(None, |watcher, scene| {
+        rig.judge(None, |watcher, scene| {
             assert_eq!(watcher.0.since(scene, &Arc::from("g1"), since), wanted);
-            Ok(())
-        }));
+        });
     }
 
     #[test]
@@ -249,8 +244,7 @@ mod tests {
     #[test]
     fn group_whose_offset_may_have_expired_may_be_removed() {
         let mut rig = rig();
-        let settings = &mut Arc::make_mut(&mut rig.script).settings;
-        settings.insert("offsets.retention.minutes".to_owned(), "1".to_owned());
+        rig.set("offsets.retention.minutes", "1");
         passes(rig.exchange(commit(&who("", -1), 7, "x"), &committed(0)));
         let then = rig.at;
         rig.at += 50_000 * MS;
@@ -268,8 +262,7 @@ mod tests {
         assert_may_be_removed(&mut rig, then, false);
         passes(rig.exchange(sync(&a, &all), &synced(&all, "a")));
         // The next coordinator also knows the member.
-        rig.die(Death::Kill);
-        rig.start();
+        rig.restart(Death::Kill);
         rig.at += 500 * MS;
         assert_may_be_removed(&mut rig, then, false);
         let before = rig.at;

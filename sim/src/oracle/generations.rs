@@ -43,10 +43,6 @@ struct Reported {
 const NAME: &str = "generations";
 
 impl Oracle for Generations {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.loaded.see(scene, seen);
         self.forgotten.see(scene, seen);
@@ -126,16 +122,13 @@ impl Generations {
             least(reported) > generation && !self.may_have_reset(scene, &who.group, reported.at)
         });
         if let Some(newer) = newer {
-            return fired(
-                NAME,
-                format!(
-                    "#{}: {} succeeds in generation {generation} of {}, {} ms after generation {} was reported",
-                    asked.number,
-                    who.member,
-                    who.group,
-                    (asked.at - newer.at) / crate::script::MS,
-                    newer.generation
-                ),
+            return fired!(
+                "#{}: {} succeeds in generation {generation} of {}, {} ms after generation {} was reported",
+                asked.number,
+                who.member,
+                who.group,
+                (asked.at - newer.at) / crate::script::MS,
+                newer.generation
             );
         }
         let reported = self.reported.entry(Arc::clone(&who.group)).or_default();
@@ -205,12 +198,10 @@ impl Generations {
                         && !self.may_have_reset(scene, &who.group, *at)
                 });
                 if led && synced && who.member == *member && !excuses::lossy_since(scene, 0) {
-                    return fired(
-                        NAME,
-                        format!(
-                            "#{}: {member} leads {} in generation {generation}, but its rejoin starts no new one",
-                            asked.number, who.group
-                        ),
+                    return fired!(
+                        "#{}: {member} leads {} in generation {generation}, but its rejoin starts no new one",
+                        asked.number,
+                        who.group
                     );
                 }
                 if leader == member {
@@ -248,15 +239,12 @@ impl Generations {
         let left = left.filter(|(of, at)| *of == generation && *at < asked.at);
         let left = left.filter(|(_, at)| !self.may_have_reset(scene, &who.group, *at));
         match left.filter(|(_, at)| !excuses::tenure_ended_since(scene, *at)) {
-            Some((_, at)) => fired(
-                NAME,
-                format!(
-                    "#{}: {} succeeds in generation {generation} of {}, {} ms after another member has left it",
-                    asked.number,
-                    who.member,
-                    who.group,
-                    (asked.at - at) / crate::script::MS
-                ),
+            Some((_, at)) => fired!(
+                "#{}: {} succeeds in generation {generation} of {}, {} ms after another member has left it",
+                asked.number,
+                who.member,
+                who.group,
+                (asked.at - at) / crate::script::MS
             ),
             None => Ok(()),
         }
@@ -296,8 +284,7 @@ mod tests {
             rig.atlas.flush_on_ack = flush;
             let a = who("a", 5);
             passes(rig.exchange(join(&a), &joined(&a, &["a"])));
-            rig.die(Death::PowerCut);
-            rig.start();
+            rig.restart(Death::PowerCut);
             let again = who("a", generation);
             rig.exchange(join(&again), &joined(&again, &["a"]))
         };
@@ -339,8 +326,7 @@ mod tests {
             let (a, b) = (who("a", 5), who("b", 5));
             passes(rig.exchange(join(&b), &joined(&b, &["b"])));
             if dies {
-                rig.die(Death::PowerCut);
-                rig.start();
+                rig.restart(Death::PowerCut);
             }
             passes(rig.exchange(leave(&b), &left()));
             passes(rig.exchange(join(&a), &joined(&a, &["a"])));

@@ -22,10 +22,6 @@ pub struct GroupsReplay {
 const NAME: &str = "groups-replay";
 
 impl Oracle for GroupsReplay {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
         let (Some(broker), Some(topic)) = (
             scene.broker,
@@ -97,13 +93,10 @@ fn differs(dir: &str, held: &Groups, replayed: &BTreeMap<Arc<str>, Group>) -> Ve
     let names = held.keys().chain(replayed.keys());
     let mut odd = names.filter(|name| held.get(*name) != replayed.get(*name));
     match odd.next() {
-        Some(name) => fired(
-            NAME,
-            format!(
-                "{dir}: {name} in memory is {:?}, but the log has {:?}",
-                held.get(name),
-                replayed.get(name)
-            ),
+        Some(name) => fired!(
+            "{dir}: {name} in memory is {:?}, but the log has {:?}",
+            held.get(name),
+            replayed.get(name)
         ),
         None => Ok(()),
     }
@@ -122,9 +115,9 @@ fn shown(stored: &StoredGroup) -> Group {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{Rig, create, fires, node, passes, script};
+    use super::super::rig::{PLACE, Rig, create, fires, node, passes, script};
     use super::*;
-    use crate::script::{Assignor, Operation, Place, Script};
+    use crate::script::{Assignor, Operation, Script};
 
     fn with(mut operations: Vec<Operation>) -> Script {
         operations.insert(0, create(1));
@@ -152,13 +145,9 @@ mod tests {
     }
 
     fn commit(ahead: i64) -> Operation {
-        let place = Place {
-            topic: 0,
-            partition: 0,
-        };
         Operation::CommitAlone {
             group: 2,
-            places: vec![place],
+            places: vec![PLACE],
             ahead,
         }
     }

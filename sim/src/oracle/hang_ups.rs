@@ -15,7 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::excuses::{has_small_request_queue, setting, turns};
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, require};
 use crate::groups::GroupRequest;
 use crate::history::{Ask, Seen, SentRequest};
 use crate::script::{MS, Nanos};
@@ -36,10 +36,6 @@ const PRODUCE_SINCE: i16 = 3;
 const IDLE: u64 = 600_000;
 
 impl Oracle for HangUps {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::SentRequest(asked) => {
@@ -79,16 +75,11 @@ impl HangUps {
         let cramped = has_small_request_queue(scene);
         let age = scene.at - asked.at;
         let crossed = age <= journey && scene.at - served + journey >= idle(scene);
-        if may_end || disturbed || cramped || stuck(scene, age) || crossed {
-            return Ok(());
-        }
-        fired(
-            NAME,
-            format!(
-                "the connection of request #{} was closed by the node {} ms after it was sent, with no response",
-                asked.number,
-                age / MS
-            ),
+        require!(
+            may_end || disturbed || cramped || stuck(scene, age) || crossed,
+            "the connection of request #{} was closed by the node {} ms after it was sent, with no response",
+            asked.number,
+            age / MS
         )
     }
 }
@@ -140,6 +131,10 @@ mod tests {
     use crate::history::Death;
     use crate::script::SECOND;
 
+    fn close(rig: &mut Rig<HangUps>, open: &[Arc<SentRequest>]) -> Verdict {
+        rig.see(&Seen::HungUp { client: 1, open })
+    }
+
     /// Closes a connection whose fetch is `age` old, after `meanwhile`.
     fn hung_up(age: Nanos, meanwhile: impl FnOnce(&mut Rig<HangUps>)) -> Verdict {
         let mut rig = Rig::new();
@@ -147,17 +142,7 @@ mod tests {
         let asked = rig.ask(rig::fetch(&rig::topic("t0", 1), 0));
         meanwhile(&mut rig);
         rig.at += age;
-        let open = [Arc::new(asked)];
-        rig.see(&Seen::HungUp {
-            client: 1,
-            open: &open,
-        })
-    }
-
-    /// Sets `connections.max.idle.ms`.
-    fn set_max_idle(rig: &mut Rig<HangUps>, ms: &str) {
-        let idle = ("connections.max.idle.ms".to_owned(), ms.to_owned());
-        Arc::make_mut(&mut rig.script).settings.extend([idle]);
+        close(&mut rig, &[Arc::new(asked)])
     }
 
     #[test]
@@ -165,32 +150,24 @@ mod tests {
         fires(hung_up(SECOND, |_| {}), "closed by the node 1000 ms");
         fires(hung_up(MS, |_| {}), "closed by the node 1 ms");
         // The request may have crossed the close.
-        passes(hung_up(MS, |rig| set_max_idle(rig, "50")));
+        passes(hung_up(MS, |rig| rig.set("connections.max.idle.ms", "50")));
         let mut rig = Rig::<HangUps>::new();
         passes(rig.exchange(Ask::ApiVersions, &rig::VERSIONS));
         rig.at += SECOND;
-        let idle = Seen::HungUp {
-            client: 1,
-            open: &[],
-        };
-        passes(rig.see(&idle));
+        passes(close(&mut rig, &[]));
     }
 
     #[test]
     fn large_commit_may_cross_an_idle_close() {
         let after = |words: usize| {
             let mut rig = Rig::<HangUps>::new();
-            set_max_idle(&mut rig, "1000");
+            rig.set("connections.max.idle.ms", "1000");
             let weather = &mut Arc::make_mut(&mut rig.script).weather;
             (weather.latency.least, weather.socket) = (MS, 1_000);
             passes(rig.exchange(Ask::ApiVersions, &rig::VERSIONS));
             let asked = rig.ask(commit(&who("a", 1), 7, &"x".repeat(words)));
             rig.at += SECOND;
-            let open = [Arc::new(asked)];
-            rig.see(&Seen::HungUp {
-                client: 1,
-                open: &open,
-            })
+            close(&mut rig, &[Arc::new(asked)])
         };
         passes(after(10_000_000));
         fires(after(10), "closed by the node 1000 ms");
@@ -215,7 +192,7 @@ mod tests {
         }));
         let stalled = |age| {
             hung_up(age, |rig| {
-                set_max_idle(rig, "900");
+                rig.set("connections.max.idle.ms", "900");
                 let (what, until) = (Slow::Disk, rig.at + SECOND);
                 rig.atlas.note(rig.at, Entry::Late { what, until });
             })

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, require};
 use crate::history::{Ask, Named, Partition, Reply, Seen, SentRequest};
 use crate::ledger::same;
 use crate::observer::Guarantee;
@@ -38,10 +38,6 @@ const NAME: &str = "high-watermarks";
 const LATEST: i64 = -1;
 
 impl Oracle for HighWatermarks {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Died { .. } if may_fall_in_crash(scene) => self.told.clear(),
@@ -110,16 +106,11 @@ impl HighWatermarks {
         let before = known.checked_sub(1).map_or(0, |last| told.grew[last].1);
         let here = told.links.get(&asked.link).copied().unwrap_or(0);
         let least = before.max(here);
-        if end >= least {
-            return Ok(());
-        }
-        fired(
-            NAME,
-            format!(
-                "{}: the latest offset was {least}, but the later request #{} got {end} ({kind:?})",
-                scene.name(partition),
-                asked.number
-            ),
+        require!(
+            end >= least,
+            "{}: the latest offset was {least}, but the later request #{} got {end} ({kind:?})",
+            scene.name(partition),
+            asked.number
         )
     }
 
@@ -207,8 +198,7 @@ mod tests {
         let topic = rig::topic("t0", 1);
         for (flush, kept) in [("true", true), ("false", false)] {
             let mut rig = told(flush);
-            rig.die(Death::PowerCut);
-            rig.start();
+            rig.restart(Death::PowerCut);
             let verdict = rig.list(&topic, LATEST, latest(4));
             match kept {
                 true => fires(verdict, "offset was 5"),

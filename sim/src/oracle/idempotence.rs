@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Oracle, Scene, Verdict, excuses, fired};
+use super::{Oracle, Scene, Verdict, excuses, fired, require};
 use crate::history::{Ask, Batch, Named, Partition, Producer, Reply, Seen, SentRequest, Wrong};
-use crate::ledger::Sent;
+use crate::ledger::{Sent, requested};
 
 #[derive(Clone, Debug, Default)]
 pub struct Idempotence;
@@ -18,10 +18,6 @@ const OUT_OF_ORDER: i16 = 45;
 const REMEMBERED: usize = 5;
 
 impl Oracle for Idempotence {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Answered(asked, Reply::Produce { parts: answers }) => {
@@ -29,17 +25,8 @@ impl Oracle for Idempotence {
                     return Ok(());
                 };
                 for (named, produced) in answers {
-                    let batch = parts
-                        .iter()
-                        .find(|(asked, _)| crate::ledger::same(asked, named));
-                    let Some((_, batch)) = batch else {
-                        return fired(
-                            NAME,
-                            format!(
-                                "{}-{} is in the response but not in the request",
-                                named.topic, named.index
-                            ),
-                        );
+                    let Some(batch) = requested(parts, named) else {
+                        return fired!("{named} is in the response but not in the request");
                     };
                     if produced.error == OUT_OF_ORDER && scene.is_from_leader(asked, named) {
                         check_rejection(scene, asked, named, batch)?;
@@ -49,13 +36,7 @@ impl Oracle for Idempotence {
                     }
                     let known = batch.wrong == Some(Wrong::Corrupt) || is_known(scene, named);
                     if let Some(how) = batch.wrong.filter(|_| known) {
-                        return fired(
-                            NAME,
-                            format!(
-                                "{}-{} accepted an invalid batch ({how:?})",
-                                named.topic, named.index
-                            ),
-                        );
+                        return fired!("{named} accepted an invalid batch ({how:?})");
                     }
                     // With acks=1, a deposed leader may acknowledge its successor's offsets.
                     if *acks == -1 || !scene.script.is_cluster() {
@@ -88,10 +69,8 @@ fn check_rejection(
     named: &Named,
     batch: &Batch,
 ) -> Verdict {
-    let Some(partition) = scene.ledger.sure(named) else {
-        return Ok(());
-    };
-    let (Some(book), Some(producer)) = (scene.ledger.books.get(&partition), batch.producer) else {
+    let (Some((partition, book)), Some(producer)) = (scene.ledger.book(named), batch.producer)
+    else {
         return Ok(());
     };
     if book.struck.is_some() || forgets(scene, partition, producer.id) {
@@ -118,28 +97,17 @@ fn check_rejection(
         .take(REMEMBERED.saturating_sub(silent.count()))
         .find(|(_, acked)| acked.batch.records == batch.records);
     match known {
-        Some((base, acked)) if scene.has_led_since(asked, named, acked.at) => fired(
-            NAME,
-            format!(
-                "{}: the batch at {base} is among its producer's latest, but its retry was rejected as out of order",
-                scene.name(partition)
-            ),
+        Some((base, acked)) if scene.has_led_since(asked, named, acked.at) => fired!(
+            "{}: the batch at {base} is among its producer's latest, but its retry was rejected as out of order",
+            scene.name(partition)
         ),
         _ => Ok(()),
     }
 }
 
 /// Checks that an offset has one batch, and that a retry has its original offset.
-fn check_offset(
-    scene: &Scene<'_>,
-    named: &Named,
-    batch: &std::sync::Arc<crate::history::Batch>,
-    base: i64,
-) -> Verdict {
-    let Some(partition) = scene.ledger.sure(named) else {
-        return Ok(());
-    };
-    let Some(book) = scene.ledger.books.get(&partition) else {
+fn check_offset(scene: &Scene<'_>, named: &Named, batch: &Batch, base: i64) -> Verdict {
+    let Some((partition, book)) = scene.ledger.book(named) else {
         return Ok(());
     };
     // After an unclean election, the new leader assigns offsets again.
@@ -150,12 +118,9 @@ fn check_offset(
         && acked.batch.records != batch.records
         && book.struck.is_none()
     {
-        return fired(
-            NAME,
-            format!(
-                "{}: two batches were acknowledged at {base}",
-                scene.name(partition)
-            ),
+        return fired!(
+            "{}: two batches were acknowledged at {base}",
+            scene.name(partition)
         );
     }
     let Some(producer) = batch.producer else {
@@ -171,12 +136,9 @@ fn check_offset(
         .take(64)
         .find(|(at, acked)| **at != base && acked.batch.records == batch.records);
     match other {
-        Some((first, _)) if !forgets(scene, partition, producer.id) => fired(
-            NAME,
-            format!(
-                "{}: an idempotent batch is at {first}, but its retry was acknowledged at {base}",
-                scene.name(partition)
-            ),
+        Some((first, _)) if !forgets(scene, partition, producer.id) => fired!(
+            "{}: an idempotent batch is at {first}, but its retry was acknowledged at {base}",
+            scene.name(partition)
         ),
         _ => Ok(()),
     }
@@ -226,12 +188,9 @@ fn over(scene: &Scene<'_>) -> Verdict {
             };
             let forgotten = |producer: Producer| forgets(scene, *partition, producer.id);
             if *count > allowed && !shown.batch.producer.is_some_and(forgotten) {
-                return fired(
-                    NAME,
-                    format!(
-                        "{}: {first:?} is stored {count} times, again at {base}",
-                        scene.name(*partition)
-                    ),
+                return fired!(
+                    "{}: {first:?} is stored {count} times, again at {base}",
+                    scene.name(*partition)
                 );
             }
             if let Some(producer) = shown.batch.producer {
@@ -266,18 +225,13 @@ fn in_sequence(
         .books
         .get(&partition)
         .is_some_and(|book| book.struck.is_some());
-    if fits || struck || forgets(scene, partition, producer.id) {
-        return Ok(());
-    }
-    fired(
-        NAME,
-        format!(
-            "{} at {base}: after sequence {} with {records} records of producer {} comes {}",
-            scene.name(partition),
-            before.sequence,
-            producer.id,
-            producer.sequence
-        ),
+    require!(
+        fits || struck || forgets(scene, partition, producer.id),
+        "{} at {base}: after sequence {} with {records} records of producer {} comes {}",
+        scene.name(partition),
+        before.sequence,
+        producer.id,
+        producer.sequence
     )
 }
 
@@ -286,10 +240,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::super::rig::{
-        Rig, batch, fetched, fires, in_sequence, passes, produce, shown, taken, topic,
+        Rig, batch, fetched, fires, in_sequence, passes, produce, shown, topic,
     };
-    use super::{Batch, Idempotence, Named, OUT_OF_ORDER, Reply, Wrong};
-    use crate::history::{Death, Produced};
+    use super::{Batch, Idempotence, OUT_OF_ORDER, Wrong};
+    use crate::history::Death;
 
     #[test]
     fn retry_gets_the_original_offset() {
@@ -343,24 +297,12 @@ mod tests {
         // The power loss may have removed the producer's earlier batch.
         let mut rig = Rig::<Idempotence>::with("log.flush.on.ack", "false");
         passes(rig.produce(&t, &in_sequence(&batch(1, 2), 7, 0), 0));
-        rig.die(Death::PowerCut);
-        rig.start();
+        rig.restart(Death::PowerCut);
         let gap = Arc::new(Batch {
             wrong: Some(Wrong::Gap),
             ..(*in_sequence(&batch(2, 2), 7, 90)).clone()
         });
         passes(rig.produce(&t, &gap, 2));
-    }
-
-    /// An OUT_OF_ORDER_SEQUENCE_NUMBER response.
-    fn out_of_order(to: &Named) -> Reply {
-        let answer = Produced {
-            error: OUT_OF_ORDER,
-            ..taken(-1)
-        };
-        Reply::Produce {
-            parts: vec![(to.clone(), answer)],
-        }
     }
 
     #[test]
@@ -375,10 +317,9 @@ mod tests {
                 passes(rig.produce(&t, &next, n.into()));
             }
             if dies {
-                rig.die(Death::Kill);
-                rig.start();
+                rig.restart(Death::Kill);
             }
-            rig.exchange(produce(&t, &one, -1), &out_of_order(&t))
+            rig.produce_with(&t, &one, -1, OUT_OF_ORDER)
         };
         fires(refused(0, false), "rejected as out of order");
         fires(refused(4, false), "rejected as out of order");
@@ -397,7 +338,7 @@ mod tests {
                 let next = in_sequence(&batch(1 + u32::from(n), 1), 7, n.into());
                 let _unanswered = rig.ask(produce(&t, &next, -1));
             }
-            rig.exchange(produce(&t, &one, -1), &out_of_order(&t))
+            rig.produce_with(&t, &one, -1, OUT_OF_ORDER)
         };
         fires(refused(4), "rejected as out of order");
         passes(refused(5));

@@ -19,10 +19,6 @@ const NAME: &str = "invariants";
 const CLIENTS_EVERY: u64 = 64;
 
 impl Oracle for Invariants {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
         let Some(broker) = broker_to_check(scene) else {
             return Ok(());
@@ -84,14 +80,11 @@ mod tests {
     #[cfg(feature = "planted")]
     #[test]
     fn checks_are_skipped_for_a_planted_bug() {
-        use crate::script::{BreakHow, Fault, MS, Operation, Place, SECOND, TimedFault};
+        use crate::oracle::rig::PLACE;
+        use crate::script::{BreakHow, Fault, MS, Operation, SECOND, TimedFault};
 
-        let place = Place {
-            topic: 0,
-            partition: 0,
-        };
         let wait = Operation::Fetch {
-            places: vec![place],
+            places: vec![PLACE],
             max_wait_ms: 10_000,
             min_bytes: 1_000,
             max_bytes: 1_000,

@@ -76,10 +76,6 @@ pub(super) const FENCED_MEMBER: &[ErrorCode] = &[
 ];
 
 impl Oracle for KnownErrors {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.producers.see(scene, seen);
         if let Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) = seen
@@ -96,12 +92,9 @@ impl Oracle for KnownErrors {
         if let (Ask::Share(_, ask), Reply::Share(reply)) = (&asked.ask, reply)
             && let Some(code) = share::fatal(scene.script, ask, reply)
         {
-            return fired(
-                NAME,
-                format!(
-                    "{ask:?} failed with {:?}, which is fatal for clients",
-                    ErrorCode::from_code(code)
-                ),
+            return fired!(
+                "{ask:?} failed with {:?}, which is fatal for clients",
+                ErrorCode::from_code(code)
             );
         }
         for (named, code) in errors(reply).into_iter().filter(|(_, code)| *code != 0) {
@@ -113,11 +106,8 @@ impl Oracle for KnownErrors {
                     || self.producers.justifies(scene, asked, named, error)
             }) {
                 let number = asked.number;
-                return fired(
-                    NAME,
-                    format!(
-                        "request #{number} failed with {error:?} ({code}), which is fatal for clients, and no fault justifies it"
-                    ),
+                return fired!(
+                    "request #{number} failed with {error:?} ({code}), which is fatal for clients, and no fault justifies it"
                 );
             }
         }
@@ -286,12 +276,9 @@ fn check_code(request: &str, also: &[ErrorCode], error: i16) -> Verdict {
     let known = |it: ErrorCode| EVERYWHERE.contains(&it) || also.contains(&it);
     match ErrorCode::from_code(error) {
         Some(it) if known(it) => Ok(()),
-        _ => fired(
-            NAME,
-            format!(
-                "{request} failed with error {error}, which clients do not handle for that API"
-            ),
-        ),
+        _ => {
+            fired!("{request} failed with error {error}, which clients do not handle for that API")
+        }
     }
 }
 

@@ -10,10 +10,6 @@ pub struct LogTruth;
 const NAME: &str = "log-truth";
 
 impl Oracle for LogTruth {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         let Seen::Answered(asked, Reply::Fetch { parts, .. }) = seen else {
             return Ok(());
@@ -42,21 +38,16 @@ fn check_consecutive(
             (Some(next), _) if compacted && batch.base_offset > next => {}
             (None, Some(from)) if compacted && batch.last_offset >= from => {}
             (Some(next), _) if batch.base_offset != next => {
-                return fired(
-                    NAME,
-                    format!(
-                        "{}-{}: expected offset {next}, fetched {}",
-                        named.topic, named.index, batch.base_offset
-                    ),
+                return fired!(
+                    "{named}: expected offset {next}, fetched {}",
+                    batch.base_offset
                 );
             }
             (None, Some(from)) if !holds(from) => {
-                return fired(
-                    NAME,
-                    format!(
-                        "{}-{}: a fetch from {from} returned {}..={}",
-                        named.topic, named.index, batch.base_offset, batch.last_offset
-                    ),
+                return fired!(
+                    "{named}: a fetch from {from} returned {}..={}",
+                    batch.base_offset,
+                    batch.last_offset
                 );
             }
             _ => {}
@@ -78,12 +69,9 @@ fn check_records_consecutive(named: &Named, batch: &FetchedBatch, compacted: boo
         false => offsets.eq(range),
     };
     if batch.crc_is_valid && !fits {
-        return fired(
-            NAME,
-            format!(
-                "{}-{}: the records of the batch at {} are not consecutive",
-                named.topic, named.index, batch.base_offset
-            ),
+        return fired!(
+            "{named}: the records of the batch at {} are not consecutive",
+            batch.base_offset
         );
     }
     Ok(())
@@ -95,10 +83,7 @@ fn check_unchanged(
     batches: &[FetchedBatch],
     compacted: bool,
 ) -> Verdict {
-    let Some(partition) = scene.ledger.sure(named) else {
-        return Ok(());
-    };
-    let Some(book) = scene.ledger.books.get(&partition) else {
+    let Some((partition, book)) = scene.ledger.book(named) else {
         return Ok(());
     };
     for batch in batches {
@@ -114,15 +99,12 @@ fn check_unchanged(
         if apart || (*base == batch.base_offset && same) {
             continue;
         }
-        return fired(
-            NAME,
-            format!(
-                "{}: an earlier fetch of {base}..={} differs from this one of {}..={}",
-                scene.name(partition),
-                shown.batch.last_offset,
-                batch.base_offset,
-                batch.last_offset
-            ),
+        return fired!(
+            "{}: an earlier fetch of {base}..={} differs from this one of {}..={}",
+            scene.name(partition),
+            shown.batch.last_offset,
+            batch.base_offset,
+            batch.last_offset
         );
     }
     Ok(())

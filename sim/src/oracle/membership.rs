@@ -16,7 +16,7 @@ mod shown;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Oracle, Scene, Verdict, excuses, fired};
+use super::{Oracle, Scene, Verdict, excuses, fired, require};
 use crate::groups::{GroupRequest, GroupResponse, Who};
 use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::script::{MS, Nanos};
@@ -105,10 +105,6 @@ pub struct Membership {
 const NAME: &str = "membership";
 
 impl Oracle for Membership {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.loaded.see(scene, seen);
         match seen {
@@ -310,10 +306,7 @@ impl Membership {
         // Two concurrent requests may have been handled in either order.
         let ordered = since < asked;
         if !ordered {
-            self.members
-                .entry((Arc::clone(group), Arc::clone(id)))
-                .or_default()
-                .may_be_removed = true;
+            member.may_be_removed = true;
         }
         let before = self.members.entry((Arc::clone(group), before)).or_default();
         before.may_be_removed = true;
@@ -397,11 +390,12 @@ impl Membership {
         ask: &GroupRequest,
     ) -> Verdict {
         let member = self.members.entry(of(who)).or_default();
-        let name = |why: String| {
+        let wrong = |why: String| {
             let number = asked.number;
-            format!(
+            fired!(
                 "#{number}: {} of {} succeeds, but {why}",
-                who.member, who.group
+                who.member,
+                who.group
             )
         };
         if let Some(silent) = silent
@@ -412,13 +406,13 @@ impl Membership {
             let silent = silent / MS;
             let why =
                 format!("it was silent for {silent} ms with a session timeout of {session} ms");
-            return fired(NAME, name(why));
+            return wrong(why);
         }
         if let Some((since, left, why)) = member.out
             && asked.at > since
             && !excuses::tenure_ended_since(scene, left)
         {
-            return fired(NAME, name(why.to_owned()));
+            return wrong(why.to_owned());
         }
         match ask {
             GroupRequest::Leave { .. } => {
@@ -435,7 +429,7 @@ impl Membership {
             }
             GroupRequest::Heartbeat { .. } if member.is_overdue(scene, who, asked.at) => {
                 let why = "it never sent SyncGroup";
-                return fired(NAME, name(why.to_owned()));
+                return wrong(why.to_owned());
             }
             _ => {}
         }
@@ -467,19 +461,14 @@ impl Membership {
         };
         let lasts = member.session.min(member.rebalance);
         let hurt = excuses::group_corrupted_since(scene, &who.group, success);
-        if scene.at >= success + lasts || hurt || asked.at < success {
-            return Ok(());
-        }
-        fired(
-            NAME,
-            format!(
-                "#{}: {} of {} gets error {error}, {} ms after a successful request, with a session timeout of {} ms",
-                asked.number,
-                who.member,
-                who.group,
-                (scene.at - success) / MS,
-                member.session / MS
-            ),
+        require!(
+            scene.at >= success + lasts || hurt || asked.at < success,
+            "#{}: {} of {} gets error {error}, {} ms after a successful request, with a session timeout of {} ms",
+            asked.number,
+            who.member,
+            who.group,
+            (scene.at - success) / MS,
+            member.session / MS
         )
     }
 
@@ -572,8 +561,7 @@ mod tests {
         let after = |ms: u64, dies: bool| {
             let mut rig = in_group();
             if dies {
-                rig.die(Death::PowerCut);
-                rig.start();
+                rig.restart(Death::PowerCut);
             }
             rig.at += ms * MS;
             rig.exchange(heartbeat(&who("a", 3)), &heard(25))
@@ -602,8 +590,7 @@ mod tests {
         fires(told().exchange(sync(&a, &all()), &unknown), "gets error 25");
         // A new coordinator does not know the unsynced generation.
         let mut rig = told();
-        rig.die(Death::Kill);
-        rig.start();
+        rig.restart(Death::Kill);
         passes(rig.exchange(sync(&a, &all()), &unknown));
         // The session has expired.
         let mut rig = told();
@@ -631,8 +618,7 @@ mod tests {
                 rig.ask(sync(&a, &all()));
             }
             if dies {
-                rig.die(Death::Kill);
-                rig.start();
+                rig.restart(Death::Kill);
             }
             for _ in 0..ms / 500 {
                 rig.at += 500 * MS;

@@ -6,7 +6,7 @@ use ottla_machine::{LeaderEpoch, Offset};
 use ottla_metadata::{Image, ImageBuilder};
 use ottla_record::{Batch, Batches, HEADER_LEN, SNAPSHOT_FOOTER, control_kind};
 
-use super::{Oracle, Scene, Verdict, fired, security};
+use super::{Oracle, Scene, Verdict, fired, require, security};
 use crate::observer;
 use crate::on_disk;
 
@@ -15,8 +15,6 @@ pub struct MetadataReplay;
 
 const NAME: &str = "metadata-replay";
 const DIR: &str = "__cluster_metadata-0";
-/// Exceeds the decompressed size of any simulated batch.
-const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
 
 /// A snapshot of everything below `end`.
 struct Snapshot {
@@ -26,10 +24,6 @@ struct Snapshot {
 }
 
 impl Oracle for MetadataReplay {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
         let Some(broker) = scene.broker else {
             return Ok(());
@@ -69,11 +63,10 @@ impl Oracle for MetadataReplay {
                 Err(what) => return fired(NAME, what),
             }
         }
-        if reached {
-            return Ok(());
-        }
-        let what = format!("the metadata log starts at {begins}, where no snapshot reaches");
-        fired(NAME, what)
+        require!(
+            reached,
+            "the metadata log starts at {begins}, where no snapshot reaches"
+        )
     }
 }
 
@@ -107,7 +100,7 @@ fn values(file: &[u8]) -> Result<Vec<Vec<u8>>, String> {
             return Err("a checksum is wrong".to_owned());
         }
         let records = batch
-            .records(MAX_DECOMPRESSED_BYTES)
+            .records(on_disk::DECOMPRESSED_LIMIT)
             .map_err(|why| format!("{why:?}"))?;
         for record in records.iter() {
             let record = record.map_err(|why| format!("{why:?}"))?;
@@ -183,56 +176,34 @@ pub(super) fn differs(held: &Image, replayed: &Image) -> Verdict {
         all
     };
     let features = |image: &Image| format!("{:?}", image.features().collect::<Vec<_>>());
-    if features(held) != features(replayed) {
-        let (mine, theirs) = (features(held), features(replayed));
-        return fired(NAME, format!("memory has {mine}, but the log has {theirs}"));
-    }
+    let same = |part: fn(&Image) -> String| {
+        let (mine, theirs) = (part(held), part(replayed));
+        require!(
+            mine == theirs,
+            "memory has {mine}, but the log has {theirs}"
+        )
+    };
+    same(features)?;
     let brokers = |image: &Image| format!("{:?}", image.brokers().collect::<Vec<_>>());
     let configs = |image: &Image| format!("{:?}", image.configs().collect::<Vec<_>>());
     let (mine, theirs) = (topics(held), topics(replayed));
     if mine != theirs {
         let own = mine.iter().find(|topic| !theirs.contains(topic));
         let other = theirs.iter().find(|topic| !mine.contains(topic));
-        return fired(
-            NAME,
-            format!("memory and log differ: {own:?} and {other:?}"),
-        );
+        return fired!("memory and log differ: {own:?} and {other:?}");
     }
-    if brokers(held) != brokers(replayed) {
-        return fired(
-            NAME,
-            format!(
-                "memory has {}, but the log has {}",
-                brokers(held),
-                brokers(replayed)
-            ),
-        );
-    }
-    if configs(held) != configs(replayed) {
-        return fired(
-            NAME,
-            format!(
-                "memory has {}, but the log has {}",
-                configs(held),
-                configs(replayed)
-            ),
-        );
-    }
+    same(brokers)?;
+    same(configs)?;
     let (mine, theirs) = (security::facts(held), security::facts(replayed));
     if let Some(fact) = mine.symmetric_difference(&theirs).next() {
-        return fired(NAME, format!("memory and log differ in {fact:?}"));
+        return fired!("memory and log differ in {fact:?}");
     }
-    if held.next_producer_id() != replayed.next_producer_id() {
-        return fired(
-            NAME,
-            format!(
-                "the next producer id is {} in memory, but the log has {}",
-                held.next_producer_id(),
-                replayed.next_producer_id()
-            ),
-        );
-    }
-    Ok(())
+    require!(
+        held.next_producer_id() == replayed.next_producer_id(),
+        "the next producer id is {} in memory, but the log has {}",
+        held.next_producer_id(),
+        replayed.next_producer_id()
+    )
 }
 
 #[cfg(test)]

@@ -56,6 +56,7 @@ mod topics;
 mod transaction_index;
 mod transactions;
 mod transactions_replay;
+mod verdict;
 mod visibility;
 
 use std::collections::BTreeMap;
@@ -84,6 +85,7 @@ pub use periodic_work::Rest;
 #[cfg(test)]
 pub(crate) use tests::{rig, rig_groups};
 pub(crate) use transactions::read as read_committed;
+pub(crate) use verdict::{fired, require};
 
 /// A broken rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,7 +100,7 @@ pub struct Violation {
 pub type Verdict = Result<(), Violation>;
 
 /// Reports a violation.
-fn fired(oracle: &'static str, what: String) -> Verdict {
+pub(crate) fn fired(oracle: &'static str, what: String) -> Verdict {
     Err(Violation { oracle, what })
 }
 
@@ -179,15 +181,15 @@ impl Scene<'_> {
 
     /// As [`Scene::is_from_leader`], for the coordinator of a group.
     fn is_from_coordinator(&self, asked: &SentRequest, group: &str) -> bool {
-        let Some(topic) = self.observer.image().topic_named(group_log::TOPIC) else {
-            return false;
-        };
+        let partition = self.group_partition(group);
+        partition.is_some_and(|it| self.observer.has_led_since(asked.node, it, asked.at))
+    }
+
+    /// The partition of `__consumer_offsets` that stores a group.
+    fn group_partition(&self, group: &str) -> Option<Partition> {
+        let topic = self.observer.image().topic_named(group_log::TOPIC)?;
         let index = partition_of(group, topic.partitions.len() as i32);
-        let partition = Partition {
-            topic: topic.id.0,
-            index,
-        };
-        self.observer.has_led_since(asked.node, partition, asked.at)
+        Some(Partition::new(topic.id.0, index))
     }
 
     /// Whether this is a response from the memory of a node that may not be the group's coordinator
@@ -301,8 +303,10 @@ fn fetch_offset(asked: &SentRequest, named: &Named) -> Option<i64> {
 
 /// A set of rules that a run must follow.
 pub trait Oracle {
-    /// The name that its violations carry.
-    fn name(&self) -> &'static str;
+    /// Unused: each [`Violation`] carries its oracle's name.
+    fn name(&self) -> &'static str {
+        ""
+    }
 
     /// Checks an event.
     fn see(&mut self, _scene: &Scene<'_>, _seen: &Seen<'_>) -> Verdict {

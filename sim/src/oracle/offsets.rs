@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Death, Listed, Partition, Reply, Seen};
-use crate::ledger::Book;
+use crate::ledger::{Book, requested};
 use crate::on_disk;
 use crate::script::Nanos;
 
@@ -39,10 +39,6 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 
 impl Oracle for Offsets {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::SentRequest(asked) => {
@@ -67,11 +63,8 @@ impl Oracle for Offsets {
                     return Ok(());
                 };
                 for (named, listed) in results {
-                    let wanted = parts
-                        .iter()
-                        .find(|(asked, _)| crate::ledger::same(asked, named));
-                    let (Some((_, timestamp)), Some(partition)) =
-                        (wanted, scene.ledger.sure(named))
+                    let wanted = requested(parts, named);
+                    let (Some(timestamp), Some(partition)) = (wanted, scene.ledger.sure(named))
                     else {
                         continue;
                     };
@@ -115,15 +108,12 @@ fn check(scene: &Scene<'_>, answer: &Lookup, crashed: bool) -> Verdict {
         return Ok(());
     }
     let wrong = |what: String| {
-        fired(
-            NAME,
-            format!(
-                "{}: ListOffsets for {} returned offset {} with timestamp {}, but {what}",
-                scene.name(answer.partition),
-                answer.timestamp,
-                answer.listed.offset,
-                answer.listed.timestamp
-            ),
+        fired!(
+            "{}: ListOffsets for {} returned offset {} with timestamp {}, but {what}",
+            scene.name(answer.partition),
+            answer.timestamp,
+            answer.listed.offset,
+            answer.listed.timestamp
         )
     };
     let offset = answer.listed.offset;

@@ -41,10 +41,6 @@ struct Received {
 const NAME: &str = "ownership";
 
 impl Oracle for Ownership {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.forgotten.see(scene, seen);
         match seen {
@@ -116,10 +112,12 @@ impl Ownership {
 
     fn synced(&mut self, scene: &Scene<'_>, number: u64, who: &Who, given: &Bytes) -> Verdict {
         let of = (Arc::clone(&who.group), who.generation);
-        let name = |what: String| {
-            format!(
+        let wrong = |what: String| {
+            fired!(
                 "#{number}: {} of {} in generation {} {what}",
-                who.member, who.group, who.generation
+                who.member,
+                who.group,
+                who.generation
             )
         };
         let holder = who.instance.as_ref().unwrap_or(&who.member);
@@ -149,13 +147,10 @@ impl Ownership {
         };
         if !plans.clone().any(fits) {
             let plans = plans.count();
-            return fired(
-                NAME,
-                name(format!(
-                    "received {:?}, which is in none of the {plans} plans that leaders sent",
-                    Assignment::read(given)
-                )),
-            );
+            return wrong(format!(
+                "received {:?}, which is in none of the {plans} plans that leaders sent",
+                Assignment::read(given)
+            ));
         }
         let Ok(assignment) = Assignment::read(given) else {
             return Ok(());
@@ -176,7 +171,7 @@ impl Ownership {
                 || !scene.atlas.flush_on_ack;
             if !reset {
                 let what = "received a different plan than the rest of its generation".to_owned();
-                return fired(NAME, name(what));
+                return wrong(what);
             }
             *received = first();
         }
@@ -187,7 +182,7 @@ impl Ownership {
                 .or_insert_with(|| Arc::clone(holder));
             if owner != holder {
                 let what = format!("received {owned:?}, which is {owner}'s");
-                return fired(NAME, name(what));
+                return wrong(what);
             }
         }
         Ok(())
@@ -203,8 +198,17 @@ fn is_named(member: &str, instance: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::super::rig::{Rig, fires, passes};
-    use super::super::rig_groups::{fixed, plan, sync, synced, who};
+    use super::super::rig_groups::{Plan, fixed, plan, sync, synced, who};
     use super::*;
+
+    impl Rig<Ownership> {
+        /// Sends a follower's SyncGroup, and receives the part of the plan for `member`.
+        fn follow(&mut self, who: &Who, plan: &Plan, member: &str) -> Verdict {
+            self.exchange(sync(who, &[]), &synced(plan, member))
+        }
+    }
+
+    const UNPLANNED: &str = "in none of the 1 plans";
 
     #[test]
     fn member_receives_its_leaders_assignment() {
@@ -212,11 +216,8 @@ mod tests {
         let (a, b) = (who("a", 3), who("b", 3));
         let both = plan("1", &[("a", 0), ("b", 1)]);
         passes(rig.exchange(sync(&a, &both), &synced(&both, "a")));
-        passes(rig.exchange(sync(&b, &[]), &synced(&both, "b")));
-        fires(
-            rig.exchange(sync(&b, &[]), &synced(&both, "a")),
-            "in none of the 1 plans",
-        );
+        passes(rig.follow(&b, &both, "b"));
+        fires(rig.follow(&b, &both, "a"), UNPLANNED);
     }
 
     #[test]
@@ -226,10 +227,7 @@ mod tests {
         passes(rig.exchange(sync(&who("a", 3), &old), &synced(&old, "a")));
         let new = plan("2", &[("a", 1), ("b", 0)]);
         rig.ask(sync(&who("a", 4), &new));
-        fires(
-            rig.exchange(sync(&who("b", 4), &[]), &synced(&old, "b")),
-            "in none of the 1 plans",
-        );
+        fires(rig.follow(&who("b", 4), &old, "b"), UNPLANNED);
     }
 
     #[test]
@@ -240,16 +238,10 @@ mod tests {
         let both = plan("1", &[("i0-x", 0), ("i01-y", 1)]);
         passes(rig.exchange(sync(&who("i01-y", 3), &both), &synced(&both, "i01-y")));
         let again = fixed(who("i0-z", 3), "i0");
-        passes(rig.exchange(sync(&again, &[]), &synced(&both, "i0-x")));
+        passes(rig.follow(&again, &both, "i0-x"));
         let other = fixed(who("i1-z", 3), "i1");
-        fires(
-            rig.exchange(sync(&other, &[]), &synced(&both, "i0-x")),
-            "in none of the 1 plans",
-        );
-        fires(
-            rig.exchange(sync(&again, &[]), &synced(&both, "i01-y")),
-            "in none of the 1 plans",
-        );
+        fires(rig.follow(&other, &both, "i0-x"), UNPLANNED);
+        fires(rig.follow(&again, &both, "i01-y"), UNPLANNED);
     }
 
     #[test]
@@ -259,10 +251,7 @@ mod tests {
         let other = plan("2", &[("a", 1), ("b", 0)]);
         passes(rig.exchange(sync(&who("a", 3), &one), &synced(&one, "a")));
         rig.ask(sync(&who("a", 3), &other));
-        fires(
-            rig.exchange(sync(&who("b", 3), &[]), &synced(&other, "b")),
-            "a different plan",
-        );
+        fires(rig.follow(&who("b", 3), &other, "b"), "a different plan");
     }
 
     #[test]
@@ -270,9 +259,6 @@ mod tests {
         let mut rig = Rig::<Ownership>::new();
         let both = plan("1", &[("a", 0), ("b", 0)]);
         passes(rig.exchange(sync(&who("a", 3), &both), &synced(&both, "a")));
-        fires(
-            rig.exchange(sync(&who("b", 3), &[]), &synced(&both, "b")),
-            "which is a's",
-        );
+        fires(rig.follow(&who("b", 3), &both, "b"), "which is a's");
     }
 }

@@ -16,7 +16,7 @@ use ottla_machine::NodeId;
 use ottla_metadata::config::{Layers, StaticConfig};
 use ottla_record::Batch;
 
-use super::{Oracle, Scene, Verdict, excuses, fired};
+use super::{Oracle, Scene, Verdict, excuses, fired, require};
 use crate::atlas::Entry;
 use crate::group_log;
 use crate::history::Partition;
@@ -65,10 +65,6 @@ impl Rest {
 }
 
 impl Oracle for PeriodicWork {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
         for replica in replicas {
             for (changes, offset) in [
@@ -96,10 +92,7 @@ impl Oracle for PeriodicWork {
         let durable = scene.logs(&crate::journal::replayed(&durable).unwrap_or(durable));
         let points = on_disk::checkpoint(scene.media, "replication-offset-checkpoint");
         for held in broker.logs() {
-            let partition = Partition {
-                topic: held.id.topic_id.0,
-                index: held.id.index,
-            };
+            let partition = Partition::new(held.id.topic_id.0, held.id.index);
             if held.leaving || !held.is_open() || scene.atlas.damaged_from(partition).is_some() {
                 continue;
             }
@@ -126,9 +119,7 @@ impl Oracle for PeriodicWork {
                 && !moved_lately(&self.ends)
             {
                 let written = held.written;
-                let what =
-                    format!("{dir}: {written} was written, but the durable log ends at {end}");
-                return fired(NAME, what);
+                return fired!("{dir}: {written} was written, but the durable log ends at {end}");
             }
             let (point, high) = (points.get(&dir).copied(), held.high_watermark.0);
             let often = statics.integer("log.flush.offset.checkpoint.interval.ms");
@@ -136,10 +127,9 @@ impl Oracle for PeriodicWork {
                 && point.unwrap_or(0) != high
                 && !moved_lately(&self.high_watermarks)
             {
-                let what = format!(
+                return fired!(
                     "{dir}: the high watermark is {high}, but its checkpoint has {point:?}"
                 );
-                return fired(NAME, what);
             }
         }
         metadata(scene, &statics, rest)?;
@@ -195,10 +185,7 @@ fn check_retention(
     } else {
         return Ok(());
     };
-    fired(
-        NAME,
-        format!("{dir}: segment {base} still exists, but {why}"),
-    )
+    fired!("{dir}: segment {base} still exists, but {why}")
 }
 
 /// The size of a segment's batches, and its highest timestamp.
@@ -232,11 +219,10 @@ fn metadata(scene: &Scene<'_>, statics: &StaticConfig, rest: Rest) -> Verdict {
         true => 1,
         false => statics.integer("metadata.log.max.record.bytes.between.snapshots"),
     };
-    if behind < most || snapshot_backs_off(scene, rest) {
-        return Ok(());
-    }
-    let what = format!("{behind} bytes of metadata follow the newest snapshot, at {newest}");
-    fired(NAME, what)
+    require!(
+        behind < most || snapshot_backs_off(scene, rest),
+        "{behind} bytes of metadata follow the newest snapshot, at {newest}"
+    )
 }
 
 /// Whether a disk fault may have failed a snapshot so recently that the retry is not due yet.
@@ -271,17 +257,14 @@ fn groups(scene: &Scene<'_>, broker: &Broker, statics: &StaticConfig, rest: Rest
             }
             let members = metadata.map_or(0, |it| it.members.len()) + stored.modern_members();
             if members > 0 && rest.covers(((session + rebalance) / MS) as i64) {
-                let what =
-                    format!("{dir}: all clients have left {name}, but it has {members} members");
-                return fired(NAME, what);
+                return fired!("{dir}: all clients have left {name}, but it has {members} members");
             }
             let since = metadata.map_or(stored.modern_empty_since(), |it| it.since);
             let commits = stored.topics.values().flat_map(BTreeMap::values);
             let old = |at: i64| rest.half() - at.max(since) > kept_ms;
             let mut old = commits.filter(|it| it.expire_timestamp < 0 && old(it.commit_timestamp));
             if let Some(commit) = old.next().filter(|_| checked && members == 0) {
-                let what = format!("{dir}: {name} still has {commit:?}, which has expired");
-                return fired(NAME, what);
+                return fired!("{dir}: {name} still has {commit:?}, which has expired");
             }
         }
     }

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::excuses::{has_small_request_queue, is_throttled, setting, shortly, turns};
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::{Ask, Fetched, Named, Reply, Seen, SentRequest};
 use crate::ledger::same;
 use crate::on_disk;
@@ -39,10 +39,6 @@ const OPENING: u64 = 12;
 const MAX_BYTES: u64 = 57_671_680;
 
 impl Oracle for Polls {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Ready { .. } => self.ready = scene.at,
@@ -91,16 +87,11 @@ impl Polls {
         let wait = u64::from(max_wait_ms.max(&0).unsigned_abs()) * MS;
         let quiet = scene.atlas.quiet_for(asked.client);
         let due = asked.at.max(quiet) + wait + self.slack(scene, asked);
-        if scene.at <= due || scene.at <= due + opening(scene, asked) {
-            return Ok(());
-        }
-        fired(
-            NAME,
-            format!(
-                "fetch #{} with max_wait_ms={max_wait_ms} {how} after {} ms",
-                asked.number,
-                (scene.at - asked.at) / MS
-            ),
+        require!(
+            scene.at <= due || scene.at <= due + opening(scene, asked),
+            "fetch #{} with max_wait_ms={max_wait_ms} {how} after {} ms",
+            asked.number,
+            (scene.at - asked.at) / MS
         )
     }
 
@@ -138,15 +129,14 @@ fn opening(scene: &Scene<'_>, asked: &SentRequest) -> Nanos {
         return 0;
     };
     let segments = wanted.iter().map(|(named, ..)| {
-        let dir = format!("{}-{}", named.topic, named.index);
+        let dir = named.to_string();
         on_disk::segments(scene.media, &dir).len() as u64
     });
     OPENING * segments.sum::<u64>() * scene.script.weather.disk.most()
 }
 
 fn largest(scene: &Scene<'_>) -> u64 {
-    let ops = scene.script.clients.iter().flat_map(|client| &client.ops);
-    let bytes = ops.map(|op| match &op.what {
+    let bytes = scene.script.operations().map(|op| match op {
         Operation::Produce { bytes, .. } | Operation::Transact { bytes, .. } => {
             2 * u64::from(*bytes)
         }
@@ -178,12 +168,9 @@ fn check_empty(scene: &Scene<'_>, asked: &SentRequest, parts: &[(Named, Fetched)
     let known = asked.at + wait.saturating_sub(shortly(scene));
     let mut wanted = wanted.iter();
     match wanted.find_map(|(named, from, _)| readable(scene, asked, named, *from, known)) {
-        Some(what) => fired(
-            NAME,
-            format!(
-                "fetch #{} returned nothing after {max_wait_ms} ms, but {what}",
-                asked.number
-            ),
+        Some(what) => fired!(
+            "fetch #{} returned nothing after {max_wait_ms} ms, but {what}",
+            asked.number
         ),
         None => Ok(()),
     }
@@ -217,7 +204,7 @@ fn check_omitted(scene: &Scene<'_>, asked: &SentRequest, parts: &[(Named, Fetche
             && room(bytes) >= largest
         {
             let number = asked.number;
-            return fired(NAME, format!("fetch #{number} is empty, but {what}"));
+            return fired!("fetch #{number} is empty, but {what}");
         }
     }
     Ok(())
@@ -267,7 +254,6 @@ mod tests {
     use super::*;
     use crate::atlas::{Entry, Slow};
     use crate::history::Death;
-    use crate::script::Place;
 
     /// A node that is ready.
     fn serving() -> Rig<Polls> {
@@ -304,23 +290,15 @@ mod tests {
         let of = |room: u64| {
             let mut rig = serving();
             let produce = Operation::Produce {
-                places: vec![
-                    Place {
-                        topic: 1,
-                        partition: 0
-                    };
-                    18
-                ],
+                places: vec![rig::PLACE; 18],
                 acks: 1,
                 records: 1,
                 bytes: 1 << 20,
                 codec: 0,
                 skew: 0,
             };
-            let mut script = rig::script(vec![produce]);
-            let name = "queued.max.request.bytes".to_owned();
-            script.settings.insert(name, room.to_string());
-            rig.script = Arc::new(script);
+            rig.script = Arc::new(rig::script(vec![produce]));
+            rig.set("queued.max.request.bytes", &room.to_string());
             let asked = rig.ask(rig::fetch(&topic, 0));
             rig.at += 30 * SECOND;
             rig.answer(&asked, &empty(&topic))
@@ -329,9 +307,9 @@ mod tests {
         fires(of(64 << 20), "completed after 30001 ms");
     }
 
-    fn slow(until: Nanos) -> Entry {
-        let what = Slow::Node;
-        Entry::Late { what, until }
+    fn stall(rig: &mut Rig<Polls>, lasts: Nanos) {
+        let (what, until) = (Slow::Node, rig.at + lasts);
+        rig.atlas.note(rig.at, Entry::Late { what, until });
     }
 
     #[test]
@@ -345,21 +323,9 @@ mod tests {
             rig.see(&Seen::Lost(&asked))
         };
         fires(late(|_| {}), "was lost");
-        passes(late(|rig| {
-            let until = rig.at + 2 * SECOND;
-            rig.atlas.note(rig.at, slow(until));
-        }));
-        fires(
-            late(|rig| {
-                let until = rig.at + SECOND;
-                rig.atlas.note(rig.at, slow(until));
-            }),
-            "was lost",
-        );
-        passes(late(|rig| {
-            rig.die(Death::Kill);
-            rig.start();
-        }));
+        passes(late(|rig| stall(rig, 2 * SECOND)));
+        fires(late(|rig| stall(rig, SECOND)), "was lost");
+        passes(late(|rig| rig.restart(Death::Kill)));
     }
 
     #[test]
@@ -397,6 +363,23 @@ mod tests {
         passes(poll(0, 5_000, 100 * MS));
     }
 
+    /// Fetches `t0` and `t1` with these byte limits, and receives only the batch of `t0`.
+    fn omit_second(rig: &mut Rig<Polls>, total: i32, limits: [i32; 2]) -> Verdict {
+        let one = rig::topic("t0", 1);
+        rig.at += SECOND;
+        let mut ask = rig::fetch(&one, 0);
+        if let Ask::Fetch {
+            wanted, max_bytes, ..
+        } = &mut ask
+        {
+            wanted[0].2 = limits[0];
+            wanted.push((rig::topic("t1", 2), 0, limits[1]));
+            *max_bytes = total;
+        }
+        let found = rig::fetched(3, vec![rig::shown(&rig::batch(1, 3), 0)]);
+        rig.exchange(ask, &rig::fetch_reply(&one, found))
+    }
+
     #[test]
     fn fetch_omits_no_partition_that_fits() {
         let (one, two) = (rig::topic("t0", 1), rig::topic("t1", 2));
@@ -406,19 +389,7 @@ mod tests {
             if written {
                 passes(rig.produce(&two, &rig::batch(2, 3), 0));
             }
-            rig.at += SECOND;
-            let mut ask = rig::fetch(&one, 0);
-            if let Ask::Fetch {
-                wanted, max_bytes, ..
-            } = &mut ask
-            {
-                wanted[0].2 = first;
-                wanted.push((two.clone(), 0, 1 << 20));
-                *max_bytes = room;
-            }
-            let found = rig::fetched(3, vec![rig::shown(&rig::batch(1, 3), 0)]);
-            let reply = rig::fetch_reply(&one, found);
-            rig.exchange(ask, &reply)
+            omit_second(&mut rig, room, [first, 1 << 20])
         };
         let (all, most) = (2 << 20, 1 << 20);
         fires(given(all, true, most), "t1-0 was readable from 0");
@@ -447,17 +418,7 @@ mod tests {
             }]));
             passes(rig.produce(&one, &rig::batch(1, 3), 0));
             passes(rig.produce(&two, &rig::batch(2, 3), 0));
-            rig.at += SECOND;
-            let mut ask = rig::fetch(&one, 0);
-            if let Ask::Fetch {
-                wanted, max_bytes, ..
-            } = &mut ask
-            {
-                wanted.push((two.clone(), 0, 1_200));
-                *max_bytes = 8 << 20;
-            }
-            let found = rig::fetched(3, vec![rig::shown(&rig::batch(1, 3), 0)]);
-            rig.exchange(ask, &rig::fetch_reply(&one, found))
+            omit_second(&mut rig, 8 << 20, [1 << 20, 1_200])
         };
         fires(given(10), "t1-0 was readable from 0");
         passes(given(1_500));

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::excuses::{has_small_request_queue, turns};
-use super::{Oracle, Scene, Verdict, excuses, fired};
+use super::{Oracle, Scene, Verdict, excuses, fired, require};
 use crate::groups::{GroupRequest, GroupResponse, MemberDescription};
 use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::on_disk;
@@ -53,10 +53,6 @@ struct Generation {
 const NAME: &str = "rebalances";
 
 impl Oracle for Rebalances {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Ready { .. } => self.ready = scene.at,
@@ -86,12 +82,8 @@ fn waits_for(asked: &SentRequest) -> Option<&Arc<str>> {
 
 impl Rebalances {
     fn asked(&mut self, scene: &Scene<'_>, asked: &SentRequest) {
-        if scene
-            .script
-            .clients
-            .iter()
-            .all(|client| !is_member(&client.ops))
-        {
+        let joins = |op: &Operation| matches!(op, Operation::JoinGroup { .. });
+        if !scene.script.operations().any(joins) {
             return;
         }
         let open = self.links.entry(asked.link).or_default();
@@ -131,7 +123,7 @@ impl Rebalances {
             return Ok(());
         }
         let quiet = scene.atlas.quiet_since();
-        let delay = setting(scene, "group.initial.rebalance.delay.ms").unwrap_or(0) * MS;
+        let delay = excuses::setting(scene, "group.initial.rebalance.delay.ms", 0) * MS;
         let (session, rebalance) = excuses::longest(scene, group);
         let longest = session.max(rebalance).max(delay);
         // Every live member learns of a rebalance with its next heartbeat.
@@ -142,17 +134,12 @@ impl Rebalances {
             longest
         };
         let due = asked.at.max(quiet) + waits + slack(scene);
-        if scene.at <= due {
-            return Ok(());
-        }
-        fired(
-            NAME,
-            format!(
-                "#{}: {group} waits {} ms at most, but the request took {} ms",
-                asked.number,
-                waits / MS,
-                (scene.at - asked.at) / MS
-            ),
+        require!(
+            scene.at <= due,
+            "#{}: {group} waits {} ms at most, but the request took {} ms",
+            asked.number,
+            waits / MS,
+            (scene.at - asked.at) / MS
         )
     }
 
@@ -182,7 +169,7 @@ impl Rebalances {
         else {
             return Ok(());
         };
-        let most = setting(scene, "group.max.size").unwrap_or(u64::MAX);
+        let most = excuses::setting(scene, "group.max.size", u64::MAX);
         let told = self.told.entry(Arc::clone(group)).or_default();
         if told.generation != *generation {
             *told = Generation {
@@ -198,16 +185,15 @@ impl Rebalances {
         let kept = members.iter().filter(keeps_a_place).count();
         if (members.len() - kept) as u64 > most {
             let what = format!("#{}: {group} has {} members", asked.number, members.len());
-            return fired(NAME, format!("{what}, {most} are allowed"));
+            return fired!("{what}, {most} are allowed");
         }
         let instances = members.iter().filter_map(|member| member.instance.as_ref());
         let many = instances.clone().count();
         if instances.collect::<BTreeSet<_>>().len() < many {
-            let what = format!(
+            return fired!(
                 "#{}: {group} has a static id twice: {members:?}",
                 asked.number
             );
-            return fired(NAME, what);
         }
         let Some((first, least)) = self.first.get(group).copied() else {
             return Ok(());
@@ -215,29 +201,17 @@ impl Rebalances {
         if !self.begun.insert(Arc::clone(group)) {
             return Ok(());
         }
-        let delay = setting(scene, "group.initial.rebalance.delay.ms").unwrap_or(0) * MS;
+        let delay = excuses::setting(scene, "group.initial.rebalance.delay.ms", 0) * MS;
         if scene.at < first + delay.min(least) {
-            return fired(
-                NAME,
-                format!(
-                    "#{}: {group} started {} ms after its first join, but the initial delay is {} ms",
-                    asked.number,
-                    (scene.at - first) / MS,
-                    delay.min(least) / MS
-                ),
+            return fired!(
+                "#{}: {group} started {} ms after its first join, but the initial delay is {} ms",
+                asked.number,
+                (scene.at - first) / MS,
+                delay.min(least) / MS
             );
         }
         Ok(())
     }
-}
-
-fn is_member(ops: &[crate::script::TimedOp]) -> bool {
-    let joins = |op: &crate::script::TimedOp| matches!(op.what, Operation::JoinGroup { .. });
-    ops.iter().any(joins)
-}
-
-fn setting(scene: &Scene<'_>, name: &str) -> Option<u64> {
-    scene.script.settings.get(name)?.parse().ok()
 }
 
 /// The syncs needed to roll a segment.
@@ -265,25 +239,23 @@ mod tests {
 
     fn rig(settings: &[(&str, &str)]) -> Rig<Rebalances> {
         let mut rig = Rig::new();
-        let mut script = script(vec![joining()]);
+        rig.script = Arc::new(script(vec![joining()]));
         for (name, value) in settings {
-            script
-                .settings
-                .insert((*name).to_owned(), (*value).to_owned());
+            rig.set(name, value);
         }
-        rig.script = Arc::new(script);
         rig
+    }
+
+    fn join_takes(rig: &mut Rig<Rebalances>, ms: u64) -> Verdict {
+        let a = who("a", 1);
+        let asked = rig.ask(join(&a));
+        rig.at += ms * MS;
+        rig.answer(&asked, &joined(&a, &["a"]))
     }
 
     #[test]
     fn join_completes_in_time() {
-        let after = |ms: u64| {
-            let mut rig = rig(&[]);
-            let a = who("a", 1);
-            let asked = rig.ask(join(&a));
-            rig.at += ms * MS;
-            rig.answer(&asked, &joined(&a, &["a"]))
-        };
+        let after = |ms: u64| join_takes(&mut rig(&[]), ms);
         passes(after(2_900));
         fires(after(4_000), "waits 2000 ms at most");
     }
@@ -293,10 +265,7 @@ mod tests {
         let after = |healed: u64, ms: u64| {
             let mut rig = rig(&[]);
             rig.at = rig.script.horizon + healed * MS;
-            let a = who("a", 1);
-            let asked = rig.ask(join(&a));
-            rig.at += ms * MS;
-            rig.answer(&asked, &joined(&a, &["a"]))
+            join_takes(&mut rig, ms)
         };
         passes(after(3_000, 2_500));
         passes(after(5_000, 1_600));
@@ -344,10 +313,7 @@ mod tests {
     fn first_rebalance_waits_for_the_initial_delay() {
         let after = |ms: u64| {
             let mut rig = rig(&[("group.initial.rebalance.delay.ms", "500")]);
-            let a = who("a", 1);
-            let asked = rig.ask(join(&a));
-            rig.at += ms * MS;
-            rig.answer(&asked, &joined(&a, &["a"]))
+            join_takes(&mut rig, ms)
         };
         passes(after(600));
         fires(after(100), "the initial delay is 500 ms");

@@ -9,10 +9,6 @@ pub struct Receipts;
 const NAME: &str = "receipts";
 
 impl Oracle for Receipts {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, _scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         let Seen::Answered(asked, Reply::Produce { parts }) = seen else {
             return Ok(());
@@ -22,12 +18,10 @@ impl Oracle for Receipts {
             .iter()
             .find(|(_, produced)| lacks_offset(produced.error, produced.base_offset));
         match odd {
-            Some((named, produced)) => fired(
-                NAME,
-                format!(
-                    "request #{}: {}-{} acknowledged a batch at offset {}",
-                    asked.number, named.topic, named.index, produced.base_offset
-                ),
+            Some((named, produced)) => fired!(
+                "request #{}: {named} acknowledged a batch at offset {}",
+                asked.number,
+                produced.base_offset
             ),
             None => Ok(()),
         }
@@ -38,25 +32,15 @@ impl Oracle for Receipts {
 mod tests {
     use super::super::rig::{self, Rig, fires, passes};
     use super::*;
-    use crate::history::Produced;
 
     #[test]
     fn acknowledged_batch_has_an_offset() {
         let topic = rig::topic("t0", 1);
         let batch = rig::batch(1, 3);
-        let told = |error, base_offset| Reply::Produce {
-            parts: vec![(
-                topic.clone(),
-                Produced {
-                    error,
-                    ..rig::taken(base_offset)
-                },
-            )],
-        };
         let mut rig = Rig::<Receipts>::new();
-        let ask = || rig::produce(&topic, &batch, -1);
-        passes(rig.exchange(ask(), &told(0, 0)));
-        passes(rig.exchange(ask(), &told(7, -1)));
-        fires(rig.exchange(ask(), &told(0, -1)), "at offset -1");
+
+        passes(rig.produce_with(&topic, &batch, 0, 0));
+        passes(rig.produce_with(&topic, &batch, -1, 7));
+        fires(rig.produce_with(&topic, &batch, -1, 0), "at offset -1");
     }
 }

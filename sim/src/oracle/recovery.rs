@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use ottla_media::Media;
 use ottla_record::NO_SEQUENCE;
 
-use super::{Oracle, Rehearsal, Scene, Verdict, excuses, fired};
+use super::{Oracle, Rehearsal, Scene, Verdict, excuses, fired, require};
 use crate::history::{Partition, Producer};
 use crate::on_disk::{self, BatchOnDisk, LogOnDisk};
 
@@ -20,10 +20,6 @@ pub struct Recovery;
 const NAME: &str = "recovery";
 
 impl Oracle for Recovery {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn rehearsed(&mut self, scene: &Scene<'_>, rehearsal: &Rehearsal<'_>) -> Verdict {
         let Some(broker) = scene.broker else {
             return Ok(());
@@ -32,17 +28,12 @@ impl Oracle for Recovery {
         let found = scene.logs(scene.media);
         let starts = on_disk::checkpoint(rehearsal.left, "log-start-offset-checkpoint");
         for held in broker.logs() {
-            let partition = Partition {
-                topic: held.id.topic_id.0,
-                index: held.id.index,
-            };
+            let partition = Partition::new(held.id.topic_id.0, held.id.index);
             if held.leaving || scene.atlas.damaged_from(partition).is_some() {
                 continue;
             }
             let name = format!("{}-{}", held.topic, held.id.index);
-            if !held.is_open() {
-                return fired(NAME, format!("{name} does not open: {:?}", held.phase));
-            }
+            require!(held.is_open(), "{name} does not open: {:?}", held.phase)?;
             let Some(left) = left.get(&partition) else {
                 continue;
             };
@@ -54,12 +45,9 @@ impl Oracle for Recovery {
             let goes_on = held.assigned.0 > end
                 && scene.ledger.has_internal_writes(held.topic, held.id.index);
             if held.assigned.0 != end && !goes_on {
-                return fired(
-                    NAME,
-                    format!(
-                        "{name}: the log ended at {end} before the restart, and at {} after it",
-                        held.assigned.0
-                    ),
+                return fired!(
+                    "{name}: the log ended at {end} before the restart, and at {} after it",
+                    held.assigned.0
                 );
             }
             let compacted = scene.ledger.compacted.contains(held.topic);
@@ -111,7 +99,7 @@ fn same_batches(
     compacted: bool,
 ) -> Verdict {
     let Some(found) = found else {
-        return fired(NAME, format!("{name}: its directory is missing"));
+        return fired!("{name}: its directory is missing");
     };
     let kept = |batch: &&BatchOnDisk| {
         batch.base >= found.first && (!compacted || found.has_batch_at(batch.base))
@@ -129,10 +117,7 @@ fn same_batches(
         .zip(&found.batches)
         .find(|(one, other)| !same(one, other));
     match differs {
-        Some((before, after)) => fired(
-            NAME,
-            format!("{name}: recovery changed {before:?} to {after:?}"),
-        ),
+        Some((before, after)) => fired!("{name}: recovery changed {before:?} to {after:?}"),
         None => Ok(()),
     }
 }
@@ -162,10 +147,7 @@ fn producers(
     // Producer state outlives the batches that retention deletes.
     let unlogged = known.keys().find(|id| !last.contains_key(id));
     if let Some(id) = unlogged.filter(|_| left.first == 0) {
-        return fired(
-            NAME,
-            format!("{name}: producer {id} has state but no batch in the log"),
-        );
+        return fired!("{name}: producer {id} has state but no batch in the log");
     }
     for (id, last) in last {
         // Compaction may have removed a batch in favor of a later one that was then truncated. A
@@ -182,12 +164,9 @@ fn producers(
             && known.get(&id) == Some(&(last.0 + 1, NO_SEQUENCE));
         let later = later || aborted;
         if known.get(&id) != Some(&last) && !later && !forgets(id) {
-            return fired(
-                NAME,
-                format!(
-                    "{name}: the log ends for producer {id} with epoch and sequence {last:?}, but its state is {:?}",
-                    known.get(&id)
-                ),
+            return fired!(
+                "{name}: the log ends for producer {id} with epoch and sequence {last:?}, but its state is {:?}",
+                known.get(&id)
             );
         }
     }
@@ -225,13 +204,10 @@ fn acknowledged(
             *epoch > of.epoch || *epoch == of.epoch && is_at_or_after(*known, last)
         };
         if !known.get(&id).is_some_and(is_known) && !forgets(id) {
-            return fired(
-                NAME,
-                format!(
-                    "{}: sequence {last} of producer {id} was acknowledged at {base}, but its state is {:?}",
-                    scene.name(partition),
-                    known.get(&id)
-                ),
+            return fired!(
+                "{}: sequence {last} of producer {id} was acknowledged at {base}, but its state is {:?}",
+                scene.name(partition),
+                known.get(&id)
             );
         }
     }
@@ -325,12 +301,7 @@ mod tests {
     #[test]
     fn producer_state_covers_deleted_batches() {
         let (t, mut one) = (topic("t", 1), (*batch(1, 3)).clone());
-        let producer = Producer {
-            id: 7,
-            epoch: 1,
-            sequence: 4,
-        };
-        one.producer = Some(producer);
+        one.producer = Some(Producer::new(7, 1, 4));
         let mut rig = Rig::<Recovery>::new();
         passes(rig.produce(&t, &Arc::new(one), 0));
         let partition = rig::partition(&t);

@@ -6,6 +6,7 @@
 use super::{Oracle, Scene, Verdict, fired};
 use crate::atlas::Entry;
 use crate::history::{Ask, Death, Named, Partition, Reply, Seen, SentRequest};
+use crate::ledger::requested;
 use crate::on_disk;
 use crate::script::{DamageKind, Nanos, Target};
 
@@ -38,10 +39,6 @@ const NAME: &str = "refusal";
 const LATEST: i64 = -1;
 
 impl Oracle for Refusal {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Died {
@@ -65,8 +62,7 @@ impl Oracle for Refusal {
                     return Ok(());
                 };
                 for (named, listed) in answers.iter().filter(|(_, part)| part.error == 0) {
-                    let wanted = parts.iter().find(|(of, _)| crate::ledger::same(of, named));
-                    if wanted.is_some_and(|(_, timestamp)| *timestamp == LATEST) {
+                    if requested(parts, named) == Some(&LATEST) {
                         self.check(scene, asked, named, listed.offset)?;
                     }
                 }
@@ -148,12 +144,9 @@ impl Refusal {
         let excused =
             self.excused.contains(&partition) || scene.ledger.may_be_deleted(&partition.topic);
         match self.corrupt.iter().find(lower).filter(|_| !excused) {
-            Some(Corruption { from, durable, .. }) => fired(
-                NAME,
-                format!(
-                    "{}: everything below {durable} was durable, but after corruption at {from} the log is served and ends at {end}",
-                    scene.name(partition)
-                ),
+            Some(Corruption { from, durable, .. }) => fired!(
+                "{}: everything below {durable} was durable, but after corruption at {from} the log is served and ends at {end}",
+                scene.name(partition)
             ),
             None => Ok(()),
         }
@@ -186,10 +179,7 @@ mod tests {
             },
             path: format!("t1-0/{:020}.log", 0),
             from: 0,
-            partition: Some(Partition {
-                topic: [1; 16],
-                index: 0,
-            }),
+            partition: Some(Partition::new([1; 16], 0)),
             offset: Some(from),
         };
         rig.atlas.note(rig.at, entry);

@@ -28,10 +28,6 @@ pub struct Replication {
 }
 
 impl Oracle for Replication {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Cluster(ClusterEvent::Committed(partition, _)) => {
@@ -85,14 +81,8 @@ impl Replication {
             return Ok(());
         };
         self.compare(scene, node, partition, end, !scene.script.is_lossy())
-            .or_else(|why| {
-                violation(
-                    scene,
-                    node,
-                    partition,
-                    &format!("{when}, and this replica {why}"),
-                )
-            })
+            .map_err(|why| format!("{when}, and this replica {why}"))
+            .or_else(|why| violation(scene, node, partition, &why))
     }
 
     fn check_replica(&mut self, scene: &Scene<'_>, replica: &ReplicaState) -> Verdict {
@@ -133,14 +123,8 @@ impl Replication {
         }
         let to = to.min(truth.log.end().max(replica.log_start));
         self.compare(scene, node, partition, to, false)
-            .or_else(|why| {
-                violation(
-                    scene,
-                    node,
-                    partition,
-                    &format!("below its high watermark, this replica {why}"),
-                )
-            })
+            .map_err(|why| format!("below its high watermark, this replica {why}"))
+            .or_else(|why| violation(scene, node, partition, &why))
     }
 
     fn compare(
@@ -182,11 +166,8 @@ fn violation(scene: &Scene<'_>, node: NodeId, partition: Partition, why: &str) -
         .observer
         .assignment(partition)
         .map(describe_assignment);
-    fired(
-        NAME,
-        format!(
-            "{dir} on node {node}: {why} ({})",
-            state.unwrap_or_default()
-        ),
+    fired!(
+        "{dir} on node {node}: {why} ({})",
+        state.unwrap_or_default()
     )
 }

@@ -24,10 +24,6 @@ pub struct Responses {
 }
 
 impl Oracle for Responses {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::SentRequest(asked) if scene.script.is_cluster() => self.on_sent(scene, asked),
@@ -70,8 +66,7 @@ impl Responses {
                 && !scene.may_stop_at_open_transaction(asked, named)
             {
                 let (dir, offset) = (&truth.log.dir, listed.offset);
-                let what = format!("{dir}: the leader listed {offset}, but {end} was committed");
-                return fired(NAME, what);
+                return fired!("{dir}: the leader listed {offset}, but {end} was committed");
             }
         }
         Ok(())
@@ -84,8 +79,7 @@ fn check_acknowledged(scene: &Scene<'_>, parts: &[(Named, Produced)]) -> Verdict
             && truth.highest_watermark <= produced.base_offset
         {
             let (dir, offset) = (&truth.log.dir, produced.base_offset);
-            let what = format!("{dir}: offset {offset} was acknowledged before it was committed");
-            return fired(NAME, what);
+            return fired!("{dir}: offset {offset} was acknowledged before it was committed");
         }
     }
     Ok(())

@@ -51,10 +51,6 @@ struct Allowed {
 }
 
 impl Oracle for Retention {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Answered(asked, Reply::CreateTopic { error: 0, id }) => {
@@ -138,8 +134,7 @@ impl Retention {
             return Some(settings.clone());
         }
         let name = &scene.ledger.topics.get(id)?.name;
-        let ops = scene.script.clients.iter().flat_map(|client| &client.ops);
-        let mut created = ops.filter_map(|op| match &op.what {
+        let mut created = scene.script.operations().filter_map(|op| match op {
             Operation::CreateTopic {
                 topic, settings, ..
             } if **name == *format!("t{topic}") => Some(settings.clone()),
@@ -199,24 +194,18 @@ fn check_deletion(
         let age = allowed.age.filter(|_| !by_size);
         let young = age.and_then(|age| young(scene, partition, began..first, age));
         return match young {
-            Some((base, age)) => fired(
-                NAME,
-                format!("{name}: the batch at {base} was deleted at an age of only {age} ms"),
-            ),
+            Some((base, age)) => {
+                fired!("{name}: the batch at {base} was deleted at an age of only {age} ms")
+            }
             None => Ok(()),
         };
     }
-    fired(
-        NAME,
-        match allowed.kept {
-            Some(kept) => format!(
-                "{name}: offsets {began}..{first} were deleted, leaving {left} bytes with retention.bytes={kept}"
-            ),
-            None => {
-                format!("{name}: offsets {began}..{first} were deleted, but no retention applies")
-            }
-        },
-    )
+    match allowed.kept {
+        Some(kept) => fired!(
+            "{name}: offsets {began}..{first} were deleted, leaving {left} bytes with retention.bytes={kept}"
+        ),
+        None => fired!("{name}: offsets {began}..{first} were deleted, but no retention applies"),
+    }
 }
 
 /// The offset and greatest age of an acknowledged batch in `gone` that was never older than `age`.
@@ -241,14 +230,13 @@ fn young(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
 
     use ottla_media::Media;
     use ottla_protocol::Uuid;
 
-    use super::super::rig::{self, Rig, fetched, fires, passes, topic};
+    use super::super::rig::{Rig, fetched, fires, passes, topic};
     use super::{Retention, Verdict};
-    use crate::history::{Ask, Death, Reply, Seen};
+    use crate::history::{Death, Seen};
     use crate::on_disk::made::{put, segment};
 
     /// Writes a partition with segments of thirty records.
@@ -271,16 +259,7 @@ mod tests {
     fn retained_of(shown: i64, settings: &[(&str, &str)], taken: usize, how: Death) -> Verdict {
         let mut rig = Rig::<Retention>::new();
         rig.start();
-        let settings = settings
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let ask = Ask::CreateTopic {
-            name: Arc::from("t1"),
-            partitions: 1,
-            settings: settings.collect(),
-        };
-        let id = Some([1; 16]);
-        passes(rig.exchange(ask, &Reply::CreateTopic { error: 0, id }));
+        rig.create(&topic("t1", 1), settings);
         passes(rig.fetch(&topic("t1", 1), 0, fetched(shown, Vec::new())));
         put_log(&mut rig.media, &[0, 30, 60, 90][taken..]);
         let life = rig.life;
@@ -343,9 +322,7 @@ mod tests {
                 checkpoint.as_bytes(),
             );
             rig.start();
-            let ask = rig::create_topic(&topic("t1", 1));
-            let id = Some([1; 16]);
-            passes(rig.exchange(ask, &Reply::CreateTopic { error: 0, id }));
+            rig.create(&topic("t1", 1), &[]);
             rig.media
                 .unlink(&format!("t1-0/{:020}.log", 0))
                 .expect("the segment exists");

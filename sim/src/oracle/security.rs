@@ -84,10 +84,6 @@ struct Transfer {
 }
 
 impl Oracle for Security {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             _ if scene.script.security.is_none() => Ok(()),
@@ -116,11 +112,7 @@ impl Oracle for Security {
                 }
                 let mut ids = batches.iter().flat_map(|it| tags(&it.bytes(scene.media)));
                 ids.try_for_each(|id| {
-                    let log = scene
-                        .observer
-                        .partitions
-                        .get(partition)
-                        .map(|it| &it.log.dir);
+                    let log = truth.map(|it| &it.log.dir);
                     self.on_effect(scene, format!("a record in {log:?}"), vec![id])
                 })
             }
@@ -178,7 +170,7 @@ impl Security {
                 let describe = Action::Metadata(topic.to_string(), false);
                 if !self.permits(scene, &self.requests[id], &describe).0 {
                     let what = format!("{:?} has matched {topic}", self.requests[id]);
-                    return fired(NAME, format!("{what}, but may not describe it"));
+                    return fired!("{what}, but may not describe it");
                 }
             }
         }
@@ -230,7 +222,7 @@ impl Security {
             } else {
                 "it changes the user"
             };
-            return fired(NAME, format!("{request:?} succeeded, but {why}"));
+            return fired!("{request:?} succeeded, but {why}");
         }
         if error == 0 {
             let lifetime = scene
@@ -242,7 +234,7 @@ impl Security {
                 .insert(request.link, (user.to_owned(), scene.at + lifetime));
         } else if error == ErrorCode::SaslAuthenticationFailed.code() {
             if self.window(sent.offset).all(is_valid) {
-                return fired(NAME, format!("{request:?} is valid, but was rejected"));
+                return fired!("{request:?} is valid, but was rejected");
             }
             self.sessions.remove(&request.link);
         }
@@ -259,10 +251,7 @@ impl Security {
         let (request, error) = (&sent.request, ErrorCode::from_code(outcome.error));
         let fail = |why: &str| {
             let user = sent.user.as_deref().unwrap_or("an unknown user");
-            fired(
-                NAME,
-                format!("{request:?} of {user} got {outcome:?}, but {why}"),
-            )
+            fired!("{request:?} of {user} got {outcome:?}, but {why}")
         };
         let Some(user) = &sent.user else {
             return fail("its connection has no valid session");
@@ -346,19 +335,13 @@ impl Security {
     /// Checks that one of the requests that ask for an effect may have it.
     fn on_effect(&mut self, scene: &Scene<'_>, effect: String, mut ids: Vec<u32>) -> Verdict {
         let Some(last) = ids.last().map(|id| &self.requests[id]) else {
-            return fired(
-                NAME,
-                format!("{effect} is committed, but was not requested"),
-            );
+            return fired!("{effect} is committed, but was not requested");
         };
         ids.retain(|id| {
             !self.requests[id].is_denied && self.permission(scene, &self.requests[id]).0
         });
         if ids.is_empty() {
-            return fired(
-                NAME,
-                format!("{effect} is committed, but {last:?} is not allowed"),
-            );
+            return fired!("{effect} is committed, but {last:?} is not allowed");
         }
         self.effects.push((effect, ids));
         Ok(())
@@ -390,7 +373,7 @@ impl Security {
             if total > allowed + 2 * largest {
                 let (ms, request) = (period / MS, &sent.request);
                 let what = format!("{total} bytes in {ms} ms exceed {rate} bytes per second");
-                return fired(NAME, format!("{what}, the quota of {user}, at {request:?}"));
+                return fired!("{what}, the quota of {user}, at {request:?}");
             }
         }
         self.transfers.insert(key, transfers);

@@ -73,10 +73,6 @@ fn judged(
 }
 
 impl Oracle for ShareGroups {
-    fn name(&self) -> &'static str {
-        STATE
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             _ if self.topics.is_empty() => {}
@@ -236,9 +232,9 @@ impl ShareGroups {
             if !self.partitions.iter().any(is_origin)
                 && sources::is_observed(scene, share_log::TOPIC)
             {
-                return fired(
+                return fired!(
                     DEAD_LETTERS,
-                    format!("no record is Archiving for {origin:?} with {id:?}"),
+                    "no record is Archiving for {origin:?} with {id:?}"
                 );
             }
         }
@@ -384,7 +380,7 @@ impl ShareGroups {
             && (fetch.record_limit || fetch.max_records == 0)
             && fetch.max_records < records
         {
-            return fired(DELIVERIES, format!("{fetch:?} acquires {records} records"));
+            return fired!(DELIVERIES, "{fetch:?} acquires {records} records");
         }
         for delivery in parts {
             let key = (Arc::clone(group), delivery.partition);

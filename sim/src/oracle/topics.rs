@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::{Ask, Reply, Seen, TopicId};
 use crate::script::Nanos;
 
@@ -28,10 +28,6 @@ const TOPIC_ALREADY_EXISTS: i16 = 36;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 
 impl Oracle for Topics {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::SentRequest(asked) => {
@@ -52,7 +48,6 @@ impl Oracle for Topics {
                 self.created.clear();
                 Ok(())
             }
-            Seen::Died { .. } => Ok(()),
             Seen::Answered(asked, reply) => match (&asked.ask, reply) {
                 (Ask::CreateTopic { name, .. }, Reply::CreateTopic { error, .. }) => {
                     // A deletion or a wipe may have followed, even a deletion that a closed
@@ -80,7 +75,7 @@ impl Oracle for Topics {
                     },
                 ) => {
                     if !self.producers.insert(*producer) && scene.atlas.wiped().is_none() {
-                        return fired(NAME, format!("producer id {producer} was allocated twice"));
+                        return fired!("producer id {producer} was allocated twice");
                     }
                     Ok(())
                 }
@@ -109,14 +104,9 @@ impl Topics {
         for topic in shown {
             let back = self.deleted.get(&topic.id).is_some_and(|at| *at < asked_at);
             if topic.error == 0 && back {
-                return fired(
-                    NAME,
-                    format!("{} was deleted, but is listed again", topic.name),
-                );
+                return fired!("{} was deleted, but is listed again", topic.name);
             }
-            if !names.insert(&topic.name) {
-                return fired(NAME, format!("{} is listed twice", topic.name));
-            }
+            require!(names.insert(&topic.name), "{} is listed twice", topic.name)?;
         }
         for (name, since) in &self.created {
             if *since >= asked_at || *since < wiped {
@@ -129,7 +119,7 @@ impl Topics {
                 Some(topic) => topic.error == UNKNOWN_TOPIC_OR_PARTITION,
             };
             if lost {
-                return fired(NAME, format!("{name} was created, but is missing"));
+                return fired!("{name} was created, but is missing");
             }
         }
         Ok(())
@@ -164,8 +154,7 @@ mod tests {
         for error in [0, TOPIC_ALREADY_EXISTS] {
             let mut rig = Rig::new();
             create(&mut rig, &t, error);
-            rig.die(Death::PowerCut);
-            rig.start();
+            rig.restart(Death::PowerCut);
             passes(rig.metadata(vec![listed(&u), listed(&t)]));
             fires(
                 rig.metadata(vec![listed(&u)]),

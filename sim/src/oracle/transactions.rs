@@ -17,7 +17,7 @@ use decided::Decided;
 
 use ottla_broker::ReplicaView;
 
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::{Ask, Fetched, FetchedBatch, Named, Partition, Reply, Seen, SentRequest};
 use crate::ledger::same;
 use crate::visited::Transactions as Known;
@@ -31,10 +31,6 @@ const NAME: &str = "transactions";
 const LATEST: i64 = -1;
 
 impl Oracle for Transactions {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.decided.see(scene, seen)?;
         let Seen::Answered(asked, reply) = seen else {
@@ -124,15 +120,10 @@ fn check_last_stable(
     let forgotten = known.open().any(|open| open.batches[0].0 < start);
     let expected = first_open(known, start).map_or(high, |first| first.min(high));
     let least = if untold { 0 } else { start.min(expected) };
-    if told == expected || (forgotten || untold) && (least..=expected).contains(&told) {
-        return Ok(());
-    }
-    fired(
-        NAME,
-        format!(
-            "{}: the last stable offset is {expected}, but a fetch returned {told}, with high watermark {high}",
-            scene.name(partition)
-        ),
+    require!(
+        told == expected || (forgotten || untold) && (least..=expected).contains(&told),
+        "{}: the last stable offset is {expected}, but a fetch returned {told}, with high watermark {high}",
+        scene.name(partition)
     )
 }
 
@@ -142,12 +133,9 @@ fn check_listed(scene: &Scene<'_>, named: &Named, told: i64) -> Verdict {
     };
     let first = first_open(known, log_start(scene, partition));
     match first.filter(|first| told > *first) {
-        Some(first) => fired(
-            NAME,
-            format!(
-                "{}: a transaction is open at {first}, but ListOffsets returned {told}",
-                scene.name(partition)
-            ),
+        Some(first) => fired!(
+            "{}: a transaction is open at {first}, but ListOffsets returned {told}",
+            scene.name(partition)
         ),
         None => Ok(()),
     }
@@ -189,7 +177,7 @@ fn wrong_batch(
     what: &str,
 ) -> Verdict {
     let (name, base) = (scene.name(partition), batch.base_offset);
-    fired(NAME, format!("{name}: at {base} a consumer fetched {what}"))
+    fired!("{name}: at {base} a consumer fetched {what}")
 }
 
 /// The transactional batches, each with whether a `read_committed` consumer discards it.
@@ -220,7 +208,7 @@ mod tests {
         self, Rig, batch, fetch, fetched, fires, offset, passes, shown, topic,
     };
     use super::*;
-    use crate::history::{Appended, What};
+    use crate::history::{Appended, Producer, What};
 
     const OF: i64 = 7;
 
@@ -233,7 +221,7 @@ mod tests {
         let mut marker = shown(&batch(9, 1), 2);
         for (shown, attributes) in [(&mut first, 1 << 4), (&mut marker, 3 << 4)] {
             shown.attributes = attributes;
-            shown.producer = Some(producer());
+            shown.producer = Some(Producer::new(OF, 0, 0));
         }
         marker.ends = Some(holds);
         let mut given = fetched(5, vec![first, marker]);
@@ -243,24 +231,7 @@ mod tests {
         if let Ask::Fetch { committed, .. } = &mut ask {
             *committed = true;
         }
-        let asked = rig.ask(ask);
-        let parts = vec![(t, given)];
-        rig.answer(
-            &asked,
-            &Reply::Fetch {
-                error: 0,
-                session: 0,
-                parts,
-            },
-        )
-    }
-
-    fn producer() -> crate::history::Producer {
-        crate::history::Producer {
-            id: OF,
-            epoch: 0,
-            sequence: 0,
-        }
+        rig.exchange(ask, &rig::fetch_reply(&t, given))
     }
 
     fn visited(rig: &mut Rig<Transactions>, t: &Named, committed: bool) {
@@ -296,7 +267,7 @@ mod tests {
         let open = |given: &mut Fetched| {
             let mut more = shown(&batch(2, 2), 3);
             more.attributes = 1 << 4;
-            more.producer = Some(producer());
+            more.producer = Some(Producer::new(OF, 0, 0));
             given.batches.push(more);
         };
         fires(given(true, open), "a transaction that is open");

@@ -1,7 +1,7 @@
 //! A consumer fetches only batches that were sent, intact and below the high watermark, or below
 //! the last stable offset with `read_committed`. The leader's high watermark never decreases.
 
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::{
     Ask, Batch, Fetched, FetchedBatch, FetchedRecord, Named, Partition, Reply, Seen, Wrong,
 };
@@ -13,10 +13,6 @@ pub struct Visibility;
 const NAME: &str = "visibility";
 
 impl Oracle for Visibility {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         let Seen::Answered(asked, Reply::Fetch { parts, .. }) = seen else {
             return Ok(());
@@ -57,7 +53,7 @@ fn check_intact(named: &Named, batches: &[FetchedBatch], garbled: Option<&String
         ),
         (None, None) => return Ok(()),
     };
-    fired(NAME, format!("{}-{}: {what}", named.topic, named.index))
+    fired!("{named}: {what}")
 }
 
 fn check_bounds(
@@ -77,19 +73,12 @@ fn check_bounds(
     let last = batches.last().map_or(-1, |batch| batch.last_offset);
     let order = fetched.last_stable <= fetched.high_watermark
         && (fetched.log_start < 0 || fetched.log_start <= fetched.high_watermark);
-    if order && last < limit.max(0) {
-        return Ok(());
-    }
-    fired(
-        NAME,
-        format!(
-            "{}-{}: fetched up to {last} with high watermark {}, last stable offset {}, log start {}",
-            named.topic,
-            named.index,
-            fetched.high_watermark,
-            fetched.last_stable,
-            fetched.log_start
-        ),
+    require!(
+        order && last < limit.max(0),
+        "{named}: fetched up to {last} with high watermark {}, last stable offset {}, log start {}",
+        fetched.high_watermark,
+        fetched.last_stable,
+        fetched.log_start
     )
 }
 
@@ -108,14 +97,11 @@ fn check_monotonic(
     let has_start = fetched.log_start >= 0 && !scene.script.is_cluster();
     let back = fetched.high_watermark < high || has_start && fetched.log_start < start;
     if back && !struck {
-        return fired(
-            NAME,
-            format!(
-                "{}: clients saw log start {start} and high watermark {high}, and now {} and {}",
-                scene.name(partition),
-                fetched.log_start,
-                fetched.high_watermark
-            ),
+        return fired!(
+            "{}: clients saw log start {start} and high watermark {high}, and now {} and {}",
+            scene.name(partition),
+            fetched.log_start,
+            fetched.high_watermark
         );
     }
     Ok(())
@@ -123,15 +109,7 @@ fn check_monotonic(
 
 /// Checks that the records were sent to this partition, with these bytes, timestamps and order.
 fn check_contents(scene: &Scene<'_>, named: &Named, batch: &FetchedBatch) -> Verdict {
-    let wrong = |what: String| {
-        fired(
-            NAME,
-            format!(
-                "{}-{} at {}: {what}",
-                named.topic, named.index, batch.base_offset
-            ),
-        )
-    };
+    let wrong = |what: String| fired!("{named} at {}: {what}", batch.base_offset);
     let compacted = scene.compacted(named);
     if compacted && batch.records.is_empty() || batch.is_control() {
         return Ok(());
@@ -154,9 +132,8 @@ fn check_contents(scene: &Scene<'_>, named: &Named, batch: &FetchedBatch) -> Ver
     // A recreated topic has no producer state and accepts any sequence. So may a log that lost
     // data.
     let recreated = sent.by_name && scene.ledger.unsure.contains(&sent.topic);
-    let book = scene.ledger.sure(named);
-    let book = book.and_then(|partition| scene.ledger.books.get(&partition));
-    let struck = book.is_some_and(|book| book.struck.is_some());
+    let book = scene.ledger.book(named);
+    let struck = book.is_some_and(|(_, book)| book.struck.is_some());
     let forbidden = |how: &Wrong| *how == Wrong::Corrupt || !(recreated || struck);
     if let Some(how) = sent.batch.wrong.filter(forbidden) {
         return wrong(format!("{first:?} is from an invalid batch ({how:?})"));

@@ -15,7 +15,7 @@ use ottla_client_core::{Batch, Outcome, Start, Status, TopicPartition};
 use ottla_machine::NodeId;
 
 use super::logs::{GroupPartition, Logs, is_volatile};
-use crate::oracle::{Verdict, Violation};
+use crate::oracle::{Verdict, Violation, fired, require};
 use crate::script::Nanos;
 use crate::script::applications::{Application, Topic};
 
@@ -23,10 +23,6 @@ const RECORDS: &str = "client-records";
 const POSITIONS: &str = "client-positions";
 const COMMITS: &str = "client-commits";
 const OWNERSHIP: &str = "client-ownership";
-
-fn fired(oracle: &'static str, what: String) -> Verdict {
-    Err(Violation { oracle, what })
-}
 
 /// A successful JoinGroup response.
 #[derive(Clone, Debug)]
@@ -126,14 +122,13 @@ impl Consumer {
             }
             _ => (at <= log.end, true),
         };
-        let what = format!(
+        require!(
+            is_valid,
+            POSITIONS,
             "{id} starts at {at} for {start:?}; the group's offsets were {committed:?}, and the log ends at {}",
             log.end
-        );
-        match is_valid {
-            true => Ok(skips),
-            false => fired(POSITIONS, what).map(|()| false),
-        }
+        )?;
+        Ok(skips)
     }
 }
 
@@ -272,10 +267,7 @@ impl Consumers {
         let members = self.consumers.values().filter(|it| it.group == *name);
         let members = members.filter(|it| it.member.as_ref().is_some_and(is_unfenced));
         shared(members).map_or(Ok(()), |id| {
-            fired(
-                OWNERSHIP,
-                format!("two unfenced members of {name} own {id}"),
-            )
+            fired!(OWNERSHIP, "two unfenced members of {name} own {id}")
         })
     }
 
@@ -309,7 +301,7 @@ impl Consumers {
             if is_volatile(id) {
                 continue;
             }
-            let wrong = |why: String| fired(RECORDS, format!("{id} returned {offset}, {why}"));
+            let wrong = |why: String| fired!(RECORDS, "{id} returned {offset}, {why}");
             let Some(Position::At(position)) = consumer.positions.get_mut(id) else {
                 return wrong("but has no position".into());
             };

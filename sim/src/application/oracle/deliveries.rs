@@ -14,16 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_client_core::{Delivered, Outcome, Queued, TopicPartition};
 
 use super::logs::{Logs, is_volatile};
-use crate::oracle::{Verdict, Violation};
+use crate::oracle::{Verdict, fired};
 use crate::script::applications::{Application, Topic};
 
 const DELIVERIES: &str = "client-deliveries";
 const TRANSACTIONS: &str = "client-transactions";
 const EXACTLY_ONCE: &str = "client-exactly-once";
-
-fn fired(oracle: &'static str, what: String) -> Verdict {
-    Err(Violation { oracle, what })
-}
 
 /// What the application knows about a record that it sends.
 #[derive(Clone, Copy, Debug, Default)]
@@ -113,7 +109,7 @@ impl Deliveries {
         let batch = producer.batches.get(&it.batch);
         let range = it.records.start as usize..it.records.end as usize;
         let Some(ids) = batch.and_then(|ids| ids.get(range)) else {
-            return fired(DELIVERIES, format!("no pending record matches {it:?}"));
+            return fired!(DELIVERIES, "no pending record matches {it:?}");
         };
         let is_durable = script.setting("acks") != Some("1") && !is_volatile(&it.partition);
         for (&id, place) in ids.iter().zip(0..) {
@@ -153,7 +149,7 @@ impl Deliveries {
         }
         let mut ids = batch.into_iter().flatten();
         if it.is_last != ids.all(|id| self.sent[*id].result.is_some()) {
-            return fired(DELIVERIES, format!("is_last is wrong in {it:?}"));
+            return fired!(DELIVERIES, "is_last is wrong in {it:?}");
         }
         if it.is_last {
             producer.batches.remove(&it.batch);
@@ -165,17 +161,14 @@ impl Deliveries {
     pub fn on_flushed(&self, client: u64) -> Verdict {
         let producer = self.producers.get(&client);
         match producer.and_then(|it| it.batches.keys().next()) {
-            Some(batch) => fired(DELIVERIES, format!("batch {batch} has no result")),
+            Some(batch) => fired!(DELIVERIES, "batch {batch} has no result"),
             None => Ok(()),
         }
     }
 
     pub fn on_stored(&mut self, id: Option<usize>, at: &TopicPartition, offset: i64) -> Verdict {
         let Some((id, sent)) = id.and_then(|id| Some((id, self.sent.get_mut(id)?))) else {
-            return fired(
-                DELIVERIES,
-                format!("{at} has an unknown record at {offset}"),
-            );
+            return fired!(DELIVERIES, "{at} has an unknown record at {offset}");
         };
         sent.stored.push((at.clone(), offset));
         let why = match sent.result {
@@ -231,10 +224,7 @@ impl Deliveries {
             false if known == Some(true) => "aborts it, but it was committed",
             _ => return Ok(()),
         };
-        fired(
-            TRANSACTIONS,
-            format!("transaction {number}: {witness} {why}"),
-        )
+        fired!(TRANSACTIONS, "transaction {number}: {witness} {why}")
     }
 
     /// Checks that committed transactions are complete, once none is open.

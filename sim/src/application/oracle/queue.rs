@@ -11,15 +11,11 @@ use ottla_client_core::{Batch, TopicPartition};
 
 use super::logs::{Log, Logs};
 use crate::history::Partition;
-use crate::oracle::{Verdict, Violation};
+use crate::oracle::{Verdict, fired};
 use crate::script::applications::DELIVERY_LIMIT;
 use crate::share_log::{self, Change, State};
 
 const ACKNOWLEDGEMENTS: &str = "client-acknowledgements";
-
-fn fired(oracle: &'static str, what: String) -> Verdict {
-    Err(Violation { oracle, what })
-}
 
 /// The state of the share group.
 #[derive(Debug, Default)]
@@ -54,9 +50,9 @@ impl Queue {
         };
         let mut changed = (before.start..state.start).chain(state.marks.keys().copied());
         match changed.find(is_unjustified) {
-            Some(offset) => fired(
+            Some(offset) => fired!(
                 ACKNOWLEDGEMENTS,
-                format!("{id} at {offset} is finished, but no application has processed it"),
+                "{id} at {offset} is finished, but no application has processed it"
             ),
             None => Ok(()),
         }
@@ -67,9 +63,9 @@ impl Queue {
         let is_final =
             |(id, offset): &&(_, i64)| self.states.get(id).is_some_and(|it| it.is_final(*offset));
         match records.iter().find(|it| !is_final(it)) {
-            Some(lost) => fired(
+            Some(lost) => fired!(
                 ACKNOWLEDGEMENTS,
-                format!("a commit has succeeded, but {lost:?} is not finished"),
+                "a commit has succeeded, but {lost:?} is not finished"
             ),
             None => Ok(()),
         }

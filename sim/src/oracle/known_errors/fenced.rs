@@ -9,9 +9,9 @@ use ottla_protocol::ErrorCode;
 use ottla_record::sequence_after;
 
 use crate::history::{Ask, Batch, Named, Partition, Reply, Seen, SentRequest};
-use crate::ledger::same;
+use crate::ledger::requested;
 use crate::oracle::{Scene, excuses};
-use crate::script::{Fault, MS, Nanos};
+use crate::script::{MS, Nanos};
 use crate::transactions::{self, Epoch, TransactionRequest, TransactionResponse};
 
 /// The errors with which a producer is fenced or its transaction fails.
@@ -177,11 +177,7 @@ impl Producers {
             let is_over = *ended <= session.init.1 && (*succeeded || is_own);
             ![session.init.0, asked.number].contains(number) && !is_over
         });
-        let jumps = scene
-            .script
-            .faults
-            .iter()
-            .any(|it| matches!(it.what, Fault::WallJump { .. } | Fault::WallFreeze { .. }));
+        let jumps = excuses::clock_jumps(scene);
         // The clocks drift by less than a thousandth, and count in milliseconds.
         let age_of =
             |since: Nanos| (scene.at - since) * 501 / 500 + (2 + scene.clock.spread() as u64) * MS;
@@ -238,10 +234,7 @@ fn may_be_stale(scene: &Scene<'_>, asked: &SentRequest, id: &str) -> bool {
     let index = partition_of(id, topic.partitions.len() as i32);
     let (current, partition) = (
         &topic.partitions[index as usize],
-        Partition {
-            topic: topic.id.0,
-            index,
-        },
+        Partition::new(topic.id.0, index),
     );
     let known = scene
         .broker
@@ -282,10 +275,7 @@ fn batch_for<'a>(asked: &'a SentRequest, named: &Named) -> Option<&'a Batch> {
     let Ask::Produce { parts, .. } = &asked.ask else {
         return None;
     };
-    parts
-        .iter()
-        .find(|(of, _)| same(of, named))
-        .map(|(_, batch)| &**batch)
+    requested(parts, named).map(Arc::as_ref)
 }
 
 #[cfg(test)]
@@ -294,39 +284,26 @@ mod tests {
     use crate::history::Death;
     use crate::oracle::Verdict;
     use crate::oracle::known_errors::KnownErrors;
-    use crate::oracle::rig::{self, Rig, fires, passes};
-    use crate::script::{SECOND, TimedFault};
+    use crate::oracle::rig::{self, Rig, fires, init_transactions, passes};
+    use crate::script::{Fault, SECOND, TimedFault};
     use crate::transactions::Of;
 
     type TestRig = Rig<KnownErrors>;
-
-    fn init() -> Ask {
-        let (id, known, timeout_ms) = ("x".into(), None, 1_000);
-        Ask::Transaction(TransactionRequest::Init {
-            id,
-            known,
-            timeout_ms,
-        })
-    }
 
     /// A producer with a transaction timeout of one second.
     fn initialized() -> TestRig {
         let mut rig = Rig::new();
         let (error, producer) = (0, (7, 0));
         let reply = TransactionResponse::Init { error, producer };
-        passes(rig.exchange(init(), &Reply::Transaction(reply)));
+        passes(rig.exchange(init_transactions(), &Reply::Transaction(reply)));
         rig
     }
 
     /// Sends two transactional records.
     fn produce(rig: &mut TestRig, sequence: i32, error: ErrorCode) -> Verdict {
-        let (topic, mut produced) = (rig::topic("t", 1), rig::taken(sequence.into()));
-        produced.error = error.code();
         let mut batch = rig::in_sequence(&rig::batch(1, 2), 7, sequence);
         Arc::make_mut(&mut batch).transactional = true;
-        let ask = rig::produce(&topic, &batch, -1);
-        let parts = vec![(topic, produced)];
-        rig.exchange(ask, &Reply::Produce { parts })
+        rig.produce_with(&rig::topic("t", 1), &batch, sequence.into(), error.code())
     }
 
     fn end(commit: bool) -> Ask {
@@ -350,7 +327,7 @@ mod tests {
         };
         fires(fenced(|rig| rig.at += SECOND / 2), "ProducerFenced");
         passes(fenced(|rig| rig.at += SECOND));
-        passes(fenced(|rig| drop(rig.ask(init()))));
+        passes(fenced(|rig| drop(rig.ask(init_transactions()))));
         passes(fenced(|rig| {
             let lost = rig.ask(end(false));
             passes(rig.see(&Seen::Lost(&lost)));
@@ -391,9 +368,9 @@ mod tests {
         passes(rig.exchange(end(true), &ended(ErrorCode::NotCoordinator)));
         let (error, producer) = (ErrorCode::ProducerFenced.code(), (-1, -1));
         let fenced = Reply::Transaction(TransactionResponse::Init { error, producer });
-        fires(rig.exchange(init(), &fenced), "ProducerFenced");
+        fires(rig.exchange(init_transactions(), &fenced), "ProducerFenced");
         rig.die(Death::Kill);
-        passes(rig.exchange(init(), &fenced));
+        passes(rig.exchange(init_transactions(), &fenced));
     }
 
     #[test]

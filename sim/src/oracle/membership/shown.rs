@@ -113,7 +113,6 @@ impl Shown {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
 
     use super::super::super::rig::{Rig, fires, passes};
     use super::super::super::rig_groups::{
@@ -127,8 +126,7 @@ mod tests {
     fn two(settings: &[(&str, &str)]) -> Rig<Membership> {
         let mut rig = Rig::new();
         for (name, value) in settings {
-            let settings = &mut Arc::make_mut(&mut rig.script).settings;
-            settings.insert((*name).to_owned(), (*value).to_owned());
+            rig.set(name, value);
         }
         let all = plan("1", &[("a", 0), ("b", 1)]);
         let (a, b) = (who("a", 3), who("b", 3));
@@ -160,8 +158,7 @@ mod tests {
         passes(rig.exchange(heartbeat(&who("a", 4)), &heard(0)));
         // A different coordinator assigned the id.
         let mut rig = two(&[("group.max.size", "2")]);
-        rig.die(Death::Kill);
-        rig.start();
+        rig.restart(Death::Kill);
         passes(rig.exchange(join_without_id(), &required("c")));
         passes(rig.exchange(heartbeat(&a), &heard(0)));
     }
@@ -172,8 +169,7 @@ mod tests {
             let mut rig = two(&[]);
             let (a, b) = (who("a", 3), who("b", 3));
             if dies {
-                rig.die(Death::PowerCut);
-                rig.start();
+                rig.restart(Death::PowerCut);
                 // This shows that the coordinator has loaded the group.
                 passes(rig.exchange(heartbeat(&a), &heard(22)));
             }

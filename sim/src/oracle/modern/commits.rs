@@ -16,7 +16,7 @@ use super::history::{History, is_ever_deleted};
 use crate::groups::{Commit, GroupRequest, GroupResponse, Who};
 use crate::history::{Ask, Named, Reply, Seen, SentRequest};
 use crate::modern::{self, Protocol};
-use crate::oracle::{Scene, Verdict, fired};
+use crate::oracle::{Scene, Verdict, fired, require};
 use crate::transactions::{TransactionRequest, TransactionResponse};
 
 const NAME: &str = "epoch-commits";
@@ -64,7 +64,7 @@ impl Commits {
         };
         let number = asked.number;
         if !*is_logged && parts.iter().any(|(_, error)| *error == 0) {
-            return fired(NAME, format!("#{number} succeeded, but is not committed"));
+            return fired!("#{number} succeeded, but is not committed");
         }
         let is_valid = |(named, _): &(Named, Commit)| {
             let is_unambiguous = !is_ever_deleted(scene, &named.topic);
@@ -78,10 +78,7 @@ impl Commits {
             && history.is_basis_of(scene, asked)
             && sent.iter().all(is_valid)
         {
-            return fired(
-                NAME,
-                format!("#{number} is valid, but failed with {error:?}"),
-            );
+            return fired!("#{number} is valid, but failed with {error:?}");
         }
         Ok(())
     }
@@ -98,23 +95,19 @@ impl Commits {
         let mut members = history.group.records.members.values();
         let Some(value) = value else {
             if members.any(|it| it.topics.contains(topic)) && !is_ever_deleted(scene, topic) {
-                return fired(
-                    NAME,
-                    format!("{name}: the offset of {topic}-{index} is deleted"),
-                );
+                return fired!("{name}: the offset of {topic}-{index} is deleted");
             }
             return Ok(());
         };
         let Some((who, is_logged)) = self.0.get_mut(&*value.metadata) else {
-            return fired(NAME, format!("{name}: no client has committed {value:?}"));
+            return fired!("{name}: no client has committed {value:?}");
         };
         *is_logged = true;
         let partition = (topic, value.topic_id, index);
-        if history.group.protocol.is_none() || may_commit(history, who.as_ref(), partition) {
-            return Ok(());
-        }
-        let what = format!("{name}: {who:?} has committed {topic}-{index}, but is not its owner");
-        fired(NAME, what)
+        require!(
+            history.group.protocol.is_none() || may_commit(history, who.as_ref(), partition),
+            "{name}: {who:?} has committed {topic}-{index}, but is not its owner"
+        )
     }
 }
 

@@ -94,7 +94,7 @@ impl Heartbeats {
             }
             _ => return Ok(()),
         };
-        checked.or_else(|why| fired(NAME, format!("{} #{}: {why}", history.name, asked.number)))
+        checked.or_else(|why| fired!("{} #{}: {why}", history.name, asked.number))
     }
 
     fn on_sent(&mut self, scene: &Scene<'_>, sent: &Heartbeat) {
@@ -202,7 +202,7 @@ impl Heartbeats {
             };
             if successor.is_none() && !self.timers.get(id).is_none_or(may_be_removed) {
                 let name = &history.name;
-                return fired(NAME, format!("{name}: {id} is removed before its timeout"));
+                return fired!("{name}: {id} is removed before its timeout");
             }
         }
         Ok(())

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_coordinator::{Groups, partition_of};
+use ottla_coordinator::Groups;
 
-use crate::group_log;
-use crate::history::{Partition, SentRequest};
+use crate::history::SentRequest;
 use crate::modern::log::{Change, Group, Id, Member};
 use crate::modern::{Held, Protocol};
 use crate::oracle::Scene;
@@ -81,20 +80,12 @@ impl History {
         removed
     }
 
-    /// The group's partition of `__consumer_offsets`.
-    pub fn partition(&self, scene: &Scene<'_>) -> Option<Partition> {
-        let topic = scene.observer.image().topic_named(group_log::TOPIC)?;
-        Some(Partition {
-            topic: topic.id.0,
-            index: partition_of(&self.name, topic.partitions.len() as i32),
-        })
-    }
-
     /// Whether a replica of the group's log may have missed a tombstone that has expired since
     /// (`docs/cluster.md`, "Limits"). As a coordinator, it would bring deleted records back.
     pub fn may_be_resurrected(&self, scene: &Scene<'_>) -> bool {
         let (script, mut faults) = (scene.script, scene.script.faults.iter());
-        self.partition(scene)
+        scene
+            .group_partition(&self.name)
             .is_some_and(|it| scene.may_have_missed(it, 0))
             && (script.setting("log.cleaner.delete.retention.ms").is_some()
                 || faults.any(|it| matches!(it.what, Fault::WallJump { .. })))
@@ -102,7 +93,7 @@ impl History {
 
     /// The node's groups, if it has been the coordinator since then and has committed all its log.
     pub fn coordinator<'a>(&self, scene: &Scene<'a>, since: Nanos) -> Option<&'a Groups> {
-        let partition = self.partition(scene)?;
+        let partition = scene.group_partition(&self.name)?;
         let committed = scene.observer.partitions.get(&partition)?.log.end();
         let mut loaded = scene.broker?.groups();
         let (_, groups, end) = loaded.find(|(id, ..)| id.index == partition.index)?;

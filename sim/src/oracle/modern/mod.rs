@@ -70,10 +70,6 @@ pub(super) fn group_of<'a>(seen: &Seen<'a>) -> Option<&'a Arc<str>> {
 }
 
 impl Oracle for ModernGroups {
-    fn name(&self) -> &'static str {
-        records::NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         if let Some(name) = group_of(seen).filter(|it| !self.excused.contains(*it)) {
             let it = self.checks(name);
@@ -135,7 +131,7 @@ impl ModernGroups {
         let mut changed = BTreeSet::new();
         for (key, value) in stored.records(scene.media) {
             let change = match GroupRecord::decode(&key, value.as_deref()) {
-                Err(why) => return fired(records::NAME, format!("invalid record: {why}")),
+                Err(why) => return fired!(records::NAME, "invalid record: {why}"),
                 Ok(GroupRecord::OffsetCommit(key, value)) => {
                     if let Some(it) = self.groups.get_mut(&*key.group) {
                         it.commits.on_record(scene, &it.history, &key, value)?;
@@ -150,7 +146,7 @@ impl ModernGroups {
                 it.records.on_record(&it.history, &change)?;
                 it.heartbeats.on_record(&it.history, &change);
                 if let Err(why) = it.history.apply(scene.at, protocol, change) {
-                    return fired(records::NAME, format!("{name}: {why}"));
+                    return fired!(records::NAME, "{name}: {why}");
                 }
                 changed.insert(name);
             }

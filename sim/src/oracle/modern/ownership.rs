@@ -81,7 +81,7 @@ impl Ownership {
             let holders = self.0.iter().filter(|(id, it)| it.holds(history, id, unit));
             if let [one, other, ..] = holders.map(|(id, _)| id).collect::<Vec<_>>()[..] {
                 let name = &history.name;
-                return fired(NAME, format!("{name}: {one} and {other} hold {unit:x?}"));
+                return fired!("{name}: {one} and {other} hold {unit:x?}");
             }
         }
         Ok(())

@@ -48,7 +48,7 @@ impl RecordRules {
                     && let Err(why) = check_assignor(records, &replaced)
                 {
                     let targets = &records.targets;
-                    return fired(NAME, format!("{name}, epoch {epoch}: {why}: {targets:x?}"));
+                    return fired!("{name}, epoch {epoch}: {why}: {targets:x?}");
                 }
             }
             Change::Member(id, None) => self.removed.extend(records.members.get(id).cloned()),
@@ -59,7 +59,7 @@ impl RecordRules {
                     old.any(|old| old.instance == new.instance && old.topics != new.topics)
                 };
                 if let Some(it) = classic.members.values().find(has_changed) {
-                    return fired(NAME, format!("{name} is stable despite the new {it:?}"));
+                    return fired!("{name} is stable despite the new {it:?}");
                 }
             }
             Change::Current(id, Some(new)) => {
@@ -68,7 +68,7 @@ impl RecordRules {
                 let mut since = new.since.iter();
                 if let Some(it) = since.find(|(unit, since)| is_new(unit) && **since != new.epoch) {
                     let epoch = new.epoch;
-                    return fired(NAME, format!("{name}: {id} got {it:x?} in epoch {epoch:x}"));
+                    return fired!("{name}: {id} got {it:x?} in epoch {epoch:x}");
                 }
             }
             _ => {}
@@ -87,7 +87,7 @@ impl RecordRules {
         let has_wrapped = history.highest_epoch == i32::MAX;
         if (group < target || member > Some(target)) && !has_wrapped {
             let epochs = format!("group {group}, target {target}, member {member:?}");
-            return fired(NAME, format!("{name} has these epochs: {epochs}"));
+            return fired!("{name} has these epochs: {epochs}");
         }
         let currents = records.currents.iter();
         let currents = currents.flat_map(|(id, it)| [(id, &it.assigned), (id, &it.revoking)]);
@@ -96,7 +96,7 @@ impl RecordRules {
             ("is a target", shared(records, records.targets.iter())),
         ];
         match shared.into_iter().find_map(|(how, it)| Some((how, it?))) {
-            Some((how, what)) => fired(NAME, format!("{name}: a unit {how} twice: {what}")),
+            Some((how, what)) => fired!("{name}: a unit {how} twice: {what}"),
             None => Ok(()),
         }
     }

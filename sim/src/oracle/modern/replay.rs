@@ -14,7 +14,7 @@ use ottla_coordinator::{
 use super::history::History;
 use crate::modern::log::{Current, Member, Records};
 use crate::modern::{Held, Unit, Units, tasks, topic_key};
-use crate::oracle::{Scene, Violation};
+use crate::oracle::{Scene, Violation, require};
 
 const NAME: &str = "modern-replay";
 
@@ -50,14 +50,12 @@ pub fn compare(scene: &Scene<'_>, history: &History) -> Result<bool, Violation> 
     let consumer = stored.and_then(|it| it.consumer.as_deref()).map(consumer);
     let streams = stored.and_then(|it| it.streams.as_deref()).map(streams);
     let (loaded, logged) = (consumer.or(streams), &history.group.records);
-    if loaded.as_ref().unwrap_or(&Records::default()) == logged {
-        return Ok(true);
-    }
     let name = &history.name;
-    Err(Violation {
-        oracle: NAME,
-        what: format!("{name} in memory is {loaded:x?}, but the log has {logged:x?}"),
-    })
+    require!(
+        loaded.as_ref().unwrap_or(&Records::default()) == logged,
+        "{name} in memory is {loaded:x?}, but the log has {logged:x?}"
+    )?;
+    Ok(true)
 }
 
 fn records<P: Protocol>(

@@ -10,8 +10,6 @@
 //! leader writes. As in Kafka, a deposed leader may also deliver records that its successor has
 //! finished.
 
-use ottla_protocol::Uuid;
-
 use super::partition::SharePartition;
 use super::sources::{self, Source};
 use crate::history::SentRequest;
@@ -72,8 +70,7 @@ pub(super) fn check_counts(
     let is_leader = scene
         .observer
         .has_led_since(asked.node, delivery.partition, asked.at);
-    let (topic, index) = (Uuid(delivery.partition.topic), delivery.partition.index);
-    let current = scene.observer.image().partition(topic, index);
+    let current = scene.observer.assignment(delivery.partition);
     let is_unfenced = current.is_some_and(|it| partition.leader_epoch < it.leader_epoch.0);
     if is_leader && is_unfenced && !delivery.acquired.is_empty() {
         return Err("the leader delivers before it has stored its epoch".to_owned());

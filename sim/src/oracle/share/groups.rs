@@ -40,10 +40,8 @@ impl Groups {
         if let Ok(GroupRecord::ShareGroupStatePartitionMetadata(key, value)) = &record {
             let topics = value.iter().flat_map(|it| &it.initializing_topics);
             let partitions = topics.flat_map(|it| {
-                let topic = it.topic_id.0;
-                it.partitions
-                    .iter()
-                    .map(move |&index| Partition { topic, index })
+                let indexes = it.partitions.iter();
+                indexes.map(|index| Partition::new(it.topic_id.0, *index))
             });
             self.initializing
                 .insert(Arc::from(&*key.group_id), partitions.collect());

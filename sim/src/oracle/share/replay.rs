@@ -52,8 +52,7 @@ impl Replay {
         partitions: &BTreeMap<Key, SharePartition>,
     ) -> Result<(), String> {
         for (id, states, end) in scene.broker.iter().flat_map(|it| it.share_states()) {
-            let (topic, index) = (id.topic_id.0, id.index);
-            let log = Partition { topic, index };
+            let log = Partition::new(id.topic_id.0, id.index);
             let committed = scene.observer.partitions.get(&log).map(|it| it.log.end());
             if committed != Some(end.0) || !scene.observer.has_led_since(scene.node, log, scene.at)
             {

@@ -1,11 +1,10 @@
 //! Checks the rules for a share partition's state against short histories. The planted bugs check
 //! the rules that need brokers.
 
+use super::ShareGroups;
 use super::partition::SharePartition;
 use super::sources::Source;
-use super::{STATE, ShareGroups};
 use crate::history::Partition;
-use crate::oracle::fired;
 use crate::oracle::rig::Rig;
 use crate::share_log::{ACKNOWLEDGED, AVAILABLE, Change, Mark, State};
 
@@ -27,8 +26,7 @@ fn may_follow(state: State, requested: &[(u64, i64)]) -> bool {
         &Source::default(),
     );
     let verdict = Rig::<ShareGroups>::new().judge(None, |_, scene| {
-        let result = partition.on_change(scene, of, Change::Snapshot { state, is_idle });
-        result.map(drop).or_else(|what| fired(STATE, what))
+        partition.on_change(scene, of, Change::Snapshot { state, is_idle })
     });
     verdict.is_ok()
 }

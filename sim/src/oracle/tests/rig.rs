@@ -26,12 +26,18 @@ use crate::script::{
     Span, Target, TimedOp, US, Versions, Weather,
 };
 use crate::topology::Topology;
+use crate::transactions::TransactionRequest;
 use crate::world::World;
 
 /// When the final client starts.
 const HORIZON: Nanos = 100 * SECOND;
 /// The timestamp of each batch's first record.
 pub(crate) const TIME: i64 = 1_700_000_000_000;
+/// The partition `t0-0`.
+pub(crate) const PLACE: Place = Place {
+    topic: 0,
+    partition: 0,
+};
 pub(crate) const VERSIONS: Reply = Reply::ApiVersions {
     error: 0,
     ranges: Vec::new(),
@@ -77,10 +83,15 @@ impl<O: Oracle + Default> Rig<O> {
     /// An empty history with this broker setting.
     pub fn with(name: &str, value: &str) -> Rig<O> {
         let mut rig = Rig::new();
-        let settings = &mut Arc::make_mut(&mut rig.script).settings;
-        settings.insert(name.to_owned(), value.to_owned());
+        rig.set(name, value);
         rig.atlas.flush_on_ack = !rig.script.is_lossy();
         rig
+    }
+
+    /// Changes a broker setting.
+    pub fn set(&mut self, name: &str, value: &str) {
+        let settings = &mut Arc::make_mut(&mut self.script).settings;
+        settings.insert(name.to_owned(), value.to_owned());
     }
 
     /// Marks the topic as compacted.
@@ -129,6 +140,16 @@ impl<O: Oracle + Default> Rig<O> {
         passes(self.metadata(vec![listed(named)]));
     }
 
+    /// Creates the topic with these settings.
+    pub fn create(&mut self, of: &Named, settings: &[(&str, &str)]) {
+        let id = Some(of.id);
+        let mut ask = create_topic(of);
+        if let Ask::CreateTopic { settings: own, .. } = &mut ask {
+            own.extend(settings.iter().map(|it| (it.0.into(), it.1.into())));
+        }
+        passes(self.exchange(ask, &Reply::CreateTopic { error: 0, id }));
+    }
+
     /// Requests the metadata of all topics, and receives these.
     pub fn metadata(&mut self, topics: Vec<TopicMetadata>) -> Verdict {
         let ask = Ask::Metadata {
@@ -140,10 +161,23 @@ impl<O: Oracle + Default> Rig<O> {
 
     /// Produces a batch with acks=all, which is acknowledged at `base`.
     pub fn produce(&mut self, to: &Named, batch: &Arc<Batch>, base: i64) -> Verdict {
-        let reply = Reply::Produce {
-            parts: vec![(to.clone(), taken(base))],
+        self.produce_with(to, batch, base, 0)
+    }
+
+    /// The same, with this error code in the response.
+    pub fn produce_with(
+        &mut self,
+        to: &Named,
+        batch: &Arc<Batch>,
+        base: i64,
+        error: i16,
+    ) -> Verdict {
+        let produced = Produced {
+            error,
+            ..taken(base)
         };
-        self.exchange(produce(to, batch, -1), &reply)
+        let parts = vec![(to.clone(), produced)];
+        self.exchange(produce(to, batch, -1), &Reply::Produce { parts })
     }
 
     /// Fetches from `offset`, and receives `fetched`.
@@ -208,6 +242,12 @@ impl<O: Oracle + Default> Rig<O> {
         passes(self.see(&Seen::Ready { life }));
     }
 
+    /// Ends the process and starts the next.
+    pub fn restart(&mut self, how: Death) {
+        self.die(how);
+        self.start();
+    }
+
     /// Advances to the start of the final client.
     pub fn start_final_read(&mut self) {
         self.at = self.at.max(HORIZON);
@@ -237,11 +277,11 @@ impl<O: Oracle + Default> Rig<O> {
     }
 
     /// Calls the oracle with the rig's scene.
-    pub fn judge(
+    pub fn judge<T>(
         &mut self,
         broker: Option<&Broker>,
-        judge: impl FnOnce(&mut O, &Scene<'_>) -> Verdict,
-    ) -> Verdict {
+        judge: impl FnOnce(&mut O, &Scene<'_>) -> T,
+    ) -> T {
         let node = NodeView {
             id: NodeId(1),
             broker,
@@ -263,11 +303,7 @@ impl<O: Oracle + Default> Rig<O> {
             observer: &Observer::new(&self.script),
             ledger: &self.ledger,
         };
-        let verdict = judge(&mut self.oracle, &scene);
-        if let Err(violation) = &verdict {
-            assert_eq!(violation.oracle, self.oracle.name(), "{}", violation.what);
-        }
-        verdict
+        judge(&mut self.oracle, &scene)
     }
 }
 
@@ -355,13 +391,8 @@ pub(crate) fn keyed(batch: &Batch, keys: &[Option<u64>]) -> Arc<Batch> {
 
 /// The batch with this producer id and base sequence.
 pub(crate) fn in_sequence(batch: &Batch, id: i64, sequence: i32) -> Arc<Batch> {
-    let epoch = 0;
     Arc::new(Batch {
-        producer: Some(Producer {
-            id,
-            epoch,
-            sequence,
-        }),
+        producer: Some(Producer::new(id, 0, sequence)),
         ..batch.clone()
     })
 }
@@ -461,6 +492,15 @@ pub(crate) fn list_offsets(of: &Named, timestamp: i64) -> Ask {
     }
 }
 
+/// An InitProducerId request for the id `x`, with a transaction timeout of one second.
+pub(crate) fn init_transactions() -> Ask {
+    Ask::Transaction(TransactionRequest::Init {
+        id: "x".into(),
+        known: None,
+        timeout_ms: 1_000,
+    })
+}
+
 /// A CreateTopics request with one partition.
 pub(crate) fn create_topic(of: &Named) -> Ask {
     Ask::CreateTopic {
@@ -471,8 +511,7 @@ pub(crate) fn create_topic(of: &Named) -> Ask {
 }
 
 pub(crate) fn partition(of: &Named) -> Partition {
-    let (topic, index) = (of.id, of.index);
-    Partition { topic, index }
+    Partition::new(of.id, of.index)
 }
 
 /// A script without faults, in which one client performs one operation per second.
@@ -543,10 +582,7 @@ pub(crate) fn create(partitions: i32) -> Operation {
 /// Writes a batch of ten records to `t0-0`.
 pub(crate) fn write() -> Operation {
     Operation::Produce {
-        places: vec![Place {
-            topic: 0,
-            partition: 0,
-        }],
+        places: vec![PLACE],
         acks: -1,
         records: 10,
         bytes: 1_000,

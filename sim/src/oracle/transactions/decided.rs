@@ -21,7 +21,7 @@ use super::log::Log;
 use super::{NAME, read};
 use crate::groups::{Commit, GroupRequest, GroupResponse};
 use crate::history::{Ask, Fetched, Named, Partition, Reply, Seen, SentRequest};
-use crate::script::{Fault, MS, Nanos, TimedFault};
+use crate::script::{MS, Nanos};
 use crate::transactions::{Epoch, Name, TransactionRequest, TransactionResponse};
 
 /// A group, a topic and a partition.
@@ -201,16 +201,14 @@ impl Decided {
     ) -> Verdict {
         let (number, (producer, epoch)) = (asked.number, to);
         if let Some(before) = self.given.insert(to, number) {
-            let what = format!("#{before} and #{number} were both given {producer}/{epoch}");
-            return fired(NAME, what);
+            return fired!("#{before} and #{number} were both given {producer}/{epoch}");
         }
         let last = self.last.get(id).filter(|(told, _)| *told < asked.at);
         if let Some((_, last)) = last.filter(|(_, last)| last.0 == producer && last.1 > epoch) {
-            let what = format!(
+            return fired!(
                 "{id} was at epoch {} of {producer}, and is at {epoch}",
                 last.1
             );
-            return fired(NAME, what);
         }
         self.last.insert(Arc::clone(id), (scene.at, to));
         Ok(())
@@ -244,7 +242,7 @@ impl Decided {
             let at = (partition, batch.base_offset);
             if self.read.insert(at, !hidden) == Some(hidden) {
                 let what = "was read by one read_committed consumer and discarded by another";
-                return fired(NAME, format!("{}: {} {what}", scene.name(partition), at.1));
+                return fired!("{}: {} {what}", scene.name(partition), at.1);
             }
         }
         Ok(())
@@ -262,16 +260,13 @@ impl Decided {
         let (group, topic, index) = key;
         let wrong = |what: String| {
             let number = asked.number;
-            fired(
-                NAME,
-                format!("#{number}: the offset of {group} for {topic}-{index} is {what}"),
-            )
+            fired!("#{number}: the offset of {group} for {topic}-{index} is {what}")
         };
         let is_open = |made: &&ClientTransaction| {
             let since = made.open.filter(|(_, until)| scene.at < *until);
             since.is_some_and(|(since, _)| since < asked.at) && made.offsets.contains_key(key)
         };
-        if stable && !clock_jumps(scene) && self.made.values().any(|made| is_open(&made)) {
+        if stable && !excuses::clock_jumps(scene) && self.made.values().any(|made| is_open(&made)) {
             return wrong(format!(
                 "{commit:?}, while an open transaction has a pending offset"
             ));
@@ -327,7 +322,7 @@ impl Decided {
             let log = Log::of(book);
             if let Some((at, one, other)) = log.mixed {
                 let what = format!("the marker at {at} ends transactions {one:?} and {other:?}");
-                return fired(NAME, format!("{}: {what}", scene.name(*partition)));
+                return fired!("{}: {what}", scene.name(*partition));
             }
             self.check_reads(scene, *partition, &log)?;
             self.check_last_stable(scene, *partition, &log)?;
@@ -356,7 +351,7 @@ impl Decided {
                 _ => continue,
             };
             let (name, base) = (scene.name(partition), written.base);
-            return fired(NAME, format!("{name}: {base} {what}"));
+            return fired!("{name}: {base} {what}");
         }
         Ok(())
     }
@@ -372,10 +367,9 @@ impl Decided {
             let expected = first.unwrap_or(*high);
             if *told < expected || *told > expected && *is_exact {
                 let name = scene.name(partition);
-                let what = format!(
+                return fired!(
                     "{name}: with high watermark {high} the last stable offset is {expected}, but a fetch returned {told}"
                 );
-                return fired(NAME, what);
             }
         }
         Ok(())
@@ -398,17 +392,6 @@ fn begins(ask: &Ask) -> Option<Name> {
         ) => Some(of.name),
         _ => None,
     }
-}
-
-/// Whether the wall clock, which times transactions, jumps or freezes.
-fn clock_jumps(scene: &Scene<'_>) -> bool {
-    let jumps = |fault: &TimedFault| {
-        matches!(
-            fault.what,
-            Fault::WallJump { .. } | Fault::WallFreeze { .. }
-        )
-    };
-    scene.script.faults.iter().any(jumps)
 }
 
 /// The transaction that a commit's metadata names.
@@ -442,5 +425,5 @@ fn check_outcome(name: Name, made: &ClientTransaction, ends: &[(Option<bool>, St
         }
         _ => return Ok(()),
     };
-    fired(NAME, format!("transaction {name:?} {what}"))
+    fired!("transaction {name:?} {what}")
 }

@@ -51,14 +51,9 @@ impl History {
 
     /// Sends InitProducerId for the transactional id.
     fn init(&mut self, producer: Epoch) -> Verdict {
-        let ask = TransactionRequest::Init {
-            id: "x".into(),
-            known: None,
-            timeout_ms: 1_000,
-        };
         let reply = TransactionResponse::Init { error: 0, producer };
         self.rig
-            .exchange(Ask::Transaction(ask), &Reply::Transaction(reply))
+            .exchange(rig::init_transactions(), &Reply::Transaction(reply))
     }
 
     /// Performs the final read, which returns the records and the marker, if any.
@@ -73,11 +68,7 @@ impl History {
             batches.push(end);
         }
         for batch in &mut batches {
-            batch.producer = Some(Producer {
-                id: PRODUCER.0,
-                epoch: PRODUCER.1,
-                sequence: 0,
-            });
+            batch.producer = Some(Producer::new(PRODUCER.0, PRODUCER.1, 0));
         }
         let mut given = fetched(2 + i64::from(marker.is_some()), batches);
         given.last_stable = last_stable;
@@ -172,11 +163,7 @@ fn pending_offset_is_unstable_unless_another_producer_may_have_aborted_it() {
         let mut history = History::new(true, 0);
         passes(history.init((7, 5)));
         if is_contested {
-            history.rig.ask(Ask::Transaction(TransactionRequest::Init {
-                id: "x".into(),
-                known: None,
-                timeout_ms: 1_000,
-            }));
+            history.rig.ask(rig::init_transactions());
         }
         history.send_offset(Of {
             name: (1, 2),
