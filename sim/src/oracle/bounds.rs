@@ -18,7 +18,7 @@ pub fn step_budget(spent: Spent) -> Verdict {
     if within {
         return Ok(());
     }
-    fired(NAME, format!("a step exceeded its budget: {spent:?}"))
+    fired!("a step exceeded its budget: {spent:?}")
 }
 
 #[derive(Clone, Debug, Default)]
@@ -33,16 +33,12 @@ const BUDGET: i64 = 512 << 20;
 const AGED_CHANNEL_MS: i64 = 1_000;
 
 impl Oracle for ResourceBounds {
-    fn name(&self) -> &'static str {
-        BOUNDS
-    }
-
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
         let Some(broker) = scene.broker else {
             return Ok(());
         };
         if scene.script.aged && broker.has_unused_channel(AGED_CHANNEL_MS) {
-            return fired(BOUNDS, "the node retains an unused channel".to_owned());
+            return fired!(BOUNDS, "the node retains an unused channel");
         }
         let mut gauges = Gauges::default();
         ottla_machine::Machine::inspect(broker, &mut gauges);
@@ -63,11 +59,9 @@ impl Gauges {
         let budget = set("queued.max.request.bytes").unwrap_or(BUDGET);
         let most = set("max.connections").unwrap_or(i64::MAX);
         if self.held > budget + OVER || self.held < 0 || self.connections > most {
-            return fired(
+            return fired!(
                 BOUNDS,
-                format!(
-                    "the node has {self:?}; the limits are {budget} bytes and {most} connections"
-                ),
+                "the node has {self:?}; the limits are {budget} bytes and {most} connections"
             );
         }
         Ok(())

@@ -39,10 +39,6 @@ pub struct Convergence {
 }
 
 impl Oracle for Convergence {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             _ if scene.ledger.rolled_back => {}
@@ -136,7 +132,7 @@ impl Convergence {
                 && (truth.highest_start..*newer).contains(&offset)
             {
                 let what = format!("has record {offset}, but not {newer}, which replaced it");
-                return fired(NAME, format!("{}: node {node} {what}", truth.log.dir));
+                return fired!("{}: node {node} {what}", truth.log.dir);
             }
         }
         Ok(())
@@ -159,7 +155,7 @@ impl Convergence {
                 && !own.contains_key(key)
             {
                 let what = format!("removed tombstone {offset} while a replica was away");
-                return fired(NAME, format!("{}: node {leader} {what}", truth.log.dir));
+                return fired!("{}: node {leader} {what}", truth.log.dir);
             }
         }
         Ok(())

@@ -35,10 +35,6 @@ pub struct IsrChanges {
 }
 
 impl Oracle for IsrChanges {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         let node = scene.node;
         match seen {
@@ -48,10 +44,7 @@ impl Oracle for IsrChanges {
                     let earlier = self.unanswered.insert((node, *basis), members.clone());
                     if let Some(earlier) = earlier.filter(|it| it != members) {
                         let name = scene.name(basis.partition);
-                        return fired(
-                            NAME,
-                            format!("{name}: {earlier:?} was retried as {members:?}"),
-                        );
+                        return fired!("{name}: {earlier:?} was retried as {members:?}");
                     }
                 }
                 RpcEvent::IsrDecided => self.forget(node),
@@ -111,11 +104,8 @@ impl IsrChanges {
             let member = (*id, self.image.broker(*id).map_or(-1, |it| it.epoch));
             if !proposed.is_some_and(|it| it.contains(&member)) {
                 let name = scene.name(partition);
-                return fired(
-                    NAME,
-                    format!(
-                        "{name}: {member:?} joined the ISR, but its leader proposed {proposed:?}"
-                    ),
+                return fired!(
+                    "{name}: {member:?} joined the ISR, but its leader proposed {proposed:?}"
                 );
             }
         }

@@ -44,10 +44,6 @@ pub struct Markers {
 }
 
 impl Oracle for Markers {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
@@ -58,17 +54,14 @@ impl Oracle for Markers {
             }
             Seen::Rpc(rpc) => self.on_rpc(rpc),
             Seen::Answered(_, Reply::Transaction(reply)) if grants_unusable_epoch(reply) => {
-                fired(NAME, format!("no marker can bump the epoch of {reply:?}"))
+                fired!("no marker can bump the epoch of {reply:?}")
             }
             Seen::Answered(asked, Reply::Transaction(reply))
                 if !self.has_logged(&asked.ask, reply) =>
             {
-                fired(
-                    NAME,
-                    format!(
-                        "request #{} got {reply:?} before that was committed",
-                        asked.number
-                    ),
+                fired!(
+                    "request #{} got {reply:?} before that was committed",
+                    asked.number
                 )
             }
             _ => Ok(()),
@@ -112,10 +105,7 @@ impl Markers {
             };
             for (before, after) in transitions {
                 if !may_follow(before.as_ref(), after.as_ref()) {
-                    return fired(
-                        NAME,
-                        format!("the coordinator went from {before:?} to {after:?}"),
-                    );
+                    return fired!("the coordinator went from {before:?} to {after:?}");
                 }
                 if let Some(ongoing) = after.as_ref().filter(|it| it.status == ONGOING) {
                     let partitions = ongoing.partitions.iter().cloned();
@@ -130,10 +120,7 @@ impl Markers {
                 if let Some(marker) =
                     in_flight.find(|it| Some((it.producer, it.coordinator_epoch)) == of)
                 {
-                    return fired(
-                        NAME,
-                        format!("a transaction completed while {marker:?} is in flight"),
-                    );
+                    return fired!("a transaction completed while {marker:?} is in flight");
                 }
             }
         }
@@ -177,16 +164,10 @@ impl Markers {
                     .iter()
                     .find(|it| !self.logged.contains(&(it.producer, status(it))))
                 {
-                    return fired(
-                        NAME,
-                        format!("{early:?} was sent before its decision was committed"),
-                    );
+                    return fired!("{early:?} was sent before its decision was committed");
                 }
                 if let Some(earlier) = self.in_flight.insert(rpc.link, markers.clone()) {
-                    return fired(
-                        NAME,
-                        format!("{markers:?} wait in a socket behind {earlier:?}"),
-                    );
+                    return fired!("{markers:?} wait in a socket behind {earlier:?}");
                 }
             }
             RpcEvent::MarkersEnded => _ = self.in_flight.remove(&rpc.link),
@@ -244,10 +225,7 @@ impl Markers {
             it.producer.0 == id && bumps != 0 && (bumps != 1 || it.status == ONGOING)
         };
         match self.log.values().find(is_other) {
-            Some(other) => fired(
-                NAME,
-                format!("a batch of epoch {epoch} was added to {other:?}"),
-            ),
+            Some(other) => fired!("a batch of epoch {epoch} was added to {other:?}"),
             None => Ok(()),
         }
     }
@@ -272,12 +250,9 @@ impl Markers {
             return Ok(());
         }
         let logged = self.log.values().find(|it| it.producer.0 == producer);
-        fired(
-            NAME,
-            format!(
-                "{} has open records of producer {producer}, but its coordinator has {logged:?}",
-                truth.log.dir
-            ),
+        fired!(
+            "{} has open records of producer {producer}, but its coordinator has {logged:?}",
+            truth.log.dir
         )
     }
 
@@ -306,12 +281,7 @@ impl Markers {
             return Ok(());
         }
         let (dir, offset) = (&truth.log.dir, marker.header.base_offset);
-        fired(
-            NAME,
-            format!(
-                "{dir}: the marker at offset {offset} has coordinator epoch {epoch} after {newer}"
-            ),
-        )
+        fired!("{dir}: the marker at offset {offset} has coordinator epoch {epoch} after {newer}")
     }
 
     fn check_marker(
@@ -331,11 +301,8 @@ impl Markers {
             return Ok(());
         }
         let dir = &scene.observer.partitions[&partition].log.dir;
-        fired(
-            NAME,
-            format!(
-                "{dir}: the {kind} marker at offset {offset} ends a transaction of producer {producer} whose status is {status:?}"
-            ),
+        fired!(
+            "{dir}: the {kind} marker at offset {offset} ends a transaction of producer {producer} whose status is {status:?}"
         )
     }
 }

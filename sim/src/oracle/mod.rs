@@ -303,11 +303,6 @@ fn fetch_offset(asked: &SentRequest, named: &Named) -> Option<i64> {
 
 /// A set of rules that a run must follow.
 pub trait Oracle {
-    /// Unused: each [`Violation`] carries its oracle's name.
-    fn name(&self) -> &'static str {
-        ""
-    }
-
     /// Checks an event.
     fn see(&mut self, _scene: &Scene<'_>, _seen: &Seen<'_>) -> Verdict {
         Ok(())

@@ -36,10 +36,6 @@ pub struct Monitoring {
 }
 
 impl Oracle for Monitoring {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         let applied = || scene.broker.map(|broker| broker.image().offset);
         match seen {
@@ -62,7 +58,7 @@ impl Oracle for Monitoring {
             }
             Seen::Started { .. } => self.warnings[index(scene.node)].clear(),
             Seen::Warned(text) if text.contains("format 1") && text.contains("damaged") => {
-                return fired(NAME, format!("a warning blames a healthy leader: {text}"));
+                return fired!("a warning blames a healthy leader: {text}");
             }
             Seen::Warned(text) => self.warnings[index(scene.node)].push_str(text),
             Seen::Tick => {
@@ -97,12 +93,9 @@ impl Oracle for Monitoring {
             );
             let expected = (assignment.leader == scene.node).then(|| truth.log.end());
             if reported != expected && !truth.unclean {
-                return fired(
-                    NAME,
-                    format!(
-                        "the end offset of {} is reported as {reported:?}, not {expected:?}",
-                        truth.log.dir
-                    ),
+                return fired!(
+                    "the end offset of {} is reported as {reported:?}, not {expected:?}",
+                    truth.log.dir
                 );
             }
             for (name, group) in broker.groups().flat_map(|(_, groups, _)| groups.groups()) {
@@ -110,12 +103,9 @@ impl Oracle for Monitoring {
                     .get("kafka_consumergroup_lag", name, &topic.name, index)
                     .is_some();
                 if group.commit(&topic.name, index).is_some() && !has_lag {
-                    return fired(
-                        NAME,
-                        format!(
-                            "group {name} has an offset for {}, but no lag",
-                            truth.log.dir
-                        ),
+                    return fired!(
+                        "group {name} has an offset for {}, but no lag",
+                        truth.log.dir
                     );
                 }
             }
@@ -136,10 +126,7 @@ impl Monitoring {
             if dynamic.is_some_and(|it| **it != **value)
                 && !self.warnings[index(scene.node)].contains(name)
             {
-                return fired(
-                    NAME,
-                    format!("{name}={value} is overridden without a warning"),
-                );
+                return fired!("{name}={value} is overridden without a warning");
             }
         }
         Ok(())
@@ -164,10 +151,7 @@ impl Monitoring {
             .any(|voters| voters.iter().all(|(id, _)| *id == node.id))
         {
             true => Ok(()),
-            false => fired(
-                NAME,
-                format!("node {} is isolated, but reports that it is ready", node.id),
-            ),
+            false => fired!("node {} is isolated, but reports that it is ready", node.id),
         }
     }
 }
@@ -188,12 +172,9 @@ fn check_offline_replicas(scene: &Scene<'_>, topic: &TopicMetadata) -> Verdict {
                 .is_some_and(|it| !it.fenced && it.dirs.contains(dir));
             if is_online == topic.offline.contains(&(index, replica.0)) {
                 let state = if is_online { "online" } else { "offline" };
-                return fired(
-                    NAME,
-                    format!(
-                        "Metadata misreports the {state} replica of {}-{index} on node {replica}",
-                        topic.name
-                    ),
+                return fired!(
+                    "Metadata misreports the {state} replica of {}-{index} on node {replica}",
+                    topic.name
                 );
             }
         }

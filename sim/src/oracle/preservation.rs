@@ -38,10 +38,6 @@ pub struct Preservation {
 }
 
 impl Oracle for Preservation {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         if matches!(seen, Seen::DiskLost)
             && scene.observer.losses[index(scene.node)].is_some_and(|it| it.of_metadata.is_some())
@@ -68,7 +64,7 @@ impl Oracle for Preservation {
                 Ok(())
             }
             Seen::Warned(text) if text.contains("on an empty directory") => {
-                fired(NAME, format!("a warning advises discarding data: {text}"))
+                fired!("a warning advises discarding data: {text}")
             }
             Seen::Died { .. } => self.sweep(scene),
             Seen::Tick => scene
@@ -128,12 +124,9 @@ impl Oracle for Preservation {
                 compacted: false,
             };
             if let Err(why) = log.compare(scene.media, &mut cursor, required) {
-                return fired(
-                    NAME,
-                    format!(
-                        "the disk of node {node} is intact, but now its {} {why}",
-                        log.dir
-                    ),
+                return fired!(
+                    "the disk of node {node} is intact, but now its {} {why}",
+                    log.dir
                 );
             }
         }
@@ -151,10 +144,9 @@ impl Preservation {
             .iter()
             .filter(|(id, since, _)| *id == node.id && *since <= image.offset);
         match known.find(|(.., topic)| image.topic(*topic).is_none()) {
-            Some((id, _, topic)) => fired(
-                NAME,
-                format!("the disk of node {id} is intact, but topic {topic} is gone"),
-            ),
+            Some((id, _, topic)) => {
+                fired!("the disk of node {id} is intact, but topic {topic} is gone")
+            }
             None => Ok(()),
         }
     }

@@ -40,19 +40,12 @@ pub struct Progress {
 }
 
 impl Oracle for Progress {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         if let Seen::Answered(asked, Reply::Admin { error }) = seen
             && scene.at > asked.at.max(scene.script.horizon) + ADMIN_TIMEOUT
         {
             let number = asked.number;
-            return fired(
-                NAME,
-                format!("admin request #{number} timed out with error {error}"),
-            );
+            return fired!("admin request #{number} timed out with error {error}");
         }
         if !matches!(seen, Seen::Tick) {
             return Ok(());
@@ -84,10 +77,7 @@ impl Oracle for Progress {
                     subject.unwrap_or_default(),
                     healthy.iter().map(|id| id.0).collect::<Vec<_>>(),
                 );
-                return fired(
-                    NAME,
-                    format!("nodes {healthy:?} are healthy, but node {node} {what}{subject}"),
-                );
+                return fired!("nodes {healthy:?} are healthy, but node {node} {what}{subject}");
             }
         }
         Ok(())

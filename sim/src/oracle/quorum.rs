@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use ottla_machine::NodeId;
 use ottla_media::Media;
 
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::Seen;
 use crate::net::{Rpc, RpcEvent, Vote};
 use crate::observer::{
@@ -50,10 +50,6 @@ pub struct Quorum {
 }
 
 impl Oracle for Quorum {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         let node = index(scene.node);
         match seen {
@@ -96,12 +92,9 @@ impl Oracle for Quorum {
         let cursor = &mut self.matching[index(scene.node)];
         let to = view.high_watermark.0.min(scene.observer.metadata.log.end());
         match has_committed(scene, scene.node, cursor, to, false) {
-            Err(why) => fired(
-                NAME,
-                format!(
-                    "below its high watermark, the metadata log of node {} {why}",
-                    scene.node
-                ),
+            Err(why) => fired!(
+                "below its high watermark, the metadata log of node {} {why}",
+                scene.node
             ),
             Ok(()) => Ok(()),
         }
@@ -112,15 +105,13 @@ impl Quorum {
     fn on_rpc(&mut self, scene: &Scene<'_>, rpc: &Rpc) -> Verdict {
         let (from, to) = (rpc.from, rpc.to);
         match rpc.event {
-            RpcEvent::UnofferedVersion(key, version) => fired(
-                NAME,
-                format!("node {from} sent {key} v{version} to node {to}, which does not offer it"),
-            ),
-            RpcEvent::UnofferedApi(key) => fired(NAME, format!("controller {to} lacks {key}")),
-            RpcEvent::InvalidConfigForwarded => fired(
-                NAME,
-                format!("node {from} forwarded an invalid broker config"),
-            ),
+            RpcEvent::UnofferedVersion(key, version) => {
+                fired!("node {from} sent {key} v{version} to node {to}, which does not offer it")
+            }
+            RpcEvent::UnofferedApi(key) => fired!("controller {to} lacks {key}"),
+            RpcEvent::InvalidConfigForwarded => {
+                fired!("node {from} forwarded an invalid broker config")
+            }
             RpcEvent::VoteGranted(vote) => {
                 let epoch = vote.epoch;
                 self.received.entry((from, epoch)).or_default().push(to);
@@ -128,10 +119,7 @@ impl Quorum {
                     && let Err(why) =
                         has_committed(scene, to, &mut LogCursor::default(), end, false)
                 {
-                    return fired(
-                        NAME,
-                        format!("node {to} lost its disk and voted, but its metadata log {why}"),
-                    );
+                    return fired!("node {to} lost its disk and voted, but its metadata log {why}");
                 }
                 if self.has_lost_disk[index(to)] && scene.observer.losses[index(to)].is_some() {
                     // The vote may be from before the loss.
@@ -145,15 +133,10 @@ impl Quorum {
                 if rivals.next().is_none() && !self.leaders.contains_key(&epoch) {
                     check_candidate(scene, rpc, vote)?;
                 }
-                match has_synced_vote(scene, to, epoch) {
-                    true => Ok(()),
-                    false => fired(
-                        NAME,
-                        format!(
-                            "node {to} voted for {from} in epoch {epoch} without syncing the vote"
-                        ),
-                    ),
-                }
+                require!(
+                    has_synced_vote(scene, to, epoch),
+                    "node {to} voted for {from} in epoch {epoch} without syncing the vote"
+                )
             }
             _ => Ok(()),
         }
@@ -167,13 +150,10 @@ impl Quorum {
             return Ok(());
         };
         let [stored, voted, _] = election_state(scene.media);
-        match stored > *epoch || (stored, voted) == (*epoch, candidate.0) {
-            true => Ok(()),
-            false => fired(
-                NAME,
-                format!("node {node} has forgotten its vote for {candidate} in epoch {epoch}"),
-            ),
-        }
+        require!(
+            stored > *epoch || (stored, voted) == (*epoch, candidate.0),
+            "node {node} has forgotten its vote for {candidate} in epoch {epoch}"
+        )
     }
 
     /// Checks the uncommitted voter changes in the controller's log.
@@ -193,10 +173,7 @@ impl Quorum {
         let mut removed = old.iter().filter(|it| !new.contains(it));
         let changes = removed.clone().count() + new.iter().filter(|it| !old.contains(it)).count();
         if leads && (changes > 1 || !rest.is_empty()) {
-            return fired(
-                NAME,
-                format!("node {node} changes several voters at once: {sets:?}"),
-            );
+            return fired!("node {node} changes several voters at once: {sets:?}");
         }
         // The removal follows the loss of the disk, so it cannot count on a node that left before.
         let Some((since, _)) = removed.find_map(|(id, _)| self.emptied[index(*id)]) else {
@@ -208,21 +185,17 @@ impl Quorum {
                 .away_since(id, scene.at)
                 .is_none_or(|at| since < at)
         };
-        match is_majority(new, may_be_live) {
-            true => Ok(()),
-            false => fired(
-                NAME,
-                format!("node {node} removed a voter, and {new:?} have no live majority"),
-            ),
-        }
+        require!(
+            is_majority(new, may_be_live),
+            "node {node} removed a voter, and {new:?} have no live majority"
+        )
     }
 
     fn vote(&mut self, voter: NodeId, epoch: i32, candidate: NodeId) -> Verdict {
         match self.votes.insert((voter, epoch), candidate) {
-            Some(other) if other != candidate => fired(
-                NAME,
-                format!("node {voter} voted for both {other} and {candidate} in epoch {epoch}"),
-            ),
+            Some(other) if other != candidate => {
+                fired!("node {voter} voted for both {other} and {candidate} in epoch {epoch}")
+            }
             _ => Ok(()),
         }
     }
@@ -230,29 +203,20 @@ impl Quorum {
     fn on_elected(&mut self, scene: &Scene<'_>, epoch: i32) -> Verdict {
         let (node, metadata) = (scene.node, &scene.observer.metadata);
         if let Some(other) = self.leaders.insert(epoch, node) {
-            return fired(
-                NAME,
-                format!("nodes {other} and {node} both lead epoch {epoch}"),
-            );
+            return fired!("nodes {other} and {node} both lead epoch {epoch}");
         }
         self.vote(node, epoch, node)?;
         let received = self.received.remove(&(node, epoch)).unwrap_or_default();
         let sets = metadata.voter_sets(scene.media);
         let has_voted = |voter: NodeId| voter == node || received.contains(&voter);
         if !sets.is_empty() && !sets.iter().any(|voters| is_majority(voters, has_voted)) {
-            return fired(
-                NAME,
-                format!(
-                    "node {node} leads epoch {epoch} with only its own vote and those of {received:?}"
-                ),
+            return fired!(
+                "node {node} leads epoch {epoch} with only its own vote and those of {received:?}"
             );
         }
         let to = metadata.log.end_before_epoch(epoch);
         match has_committed(scene, node, &mut self.matching[index(node)], to, false) {
-            Err(why) => fired(
-                NAME,
-                format!("node {node} leads epoch {epoch}, but its metadata log {why}"),
-            ),
+            Err(why) => fired!("node {node} leads epoch {epoch}, but its metadata log {why}"),
             Ok(()) => Ok(()),
         }
     }
@@ -281,11 +245,8 @@ impl Quorum {
             return Ok(());
         }
         let node = scene.node;
-        fired(
-            NAME,
-            format!(
-                "node {node} committed metadata up to offset {end}, which no majority of the voters has synced"
-            ),
+        fired!(
+            "node {node} committed metadata up to offset {end}, which no majority of the voters has synced"
         )
     }
 }
@@ -305,12 +266,9 @@ fn check_candidate(scene: &Scene<'_>, rpc: &Rpc, vote: Vote) -> Verdict {
     let last = cursor.read(voter.media, METADATA_DIR, i64::MAX).pop();
     let own = last.map(|it| (it.header.partition_leader_epoch, it.header.next_offset()));
     match own.filter(|own| own.1 == view.assigned.0 && own.0 < vote.epoch && *own > vote.log_end) {
-        Some(own) => fired(
-            NAME,
-            format!(
-                "node {} ends at {own:?}, but granted {vote:?} of node {candidate}",
-                voter.id
-            ),
+        Some(own) => fired!(
+            "node {} ends at {own:?}, but granted {vote:?} of node {candidate}",
+            voter.id
         ),
         None => Ok(()),
     }
@@ -329,12 +287,9 @@ fn check_commit_epoch(scene: &Scene<'_>, commit: &MetadataCommit) -> Verdict {
         .iter()
         .any(|it| it.header.partition_leader_epoch == epoch)
     {
-        true => fired(
-            NAME,
-            format!(
-                "the leader of epoch {epoch} committed only batches up to epoch {}",
-                commit.epoch
-            ),
+        true => fired!(
+            "the leader of epoch {epoch} committed only batches up to epoch {}",
+            commit.epoch
         ),
         false => Ok(()),
     }
@@ -357,13 +312,11 @@ fn check_resigned(scene: &Scene<'_>, node: &NodeView<'_>) -> Verdict {
     }
     let is_reachable = |id| id == node.id || !away.contains(&id) && !away.contains(&node.id);
     let sets = scene.observer.metadata.voter_sets(node.media);
-    match sets.iter().any(|voters| is_majority(voters, is_reachable)) {
-        true => Ok(()),
-        false => fired(
-            NAME,
-            format!("node {} still leads, but {away:?} are away", node.id),
-        ),
-    }
+    require!(
+        sets.iter().any(|voters| is_majority(voters, is_reachable)),
+        "node {} still leads, but {away:?} are away",
+        node.id
+    )
 }
 
 /// The batches on the node's disk that follow the committed ones.

@@ -14,24 +14,16 @@ pub struct Replies;
 const NAME: &str = "replies";
 
 impl Oracle for Replies {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Garbled { client, what } => fired(NAME, format!("client {client}: {what}")),
+            Seen::Garbled { client, what } => fired!("client {client}: {what}"),
             Seen::Answered(asked, reply) => match (&asked.ask, reply) {
-                (Ask::Produce { acks: 0, .. }, _) => fired(
-                    NAME,
-                    format!("request #{} with acks=0 got a response", asked.number),
-                ),
+                (Ask::Produce { acks: 0, .. }, _) => {
+                    fired!("request #{} with acks=0 got a response", asked.number)
+                }
                 (_, reply) if times_out(reply) && !scene.script.is_cluster() => {
                     let number = asked.number;
-                    fired(
-                        NAME,
-                        format!("request #{number} timed out on a single node"),
-                    )
+                    fired!("request #{number} timed out on a single node")
                 }
                 (Ask::Produce { parts, .. }, Reply::Produce { parts: answers }) => {
                     let asked = parts.iter().map(|(named, _)| named);
@@ -50,10 +42,9 @@ impl Oracle for Replies {
                         .iter()
                         .find(|(named, _)| !wanted.iter().any(|(wanted, ..)| same(wanted, named)));
                     match stray {
-                        Some((named, _)) => fired(
-                            NAME,
-                            format!("{}-{} was not requested", named.topic, named.index),
-                        ),
+                        Some((named, _)) => {
+                            fired!("{}-{} was not requested", named.topic, named.index)
+                        }
                         None => Ok(()),
                     }
                 }
@@ -87,21 +78,16 @@ fn all<'a>(
             .filter(|answer| same(named, answer))
             .count();
         if times != 1 {
-            return fired(
-                NAME,
-                format!(
-                    "{}-{} is in the response {times} times",
-                    named.topic, named.index
-                ),
+            return fired!(
+                "{}-{} is in the response {times} times",
+                named.topic,
+                named.index
             );
         }
     }
     let more = answered.count();
     if more != count {
-        return fired(
-            NAME,
-            format!("the request has {count} partitions, the response {more}"),
-        );
+        return fired!("the request has {count} partitions, the response {more}");
     }
     Ok(())
 }

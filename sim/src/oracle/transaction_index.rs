@@ -58,10 +58,6 @@ pub struct TransactionIndex {
 }
 
 impl Oracle for TransactionIndex {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         let Seen::Cluster(ClusterEvent::Committed(partition, batches)) = seen else {
             return Ok(());
@@ -141,11 +137,8 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
             .map(|it| (it.base_offset, it.producer_id, it.is_control()))
             .collect();
         let actual = replica.last_stable;
-        return fired(
-            NAME,
-            format!(
-                "{dir}: the last stable offset is {actual}, not in {expected}..={highest}; up to the high watermark {end}, the offsets, producers and markers are {batches:?}"
-            ),
+        return fired!(
+            "{dir}: the last stable offset is {actual}, not in {expected}..={highest}; up to the high watermark {end}, the offsets, producers and markers are {batches:?}"
         );
     }
     match is_compacted {

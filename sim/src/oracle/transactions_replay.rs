@@ -26,10 +26,6 @@ pub struct TransactionsReplay {
 }
 
 impl Oracle for TransactionsReplay {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         let is_ours = |partition| {
             scene
@@ -93,12 +89,9 @@ impl Oracle for TransactionsReplay {
                 .find(|key| held.get(*key) != logged.get(*key))
             {
                 let (held, logged) = (held.get(key), logged.get(key));
-                return fired(
-                    NAME,
-                    format!(
-                        "node {} has {held:?} for {key:.20}, but its log says {logged:?}",
-                        scene.node
-                    ),
+                return fired!(
+                    "node {} has {held:?} for {key:.20}, but its log says {logged:?}",
+                    scene.node
                 );
             }
         }
