@@ -68,13 +68,13 @@ pub(super) enum Focus {
 
 impl Focus {
     pub(super) fn draw(stream: &mut Stream, size: Profile, topology: &Topology) -> Focus {
-        match (size, stream.below(12)) {
+        match (size, stream.below(14)) {
             (Profile::Quorum, _) | (Profile::Cluster, 0 | 1) => Focus::Metadata,
             // Voters that lost their disks must write a new history before it can conflict.
             (Profile::Cluster, 2 | 5 | 8 | 10) if topology.exceeds_tolerance => Focus::Metadata,
             (Profile::Cluster, 2..=4) => Focus::Replication,
             (Profile::Cluster, 5..=7) => Focus::Transactions,
-            (Profile::Cluster, 8 | 9) => Focus::Coordinators,
+            (Profile::Cluster, 8 | 9 | 12 | 13) => Focus::Coordinators,
             _ => Focus::Everything,
         }
     }
@@ -205,6 +205,10 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
         settings.push(("offsets.topic.replication.factor", replicas));
         settings.push(("transaction.state.log.replication.factor", replicas));
         settings.push(("share.coordinator.state.topic.replication.factor", replicas));
+    }
+    if focus == Focus::Coordinators && !stream.one_in(3) {
+        // The one coordinator that moves then has all transactions.
+        settings.push(("transaction.state.log.num.partitions", 1));
     }
     add_chores(stream, focus, &script.topology, &mut settings);
     script.settings.extend(

@@ -128,35 +128,12 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
         nodes: script.topology.nodes.len() as u64,
         faults: Vec::new(),
     };
-    // A cluster that is down most of the time makes few decisions.
-    let most = (2 + 2 * script.horizon / longest).min(16);
-    for _ in 0..generator.stream.size(2, most) {
-        let earliest = if generator.stream.one_in(16) {
-            0
-        } else {
-            STARTUP
-        };
-        let at = generator.stream.within(earliest, script.horizon);
-        generator.episode(at);
-    }
-    generator.background(script);
-    generator.slow_requests(script.horizon);
-    if profile != Profile::Network && !script.topology.exceeds_tolerance {
-        generator.degraded_losses(script.horizon);
-    }
-    if loses_quorum {
-        generator.lose_quorum(script);
-    } else if generator
-        .stream
-        .one_in(if focus == Focus::Metadata { 2 } else { 4 })
-    {
-        generator.churn(profile, script);
-    }
-    if generator
-        .stream
-        .one_in(if focus == Focus::Share { 20 } else { 5 })
-    {
-        script.horizon = generator.outage(script);
+    // Outages starve the workload, so some coordinators move on nodes that are only slow.
+    let is_only_slow = focus == Focus::Coordinators && generator.stream.coin();
+    generator.slowness(script.horizon, is_only_slow);
+    match is_only_slow {
+        true => script.faults.clear(),
+        false => generator.failures(profile, loses_quorum, script),
     }
     script.faults.append(&mut generator.faults);
     script.faults.retain(|fault| fault.at < script.horizon);
@@ -247,6 +224,31 @@ struct Generator<'a> {
 }
 
 impl Generator<'_> {
+    /// Adds the faults that take nodes, disks or connections away. They may extend the horizon.
+    fn failures(&mut self, profile: Profile, loses_quorum: bool, script: &mut Script) {
+        // A cluster that is down most of the time makes few decisions.
+        let most = (2 + 2 * script.horizon / self.longest).min(16);
+        for _ in 0..self.stream.size(2, most) {
+            let earliest = if self.stream.one_in(16) { 0 } else { STARTUP };
+            let at = self.stream.within(earliest, script.horizon);
+            self.episode(at);
+        }
+        self.background(script);
+        if profile != Profile::Network && !script.topology.exceeds_tolerance {
+            self.degraded_losses(script.horizon);
+        }
+        let churn_odds = if self.focus == Focus::Metadata { 2 } else { 4 };
+        if loses_quorum {
+            self.lose_quorum(script);
+        } else if self.stream.one_in(churn_odds) {
+            self.churn(profile, script);
+        }
+        let outage_odds = if self.focus == Focus::Share { 20 } else { 5 };
+        if self.stream.one_in(outage_odds) {
+            script.horizon = self.outage(script);
+        }
+    }
+
     /// Adds up to four faults that occur together, or wait for the same event.
     fn episode(&mut self, at: Nanos) {
         let trigger = match (self.stream.below(14), self.focus) {
@@ -336,15 +338,6 @@ impl Generator<'_> {
             self.add(at, aim, Fault::Kill { effects: None }).down =
                 self.stream.size(4 * SECOND, horizon);
         }
-        if self.stream.below(12)
-            < if self.focus == Focus::Coordinators {
-                9
-            } else {
-                1
-            }
-        {
-            self.add(STARTUP, Aim::All, Fault::SlowReads { lasts: horizon });
-        }
         // One or two kinds of request fail or stall again and again.
         for _ in 0..self.stream.below(3) + u64::from(self.focus == Focus::Transactions) {
             let trigger = Trigger::Request(self.request());
@@ -364,13 +357,17 @@ impl Generator<'_> {
         }
     }
 
-    /// Makes a few kinds of request slow, so that they are in flight when other things happen.
-    fn slow_requests(&mut self, lasts: Nanos) {
-        let kinds = match self.focus {
-            Focus::Coordinators => self.stream.within(1, 3),
-            Focus::Transactions => self.stream.below(3),
-            _ => self.stream.one_in(6).into(),
+    /// Slows disk reads and some kinds of request, so that they overlap with other events.
+    fn slowness(&mut self, lasts: Nanos, is_only_slow: bool) {
+        let (kinds, has_slow_reads) = match self.focus {
+            _ if is_only_slow => (3, self.stream.coin()),
+            Focus::Coordinators => (self.stream.below(2), !self.stream.one_in(4)),
+            Focus::Transactions => (self.stream.below(3), self.stream.one_in(12)),
+            _ => (self.stream.one_in(6).into(), self.stream.one_in(12)),
         };
+        if has_slow_reads {
+            self.add(STARTUP, Aim::All, Fault::SlowReads { lasts });
+        }
         for _ in 0..kinds {
             let (key, delay) = (self.request(), self.stream.size(30 * MS, SECOND));
             self.add(STARTUP, Aim::All, Fault::SlowRequests { key, delay, lasts });

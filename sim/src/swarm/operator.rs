@@ -55,8 +55,10 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
         repeat(stream, count, &|stream| {
             reassign(stream, script, &hot, fixed)
         });
-    }
-    if focus == Focus::Groups && script.is_cluster() && stream.coin() {
+        if stream.coin() {
+            move_during_transactions(stream, script, hot[0], &mut ops);
+        }
+    } else if focus == Focus::Groups && script.is_cluster() && stream.coin() {
         let (topic, count) = (Place::OFFSETS, stream.size(2, 16));
         let hot = [0, 1].map(|partition| Place { topic, partition });
         repeat(stream, count, &|stream| reassign(stream, script, &hot, 0));
@@ -87,6 +89,25 @@ pub(super) fn add_inspector(stream: &mut Stream, script: &mut Script) {
     });
     let ops = ops.collect();
     add_client(script, false, ops);
+}
+
+/// Moves a coordinator's partition several times in a row while a transaction is in progress.
+fn move_during_transactions(
+    stream: &mut Stream,
+    script: &Script,
+    place: Place,
+    ops: &mut Vec<(Nanos, Operation)>,
+) {
+    let all = script.clients.iter().flat_map(|client| &client.ops);
+    let transactions = all.filter(|op| matches!(op.what, Operation::Transact { .. }));
+    let starts: Vec<Nanos> = transactions.map(|op| op.at).collect();
+    for _ in 0..starts.len().min(16) {
+        let mut at = *stream.pick(&starts);
+        for _ in 0..4 {
+            at += stream.size(5 * MS, 200 * MS);
+            ops.push((at, reassign(stream, script, &[place], 1)));
+        }
+    }
 }
 
 /// A partition of the transaction log, and sometimes one of the offsets topic.

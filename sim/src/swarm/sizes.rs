@@ -48,7 +48,7 @@ pub(super) fn enlarge(stream: &mut Stream, focus: Focus, script: &mut Script) {
                 }
                 Operation::Transact { id, .. } if has_long_ids => {
                     if long_ids.len() < LONG_IDS && !long_ids.contains_key(id) {
-                        long_ids.insert(*id, size(stream, 1_001, 20_000) as u32);
+                        long_ids.insert(*id, size(stream, 2_048, 30_000) as u32);
                     }
                     *id = *long_ids.get(id).unwrap_or(id);
                 }
