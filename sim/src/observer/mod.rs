@@ -107,8 +107,8 @@ pub enum ClusterEvent {
         /// Its new state.
         after: Assignment,
     },
-    /// The node has proposed this ISR to its own controller, which needs no request.
-    IsrProposedLocally(IsrBasis, Vec<(NodeId, i64)>),
+    /// The node has proposed this ISR, with each member's broker epoch.
+    IsrProposed(IsrBasis, Vec<(NodeId, i64)>),
     /// The node has started to lead the partition in its current leader epoch.
     LeaderEstablished(Partition),
     /// The node has advanced the partition's high watermark past these batches of its disk.
@@ -427,7 +427,7 @@ impl Observer {
                     describe_assignment(after)
                 )
             }
-            ClusterEvent::IsrProposedLocally(basis, members) => {
+            ClusterEvent::IsrProposed(basis, members) => {
                 format!("proposes {members:?} for {}", name(&basis.partition))
             }
             ClusterEvent::LeaderEstablished(partition) => format!("leads {}", name(partition)),

@@ -15,7 +15,7 @@ use ottla_metadata::Image;
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
 use crate::net::{IsrBasis, RpcEvent};
-use crate::observer::{Assignment, ClusterEvent, ReplicaState};
+use crate::observer::{Assignment, ClusterEvent};
 
 const NAME: &str = "isr-changes";
 
@@ -29,11 +29,6 @@ pub struct IsrChanges {
     proposed: BTreeMap<IsrBasis, BTreeSet<(NodeId, i64)>>,
     /// Each leader's proposals since its last response.
     unanswered: BTreeMap<(NodeId, IsrBasis), Members>,
-    /// The nodes that were active controllers after their last turn.
-    controllers: BTreeSet<NodeId>,
-    /// The states of the partitions that a controller led when it resigned. It may have accepted
-    /// and dropped its own proposal in that settle, where the probe cannot see it.
-    unobserved: BTreeSet<(Partition, i32)>,
     /// The metadata before and after the batch that is being checked.
     previous: Image,
     image: Image,
@@ -55,7 +50,7 @@ impl Oracle for IsrChanges {
                 RpcEvent::IsrDecided => self.forget(node),
                 _ => {}
             },
-            Seen::Cluster(ClusterEvent::IsrProposedLocally(basis, members)) => {
+            Seen::Cluster(ClusterEvent::IsrProposed(basis, members)) => {
                 self.proposed.entry(*basis).or_default().extend(members);
             }
             Seen::Died { .. } | Seen::Cluster(ClusterEvent::Elected { .. }) => self.forget(node),
@@ -68,19 +63,6 @@ impl Oracle for IsrChanges {
                 after,
             }) => return self.check_admissions(scene, *partition, before, after),
             _ => {}
-        }
-        Ok(())
-    }
-
-    fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
-        let log = scene.broker.and_then(|it| it.metadata_log());
-        if log.is_some_and(|it| it.leads) {
-            self.controllers.insert(scene.node);
-        } else if self.controllers.remove(&scene.node) && log.is_some() {
-            let all = scene.observer.assignments();
-            let led = all.filter(|(.., it)| it.leader == scene.node);
-            self.unobserved
-                .extend(led.map(|(partition, _, it)| (partition, it.partition_epoch)));
         }
         Ok(())
     }
@@ -120,11 +102,7 @@ impl IsrChanges {
         let is_admitted = |id: &&NodeId| !before.isr.contains(id) && !is_elected(**id);
         for id in after.isr.iter().filter(is_admitted) {
             let member = (*id, self.image.broker(*id).map_or(-1, |it| it.epoch));
-            let is_unobserved = *id != after.leader
-                && self
-                    .unobserved
-                    .contains(&(partition, basis.partition_epoch));
-            if !proposed.map_or(is_unobserved, |it| it.contains(&member)) {
+            if !proposed.is_some_and(|it| it.contains(&member)) {
                 let name = scene.name(partition);
                 return fired!(
                     "{name}: {member:?} joined the ISR, but its leader proposed {proposed:?}"

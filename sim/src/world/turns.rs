@@ -1,7 +1,7 @@
 //! Schedules the turns of each node, and passes their results to the observer and the oracles.
 
 use ottla_broker::{Broker, BrokerReply, LogPhase, StopReason};
-use ottla_machine::{DiskOp, Effect, Event, Level, NodeId, Output, Spent};
+use ottla_machine::{DiskOp, Effect, Event, Level, NodeId, Output, Spent, Time};
 
 use super::process::{TurnOutcome, Watch};
 use super::{Counts, World};
@@ -36,27 +36,19 @@ struct Watcher<'a> {
     replicas: Vec<ReplicaState>,
     /// Those that do not lead, including closing ones and those being deleted.
     followers: Vec<FollowerState>,
-    /// The [`local_proposals`] before the turn, followed by its new ones. A proposal may be
-    /// committed in the turn that makes it.
-    proposals: Vec<Proposal>,
     verdict: Verdict,
 }
 
-/// A proposed ISR, with the broker epoch of each member.
-type Proposal = (IsrBasis, Vec<(NodeId, i64)>);
-
-/// The ISR changes that a node is proposing to its own controller.
-fn local_proposals(broker: &Broker) -> impl Iterator<Item = Proposal> {
-    let all = broker.isr_proposals().iter();
-    let local = all.filter(|_| broker.metadata_log().is_some_and(|log| log.leads));
-    local.map(|it| {
+/// The ISR changes that a node has just proposed. Those to its own controller need no request.
+fn proposals(broker: &Broker, now: Time) -> impl Iterator<Item = ClusterEvent> {
+    broker.isr_proposals(now).iter().map(|it| {
         let (topic, index) = (it.partition.topic_id.0, it.partition.index);
         let basis = IsrBasis {
             partition: Partition { topic, index },
             leader_epoch: it.leader_epoch.0,
             partition_epoch: it.partition_epoch,
         };
-        (basis, it.isr.iter().map(|it| (it.node, it.epoch)).collect())
+        ClusterEvent::IsrProposed(basis, it.isr.iter().map(|it| (it.node, it.epoch)).collect())
     })
 }
 
@@ -116,11 +108,6 @@ impl Watch for Watcher<'_> {
             }
             self.replicas.retain(|it| it.partition != partition);
             self.replicas.extend(ReplicaState::of(&replica));
-        }
-        for proposal in local_proposals(broker) {
-            if !self.proposals.contains(&proposal) {
-                self.proposals.push(proposal);
-            }
         }
         self.stepped(spent)
     }
@@ -196,15 +183,13 @@ impl World {
             lines: &mut self.lines,
             replicas: Vec::new(),
             followers: Vec::new(),
-            proposals: local_proposals(&process.broker).collect(),
             verdict: Ok(()),
         };
-        let known = watcher.proposals.len();
         let clocks = self.clock.now(id, now, process.origin);
         let turned = process.turn(clocks, &mut self.around.outside(now, life), &mut watcher);
         let sweeps = process.turns.is_multiple_of(SWEEP);
         let (replicas, followers, verdict) = (watcher.replicas, watcher.followers, watcher.verdict);
-        let proposals = watcher.proposals.split_off(known);
+        let proposals: Vec<_> = proposals(&process.broker, clocks.mono).collect();
         self.note_failures();
         if self.node(id).replayed.is_some() {
             self.update_replayed(id);
@@ -226,8 +211,7 @@ impl World {
                 self.tell(Lane::Node(id), id, &Seen::Warned(&note.text));
             }
         }
-        for (basis, members) in proposals {
-            let event = ClusterEvent::IsrProposedLocally(basis, members);
+        for event in proposals {
             self.tell(Lane::Cluster, id, &Seen::Cluster(&event));
         }
         self.observe(id, &replicas, &followers);

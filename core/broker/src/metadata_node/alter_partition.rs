@@ -25,6 +25,10 @@ const MAX_PARTITIONS: usize = 1000;
 pub(super) struct IsrProposals {
     waiting: Vec<IsrProposal>,
     in_flight: Vec<IsrProposal>,
+    /// The proposals of the last turn that made any. The simulator cannot find them in the other
+    /// lists, because the local controller may respond within that turn.
+    latest: Vec<IsrProposal>,
+    latest_at: Option<Time>,
 }
 
 impl IsrProposals {
@@ -82,13 +86,21 @@ impl MetadataNode {
     /// Proposes a new ISR for a partition that this node leads.
     pub(crate) fn alter(&mut self, now: Now, proposal: IsrProposal, fx: &mut impl Emit) {
         self.due = Some(Time::ZERO);
-        self.isr_proposals.propose(proposal);
+        let proposals = &mut self.isr_proposals;
+        if proposals.latest_at.replace(now.mono) != Some(now.mono) {
+            proposals.latest = Vec::new();
+        }
+        proposals.latest.push(proposal.clone());
+        proposals.propose(proposal);
         self.send_alter_partition(now, fx);
     }
 
-    /// The proposals that the controller has not responded to yet.
-    pub(crate) fn proposals_in_flight(&self) -> &[IsrProposal] {
-        &self.isr_proposals.in_flight
+    /// The proposals that this node has made at this time, which is that of its latest turn.
+    pub(crate) fn proposals_at(&self, now: Time) -> &[IsrProposal] {
+        match self.isr_proposals.latest_at == Some(now) {
+            true => &self.isr_proposals.latest,
+            false => &[],
+        }
     }
 
     fn send_alter_partition(&mut self, now: Now, fx: &mut impl Emit) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_coordinator::Groups;
 use ottla_coordinator::share::ShareStates;
 use ottla_coordinator::transaction::Transactions;
-use ottla_machine::Offset;
+use ottla_machine::{Offset, Time};
 use ottla_metadata::Image;
 use ottla_shard::{IsrProposal, PartitionId, ReplicaView};
 
@@ -34,10 +34,10 @@ impl Broker {
         self.metadata_node.as_ref().map(MetadataNode::log_view)
     }
 
-    /// The ISR changes that this node has proposed, and that are not decided yet.
-    pub fn isr_proposals(&self) -> &[IsrProposal] {
+    /// The ISR changes that this node has proposed in its latest turn, which was at `now`.
+    pub fn isr_proposals(&self, now: Time) -> &[IsrProposal] {
         let node = self.metadata_node.as_ref();
-        node.map_or(&[], MetadataNode::proposals_in_flight)
+        node.map_or(&[], |it| it.proposals_at(now))
     }
 
     /// Every replica that this node holds.
@@ -71,7 +71,7 @@ impl Broker {
         all.map(|connection| (connection.listener, &*connection.client_id))
     }
 
-    /// Whether the node retains a channel to another node that it has not used for this long.
+    /// Whether a channel to another node had been unused for this long when the last call ended.
     pub fn has_unused_channel(&self, for_ms: i64) -> bool {
         self.peers.iter().any(|it| it.has_unused_channel(for_ms))
     }
