@@ -94,6 +94,8 @@ pub enum Slow {
     Node,
     /// Its disk.
     Disk,
+    /// One kind of request between nodes, by less than any timeout.
+    Requests,
     /// The connections of all clients.
     Clients,
     /// The connections of this client.
@@ -154,7 +156,7 @@ impl Atlas {
                     at
                 }
                 Entry::Late {
-                    what: Slow::Client(_) | Slow::Clients,
+                    what: Slow::Client(_) | Slow::Clients | Slow::Requests,
                     ..
                 } => 0,
                 entry => entry.until().unwrap_or(at),

@@ -1,11 +1,10 @@
 //! A replica of a compacted log joins the ISR without any record that was replaced or deleted.
-//! Its leader then still has the tombstones that were committed while the ISR lacked a replica.
+//! While a replica is out of the ISR, the leader keeps the tombstones that it commits.
 //!
-//! The replica would keep a deleted record forever if compaction removed the tombstone while it
-//! was away. The rule ends once a replica is rolled back, because that may undo a tombstone too.
-//! It exempts tombstones that may have expired before a new replica started to copy the log, if
-//! that replica had an older directory or the leader changed meanwhile. It also exempts those of a
-//! replica that did not learn of a smaller ISR within `delete.retention.ms` (`docs/cluster.md`).
+//! The rules end once a replica is rolled back, because that may undo a tombstone too. They exempt
+//! tombstones that may have expired before a new replica started to copy the log, if that replica
+//! had an older directory or the leader changed meanwhile. They also exempt those of a replica that
+//! leads after it did not learn of a smaller ISR within `delete.retention.ms` (`docs/cluster.md`).
 
 use std::collections::BTreeMap;
 
@@ -20,7 +19,7 @@ use crate::history::{Partition, Seen};
 use crate::node_config;
 use crate::observer::{ClusterEvent, LogCursor, PartitionTruth, ReplicaState, StoredBatch};
 use crate::on_disk::{self, DECOMPRESSED_LIMIT};
-use crate::script::Nanos;
+use crate::script::{Nanos, SECOND};
 
 const NAME: &str = "convergence";
 
@@ -32,9 +31,11 @@ type Newest = BTreeMap<u64, (i64, bool)>;
 pub struct Convergence {
     /// The committed records outside transactions.
     committed: BTreeMap<Partition, Newest>,
-    /// Since when a replica has wrongly believed that the ISR has all replicas.
+    /// Since when a replica's metadata has wrongly shown all replicas in the ISR.
     outdated: BTreeMap<(NodeId, Partition), Nanos>,
     /// The offset below which such a replica may have removed tombstones.
+    removable_below: BTreeMap<(NodeId, Partition), i64>,
+    /// The highest such offset of any leader.
     expired_below: BTreeMap<Partition, i64>,
 }
 
@@ -55,11 +56,14 @@ impl Oracle for Convergence {
                 before: Some(before),
                 after,
             }) => {
-                if before.has_leader() && before.isr.len() < before.replicas.len() {
-                    self.check_tombstones(scene, before.leader, *partition)?;
-                }
                 let mut admitted = after.isr.iter().filter(|id| !before.isr.contains(id));
                 return admitted.try_for_each(|id| self.check(scene, *id, *partition));
+            }
+            Seen::Tick if scene.at.is_multiple_of(SECOND) => {
+                let all = scene.observer.assignments();
+                let mut degraded = all.filter(|(.., it)| it.isr.len() < it.replicas.len());
+                return degraded
+                    .try_for_each(|(of, _, it)| self.check_tombstones(scene, it.leader, of));
             }
             _ => {}
         }
@@ -70,6 +74,11 @@ impl Oracle for Convergence {
         for replica in replicas {
             if self.committed.contains_key(&replica.partition) {
                 self.note_outdated_isr(scene, replica);
+            }
+            let own = self.removable_below.get(&(scene.node, replica.partition));
+            if let Some(own) = own.filter(|_| replica.leader_epoch.is_some()) {
+                let below = self.expired_below.entry(replica.partition).or_default();
+                *below = *own.max(below);
             }
         }
         Ok(())
@@ -95,12 +104,12 @@ impl Convergence {
         let settings = node_config::settings(scene.script, node);
         let layers = broker.image().layers(Some(&truth.topic), node, &settings);
         if layers.integer("delete.retention.ms") <= scene.clock.aged(since, since, scene.at) {
-            let below = self.expired_below.entry(partition).or_default();
+            let below = self.removable_below.entry((node, partition)).or_default();
             *below = replica.high_watermark.max(*below);
         }
     }
 
-    /// What is committed in a partition and what a node has of it, if the rules apply.
+    /// A partition's committed records and those on a node's disk, if the rules apply.
     fn compare<'a>(
         &self,
         scene: &'a Scene<'_>,
@@ -140,19 +149,20 @@ impl Convergence {
 
     fn check_tombstones(&self, scene: &Scene<'_>, leader: NodeId, partition: Partition) -> Verdict {
         let leads = scene.observer.has_led_since(leader, partition, scene.at);
-        let Some((truth, committed, own)) = self.compare(scene, leader, partition) else {
+        let logs = leads.then(|| self.compare(scene, leader, partition));
+        let Some((truth, committed, own)) = logs.flatten() else {
             return Ok(());
         };
         // During a swap, the records may be in a file that is not a segment yet.
-        let paths = scene.view(leader).media.paths();
-        if !leads || paths.keys().any(|path| path.ends_with(".swap")) {
+        let files = on_disk::names(scene.view(leader).media, &truth.log.dir);
+        if files.iter().any(|name| name.ends_with(".swap")) {
             return Ok(());
         }
         for (key, &(offset, has_value)) in committed {
             if !has_value
                 && offset >= truth.expirable_below.max(truth.highest_start)
                 && !self.may_have_expired(partition, offset)
-                && !own.contains_key(key)
+                && own.get(key).is_none_or(|(kept, _)| *kept < offset)
             {
                 let what = format!("removed tombstone {offset} while a replica was away");
                 return fired!("{}: node {leader} {what}", truth.log.dir);

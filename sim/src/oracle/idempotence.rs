@@ -1,12 +1,15 @@
 //! A partition stores each batch of an idempotent producer once, in sequence order and without
 //! gaps. A retry is acknowledged with the original offset. Any other batch is stored at most as
-//! many times as it was sent.
+//! many times as it was sent. The fetched batches are checked only up to an unclean election.
 
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, excuses, fired, require};
+use crate::atlas::Entry;
 use crate::history::{Ask, Batch, Named, Partition, Producer, Reply, Seen, SentRequest, Wrong};
 use crate::ledger::{Sent, requested};
+use crate::observer::ClusterEvent;
+use crate::script::Nanos;
 
 #[derive(Clone, Debug, Default)]
 pub struct Idempotence;
@@ -45,7 +48,12 @@ impl Oracle for Idempotence {
                 }
                 Ok(())
             }
-            Seen::Over => over(scene),
+            Seen::Cluster(ClusterEvent::PartitionChanged { partition, .. })
+                if first_unclean_election(scene, *partition) == Some(scene.at) =>
+            {
+                check_fetched(scene)
+            }
+            Seen::Over => check_fetched(scene),
             _ => Ok(()),
         }
     }
@@ -150,15 +158,19 @@ fn forgets(scene: &Scene<'_>, partition: Partition, id: i64) -> bool {
     topic.is_some_and(|topic| excuses::forgets(scene, &topic.name, partition.index, id, scene.at))
 }
 
-/// Checks the fetched batches for duplicates and sequence gaps at the end of the run.
-fn over(scene: &Scene<'_>) -> Verdict {
+fn first_unclean_election(scene: &Scene<'_>, partition: Partition) -> Option<Nanos> {
+    let mut entries = scene.atlas.entries();
+    entries.find_map(|(at, it)| (*it == Entry::ElectedUncleanly(partition)).then_some(at))
+}
+
+/// Checks the fetched batches for duplicates and sequence gaps.
+fn check_fetched(scene: &Scene<'_>) -> Verdict {
     let books = scene.ledger.books.iter();
     for (partition, book) in
         books.filter(|(of, _)| !scene.atlas.has_corrupt_producer_snapshot(**of))
     {
         // After an unclean election, the fetched batches belong to two different logs.
-        let truth = scene.observer.partitions.get(partition);
-        if truth.is_some_and(|it| it.unclean) {
+        if first_unclean_election(scene, *partition).is_some_and(|at| at < scene.at) {
             continue;
         }
         let mut copies: BTreeMap<(u32, u32, u16), u32> = BTreeMap::new();

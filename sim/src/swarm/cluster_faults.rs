@@ -369,7 +369,11 @@ impl Generator<'_> {
             self.add(STARTUP, Aim::All, Fault::SlowReads { lasts });
         }
         for _ in 0..kinds {
-            let (key, delay) = (self.request(), self.stream.size(30 * MS, SECOND));
+            // Elections and heartbeats must still succeed within their timeouts.
+            let key = self.request();
+            let is_urgent = OF_QUORUM.iter().any(|it| it.code() == key);
+            let most = if is_urgent { 60 * MS } else { SECOND };
+            let delay = self.stream.size(30 * MS, most);
             self.add(STARTUP, Aim::All, Fault::SlowRequests { key, delay, lasts });
         }
     }

@@ -167,7 +167,7 @@ impl World {
                 }
             }
             Fault::SlowRequests { key, delay, lasts } => {
-                self.late(id, Slow::Node, lasts);
+                self.late(id, Slow::Requests, lasts);
                 self.slow_requests.insert(key, (delay, self.end_of(lasts)));
             }
             Fault::BreakPeers { how } => {
