@@ -9,6 +9,7 @@ use ottla_record::Header;
 use crate::atlas::Entry;
 use crate::draw::{Domain, Draw, Stream};
 use crate::history::Partition;
+use crate::observer::LogCursor;
 use crate::on_disk;
 use crate::script::{Damage, DamageKind, Target};
 use ottla_media::Opening;
@@ -247,6 +248,24 @@ pub fn lose_replica(media: &Media, place: u64, corrupt: bool, draw: Draw) -> Med
             .expect("the segment exists");
     }
     media
+}
+
+/// Makes the last record of a coordinator's active segment unparsable, with a valid checksum.
+pub fn garble_last_key(media: &mut Media, dir: &str) -> Option<()> {
+    const CRC: std::ops::Range<usize> = 17..21;
+    crate::journal::settle(media);
+    let last = LogCursor::default().read(media, dir, i64::MAX).pop()?;
+    let ((key, _), mut batch) = (last.records(media).pop()?, last.bytes(media).to_vec());
+    let path = format!("{dir}/{}", on_disk::segments(media, dir).pop_last()?.1);
+    let segment = on_disk::file(media, &path)?;
+    let position = segment.strip_suffix(&batch[..])?.len() as u64;
+    // The key's version is followed by the length of a string.
+    let at = batch.windows(key.len()).rposition(|it| it == key)? + 2;
+    batch[at..at + 2].copy_from_slice(&i16::MAX.to_be_bytes());
+    let crc = ottla_record::crc32c(&batch[CRC.end..]);
+    batch[CRC].copy_from_slice(&crc.to_be_bytes());
+    let file = media.status(&path).ok()?.node;
+    media.stray(file, position, &batch).ok()
 }
 
 #[cfg(test)]

@@ -509,6 +509,7 @@ impl Peers {
         fx: &mut impl Emit,
     ) {
         let key = call.key();
+        plant!(fx, "unsupported-version-not-logged" => return);
         if !self.unsupported.insert((call.to.clone(), key.code())) {
             return;
         }

@@ -52,6 +52,7 @@ pub(super) struct Peers {
     /// Whether the older nodes reject pre-votes yet. Kafka's voters are formatted, so they are
     /// never asked whether they are empty, as those of a new static quorum are.
     imitates: bool,
+    are_too_old: bool,
     is_healed: bool,
     observed: Vec<Rpc>,
 }
@@ -121,6 +122,11 @@ impl Peers {
 }
 
 impl Net {
+    /// Makes the older nodes too old for Ottla.
+    pub fn imitate_kafka_3_8(&mut self) {
+        self.between_nodes.are_too_old = true;
+    }
+
     /// Opens a connection from one node to another. The node gets `Connected` or `Gone`.
     pub fn dial(&mut self, node: NodeId, to: &Endpoint, air: &mut NetContext<'_>) -> Link {
         let (target, listener) = self.between_nodes.resolve(to);
@@ -128,6 +134,7 @@ impl Net {
         let older = self.between_nodes.topology.node(target).older;
         let mut tap = Tap::new(node, target, link, older);
         tap.offers_pre_vote = !self.between_nodes.imitates;
+        tap.is_too_old = self.between_nodes.are_too_old;
         let end = Dialed {
             node,
             unread: VecDeque::new(),

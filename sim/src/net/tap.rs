@@ -140,6 +140,8 @@ pub(super) struct Tap {
     older: bool,
     /// Whether an older node offers pre-votes all the same.
     pub(super) offers_pre_vote: bool,
+    /// Whether it lacks Fetch version 17, as Kafka 3.8 does.
+    pub(super) is_too_old: bool,
     pub(super) injects_faults: bool,
     fetches: u32,
     request: BytesMut,
@@ -158,6 +160,7 @@ impl Tap {
             link,
             older,
             offers_pre_vote: false,
+            is_too_old: false,
             injects_faults: true,
             fetches: 0,
             request: BytesMut::new(),
@@ -263,6 +266,9 @@ impl Tap {
 
     /// The newest version of an API that the receiver may offer.
     fn newest(&self, code: i16) -> i16 {
+        if self.is_too_old && code == ApiKey::Fetch.code() {
+            return 16;
+        }
         let is_older = self.older && !(self.offers_pre_vote && code == ApiKey::Vote.code());
         let known = KAFKA_3_9
             .iter()

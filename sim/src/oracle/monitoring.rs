@@ -5,7 +5,8 @@
 //! - Metadata lists a replica as offline if its broker is fenced or lacks its directory.
 //! - An isolated node stops reporting that it is ready, unless it is the only voter.
 //! - A broker warns of each setting in its file that a dynamic config overrides.
-//! - No warning calls messages of an old format damaged.
+//! - A ready broker names each under-replicated partition that it leads.
+//! - A warning about messages of an old format names the remedy.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +24,7 @@ use crate::topology::{MAX_NODES, index};
 const NAME: &str = "monitoring";
 /// The first version of Metadata with topic ids. All such versions have offline replicas.
 const WITH_IDS: i16 = 10;
+const UNDER_REPLICATED: &str = "kafka_topic_partition_under_replicated_partition";
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default)]
@@ -57,8 +59,8 @@ impl Oracle for Monitoring {
                 }
             }
             Seen::Started { .. } => self.warnings[index(scene.node)].clear(),
-            Seen::Warned(text) if text.contains("format 1") && text.contains("damaged") => {
-                return fired!("a warning blames a healthy leader: {text}");
+            Seen::Warned(text) if text.contains("format 1") && !text.contains("topic trim") => {
+                return fired!("a warning lacks the remedy: {text}");
             }
             Seen::Warned(text) => self.warnings[index(scene.node)].push_str(text),
             Seen::Tick => {
@@ -68,6 +70,24 @@ impl Oracle for Monitoring {
                     .try_for_each(|node| self.check_readiness(scene, node));
             }
             _ => {}
+        }
+        Ok(())
+    }
+
+    fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
+        let Some(broker) = scene.broker.filter(|it| it.unready_reason().is_none()) else {
+            return Ok(());
+        };
+        let mut gauges = Gauges::default();
+        broker.inspect(&mut gauges);
+        for topic in broker.image().topics() {
+            for (index, it) in (0..).zip(&topic.partitions) {
+                let (name, is_short) = (&topic.name, it.isr.len() < it.replicas.len());
+                let reported = gauges.get(UNDER_REPLICATED, "", name, index);
+                if it.leader == scene.node && reported != Some(is_short.into()) {
+                    return fired!("{UNDER_REPLICATED} is {reported:?} for {name}-{index}");
+                }
+            }
         }
         Ok(())
     }

@@ -53,7 +53,7 @@ impl Features {
         let (lifetime, older) = *stream.pick(&[
             (Lifetime::Long, [0, 0, 0, 2]),
             (Lifetime::Short, [2, 3, 4, 4]),
-            (Lifetime::Mixed, [0, 2, 2, 4]),
+            (Lifetime::Mixed, [0, 0, 2, 4]),
         ]);
         let is_steady = lifetime == Lifetime::Long;
         Features {
@@ -86,7 +86,7 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     let is_cluster = script.is_cluster();
     let scale = 1 + u64::from(is_cluster);
     let is_long_lived = features.lifetime == Lifetime::Long;
-    script.aged |= is_long_lived && stream.coin();
+    script.aged |= features.lifetime != Lifetime::Short && stream.coin();
     settings(stream, script);
     let topics: Vec<(u32, i32)> = (0..stream.within(1, 2) as u32)
         .map(|nth| (FIRST + nth, stream.within(1, 3) as i32))

@@ -316,9 +316,7 @@ impl World {
         if !self.script.is_cluster() || self.around.draw.one_in(Domain::Fork, 0, 0, 4) {
             self.rehearse();
         }
-        if !self.script.is_cluster() && self.around.draw.one_in(Domain::Fork, 0, 0, 2) {
-            self.rehearse_with_other_voters();
-        }
+        self.rehearse_bad_start();
         self.sweep();
         self.phase = Phase::Over;
     }

@@ -6,6 +6,7 @@
 
 mod aim;
 mod applications;
+mod bad_starts;
 mod clients;
 mod disks;
 mod faults;

@@ -3,17 +3,14 @@
 
 use std::sync::Arc;
 
-use ottla_broker::Broker;
-
 use super::World;
 use crate::draw::Domain;
-use crate::net::NODE;
 use crate::oracle::{Rehearsal, Stage, Verdict, Violation};
 use crate::script::{Arm, Chances, Nanos, SECOND, Script, Topology};
 use crate::topology::index;
 
 /// How long the nodes may take to start.
-const PATIENCE: Nanos = 120 * SECOND;
+pub(super) const PATIENCE: Nanos = 120 * SECOND;
 /// How long they are left alone after that, so that their timers run.
 const REST: Nanos = 2 * SECOND;
 /// How long their logs may take to open.
@@ -24,7 +21,7 @@ impl World {
         if self.oracles.is_none() {
             return;
         }
-        let verdict = match self.restart_copy() {
+        let verdict = match self.copy(self.script.topology.clone()).restarted() {
             Ok(copy) => self.judge_copy(&copy),
             Err(why) => Err(Violation {
                 oracle: "recovery",
@@ -68,32 +65,8 @@ impl World {
         })
     }
 
-    /// Restarts a single node with two more static voters. It must join them or refuse to start.
-    pub(super) fn rehearse_with_other_voters(&mut self) {
-        let mut topology = self.script.topology.clone();
-        topology.nodes.resize(3, Default::default());
-        topology.dynamic_quorum = false;
-        let mut copy = self.copy(topology);
-        let leads_alone = |world: &World| {
-            let log = world.view(NODE).broker.and_then(Broker::metadata_log);
-            log.is_some_and(|it| it.leads)
-                && world
-                    .brokers()
-                    .filter_map(Broker::metadata_log)
-                    .all(|it| it.leads || it.assigned.0 == 0)
-                && world.view(NODE).ready
-        };
-        copy.run_until(|world| leads_alone(world) || has_died(world) || world.now > PATIENCE);
-        if leads_alone(&copy) {
-            self.fail(Violation {
-                oracle: "quorum",
-                what: "a former single node serves alone although it has other voters".to_owned(),
-            });
-        }
-    }
-
     /// A run that has not started, with copies of the disks.
-    fn copy(&self, topology: Topology) -> World {
+    pub(super) fn copy(&self, topology: Topology) -> World {
         let mut script = Script {
             seed: self.around.draw.at(Domain::Fork, self.counts.lives, 1),
             planted: self.script.planted.clone(),
@@ -124,27 +97,27 @@ impl World {
         copy
     }
 
-    fn restart_copy(&self) -> Result<World, String> {
-        let mut copy = self.copy(self.script.topology.clone());
+    /// Runs a copy until its nodes have opened their logs.
+    pub(super) fn restarted(mut self) -> Result<World, String> {
         let is_ready = |world: &World| world.nodes.iter().all(|node| node.ready);
-        copy.run_until(|world| is_ready(world) || has_died(world) || world.now > PATIENCE);
-        let (since, started) = (copy.now, is_ready(&copy));
-        copy.over_at(since + REST, crate::agenda::Over::Rest);
-        copy.run_until(|world| {
+        self.run_until(|world| is_ready(world) || has_died(world) || world.now > PATIENCE);
+        let (since, started) = (self.now, is_ready(&self));
+        self.over_at(since + REST, crate::agenda::Over::Rest);
+        self.run_until(|world| {
             !started
                 || has_died(world)
                 || world.now >= since + REST
                     && (world.now > since + OPENING || world.has_opened_all())
         });
-        match (&copy.failure, copy.atlas.last_death()) {
+        match (&self.failure, self.atlas.last_death()) {
             (Some(failure), _) => Err(failure.violation.what.clone()),
             (None, Some(death)) => Err(format!("a node ended: {death:?}")),
-            (None, None) if !started => Err(copy.pending()),
-            (None, None) => Ok(copy),
+            (None, None) if !started => Err(self.pending()),
+            (None, None) => Ok(self),
         }
     }
 }
 
-fn has_died(world: &World) -> bool {
+pub(super) fn has_died(world: &World) -> bool {
     world.counts.lives > world.brokers().count() as u64
 }

@@ -100,6 +100,7 @@ impl Broker {
             is_active_controller,
             statics: &config.statics,
         };
+        plant!(front.context.switch, "unhealthy-partitions-not-named" => return);
         partitions::inspect(&self.image, reporter, out);
     }
 }

@@ -116,6 +116,7 @@ impl CoordinatorRuntime {
             let producer = header.is_transactional().then_some(producer);
             if let Err(why) = self.load(offset, producer, key, record.value) {
                 let is_newer = matches!(why, DecodeError::Version { .. });
+                plant!(fx, "unreadable-transaction-record-skipped" => continue);
                 if !is_newer && !self.tolerates_corruption() {
                     return Err(format!("the record at offset {offset}: {why}"));
                 }
