@@ -426,11 +426,15 @@ impl Generator<'_> {
             };
             let delay = self.stream.size(100 * US, 300 * MS);
             let follows_election = round > 0 && self.stream.coin();
+            let interrupts_snapshot = leader == Aim::Controller && self.stream.one_in(4);
             let fault = self.add(at, leader, what);
             fault.down = lasts;
             if follows_election {
                 fault.at -= failover / 2;
                 (fault.aim, fault.after) = (Aim::Source, Some((election, delay)));
+            } else if interrupts_snapshot {
+                let download = Trigger::Request(ApiKey::FetchSnapshot.code());
+                (fault.aim, fault.after) = (Aim::Target, Some((download, 0)));
             }
             at += self.stream.within(failover, 3 * failover / 2);
         }

@@ -67,8 +67,14 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
     if script.is_cluster() && matches!(focus, Focus::Everything | Focus::Replication) {
         add_load(stream, focus, script, &places, &mut ops);
     }
-    if !ops.is_empty() {
-        add_client(script, false, ops);
+    // A connection runs one request at a time, so a long uncommitted tail needs several clients.
+    let clients = match focus {
+        Focus::Metadata => stream.size(1, 16) as usize,
+        _ => 1,
+    };
+    for first in 0..clients.min(ops.len()) {
+        let own = ops[first..].iter().step_by(clients).cloned();
+        add_client(script, false, own.collect());
         if let Some(operator) = script.clients.last_mut().filter(|_| stream.one_in(4)) {
             operator.versions = Versions::Drawn;
         }
