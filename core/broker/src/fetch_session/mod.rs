@@ -398,8 +398,18 @@ impl Sessions {
             let Some((key, partition)) = self.cancelled_watches.pop_front() else {
                 return;
             };
-            commands.push_back(ShardCommand::Unwatch(key, partition));
+            // A partition that has rejoined its session meanwhile has a new watch with this key.
+            if self.watched(key) != Some(partition) {
+                commands.push_back(ShardCommand::Unwatch(key, partition));
+            }
         }
+    }
+
+    /// The partition that a current session watches with this key.
+    fn watched(&self, key: WatchKey) -> Option<PartitionId> {
+        let session = self.sessions.get(key.session as usize);
+        let session = session.filter(|it| it.generation == key.generation)?;
+        session.interests.get(key.slot as usize)?.watched
     }
 
     /// When there is work to do next.
