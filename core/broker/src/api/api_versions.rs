@@ -63,20 +63,8 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
         context.name(call.reply_to, &software);
     }
     let of_controller = context.config.is_controller_listener(call.listener);
-    let api_keys = table(of_controller).iter().filter_map(|api| {
-        plant!(context.switch, "controller-hides-configs" => if of_controller && api.key == ApiKey::DescribeConfigs { return None });
-        let (min_version, max_version) = match of_controller {
-            true => advertised(api),
-            false => usable_versions(context, api)?,
-        };
-        Some(ApiVersion {
-            api_key: api.key.code(),
-            min_version,
-            max_version,
-        })
-    });
     let mut response = ApiVersionsResponse {
-        api_keys: api_keys.collect(),
+        api_keys: offered_apis(context, of_controller),
         ..ApiVersionsResponse::default()
     };
     response.api_keys.sort_by_key(|api| api.api_key);
@@ -104,6 +92,23 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     Ok(ApiOutcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),
     ))
+}
+
+/// The APIs of a controller listener or a broker listener.
+fn offered_apis(context: &RequestContext, of_controller: bool) -> Vec<ApiVersion> {
+    let api_keys = table(of_controller).iter().filter_map(|api| {
+        plant!(context.switch, "controller-hides-configs" => if of_controller && api.key == ApiKey::DescribeConfigs { return None });
+        let (min_version, max_version) = match of_controller {
+            true => advertised(api),
+            false => usable_versions(context, api)?,
+        };
+        Some(ApiVersion {
+            api_key: api.key.code(),
+            min_version,
+            max_version,
+        })
+    });
+    api_keys.collect()
 }
 
 /// The versions of an API that a client can use. A forwarded request keeps the client's version, so
