@@ -196,10 +196,11 @@ impl<M: Machine> Future for Driver<M> {
         let Some(running) = &mut driver.running else {
             return Poll::Ready(());
         };
+        let in_turn = locked(&driver.shared.turn);
         let ahead_ms = {
             let mut inbox = locked(&driver.shared.inbox);
             if inbox.stop {
-                drop(inbox);
+                drop((inbox, in_turn));
                 driver.end(Gone::Stopped);
                 return Poll::Ready(());
             }
@@ -217,8 +218,9 @@ impl<M: Machine> Future for Driver<M> {
         let mut now = driver.clock.now();
         now.wall.0 += ahead_ms;
         let (shared, replies) = (&driver.shared, &driver.replies);
-        let turn = AssertUnwindSafe(|| running.turn(now, shared, replies));
-        match catch_unwind(turn) {
+        let next = catch_unwind(AssertUnwindSafe(|| running.turn(now, shared, replies)));
+        drop(in_turn);
+        match next {
             Err(payload) => {
                 driver.end(Gone::Panicked(panic_message(&*payload)));
                 return Poll::Ready(());

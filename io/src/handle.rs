@@ -80,6 +80,8 @@ pub(crate) struct Inbox<M: Machine> {
 
 pub(crate) struct Shared<M: Machine> {
     pub(crate) inbox: Mutex<Inbox<M>>,
+    /// Held from the reading of the inbox to the end of the turn.
+    pub(crate) turn: Mutex<()>,
     pub(crate) products: Arc<Products<M::Job>>,
     pub(crate) notifier: Arc<Notifier>,
 }
@@ -99,6 +101,7 @@ impl<M: Machine> Shared<M> {
                 skips_wait: false,
                 gone: false,
             }),
+            turn: Mutex::new(()),
             products: Arc::new(Products {
                 list: Mutex::new(Vec::new()),
                 notifier: notifier.clone(),
@@ -152,8 +155,15 @@ impl<M: Machine> CommandSender<M> {
 
     /// Pauses or resumes the machine, as SIGSTOP and SIGCONT would a process. While it is paused,
     /// the kernel still accepts connections and data for it, and commands and inspections wait.
+    ///
+    /// Pausing waits for the current turn to end, so the machine's own thread must not call this.
     pub fn pause(&self, paused: bool) -> bool {
-        self.shared.leave(|inbox| inbox.paused = paused)
+        let is_running = self.shared.leave(|inbox| inbox.paused = paused);
+        if paused {
+            // That turn could otherwise read and serve a request that is sent after this returns.
+            drop(locked(&self.shared.turn));
+        }
+        is_running
     }
 
     /// Moves the machine's wall clock ahead by `ms`, until this is called again with 0.

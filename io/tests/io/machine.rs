@@ -2,6 +2,7 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -213,6 +214,26 @@ fn paused_machine_with_threads_responds_when_it_resumes() {
     stream.write_all(&frame(b"Wduring")).expect("sent");
     served.handle.commands().pause(false);
     assert_eq!(answer(&mut stream), b"Wduring");
+}
+
+#[test]
+fn pause_waits_for_the_current_turn() {
+    let dir = TempDir::new().expect("a directory");
+    let host = Host::start("test").expect("a host");
+    let served = serve(&host, "m0", &dir);
+    let commands = served.handle.commands();
+    let ((start, started), (pause, paused)) = (channel(), channel());
+    // An inspection is part of a turn. This one reports whether `pause` returned meanwhile.
+    let turn = std::thread::spawn(move || {
+        commands.inspect(move |_| {
+            start.send(()).expect("the test waits");
+            paused.recv_timeout(Duration::from_millis(100)).is_ok()
+        })
+    });
+    started.recv_timeout(PATIENCE).expect("a turn starts");
+    served.handle.commands().pause(true);
+    assert!(pause.send(()).is_err(), "the turn is still running");
+    assert_eq!(turn.join().expect("no panic"), Some(false));
 }
 
 #[test]
