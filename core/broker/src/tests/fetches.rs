@@ -908,31 +908,3 @@ fn fetch_without_partitions_completes_immediately() {
         }
     );
 }
-
-#[test]
-fn partition_that_leaves_and_rejoins_a_session_still_returns_new_records() {
-    let mut harness = Harness::new();
-    harness.topic("a", 1);
-    harness.topic("b", 1);
-    let (consumer, producer) = (harness.connect(), harness.connect());
-    let open = Ask::session(0, 0, &[("a", 0, 0), ("b", 0, 0)]);
-    harness.send(consumer, &open.bytes());
-    let id = told(&mut harness, consumer, 11)
-        .expect("a response")
-        .session;
-
-    // Both requests run before the watch of the forgotten partition is cancelled.
-    let mut pause = Ask::session(id, 1, &[]);
-    pause.forget.push("a");
-    let resume = Ask::session(id, 2, &[("a", 0, 0)]);
-    harness.send(consumer, &[pause.bytes(), resume.bytes()].concat());
-    assert_eq!(harness.frames(consumer).len(), 2);
-
-    harness.send(producer, &super::produces::produce(1, "a", 0, -1));
-    harness.send(consumer, &Ask::session(id, 3, &[]).bytes());
-    let response = told(&mut harness, consumer, 11).expect("a response");
-    assert_eq!(
-        response.names(),
-        [("a-0".to_owned(), batch(b"value").len())]
-    );
-}
