@@ -102,12 +102,19 @@ impl GroupRequest {
             | GroupRequest::DeleteOffsets { group, .. }
             | GroupRequest::Describe { group }
             | GroupRequest::Delete { group } => Some(group),
+            _ => self.who().map(|who| &who.group),
+        }
+    }
+
+    /// The member identity that the request carries.
+    pub fn who(&self) -> Option<&Who> {
+        match self {
             GroupRequest::Join { who, .. }
             | GroupRequest::Sync { who, .. }
             | GroupRequest::Heartbeat { who }
             | GroupRequest::Leave { who }
-            | GroupRequest::Commit { who, .. } => Some(&who.group),
-            GroupRequest::List => None,
+            | GroupRequest::Commit { who, .. } => Some(who),
+            _ => None,
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::history::{
 };
 use crate::observer::ClusterEvent;
 use crate::on_disk;
-use crate::script::{NEVER, Nanos, Operation, Place, Script};
+use crate::script::{NEVER, Nanos, Place, Script, is_compacted};
 use crate::security::accounts::NAMESPACE;
 use crate::share_log;
 use crate::transactions::{self, TransactionRequest};
@@ -187,14 +187,8 @@ impl Ledger {
         }
         ledger.compacted.insert(group_log::TOPIC.into());
         ledger.compacted.insert(transactions::TOPIC.into());
-        for op in script.operations() {
-            if let Operation::CreateTopic {
-                topic, settings, ..
-            } = op
-                && settings
-                    .iter()
-                    .any(|(name, value)| name == "cleanup.policy" && value.contains("compact"))
-            {
+        for (topic, settings) in script.created_topics() {
+            if is_compacted(settings) {
                 ledger.compacted.insert(format!("t{topic}").into());
             }
         }

@@ -11,8 +11,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
-use ottla_protocol::ApiKey;
 
+use super::encode::Frame;
 use super::task::Task;
 use crate::history::SentRequest;
 use crate::net::{Link, NodeId};
@@ -43,9 +43,7 @@ pub(crate) enum State {
 /// A request that awaits its response. Responses must arrive in request order.
 #[derive(Clone, Debug)]
 pub(crate) struct InFlight {
-    pub correlation: i32,
-    pub key: ApiKey,
-    pub version: i16,
+    pub frame: Frame,
     pub asked: Arc<SentRequest>,
     pub task: Task,
     /// When an infinitely fast broker would respond. A long poll may wait.
@@ -152,12 +150,10 @@ impl Connection {
             self.received.advance(4);
             return Ok(Some(self.received.split_to(length)));
         }
-        let Some(length) = frame_length(&self.partial)? else {
+        let is_complete = |length: &usize| self.partial.len() >= 4 + length;
+        let Some(length) = frame_length(&self.partial)?.filter(is_complete) else {
             return Ok(None);
         };
-        if self.partial.len() < 4 + length {
-            return Ok(None);
-        }
         self.partial.advance(4);
         Ok(Some(self.partial.split_to(length).freeze()))
     }

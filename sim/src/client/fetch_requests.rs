@@ -8,7 +8,7 @@ use super::encode::Limits;
 use super::reader::{FetchTarget, Plan};
 use super::sending::Places;
 use super::task::{INTERNAL, List, Task, TaskKind};
-use super::topics::{self, NO_ID};
+use super::topics;
 use super::{Client, Sent};
 use crate::draw::Stream;
 use crate::history::{Ask, Fetched, Named, SentRequest};
@@ -144,9 +144,7 @@ impl Client {
 
     /// Resets the positions with ListOffsets.
     pub(super) fn seek(&mut self, places: Vec<Place>, timestamp: i64) {
-        places
-            .iter()
-            .for_each(|place| self.reader.start_reset(*place));
+        self.reader.start_reset(&places);
         let until = self.now.saturating_add(self.me().patience);
         let list = List {
             places,
@@ -164,9 +162,9 @@ impl Client {
         &self,
         stream: &mut Stream,
         session: Option<i16>,
-        mut places: impl Iterator<Item = Place>,
+        places: impl Iterator<Item = Place>,
     ) -> i16 {
-        let lacks_id = places.any(|place| self.topics.id(place.topic) == NO_ID);
+        let lacks_id = self.topics.lacks_id(places);
         let most = if lacks_id { 12 } else { i16::MAX };
         match session {
             Some(version) => version.min(most),
@@ -176,7 +174,7 @@ impl Client {
 
     pub(super) fn send_fetch_plan(&mut self, task: Task, version: i16, limits: Limits, plan: Plan) {
         let frame = self.frame(ApiKey::Fetch, version);
-        let bytes = frame.fetch(limits, plan.session, &plan.send, &plan.forget);
+        let bytes = frame.fetch(limits, &plan);
         let ask = Ask::Fetch {
             max_wait_ms: limits.max_wait_ms,
             min_bytes: limits.min_bytes,

@@ -60,7 +60,7 @@ impl Client {
                 let config = JoinConfig {
                     group: group_name(*group),
                     instance: instance.map(|number| format!("i{number}").into()),
-                    topics: self.names(topics),
+                    topics: self.topics.names(topics),
                     session_ms: *session_ms,
                     rebalance_ms: *rebalance_ms,
                     assignors: assignors.clone(),
@@ -68,10 +68,7 @@ impl Client {
                 };
                 self.member.join(now, config);
             }
-            Operation::Subscribe { topics } => {
-                let topics = self.names(topics);
-                self.member.subscribe(topics);
-            }
+            Operation::Subscribe { topics } => self.member.subscribe(self.topics.names(topics)),
             Operation::Freeze { lasts } => self.member.frozen = now + lasts,
             Operation::LeaveGroup => self.member.leave(),
             Operation::Vanish { closes } => {
@@ -96,8 +93,7 @@ impl Client {
                 ahead,
             } => {
                 let pending = self.standalone_commit(*group, places, *ahead);
-                let task = self.task(number, until, TaskKind::Commit(pending));
-                self.enqueue(task);
+                self.enqueue_new(number, until, TaskKind::Commit(pending));
             }
             Operation::KnockAtGroup { .. }
             | Operation::FetchOffsets { .. }
@@ -106,19 +102,11 @@ impl Client {
             | Operation::ListGroups
             | Operation::DescribeModern { .. }
             | Operation::DeleteGroup { .. } => {
-                let task = self.task(number, until, TaskKind::Group(index));
-                self.enqueue(task);
+                self.enqueue_new(number, until, TaskKind::Group(index));
             }
             // Other operations get here only if they have nothing to do.
             _ => {}
         }
-    }
-
-    fn names(&mut self, topics: &[u32]) -> Vec<Arc<str>> {
-        topics
-            .iter()
-            .map(|topic| self.topics.name(*topic))
-            .collect()
     }
 
     /// Builds a commit for the member's assigned partitions.
@@ -149,11 +137,7 @@ impl Client {
     /// The member's assigned partitions.
     pub(super) fn owned(&self) -> Vec<Place> {
         let owned = self.member.owned.iter();
-        let owned = owned.filter_map(|(topic, partition)| {
-            let topic = topics::number(topic)?;
-            let partition = *partition;
-            Some(Place { topic, partition })
-        });
+        let owned = owned.filter_map(|(topic, at)| Some(Place::new(topics::number(topic)?, *at)));
         owned.collect()
     }
 
@@ -348,13 +332,7 @@ impl Client {
             // Version 0 names no member.
             number => i16::from(number.is_some()),
         };
-        let named = |by_id: bool, client: &mut Client| -> Vec<Named> {
-            let places = places.iter();
-            places
-                .map(|place| client.topics.named(*place, by_id))
-                .collect()
-        };
-        let ids = named(true, self).iter().all(|named| named.by_id);
+        let ids = places.iter().all(|it| self.topics.named(*it, true).by_id);
         let most = if ids { i16::MAX } else { 9 };
         let version = self.version(ApiKey::OffsetCommit, &mut task.stream, least, most);
         let frame = self.frame(ApiKey::OffsetCommit, version);
@@ -366,7 +344,8 @@ impl Client {
         };
         metadata.extend(std::iter::repeat_n('.', padding));
         let metadata: Arc<str> = metadata.into();
-        let parts = named(version >= 10, self).into_iter().zip(pending.offsets);
+        let named = self.topics.all_named(&places, version >= 10);
+        let parts = named.into_iter().zip(pending.offsets);
         let parts = parts.map(|(named, (_, offset))| {
             let metadata = Arc::clone(&metadata);
             (named, Commit { offset, metadata })
@@ -422,9 +401,7 @@ impl Client {
             }
             Operation::DeleteOffsets { group, places } => {
                 let group = group_name(*group);
-                let places = sorted(places);
-                let parts = places.iter().map(|place| self.topics.named(*place, false));
-                let parts: Vec<Named> = parts.collect();
+                let parts = self.topics.all_named(&sorted(places), false);
                 let frame = self.frame_since(ApiKey::OffsetDelete, 0, &mut task);
                 let bytes = frame.offset_delete(&group, &parts);
                 (frame, bytes, GroupRequest::DeleteOffsets { group, parts })
@@ -468,11 +445,7 @@ impl Client {
         };
         let version = self.version(ApiKey::OffsetFetch, &mut task.stream, least, most);
         let frame = self.frame(ApiKey::OffsetFetch, version);
-        let parts = places.map(|places| {
-            let places = places.iter();
-            let named = places.map(|place| self.topics.named(*place, version >= 10));
-            named.collect::<Vec<Named>>()
-        });
+        let parts = places.map(|places| self.topics.all_named(&places, version >= 10));
         let stable = (task.stream.coin() || self.me().committed) && version >= STABLE_SINCE;
         let is_named = |who: &&Who| version >= MEMBER_EPOCH_SINCE && self.is_modern(who);
         let member = who.as_ref().filter(is_named);
@@ -541,8 +514,7 @@ impl Client {
         let elsewhere = matches!(error, COORDINATOR_NOT_AVAILABLE | NOT_COORDINATOR);
         if elsewhere && !group.is_empty() && !is_lookup(&task) && !self.tasks.iter().any(is_lookup)
         {
-            let find = self.task(INTERNAL, task.until, TaskKind::Find(Arc::clone(group)));
-            self.enqueue(find);
+            self.enqueue_new(INTERNAL, task.until, TaskKind::Find(Arc::clone(group)));
         }
         self.retry_limited(task);
     }
@@ -552,10 +524,7 @@ impl Client {
         let now = self.now;
         match (ask, reply) {
             (_, GroupResponse::FindCoordinator { error: 0, .. }) => self.member.on_found(),
-            (
-                GroupRequest::FindCoordinator { .. },
-                GroupResponse::FindCoordinator { error, .. },
-            ) => {
+            (_, GroupResponse::FindCoordinator { error, .. }) => {
                 return is_retriable(*error) || self.member.on_error(*error);
             }
             (GroupRequest::Join { who, .. }, GroupResponse::Join { error, .. }) => {
@@ -571,39 +540,26 @@ impl Client {
                 }
                 self.member.on_joined(now, reply);
             }
-            (GroupRequest::Sync { who, .. }, GroupResponse::Sync { error, assignment }) => {
-                if !self.member.is(who) || self.member.state != State::Syncing {
-                    return false;
-                }
+            _ if ask.who().is_some_and(|who| !self.member.is(who)) => {}
+            (_, GroupResponse::Sync { error, assignment })
+                if self.member.state == State::Syncing =>
+            {
                 if *error != 0 {
                     return self.member.on_error(*error);
                 }
                 let assignment = Assignment::read(assignment).unwrap_or_default();
                 self.member.on_synced(now, assignment);
             }
-            (GroupRequest::Heartbeat { who }, GroupResponse::Heartbeat { error }) => {
-                if !self.member.is(who) {
-                    return false;
-                }
-                match error {
-                    0 => self.member.on_heartbeat(sent, now),
-                    error => return self.member.on_error(*error),
-                }
+            (_, GroupResponse::Heartbeat { error: 0 }) => self.member.on_heartbeat(sent, now),
+            (_, GroupResponse::Leave { error: 0 }) => self.member.vanish(),
+            (_, GroupResponse::Heartbeat { error } | GroupResponse::Leave { error }) => {
+                return self.member.on_error(*error);
             }
             (GroupRequest::Fetch { who: Some(who), .. }, GroupResponse::Fetch { error, parts }) => {
                 if !self.member.is(who) || self.member.state != State::In {
                     return false;
                 }
                 return self.on_committed(*error, parts);
-            }
-            (GroupRequest::Leave { who }, GroupResponse::Leave { error }) => {
-                if !self.member.is(who) {
-                    return false;
-                }
-                match error {
-                    0 => self.member.vanish(),
-                    error => return self.member.on_error(*error),
-                }
             }
             _ => {}
         }

@@ -20,8 +20,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_protocol::ErrorCode;
-
 use crate::groups::{
     Assignment, GroupResponse, MemberDescription, NO_GENERATION, Owned, Subscription, Who,
 };
@@ -288,30 +286,16 @@ impl Member {
 
     /// Handles an error in any response. Returns whether to retry after a backoff.
     pub fn on_error(&mut self, error: i16) -> bool {
-        let retriable = ErrorCode::from_code(error).is_some_and(ErrorCode::is_retriable);
+        let has_moved = matches!(error, COORDINATOR_NOT_AVAILABLE | NOT_COORDINATOR);
+        self.found &= !has_moved;
         match error {
-            COORDINATOR_NOT_AVAILABLE | NOT_COORDINATOR => {
-                self.found = false;
-                true
-            }
-            _ if retriable => true,
-            _ if self.state == State::Leaving => {
-                self.vanish();
-                false
-            }
-            REBALANCE_IN_PROGRESS | ILLEGAL_GENERATION => {
-                self.rejoin();
-                false
-            }
-            UNKNOWN_MEMBER_ID => {
-                self.rejoin_as_new();
-                false
-            }
-            _ => {
-                self.vanish();
-                false
-            }
+            _ if has_moved || super::is_retriable(error) => return true,
+            _ if self.state == State::Leaving => self.vanish(),
+            REBALANCE_IN_PROGRESS | ILLEGAL_GENERATION => self.rejoin(),
+            UNKNOWN_MEMBER_ID => self.rejoin_as_new(),
+            _ => self.vanish(),
         }
+        false
     }
 
     pub fn on_found(&mut self) {

@@ -253,14 +253,10 @@ impl Client {
 
     /// Receives the link for an [`Act::Connect`].
     pub fn connecting(&mut self, node: NodeId, link: Link) {
-        let connection = self
-            .connections
-            .iter_mut()
-            .find(|connection| connection.node == node);
-        if let Some(connection) = connection
-            && let State::Requested { since } = connection.state
+        if let Some(at) = self.connection_to(node)
+            && let State::Requested { since } = self.connections[at].state
         {
-            connection.state = State::Connecting { link, since };
+            self.connections[at].state = State::Connecting { link, since };
         }
     }
 
@@ -299,7 +295,11 @@ impl Client {
             ClientSocketEvent::Received(_, bytes) => {
                 let bytes = connection.login.strip(bytes);
                 connection.feed(bytes);
-                self.read();
+                if let Err(error) = self.read() {
+                    let node = self.connections[self.at].node;
+                    self.acts.push(Act::Garbled(node, error));
+                    self.close_connection();
+                }
             }
             ClientSocketEvent::HungUp(_) => {
                 let open = connection
@@ -331,11 +331,9 @@ impl Client {
         self.modern.iter_mut().for_each(ModernMember::finish);
         self.transactor.finish();
         self.share.iter_mut().for_each(ShareConsumer::drain);
+        let until = self.now.saturating_add(self.me().patience);
         if let Some(sweep) = &mut self.sweep {
-            sweep.until = sweep.until.max(
-                self.now
-                    .saturating_add(self.script.clients[self.place].patience),
-            );
+            sweep.until = sweep.until.max(until);
         }
     }
 
@@ -496,21 +494,14 @@ impl Client {
     }
 
     /// Handles all complete frames on the current connection.
-    fn read(&mut self) {
-        loop {
-            match self.connections[self.at].frame() {
-                Ok(None) => return,
-                Ok(Some(frame)) => {
-                    if let Err(error) = self.on_frame(&frame) {
-                        return self.garbled(error);
-                    }
-                    if !matches!(self.connections[self.at].state, State::Up { .. }) {
-                        return;
-                    }
-                }
-                Err(error) => return self.garbled(error),
+    fn read(&mut self) -> Result<(), String> {
+        while let Some(frame) = self.connections[self.at].frame()? {
+            self.on_frame(&frame)?;
+            if !matches!(self.connections[self.at].state, State::Up { .. }) {
+                break;
             }
         }
+        Ok(())
     }
 
     /// Handles the response to the oldest in-flight request.
@@ -518,8 +509,8 @@ impl Client {
         let Some(request) = self.connections[self.at].in_flight.front() else {
             return Err("response without a request".to_owned());
         };
-        let (key, version) = (request.key, request.version);
-        let reply = decode::response(key, version, request.correlation, &request.asked.ask, frame)?;
+        let (key, version) = (request.frame.key, request.frame.version);
+        let reply = decode::response(request.frame, &request.asked.ask, frame)?;
         if self.script.security.is_some() {
             self.acts
                 .extend(decode::throttle_time(key, version, frame).map(Act::Throttled));
@@ -529,16 +520,10 @@ impl Client {
             // The response precedes the effects that it causes.
             let at = self.acts.len();
             self.learn_coordinator(&request.asked.ask, &reply);
-            self.on_answer(request.task, version, &request.asked, &reply);
+            self.on_answer(request.task, &request.asked, &reply);
             self.acts.insert(at, Act::Answered(request.asked, reply));
         }
         Ok(())
-    }
-
-    fn garbled(&mut self, error: String) {
-        self.acts
-            .push(Act::Garbled(self.connections[self.at].node, error));
-        self.close_connection();
     }
 
     fn close_connection(&mut self) {
@@ -550,10 +535,8 @@ impl Client {
 
     /// Backs off, and reports the connection's in-flight requests as lost.
     fn on_disconnected(&mut self) {
-        let backoff = self.backoff(
-            self.connections[self.at].failures,
-            self.connections[self.at].opened,
-        );
+        let connection = &self.connections[self.at];
+        let backoff = self.backoff(connection.failures, connection.opened);
         self.connections[self.at].failures += 1;
         self.forget_routes();
         for request in self.connections[self.at].down(self.now + backoff) {
@@ -600,6 +583,11 @@ impl Client {
         let behind = |other: &Task| other.order < task.order;
         let at = self.tasks.partition_point(behind);
         self.tasks.insert(at, task);
+    }
+
+    fn enqueue_new(&mut self, op: u32, until: Nanos, kind: TaskKind) {
+        let task = self.task(op, until, kind);
+        self.enqueue(task);
     }
 
     /// Chooses a version that both sides support, within `least..=most` if possible.

@@ -67,11 +67,14 @@ impl Client {
 
     /// The task for an operation, unless it is a group operation or has nothing to do.
     fn task_kind(&self, index: usize, operation: &Operation) -> Option<TaskKind> {
+        let invalid = |intent, place| TaskKind::Produce(produce(index, intent, -1, &[place]));
         Some(match operation {
             Operation::CreateTopic { .. } => TaskKind::Create(index),
-            Operation::DeleteTopic { .. } => TaskKind::Delete(index),
-            Operation::Metadata { .. } => TaskKind::Metadata(index),
-            Operation::DescribeConfigs { .. } => TaskKind::Configs(index),
+            Operation::DeleteTopic { .. }
+            | Operation::Metadata { .. }
+            | Operation::DescribeConfigs { .. }
+            | Operation::EpochEnd { .. }
+            | Operation::DeleteRecords { .. } => TaskKind::Request(index),
             Operation::Reassign { .. }
             | Operation::DescribeProducers { .. }
             | Operation::ElectLeaders
@@ -79,28 +82,21 @@ impl Client {
             | Operation::Upgrade { .. }
             | Operation::EnableDeadLetters
             | Operation::AlterConfig { .. } => TaskKind::Admin(index),
-            Operation::EpochEnd { .. } => TaskKind::EpochEnd(index),
-            Operation::DeleteRecords { .. } => TaskKind::DeleteRecords(index),
             Operation::InitProducerId => TaskKind::ProducerId { renew: true },
             Operation::Produce { places, acks, .. } => {
                 let acks = if self.me().idempotent { -1 } else { *acks };
-                produce(index, Intent::Valid, acks, places)
+                TaskKind::Produce(produce(index, Intent::Valid, acks, places))
             }
-            Operation::SequenceGap { place } => produce(index, Intent::Gap, -1, &[*place]),
-            Operation::CorruptBatch { place } => produce(index, Intent::Corrupt, -1, &[*place]),
-            Operation::Resend { back } => match self.producer.remembered(*back) {
-                Some((number, encoded)) => TaskKind::Produce(Produce {
-                    index,
-                    intent: Intent::Duplicate,
-                    acks: -1,
-                    places: Vec::new(),
-                    first_batch: 0,
+            Operation::SequenceGap { place } => invalid(Intent::Gap, *place),
+            Operation::CorruptBatch { place } => invalid(Intent::Corrupt, *place),
+            Operation::Resend { back } => {
+                let (number, encoded) = self.producer.remembered(*back)?;
+                TaskKind::Produce(Produce {
                     batches: vec![encoded.clone()],
                     first: Some(*number),
-                    generation: 0,
-                }),
-                None => return None,
-            },
+                    ..produce(index, Intent::Duplicate, -1, &[])
+                })
+            }
             Operation::Fetch { places, .. } => {
                 let places = match &places[..] {
                     [] => self.owned(),
@@ -160,8 +156,8 @@ impl Client {
     }
 }
 
-fn produce(index: usize, intent: Intent, acks: i16, places: &[Place]) -> TaskKind {
-    TaskKind::Produce(Produce {
+fn produce(index: usize, intent: Intent, acks: i16, places: &[Place]) -> Produce {
+    Produce {
         index,
         intent,
         acks,
@@ -170,7 +166,7 @@ fn produce(index: usize, intent: Intent, acks: i16, places: &[Place]) -> TaskKin
         batches: Vec::new(),
         first: None,
         generation: 0,
-    })
+    }
 }
 
 /// Sorts and deduplicates partitions, which also groups them by topic.

@@ -10,11 +10,11 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ottla_protocol::ApiKey;
 use ottla_record::sequence_after;
 
-use super::producer::EncodedBatch;
+use super::encode::Frame;
+use super::producer::{EncodedBatch, places_of};
 use super::sending::Places;
 use super::task::{Intent, Produce, Task, TaskKind};
 use super::topics::{self, NO_ID};
@@ -73,8 +73,8 @@ impl Client {
             Ready::Never => return Sent::Done,
         }
         if self.is_numbered(&produce) {
-            for encoded in &produce.batches {
-                self.producer.set_in_flight(encoded.place, task.order, true);
+            for place in places_of(&produce.batches) {
+                self.producer.set_in_flight(place, task.order, true);
             }
         }
         let (acks, batches, first) = (produce.acks, produce.batches.clone(), produce.first);
@@ -101,11 +101,8 @@ impl Client {
             rest.batches = self.split_by_leader(&mut produce.batches, |encoded| encoded.place);
             rest.places.clear();
         }
-        let first = produce
-            .batches
-            .first()
-            .map(|encoded| encoded.place)
-            .or(produce.places.first().copied());
+        let first = places_of(&produce.batches).next();
+        let first = first.or(produce.places.first().copied());
         if !rest.places.is_empty() || !rest.batches.is_empty() {
             self.enqueue(Task {
                 kind: TaskKind::Produce(rest),
@@ -116,7 +113,7 @@ impl Client {
     }
 
     /// Whether the producer tracks the sequences of these batches.
-    fn is_numbered(&self, produce: &Produce) -> bool {
+    pub(super) fn is_numbered(&self, produce: &Produce) -> bool {
         self.me().idempotent
             && produce.intent == Intent::Valid
             && produce.generation == self.producer.generation
@@ -131,16 +128,11 @@ impl Client {
             if !self.is_numbered(produce) {
                 return Ready::Never;
             }
-            let first = |encoded: &EncodedBatch| self.producer.is_first(encoded.place, task.order);
-            if !produce.batches.iter().all(first) {
+            if !places_of(&produce.batches).all(|it| self.producer.is_first(it, task.order)) {
                 return Ready::Later;
             }
         }
-        let places: Vec<Place> = produce
-            .batches
-            .iter()
-            .map(|encoded| encoded.place)
-            .collect();
+        let places: Vec<Place> = places_of(&produce.batches).collect();
         match self.resolve(task.raw, &places) {
             Places::At(_) => Ready::Now,
             Places::Later => Ready::Later,
@@ -218,24 +210,15 @@ impl Client {
             }
             Intent::Valid | Intent::Duplicate => {}
         }
-        Some(EncodedBatch {
-            place,
-            batch: Arc::new(batch),
-            bytes,
-        })
+        Some(EncodedBatch::new(place, batch, bytes))
     }
 
     fn producers_are_remembered(&self) -> bool {
         let set = self.script.settings.get("producer.id.expiration.ms");
         let set = set.and_then(|value| value.parse::<i64>().ok());
         // In a cluster, a broker's clock may jump ahead of this client's.
-        let faults = self
-            .script
-            .faults
-            .iter()
-            .filter(|_| self.script.is_cluster());
-        let jumps = faults.map(|it| match it.what {
-            Fault::WallJump { ms } => ms.max(0),
+        let jumps = self.script.faults.iter().map(|it| match it.what {
+            Fault::WallJump { ms } if self.script.is_cluster() => ms.max(0),
             _ => 0,
         });
         set.unwrap_or(DEFAULT_EXPIRATION_MS) - jumps.sum::<i64>() >= REMEMBERED_MS
@@ -281,26 +264,34 @@ impl Client {
     ) {
         let is_zstd = |encoded: &EncodedBatch| encoded.batch.codec == ZSTD;
         let least = if batches.iter().any(is_zstd) { 7 } else { 0 };
-        let lacks_id = |encoded: &EncodedBatch| self.topics.id(encoded.place.topic) == NO_ID;
-        let most = if batches.iter().any(lacks_id) {
-            12
-        } else {
-            i16::MAX
-        };
+        let lacks_id = self.topics.lacks_id(places_of(batches));
+        let most = if lacks_id { 12 } else { i16::MAX };
         let version = self.version(ApiKey::Produce, &mut task.stream, least, most);
-        let timeout = self.timeout_ms(&mut task.stream);
-        let parts = batches.iter().map(|encoded| {
-            let named = self.topics.named(encoded.place, version >= 13);
-            (named, Arc::clone(&encoded.batch))
-        });
-        let parts: Vec<(Named, Arc<Batch>)> = parts.collect();
         let frame = self.frame(ApiKey::Produce, version);
         if let TaskKind::Produce(produce) = &mut task.kind {
             produce.first.get_or_insert(self.number(frame));
         }
-        let bytes: Vec<&Bytes> = batches.iter().map(|encoded| &encoded.bytes).collect();
+        self.send_produce_request(task, frame, None, acks, batches, again);
+    }
+
+    pub(super) fn send_produce_request(
+        &mut self,
+        mut task: Task,
+        frame: Frame,
+        transactional_id: Option<&str>,
+        acks: i16,
+        batches: &[EncodedBatch],
+        again: Option<u64>,
+    ) {
+        let timeout = self.timeout_ms(&mut task.stream);
+        let parts = batches.iter().map(|encoded| {
+            let named = self.topics.named(encoded.place, frame.version >= 13);
+            (named, Arc::clone(&encoded.batch))
+        });
+        let parts: Vec<(Named, Arc<Batch>)> = parts.collect();
+        let bytes = batches.iter().map(|encoded| &encoded.bytes);
         let entries = parts.iter().map(|(named, _)| named).zip(bytes);
-        let bytes = frame.produce(None, acks, timeout, entries);
+        let bytes = frame.produce(transactional_id, acks, timeout, entries);
         let ask = Ask::Produce { acks, parts, again };
         self.send_request(task, frame, ask, bytes, 0);
     }
@@ -372,23 +363,15 @@ impl Client {
             return self.give_up(task);
         }
         if self.is_numbered(produce) {
-            for encoded in &produce.batches {
-                self.producer
-                    .set_in_flight(encoded.place, task.order, false);
+            for place in places_of(&produce.batches) {
+                self.producer.set_in_flight(place, task.order, false);
             }
         }
         self.retry(task);
     }
 
-    /// Abandons batches whose outcome is unknown.
-    pub(super) fn give_up_batches(&mut self, produce: &Produce, stream: &mut Stream) {
-        if self.is_numbered(produce) {
-            self.reset_producer(stream);
-        }
-    }
-
     /// Resets the producer and drops its waiting batches, which the broker may have appended.
-    fn reset_producer(&mut self, stream: &mut Stream) {
+    pub(super) fn reset_producer(&mut self, stream: &mut Stream) {
         self.producer.reset(stream.coin());
         let generation = self.producer.generation;
         self.tasks.retain(|task| match &task.kind {

@@ -34,6 +34,21 @@ pub(crate) struct EncodedBatch {
     pub bytes: Bytes,
 }
 
+impl EncodedBatch {
+    pub fn new(place: Place, batch: Batch, bytes: Bytes) -> EncodedBatch {
+        EncodedBatch {
+            place,
+            batch: Arc::new(batch),
+            bytes,
+        }
+    }
+}
+
+/// The partition of each batch.
+pub(crate) fn places_of(batches: &[EncodedBatch]) -> impl Iterator<Item = Place> {
+    batches.iter().map(|encoded| encoded.place)
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Open {
     order: u64,
@@ -189,10 +204,7 @@ impl Producer {
 mod tests {
     use super::*;
 
-    const PLACE: Place = Place {
-        topic: 1,
-        partition: 0,
-    };
+    const PLACE: Place = Place::new(1, 0);
 
     #[test]
     fn sequences_are_consecutive_with_at_most_five_open() {

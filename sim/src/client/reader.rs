@@ -30,6 +30,12 @@ pub(crate) struct Position {
     pub pending: bool,
 }
 
+const START: Position = Position {
+    offset: 0,
+    epoch: -1,
+    pending: false,
+};
+
 /// A partition in a Fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FetchTarget {
@@ -91,21 +97,13 @@ impl Reader {
     }
 
     pub fn seek(&mut self, place: Place, offset: i64) {
-        let position = Position {
-            offset,
-            epoch: -1,
-            pending: false,
-        };
-        self.positions.insert(place, position);
+        self.positions.insert(place, Position { offset, ..START });
     }
 
-    pub fn start_reset(&mut self, place: Place) {
-        let position = self.positions.entry(place).or_insert(Position {
-            offset: 0,
-            epoch: -1,
-            pending: true,
-        });
-        position.pending = true;
+    pub fn start_reset(&mut self, places: &[Place]) {
+        for place in places {
+            self.positions.entry(*place).or_insert(START).pending = true;
+        }
     }
 
     /// Abandons an offset reset, and keeps the old position.
@@ -197,11 +195,7 @@ impl Reader {
             0 if id == 0 => *own = Session::default(),
             0 => {
                 own.id = id;
-                own.epoch = if session.1 == i32::MAX {
-                    1
-                } else {
-                    session.1 + 1
-                };
+                own.epoch = session.1.checked_add(1).unwrap_or(1);
             }
             FETCH_SESSION_ID_NOT_FOUND => *own = Session::default(),
             _ => self.invalidate_session(),
@@ -259,12 +253,8 @@ mod tests {
     use super::*;
 
     fn target(partition: i32, id: u8, offset: i64) -> FetchTarget {
-        let place = Place {
-            topic: 1,
-            partition,
-        };
         FetchTarget {
-            place,
+            place: Place::new(1, partition),
             named: Named {
                 topic: "t1".into(),
                 id: [id; 16],

@@ -1,6 +1,6 @@
 //! Handles responses and lost requests: the task continues, is retried, or ends.
 
-use super::task::{Intent, Task, TaskKind};
+use super::task::{Task, TaskKind};
 use super::{Client, is_retriable, topics};
 use crate::history::{Listed, Named, Reply, SentRequest};
 use crate::script::{MS, Nanos};
@@ -22,50 +22,37 @@ const UNKNOWN_TOPIC_ID: i16 = 100;
 const INCONSISTENT_TOPIC_ID: i16 = 103;
 
 impl Client {
-    pub(super) fn on_answer(
-        &mut self,
-        task: Task,
-        version: i16,
-        asked: &SentRequest,
-        reply: &Reply,
-    ) {
-        if let TaskKind::Sweep(step) = &task.kind {
-            return self.on_step(step, reply);
-        }
-        if let TaskKind::Transact(step) = task.kind {
-            return self.on_transacted(step, asked, reply);
-        }
-        if let TaskKind::Modern(id) = &task.kind {
-            return self.on_modern(id, Some((&asked.ask, reply)));
-        }
-        if let TaskKind::Share | TaskKind::ShareAdmin(_) = task.kind {
-            return self.on_share_result(task, asked, Some(reply));
+    pub(super) fn on_answer(&mut self, task: Task, asked: &SentRequest, reply: &Reply) {
+        match &task.kind {
+            TaskKind::Sweep(step) => return self.on_step(step, reply),
+            TaskKind::Transact(step) => return self.on_transacted(*step, asked, reply),
+            TaskKind::Modern(id) => return self.on_modern(id, Some((&asked.ask, reply))),
+            TaskKind::Share | TaskKind::ShareAdmin(_) => {
+                return self.on_share_result(task, asked, Some(reply));
+            }
+            _ => {}
         }
         match reply {
             Reply::ApiVersions { error, ranges } => self.on_versions(*error, ranges),
             Reply::Metadata { topics } => {
                 self.topics.update(self.now, topics);
-                if let TaskKind::Refresh { .. } = task.kind {
+                if let TaskKind::Refresh = task.kind {
                     self.topics.pending = false;
                     self.topics.not_before = self.now + REFRESH;
-                    self.topics.wants_ids &= version < IDS_SINCE;
+                    self.topics.wants_ids &= asked.version < IDS_SINCE;
                 }
             }
             Reply::InitProducerId {
                 error,
                 producer,
                 epoch,
-            } => {
-                self.on_producer_id(task, *error, *producer, *epoch);
-            }
+            } => self.on_producer_id(task, *error, *producer, *epoch),
             Reply::Produce { parts } => self.on_produced(task, asked, parts),
             Reply::Fetch {
                 error,
                 session,
                 parts,
-            } => {
-                self.on_fetched(task, asked, *error, *session, parts);
-            }
+            } => self.on_fetched(task, asked, *error, *session, parts),
             Reply::ListOffsets { parts } => self.on_listed(task, parts),
             Reply::EpochEnd { parts } => {
                 let errors = parts.iter().map(|(named, end)| (named, end.error));
@@ -153,7 +140,7 @@ impl Client {
 
     fn topic_of(&self, task: &Task) -> Option<u32> {
         use crate::script::Operation::{CreateTopic, DeleteTopic};
-        let (TaskKind::Create(index) | TaskKind::Delete(index)) = task.kind else {
+        let (TaskKind::Create(index) | TaskKind::Request(index)) = task.kind else {
             return None;
         };
         match self.me().ops[index].what {
@@ -189,7 +176,7 @@ impl Client {
     pub(super) fn on_lost(&mut self, task: Task, asked: &SentRequest) {
         match &task.kind {
             TaskKind::Versions => {}
-            TaskKind::Refresh { .. } => self.topics.pending = false,
+            TaskKind::Refresh => self.topics.pending = false,
             TaskKind::Sweep(_) => {
                 if let Some(sweep) = &mut self.sweep {
                     sweep.failed(self.now);
@@ -227,7 +214,14 @@ impl Client {
 
     pub(super) fn retry_limited(&mut self, task: Task) {
         let persists = matches!(task.kind, TaskKind::Create(_)) && self.script.is_cluster();
-        if persists || task.tries < self.me().retries.max(TRIES) {
+        match persists {
+            true => self.retry(task),
+            false => self.retry_at_most(task, self.me().retries.max(TRIES)),
+        }
+    }
+
+    pub(super) fn retry_at_most(&mut self, task: Task, times: u32) {
+        if task.tries < times {
             self.retry(task);
         } else {
             self.give_up(task);
@@ -242,10 +236,8 @@ impl Client {
                     .for_each(|place| self.reader.cancel_reset(*place));
             }
             TaskKind::ProducerId { renew: false } => self.producer.pending = false,
-            TaskKind::Produce(produce) if produce.intent == Intent::Valid => {
-                let produce = produce.clone();
-                self.give_up_batches(&produce, &mut task.stream);
-            }
+            // The outcome of these batches is unknown.
+            TaskKind::Produce(it) if self.is_numbered(it) => self.reset_producer(&mut task.stream),
             _ => {}
         }
     }

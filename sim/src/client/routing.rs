@@ -30,12 +30,14 @@ impl Client {
             && connection.in_flight.len() < room
     }
 
+    /// The index of the connection to a broker.
+    pub(super) fn connection_to(&self, node: NodeId) -> Option<usize> {
+        self.connections.iter().position(|it| it.node == node)
+    }
+
     /// As [`Client::select_at`], for a broker.
     pub(super) fn select(&mut self, node: NodeId) -> bool {
-        let at = self
-            .connections
-            .iter()
-            .position(|connection| connection.node == node);
+        let at = self.connection_to(node);
         self.select_at(at.expect("metadata names only brokers"))
     }
 

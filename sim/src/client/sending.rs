@@ -50,9 +50,14 @@ impl Client {
     fn send_internal(&mut self) -> bool {
         if self.topics.needs_refresh() && self.topics.not_before <= self.now && self.select_any() {
             let (topics, creates) = self.topics.next();
-            let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Refresh { topics, creates });
+            let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Refresh);
             self.topics.pending = true;
-            self.send_refresh(task);
+            let least = match (self.topics.wants_ids, creates) {
+                (true, _) => 10,
+                (false, true) => 0,
+                (false, false) => 4,
+            };
+            self.send_metadata_since(least, task, Some(&topics), creates);
             return true;
         }
         let waits = |task: &Task| match &task.kind {
@@ -63,8 +68,7 @@ impl Client {
         if needs_id && self.tasks.iter().any(waits) {
             self.producer.pending = true;
             let until = self.now.saturating_add(self.me().patience);
-            let task = self.task(INTERNAL, until, TaskKind::ProducerId { renew: false });
-            self.enqueue(task);
+            self.enqueue_new(INTERNAL, until, TaskKind::ProducerId { renew: false });
             return true;
         }
         false
@@ -90,7 +94,11 @@ impl Client {
         let script = Arc::clone(&self.script);
         let ops = &script.clients[self.place].ops;
         let operation = |index: usize| &ops[index].what;
-        if task.kind.goes_to_any_broker() && !self.select_any() {
+        let goes_to_any_broker = matches!(
+            task.kind,
+            TaskKind::ProducerId { .. } | TaskKind::Create(_) | TaskKind::Find(_)
+        );
+        if goes_to_any_broker && !self.select_any() {
             return Sent::Blocked(task);
         }
         match &mut task.kind {
@@ -102,32 +110,7 @@ impl Client {
                 self.send_producer_id(task);
             }
             &mut TaskKind::Create(index) => self.send_create(task, operation(index)),
-            TaskKind::Delete(index) => {
-                if let Operation::DeleteTopic { topic, by_id } = operation(*index) {
-                    return self.send_delete(task, *topic, *by_id);
-                }
-            }
-            TaskKind::Metadata(index) => {
-                if let Operation::Metadata { topics } = operation(*index) {
-                    let creates = topics.is_some() && task.stream.one_in(16);
-                    self.send_metadata(task, topics.as_deref(), creates);
-                }
-            }
-            TaskKind::Configs(index) => {
-                if let Operation::DescribeConfigs { topic } = operation(*index) {
-                    self.send_configs(task, *topic);
-                }
-            }
-            TaskKind::EpochEnd(index) => {
-                if let Operation::EpochEnd { place, epoch } = operation(*index) {
-                    return self.send_epoch_end(task, *place, *epoch);
-                }
-            }
-            TaskKind::DeleteRecords(index) => {
-                if let Operation::DeleteRecords { place, back } = operation(*index) {
-                    return self.send_delete_records(task, *place, *back);
-                }
-            }
+            &mut TaskKind::Request(index) => return self.send_operation(task, operation(index)),
             TaskKind::List(list) => {
                 let list = list.clone();
                 return self.send_seek(task, list);
@@ -144,7 +127,7 @@ impl Client {
                 self.send_find(task, group, false);
             }
             TaskKind::Versions
-            | TaskKind::Refresh { .. }
+            | TaskKind::Refresh
             | TaskKind::Sweep(_)
             | TaskKind::Member
             | TaskKind::Modern(_)
@@ -152,6 +135,24 @@ impl Client {
             | TaskKind::Transact(_) => {
                 unreachable!("these tasks are never queued")
             }
+        }
+        Sent::Done
+    }
+
+    fn send_operation(&mut self, mut task: Task, operation: &Operation) -> Sent {
+        match *operation {
+            Operation::EpochEnd { place, epoch } => return self.send_epoch_end(task, place, epoch),
+            Operation::DeleteRecords { place, back } => {
+                return self.send_delete_records(task, place, back);
+            }
+            _ if !self.select_any() => return Sent::Blocked(task),
+            Operation::DeleteTopic { topic, by_id } => return self.send_delete(task, topic, by_id),
+            Operation::Metadata { ref topics } => {
+                let creates = topics.is_some() && task.stream.one_in(16);
+                self.send_metadata(task, topics.as_deref(), creates);
+            }
+            Operation::DescribeConfigs { topic } => self.send_configs(task, topic),
+            _ => unreachable!("{operation:?} has another kind of task"),
         }
         Sent::Done
     }
@@ -164,17 +165,14 @@ impl Client {
                 _ if raw => at.push(*place),
                 Found::Unknown => return Places::Later,
                 Found::Missing => {}
-                Found::Known { partitions } => at.push(Place {
-                    topic: place.topic,
-                    partition: place.partition % partitions.max(1),
-                }),
+                Found::Known { partitions } => {
+                    at.push(Place::new(place.topic, place.partition % partitions.max(1)))
+                }
             }
         }
         if at.is_empty() && !places.is_empty() {
             // Another client may be creating the topics.
-            places
-                .iter()
-                .for_each(|place| self.topics.invalidate(place.topic, false));
+            self.topics.invalidate_all(places);
             return Places::NoTopic;
         }
         at.sort_unstable();
@@ -195,16 +193,8 @@ impl Client {
     pub(super) fn wait_for_topic(&mut self, task: Task) -> Sent {
         // A batch that was already sent keeps the script's retry budget.
         let sent = matches!(&task.kind, TaskKind::Produce(produce) if produce.first.is_some());
-        let most = if sent {
-            self.me().retries
-        } else {
-            TOPIC_RETRIES
-        };
-        if task.tries < most {
-            self.retry(task);
-        } else {
-            self.give_up(task);
-        }
+        let retries = self.me().retries;
+        self.retry_at_most(task, if sent { retries } else { TOPIC_RETRIES });
         Sent::Done
     }
 
@@ -252,9 +242,7 @@ impl Client {
         }
         let patience = self.request_timeout();
         let request = InFlight {
-            correlation: frame.correlation,
-            key: frame.key,
-            version: frame.version,
+            frame,
             asked,
             task,
             expected: 0,
@@ -293,21 +281,7 @@ impl Client {
         self.send_request(task, frame, Ask::ApiVersions, bytes, 0);
     }
 
-    fn send_refresh(&mut self, mut task: Task) {
-        let TaskKind::Refresh { topics, creates } = &task.kind else {
-            return;
-        };
-        let (topics, creates) = (topics.clone(), *creates);
-        let least = match (self.topics.wants_ids, creates) {
-            (true, _) => 10,
-            (false, true) => 0,
-            (false, false) => 4,
-        };
-        let version = self.version(ApiKey::Metadata, &mut task.stream, least, i16::MAX);
-        self.send_metadata_in(version, task, Some(&topics), creates);
-    }
-
-    pub(super) fn send_metadata(&mut self, mut task: Task, topics: Option<&[u32]>, creates: bool) {
+    pub(super) fn send_metadata(&mut self, task: Task, topics: Option<&[u32]>, creates: bool) {
         let least = match topics {
             None => 0,
             // In version 0, an empty list means all topics. Versions up to 3 always auto-create.
@@ -315,33 +289,26 @@ impl Client {
             Some(_) if creates => 0,
             Some(_) => 4,
         };
-        let version = self.version(ApiKey::Metadata, &mut task.stream, least, i16::MAX);
-        self.send_metadata_in(version, task, topics, creates);
+        self.send_metadata_since(least, task, topics, creates);
     }
 
-    fn send_metadata_in(
+    fn send_metadata_since(
         &mut self,
-        version: i16,
-        task: Task,
+        least: i16,
+        mut task: Task,
         topics: Option<&[u32]>,
         creates: bool,
     ) {
-        let topics = topics.map(|numbers| {
-            let names = numbers.iter().map(|number| self.topics.name(*number));
-            names.collect::<Vec<_>>()
-        });
-        let frame = self.frame(ApiKey::Metadata, version);
-        let names = topics
-            .as_ref()
-            .map(|names| names.iter().map(|name| &**name));
-        let bytes = frame.metadata(names, creates);
+        let topics = topics.map(|numbers| self.topics.names(numbers));
+        let frame = self.frame_since(ApiKey::Metadata, least, &mut task);
+        let bytes = frame.metadata(topics.as_deref(), creates);
         let ask = Ask::Metadata { topics, creates };
         self.send_request(task, frame, ask, bytes, 0);
     }
 
     pub(super) fn send_producer_id(&mut self, mut task: Task) {
         let frame = self.frame_since(ApiKey::InitProducerId, 0, &mut task);
-        let bytes = frame.init_producer_id();
+        let bytes = frame.init_producer(None, 60_000, None);
         let ask = Ask::InitProducerId;
         self.send_request(task, frame, ask, bytes, 0);
     }
@@ -443,10 +410,7 @@ impl Client {
             Ok(reached) => reached,
             Err(sent) => return *sent,
         };
-        let read = self
-            .reader
-            .position(place)
-            .map_or(0, |position| position.offset);
+        let read = self.reader.position(place).map_or(0, |it| it.offset);
         // Sometimes use an offset far beyond the end of the log.
         let beyond = i64::from(task.stream.one_in(16)) * NEVER;
         let before = back.map_or(-1, |back| (read - i64::from(back)).max(beyond));
@@ -495,9 +459,7 @@ impl Client {
             Err(sent) => return *sent,
         };
         if seek {
-            places
-                .iter()
-                .for_each(|place| self.reader.start_reset(*place));
+            self.reader.start_reset(&places);
         }
         self.send_list(task, &places, timestamp);
         Sent::Done

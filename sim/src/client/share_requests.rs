@@ -47,10 +47,7 @@ impl Client {
             }
             ShareOperation::Close => self.share.iter_mut().for_each(|it| it.close(self.now)),
             ShareOperation::Crash => self.stop_share_consumer(),
-            _ => {
-                let task = self.task(number, until, TaskKind::ShareAdmin(index));
-                self.enqueue(task);
-            }
+            _ => self.enqueue_new(number, until, TaskKind::ShareAdmin(index)),
         }
     }
 
@@ -98,7 +95,7 @@ impl Client {
         let group = share_group_name(consumer.script.group);
         let mut topics = consumer.script.topics.clone();
         let request = if beats {
-            let names = Some(topics.iter().map(|it| self.topics.name(*it)).collect());
+            let names = Some(self.topics.names(&topics));
             ShareRequest::Heartbeat {
                 member: Arc::clone(&member.id),
                 epoch: if leaves { CLOSE } else { member.epoch },
@@ -116,10 +113,7 @@ impl Client {
         self.select_coordinator(&group).then_some(())?;
         self.share_member()?.is_busy = true;
         let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Share);
-        match self.coordinators.contains_key(&group) {
-            true => self.send_share_request(task, group, request),
-            false => self.send_find(task, group, false),
-        }
+        self.send_share_request(task, group, request);
         Some(())
     }
 
@@ -154,7 +148,7 @@ impl Client {
             let topic = topics.find(|it| self.topics.id(*it) == assigned.topic)?;
             let partition = assigned.index;
             let leader = self.leader(Place { topic, partition })?;
-            let at = self.connections.iter().position(|it| it.node == leader)?;
+            let at = self.connection_to(leader)?;
             Some((*assigned, at))
         })
     }
@@ -234,10 +228,7 @@ impl Client {
         if !self.select_coordinator(&group) {
             return Sent::Blocked(task);
         }
-        match self.coordinators.contains_key(&group) {
-            true => self.send_share_request(task, group, request),
-            false => self.send_find(task, group, false),
-        }
+        self.send_share_request(task, group, request);
         Sent::Done
     }
 
@@ -269,6 +260,10 @@ impl Client {
     }
 
     fn send_share_request(&mut self, mut task: Task, group: Arc<str>, request: ShareRequest) {
+        let needs_coordinator = !matches!(request, ShareRequest::Session(_));
+        if needs_coordinator && !self.coordinators.contains_key(&group) {
+            return self.send_find(task, group, false);
+        }
         let (key, least, waits) = match &request {
             ShareRequest::Heartbeat { .. } => (ApiKey::ShareGroupHeartbeat, 0, 0),
             ShareRequest::Session(it) => {

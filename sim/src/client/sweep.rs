@@ -205,26 +205,13 @@ impl Sweep {
                 continue;
             };
             let partitions = topic.partitions.iter();
-            places.extend(partitions.map(|(partition, ..)| Place {
-                topic: number,
-                partition: *partition,
-            }));
+            places.extend(partitions.map(|(partition, ..)| Place::new(number, *partition)));
         }
         self.has_metadata = true;
         let begun = std::mem::replace(&mut self.begun, true);
         match &mut self.work {
-            Work::Write { left, .. } => {
-                left.retain(|place, _| places.contains(place));
-                if !begun {
-                    left.extend(places.into_iter().map(|place| (place, None)));
-                }
-            }
-            Work::Read(left) => {
-                left.retain(|place, _| places.contains(place));
-                if !begun {
-                    left.extend(places.into_iter().map(|place| (place, Progress::default())));
-                }
-            }
+            Work::Write { left, .. } => track(left, &places, begun),
+            Work::Read(left) => track(left, &places, begun),
         }
     }
 
@@ -348,6 +335,14 @@ impl Sweep {
     }
 }
 
+/// Drops the partitions that no longer exist. A sweep that has not `begun` adds all that do.
+fn track<T: Default>(left: &mut BTreeMap<Place, T>, places: &[Place], begun: bool) {
+    left.retain(|place, _| places.contains(place));
+    if !begun {
+        left.extend(places.iter().map(|place| (*place, T::default())));
+    }
+}
+
 /// The next fetch offset. A batch that claims to pass the high watermark has a corrupt base offset,
 /// which the CRC does not cover; the sweep then advances one offset at a time.
 fn after(from: i64, fetched: &Fetched) -> i64 {
@@ -363,16 +358,15 @@ fn after(from: i64, fetched: &Fetched) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::oracle::rig;
     use crate::script::SECOND;
 
     const STORAGE: i16 = 56;
 
     fn named(partition: i32) -> Named {
         Named {
-            topic: "t0".into(),
-            id: [1; 16],
-            by_id: true,
             index: partition,
+            ..rig::topic("t0", 1)
         }
     }
 
@@ -389,20 +383,15 @@ mod tests {
         let mut sweep = Sweep::read(1, SECOND);
         let many = MAX_PARTITIONS as i32 + 2;
         let topic = TopicMetadata {
-            error: 0,
-            name: "t0".into(),
-            id: [1; 16],
             partitions: (0..many).map(|index| (index, 1, 0, 0)).collect(),
-            offline: Vec::new(),
+            ..rig::listed(&named(0))
         };
         sweep.on_topics(0, std::slice::from_ref(&topic));
         let first = lists(&mut sweep);
         assert_eq!(first, (0..many - 2).collect::<Vec<i32>>());
         let rejected = Listed {
             error: STORAGE,
-            offset: -1,
-            timestamp: -1,
-            leader_epoch: -1,
+            ..rig::offset(-1, -1)
         };
         let rejected = first.into_iter().map(|index| (named(index), rejected));
         sweep.on_listed(0, -2, &rejected.collect::<Vec<_>>());

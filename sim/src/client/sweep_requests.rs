@@ -1,7 +1,6 @@
 //! Sends the steps of a [`Sweep`], and abandons work that corruption makes impossible.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use super::Client;
 use super::encode::Limits;
@@ -49,11 +48,7 @@ impl Client {
                 producer: Some(Producer::new(id, epoch, 0)),
             };
             let (batch, bytes) = batch::make(self.draw, &recipe);
-            EncodedBatch {
-                place,
-                batch: Arc::new(batch),
-                bytes,
-            }
+            EncodedBatch::new(place, batch, bytes)
         });
         let Some(mut step) = step else {
             self.sweep = None;

@@ -35,21 +35,15 @@ pub(crate) struct Task {
 pub(crate) enum TaskKind {
     Versions,
     /// A metadata refresh.
-    Refresh {
-        topics: Vec<u32>,
-        creates: bool,
-    },
+    Refresh,
     /// InitProducerId. `renew` is set if the script requested it.
     ProducerId {
         renew: bool,
     },
     Create(usize),
-    Delete(usize),
-    Metadata(usize),
-    Configs(usize),
+    /// Another operation on topics or partitions that needs one request.
+    Request(usize),
     Admin(usize),
-    EpochEnd(usize),
-    DeleteRecords(usize),
     List(List),
     Fetch {
         index: usize,
@@ -71,16 +65,6 @@ pub(crate) enum TaskKind {
     ShareAdmin(usize),
     /// FindCoordinator, after a request reached the wrong broker.
     Find(Arc<str>),
-}
-
-impl TaskKind {
-    pub fn goes_to_any_broker(&self) -> bool {
-        use TaskKind::{Configs, Create, Delete, Find, Metadata, ProducerId};
-        matches!(
-            self,
-            ProducerId { .. } | Create(_) | Delete(_) | Metadata(_) | Configs(_) | Find(_)
-        )
-    }
 }
 
 /// A ListOffsets task.

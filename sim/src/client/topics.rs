@@ -13,7 +13,7 @@ use std::sync::Arc;
 use crate::history::{Named, TopicId, TopicMetadata};
 use crate::modern;
 use crate::net::NodeId;
-use crate::script::{MS, Nanos, Operation, Place, Script};
+use crate::script::{MS, Nanos, Place, Script, is_compacted};
 
 /// An unknown topic id.
 pub(crate) const NO_ID: TopicId = [0; 16];
@@ -72,17 +72,10 @@ impl Topics {
     /// Creates a cache that knows only which topics the script creates.
     pub fn new(script: &Script) -> Topics {
         let mut topics = Topics::default();
-        for op in script.operations() {
-            if let Operation::CreateTopic {
-                topic, settings, ..
-            } = op
-            {
-                let topic = topics.topic(*topic);
-                topic.scripted = true;
-                topic.compacted |= settings
-                    .iter()
-                    .any(|(name, value)| name == "cleanup.policy" && value.contains("compact"));
-            }
+        for (number, settings) in script.created_topics() {
+            let topic = topics.topic(number);
+            topic.scripted = true;
+            topic.compacted |= is_compacted(settings);
         }
         topics
     }
@@ -99,6 +92,15 @@ impl Topics {
 
     pub fn name(&mut self, number: u32) -> Arc<str> {
         Arc::clone(&self.topic(number).name)
+    }
+
+    pub fn names(&mut self, numbers: &[u32]) -> Vec<Arc<str>> {
+        numbers.iter().map(|number| self.name(*number)).collect()
+    }
+
+    /// Whether the topic id of any of these partitions is unknown.
+    pub fn lacks_id(&self, mut places: impl Iterator<Item = Place>) -> bool {
+        places.any(|place| self.id(place.topic) == NO_ID)
     }
 
     /// The topic's id, or [`NO_ID`].
@@ -122,6 +124,10 @@ impl Topics {
             by_id: by_id && topic.id != NO_ID,
             index: place.partition,
         }
+    }
+
+    pub fn all_named(&mut self, places: &[Place], by_id: bool) -> Vec<Named> {
+        places.iter().map(|it| self.named(*it, by_id)).collect()
     }
 
     /// Looks up a topic, and schedules a refresh if it is unknown.
@@ -183,6 +189,12 @@ impl Topics {
         self.wants_ids |= id_too;
     }
 
+    pub fn invalidate_all(&mut self, places: &[Place]) {
+        for place in places {
+            self.invalidate(place.topic, false);
+        }
+    }
+
     pub fn needs_refresh(&self) -> bool {
         !self.pending && !self.wanted.is_empty()
     }
@@ -237,8 +249,5 @@ pub(crate) fn number(name: &str) -> Option<u32> {
 }
 
 pub(crate) fn place(named: &Named) -> Option<Place> {
-    Some(Place {
-        topic: number(&named.topic)?,
-        partition: named.index,
-    })
+    Some(Place::new(number(&named.topic)?, named.index))
 }

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ottla_protocol::ApiKey;
 
 use super::group_requests::group_name;
 use super::member::{COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR};
-use super::producer::EncodedBatch;
+use super::producer::{EncodedBatch, places_of};
 use super::sending::Places;
 use super::task::{INTERNAL, Task, TaskKind};
-use super::topics::{self, NO_ID};
+use super::topics;
 use super::transactor::{Outcome, Step, TxnSpec};
 use super::{Client, is_retriable};
 use crate::batch::{self, Recipe};
@@ -103,9 +102,7 @@ impl Client {
             Places::At(found) if is_complete(&found) => found,
             Places::Later => return false,
             Places::NoTopic | Places::At(_) => {
-                places
-                    .iter()
-                    .for_each(|it| self.topics.invalidate(it.topic, false));
+                self.topics.invalidate_all(&places);
                 let again = self.retry_at();
                 self.transactor.on_result(step, Outcome::Retry, again);
                 return true;
@@ -116,18 +113,12 @@ impl Client {
             (Step::FindCoordinator | Step::FindGroup, _) => self.select_any(),
             (Step::Write(at), Some(of)) => {
                 self.make_writes(&spec, &of, at, &places);
-                match self.select_write(at) {
-                    Some(is_ready) => is_ready,
-                    None => {
-                        self.transactor.not_before = self.now + LEADER_WAIT;
-                        false
-                    }
-                }
+                self.select_write(at).unwrap_or_else(|| {
+                    self.transactor.not_before = self.now + LEADER_WAIT;
+                    false
+                })
             }
-            (Step::Offsets, _) => spec
-                .offsets
-                .as_ref()
-                .is_some_and(|(group, _)| self.select_coordinator(group)),
+            (Step::Offsets, _) => spec.offsets.is_some() && self.select_coordinator(&spec.group()),
             _ => self.select_coordinator(&spec.id),
         };
         if !is_ready {
@@ -137,10 +128,7 @@ impl Client {
         self.transactor.on_sent(self.now, step);
         match (step, self.transactor.of(client)) {
             (Step::FindCoordinator, _) => self.send_find(task, spec.id, true),
-            (Step::FindGroup, _) => {
-                let group = spec.offsets.map(|(group, _)| group);
-                self.send_find(task, group.unwrap_or_default(), false);
-            }
+            (Step::FindGroup, _) => self.send_find(task, spec.group(), false),
             (Step::Init, _) => self.send_init(task, &spec),
             (_, None) => unreachable!("InitProducerId comes first"),
             (Step::Write(at), Some(_)) => self.send_writes(task, &spec, at),
@@ -154,11 +142,7 @@ impl Client {
     /// they can be sent now, or `None` if the leader is unknown.
     fn select_write(&mut self, at: usize) -> Option<bool> {
         let writes = &self.transactor.open.as_ref()?.writes;
-        let mut places: Vec<Place> = writes[at]
-            .batches
-            .iter()
-            .map(|encoded| encoded.place)
-            .collect();
+        let mut places: Vec<Place> = places_of(&writes[at].batches).collect();
         self.split_by_leader(&mut places, |place| *place);
         let first = *places.first()?;
         let Some(leader) = self.leader(first) else {
@@ -167,11 +151,7 @@ impl Client {
         };
         // A batch may follow an earlier one of its partition, but must not overtake it.
         let overtakes = writes[..at].iter().any(|earlier| {
-            let mut left = earlier
-                .batches
-                .iter()
-                .map(|encoded| encoded.place)
-                .filter(|it| places.contains(it));
+            let mut left = places_of(&earlier.batches).filter(|it| places.contains(it));
             left.any(|place| earlier.to.0 != Some(leader) || !earlier.to.1.contains(&place))
         });
         self.transactor.open.as_mut()?.writes[at].to = (Some(leader), places);
@@ -186,7 +166,7 @@ impl Client {
         let known = self.transactor.known();
         let least = if known.is_some() { KNOWN_SINCE } else { 0 };
         let frame = self.frame_since(ApiKey::InitProducerId, least, &mut task);
-        let bytes = frame.init_transactions(&spec.id, spec.timeout_ms, known);
+        let bytes = frame.init_producer(Some(&spec.id), spec.timeout_ms, known);
         let ask = TransactionRequest::Init {
             id: Arc::clone(&spec.id),
             known,
@@ -206,14 +186,12 @@ impl Client {
         let frame = self.frame(key, version);
         let (ask, bytes) = match step {
             Step::AddPartitions => {
-                let parts = places.iter().map(|place| self.topics.named(*place, false));
-                let parts: Vec<Named> = parts.collect();
+                let parts = self.topics.all_named(places, false);
                 let bytes = frame.add_partitions_to_txn(&of, &parts);
                 (TransactionRequest::AddPartitions { of, parts }, bytes)
             }
             Step::AddOffsets => {
-                let group = spec.offsets.as_ref().map(|(group, _)| Arc::clone(group));
-                let group = group.unwrap_or_default();
+                let group = spec.group();
                 let bytes = frame.add_offsets_to_txn(&of, &group);
                 (TransactionRequest::AddOffsets { of, group }, bytes)
             }
@@ -230,38 +208,21 @@ impl Client {
         let Some(write) = self.transactor.open.as_ref().map(|open| &open.writes[at]) else {
             return;
         };
-        let batches = write
-            .batches
-            .iter()
-            .filter(|encoded| write.to.1.contains(&encoded.place));
-        let (batches, again): (Vec<EncodedBatch>, _) = (batches.cloned().collect(), write.first);
-        let lacks_id = |encoded: &EncodedBatch| self.topics.id(encoded.place.topic) == NO_ID;
+        let (mut batches, again) = (write.batches.clone(), write.first);
+        batches.retain(|encoded| write.to.1.contains(&encoded.place));
+        let lacks_id = self.topics.lacks_id(places_of(&batches));
         let (least, most) = match spec.older {
             true => (3, OLDER_PRODUCE),
-            false if batches.iter().any(lacks_id) => (OLDER_PRODUCE + 1, OLDER_PRODUCE + 1),
+            false if lacks_id => (OLDER_PRODUCE + 1, OLDER_PRODUCE + 1),
             false => (OLDER_PRODUCE + 1, i16::MAX),
         };
         let version = self.version(ApiKey::Produce, &mut task.stream, least, most);
-        let timeout = self.timeout_ms(&mut task.stream);
         let frame = self.frame(ApiKey::Produce, version);
-        let parts = batches.iter().map(|encoded| {
-            let named = self.topics.named(encoded.place, version >= 13);
-            (named, Arc::clone(&encoded.batch))
-        });
-        let parts: Vec<_> = parts.collect();
-        let bytes: Vec<&Bytes> = batches.iter().map(|encoded| &encoded.bytes).collect();
-        let entries = parts.iter().map(|(named, _)| named).zip(bytes);
-        let bytes = frame.produce(Some(&spec.id), -1, timeout, entries);
         let number = self.number(frame);
         if let Some(open) = &mut self.transactor.open {
             open.writes[at].first.get_or_insert(number);
         }
-        let ask = Ask::Produce {
-            acks: -1,
-            parts,
-            again,
-        };
-        self.send_request(task, frame, ask, bytes, 0);
+        self.send_produce_request(task, frame, Some(&spec.id), -1, &batches, again);
     }
 
     /// Builds a write's batches on its first attempt.
@@ -291,11 +252,7 @@ impl Client {
                 producer: Some(Producer::new(id, epoch, sequence)),
             };
             let (batch, bytes) = batch::make_transactional(self.draw, &recipe);
-            batches.push(EncodedBatch {
-                place: *place,
-                batch: Arc::new(batch),
-                bytes,
-            });
+            batches.push(EncodedBatch::new(*place, batch, bytes));
         }
         if let Some(open) = &mut self.transactor.open {
             open.writes[at].batches = batches;
@@ -304,29 +261,22 @@ impl Client {
 
     /// Sends TxnOffsetCommit. The commit metadata identifies the transaction.
     fn send_offsets(&mut self, mut task: Task, spec: &TxnSpec, of: Of, places: &[Place]) {
-        let lacks_id = |place: &Place| self.topics.id(place.topic) == NO_ID;
+        let lacks_id = self.topics.lacks_id(places.iter().copied());
         let (least, most) = match spec.older {
             true if spec.member.is_some() => (MEMBER_SINCE, OLDER_COMMIT),
             true => (0, OLDER_COMMIT),
-            false if places.iter().any(lacks_id) => (OLDER_COMMIT + 1, OLDER_COMMIT + 1),
+            false if lacks_id => (OLDER_COMMIT + 1, OLDER_COMMIT + 1),
             false => (OLDER_COMMIT + 1, i16::MAX),
         };
         let version = self.version(ApiKey::TxnOffsetCommit, &mut task.stream, least, most);
         let frame = self.frame(ApiKey::TxnOffsetCommit, version);
-        let group = spec.offsets.as_ref().map(|(group, _)| Arc::clone(group));
-        let group = group.unwrap_or_default();
-        let metadata: Arc<str> = format!("x{}.{}", of.name.0, of.name.1).into();
-        let parts = places.iter().map(|place| {
-            let commit = Commit {
-                offset: of.name.1.into(),
-                metadata: Arc::clone(&metadata),
-            };
-            (
-                self.topics.named(*place, version > OLDER_COMMIT + 1),
-                commit,
-            )
-        });
-        let parts: Vec<(Named, Commit)> = parts.collect();
+        let group = spec.group();
+        let commit = Commit {
+            offset: of.name.1.into(),
+            metadata: format!("x{}.{}", of.name.0, of.name.1).into(),
+        };
+        let named = self.topics.all_named(places, version > OLDER_COMMIT + 1);
+        let parts: Vec<_> = named.into_iter().map(|it| (it, commit.clone())).collect();
         let who = spec.member.clone();
         let bytes = frame.txn_offset_commit(&of, &group, who.as_ref(), &parts);
         let ask = TransactionRequest::Commit {
@@ -403,11 +353,7 @@ impl Client {
                 OUT_OF_ORDER_SEQUENCE_NUMBER if follows(encoded.place) => Outcome::Retry,
                 error => Outcome::by(error),
             };
-            outcome = match (outcome, one) {
-                (Outcome::Fatal, _) | (_, Outcome::Fatal) => Outcome::Fatal,
-                (Outcome::Retry, _) | (_, Outcome::Retry) => Outcome::Retry,
-                _ => Outcome::Done,
-            };
+            outcome = outcome.max(one);
             one != Outcome::Done
         });
         self.transactor.on_result(step, outcome, again);

@@ -44,7 +44,7 @@ pub(crate) enum Step {
 }
 
 /// The script's description of a transaction.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TxnSpec {
     /// The operation's number.
     pub op: u32,
@@ -56,9 +56,9 @@ pub(crate) struct TxnSpec {
     pub records: u32,
     pub bytes: u32,
     pub offsets: Option<(Arc<str>, Vec<Place>)>,
-    /// The delay before the last write or before EndTxn; see `ends_late`.
     /// The member on whose behalf it commits those offsets.
     pub member: Option<Who>,
+    /// The delay before the last write or before EndTxn; see `ends_late`.
     pub pause: Nanos,
     /// The minimum time from a write to the next write or offset commit.
     pub linger: Nanos,
@@ -66,15 +66,24 @@ pub(crate) struct TxnSpec {
     pub end: Option<bool>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+impl TxnSpec {
+    /// The group of its offsets, or an empty string.
+    pub fn group(&self) -> Arc<str> {
+        let group = self.offsets.as_ref().map(|(group, _)| Arc::clone(group));
+        group.unwrap_or_default()
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
+    #[default]
     Waiting,
     InFlight,
     Done,
 }
 
 /// One Produce request of a transaction.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Write {
     /// The unacknowledged batches, which are built on the first attempt.
     pub batches: Vec<EncodedBatch>,
@@ -86,7 +95,7 @@ pub(crate) struct Write {
 }
 
 /// A transaction in progress.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Transaction {
     pub spec: TxnSpec,
     pub writes: Vec<Write>,
@@ -115,27 +124,14 @@ enum Next {
 
 impl Transaction {
     fn new(spec: TxnSpec) -> Transaction {
-        let writes = spec.writes.iter().map(|_| Write {
-            batches: Vec::new(),
-            first: None,
-            to: (None, Vec::new()),
-            state: State::Waiting,
-        });
         Transaction {
-            writes: writes.collect(),
+            writes: vec![Write::default(); spec.writes.len()],
             offsets: match spec.offsets {
                 Some(_) => State::Waiting,
                 None => State::Done,
             },
             spec,
-            batch_count: 0,
-            added: false,
-            added_offsets: false,
-            begun: None,
-            wrote: None,
-            must_abort: false,
-            lost: false,
-            tries: 0,
+            ..Transaction::default()
         }
     }
 
@@ -181,8 +177,8 @@ impl Transaction {
     }
 }
 
-/// The classification of an error code.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The classification of an error code, in order of severity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Outcome {
     Done,
     Retry,
@@ -323,11 +319,8 @@ impl Transactor {
         let Some(open) = &mut self.open else {
             return;
         };
-        match step {
-            Step::FindCoordinator | Step::FindGroup | Step::Init => {}
-            _ => {
-                open.begun.get_or_insert(now);
-            }
+        if !matches!(step, Step::FindCoordinator | Step::FindGroup | Step::Init) {
+            open.begun.get_or_insert(now);
         }
         match step {
             Step::Write(at) => (open.writes[at].state, open.wrote) = (State::InFlight, Some(now)),

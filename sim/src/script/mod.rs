@@ -65,6 +65,12 @@ pub struct Script {
     pub security: Option<security::Security>,
 }
 
+/// Whether these topic settings enable compaction.
+pub fn is_compacted(settings: &[(String, String)]) -> bool {
+    let mut settings = settings.iter();
+    settings.any(|(name, value)| name == "cleanup.policy" && value.contains("compact"))
+}
+
 impl Script {
     /// Whether there is more than one node.
     pub fn is_cluster(&self) -> bool {
@@ -74,6 +80,16 @@ impl Script {
     /// The value of an integer setting that all nodes share.
     pub fn setting(&self, name: &str) -> Option<u64> {
         self.settings.get(name)?.parse().ok()
+    }
+
+    /// The number and the settings of each topic that a client creates.
+    pub fn created_topics(&self) -> impl Iterator<Item = (u32, &[(String, String)])> {
+        self.operations().filter_map(|op| match op {
+            Operation::CreateTopic {
+                topic, settings, ..
+            } => Some((*topic, &settings[..])),
+            _ => None,
+        })
     }
 
     /// The operations of all clients.

@@ -78,6 +78,11 @@ impl Place {
     /// The prefix that brokers require of a dead-letter topic's name.
     pub const DEAD_LETTER_PREFIX: &str = "dlq.";
 
+    /// A partition of the topic with this number.
+    pub const fn new(topic: u32, partition: i32) -> Place {
+        Place { topic, partition }
+    }
+
     /// The name of the topic with this number.
     pub fn topic_name(number: u32) -> Cow<'static, str> {
         match number {

@@ -10,7 +10,7 @@ use ottla_protocol::messages::{
     OffsetDeleteResponse, OffsetFetchResponse, SyncGroupResponse,
 };
 
-use super::{Invalid, Parts, invalid};
+use super::{Decoded, Parts, invalid};
 use crate::groups::{Commit, GroupRequest, GroupResponse, MemberDescription};
 use crate::history::Named;
 
@@ -18,7 +18,7 @@ pub(super) fn response(
     reader: &mut Reader<'_>,
     version: i16,
     ask: &GroupRequest,
-) -> Result<GroupResponse, Invalid> {
+) -> Decoded<GroupResponse> {
     Ok(match ask {
         GroupRequest::FindCoordinator { group } => find_coordinator(reader, version, group)?,
         GroupRequest::Join { .. } => join(reader, version)?,
@@ -63,11 +63,7 @@ pub(super) fn response(
     })
 }
 
-fn find_coordinator(
-    reader: &mut Reader<'_>,
-    version: i16,
-    group: &str,
-) -> Result<GroupResponse, Invalid> {
+fn find_coordinator(reader: &mut Reader<'_>, version: i16, group: &str) -> Decoded<GroupResponse> {
     let response = FindCoordinatorResponse::decode(reader, version)?;
     if version < 4 {
         return Ok(GroupResponse::FindCoordinator {
@@ -87,7 +83,7 @@ fn find_coordinator(
     }
 }
 
-fn join(reader: &mut Reader<'_>, version: i16) -> Result<GroupResponse, Invalid> {
+fn join(reader: &mut Reader<'_>, version: i16) -> Decoded<GroupResponse> {
     let response = JoinGroupResponse::decode(reader, version)?;
     let members = response.members.iter().map(|member| MemberDescription {
         member: Arc::from(&*member.member_id),
@@ -105,7 +101,7 @@ fn join(reader: &mut Reader<'_>, version: i16) -> Result<GroupResponse, Invalid>
     })
 }
 
-fn leave(reader: &mut Reader<'_>, version: i16, member: &str) -> Result<GroupResponse, Invalid> {
+fn leave(reader: &mut Reader<'_>, version: i16, member: &str) -> Decoded<GroupResponse> {
     let response = LeaveGroupResponse::decode(reader, version)?;
     if version < 3 || response.error_code != 0 {
         let error = response.error_code;
@@ -119,11 +115,7 @@ fn leave(reader: &mut Reader<'_>, version: i16, member: &str) -> Result<GroupRes
     }
 }
 
-fn commit(
-    reader: &mut Reader<'_>,
-    version: i16,
-    mut asked: Parts<'_>,
-) -> Result<GroupResponse, Invalid> {
+fn commit(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Decoded<GroupResponse> {
     let response = OffsetCommitResponse::decode(reader, version)?;
     let mut parts = Vec::new();
     for topic in &response.topics {
@@ -144,7 +136,7 @@ fn fetch(
     version: i16,
     group: &str,
     asked: Option<&[Named]>,
-) -> Result<GroupResponse, Invalid> {
+) -> Decoded<GroupResponse> {
     let response = OffsetFetchResponse::decode(reader, version)?;
     let mut error = response.error_code;
     let mut entries: Vec<OffsetEntry<'_>> = Vec::new();
@@ -207,7 +199,7 @@ fn delete_offsets(
     reader: &mut Reader<'_>,
     version: i16,
     asked: &[Named],
-) -> Result<GroupResponse, Invalid> {
+) -> Decoded<GroupResponse> {
     let response = OffsetDeleteResponse::decode(reader, version)?;
     let mut expected = Parts::new(asked.iter());
     let mut parts = Vec::new();
@@ -226,7 +218,7 @@ fn delete_offsets(
     })
 }
 
-fn describe(reader: &mut Reader<'_>, version: i16, group: &str) -> Result<GroupResponse, Invalid> {
+fn describe(reader: &mut Reader<'_>, version: i16, group: &str) -> Decoded<GroupResponse> {
     let response = DescribeGroupsResponse::decode(reader, version)?;
     let entry = match &response.groups[..] {
         [entry] if entry.group_id == group => entry,

@@ -18,6 +18,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader};
 
+use super::encode::Frame;
 use crate::batch;
 use crate::history::{Ask, EpochEnd, Fetched, Listed, Named, Produced, Reply, TopicMetadata};
 use crate::script::{MS, Nanos, Operation};
@@ -25,13 +26,8 @@ use crate::script::{MS, Nanos, Operation};
 const UNSUPPORTED_VERSION: i16 = 35;
 
 /// Decodes the response to `ask`.
-pub(crate) fn response(
-    key: ApiKey,
-    version: i16,
-    correlation: i32,
-    ask: &Ask,
-    frame: &Bytes,
-) -> Result<Reply, String> {
+pub(crate) fn response(request: Frame, ask: &Ask, frame: &Bytes) -> Result<Reply, String> {
+    let (key, version, correlation) = (request.key, request.version, request.correlation);
     let reader = &mut Reader::new(frame);
     let header = ResponseHeader::decode(reader, key.response_header_version(version));
     let header = header.map_err(|error| format!("invalid {key} response header: {error}"))?;
@@ -84,20 +80,14 @@ pub(crate) fn throttle_time(key: ApiKey, version: i16, frame: &Bytes) -> Option<
     let reader = &mut Reader::new(frame);
     ResponseHeader::decode(reader, key.response_header_version(version)).ok()?;
     let ms = match key {
-        ApiKey::Produce => {
-            ProduceResponse::decode(reader, version)
-                .ok()?
-                .throttle_time_ms
-        }
-        ApiKey::Fetch => {
-            FetchResponse::decode(reader, version)
-                .ok()?
-                .throttle_time_ms
-        }
-        _ => 0,
+        ApiKey::Produce => ProduceResponse::decode(reader, version).map(|it| it.throttle_time_ms),
+        ApiKey::Fetch => FetchResponse::decode(reader, version).map(|it| it.throttle_time_ms),
+        _ => return None,
     };
-    (ms > 0).then(|| ms as u64 * MS)
+    ms.ok().filter(|ms| *ms > 0).map(|ms| ms as u64 * MS)
 }
+
+type Decoded<T> = Result<T, Invalid>;
 
 /// The reason why a response is invalid.
 enum Invalid {
@@ -122,7 +112,7 @@ impl From<DecodeError> for Invalid {
     }
 }
 
-fn invalid<T>(error: String) -> Result<T, Invalid> {
+fn invalid<T>(error: String) -> Decoded<T> {
     Err(Invalid::Content(error))
 }
 
@@ -145,7 +135,7 @@ impl<'a> Parts<'a> {
     }
 
     /// Marks a partition as listed. Fails if it was not requested or is listed twice.
-    fn take(&mut self, name: &str, id: [u8; 16], index: i32) -> Result<&'a Named, Invalid> {
+    fn take(&mut self, name: &str, id: [u8; 16], index: i32) -> Decoded<&'a Named> {
         let is = |named: &Named| {
             let topic = if named.by_id {
                 named.id == id
@@ -170,7 +160,7 @@ impl<'a> Parts<'a> {
     }
 
     /// Checks that the response has listed every partition.
-    fn all(&self) -> Result<(), Invalid> {
+    fn all(&self) -> Decoded<()> {
         match self.asked.iter().find(|(_, entry)| !entry) {
             Some((named, _)) => invalid(format!("{named} is missing")),
             None => Ok(()),
@@ -178,7 +168,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-fn api_versions(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Invalid> {
+fn api_versions(reader: &mut Reader<'_>, version: i16) -> Decoded<Reply> {
     let known = ottla_protocol::versions(ApiKey::ApiVersions);
     let version = if known.contains(&version) { version } else { 0 };
     // A broker rejects an unknown version in version 0. The error code is always the first field.
@@ -193,7 +183,7 @@ fn api_versions(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Invalid>
     })
 }
 
-fn metadata(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Invalid> {
+fn metadata(reader: &mut Reader<'_>, version: i16) -> Decoded<Reply> {
     let response = MetadataResponse::decode(reader, version)?;
     let mut topics = Vec::with_capacity(response.topics.len());
     for topic in &response.topics {
@@ -220,7 +210,7 @@ fn metadata(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Invalid> {
     Ok(Reply::Metadata { topics })
 }
 
-fn init_producer_id(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Invalid> {
+fn init_producer_id(reader: &mut Reader<'_>, version: i16) -> Decoded<Reply> {
     let response = InitProducerIdResponse::decode(reader, version)?;
     Ok(Reply::InitProducerId {
         error: response.error_code,
@@ -229,7 +219,7 @@ fn init_producer_id(reader: &mut Reader<'_>, version: i16) -> Result<Reply, Inva
     })
 }
 
-fn produce(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Result<Reply, Invalid> {
+fn produce(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Decoded<Reply> {
     let response = ProduceResponse::decode(reader, version)?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.responses {
@@ -252,12 +242,7 @@ fn produce(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Resul
     Ok(Reply::Produce { parts })
 }
 
-fn fetch(
-    reader: &mut Reader<'_>,
-    version: i16,
-    mut asked: Parts<'_>,
-    all: bool,
-) -> Result<Reply, Invalid> {
+fn fetch(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>, all: bool) -> Decoded<Reply> {
     let response = FetchResponse::decode(reader, version)?;
     let mut parts = Vec::new();
     for topic in &response.responses {
@@ -305,11 +290,7 @@ fn fetch(
     })
 }
 
-fn list_offsets(
-    reader: &mut Reader<'_>,
-    version: i16,
-    mut asked: Parts<'_>,
-) -> Result<Reply, Invalid> {
+fn list_offsets(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Decoded<Reply> {
     let response = ListOffsetsResponse::decode(reader, version)?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.topics {
@@ -328,11 +309,7 @@ fn list_offsets(
     Ok(Reply::ListOffsets { parts })
 }
 
-fn delete_records(
-    reader: &mut Reader<'_>,
-    version: i16,
-    mut asked: Parts<'_>,
-) -> Result<Reply, Invalid> {
+fn delete_records(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Decoded<Reply> {
     let response = DeleteRecordsResponse::decode(reader, version)?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.topics {
@@ -345,11 +322,7 @@ fn delete_records(
     Ok(Reply::DeleteRecords { parts })
 }
 
-fn epoch_end(
-    reader: &mut Reader<'_>,
-    version: i16,
-    mut asked: Parts<'_>,
-) -> Result<Reply, Invalid> {
+fn epoch_end(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Decoded<Reply> {
     let response = OffsetForLeaderEpochResponse::decode(reader, version)?;
     let mut parts = Vec::with_capacity(asked.asked.len());
     for topic in &response.topics {
@@ -367,7 +340,7 @@ fn epoch_end(
     Ok(Reply::EpochEnd { parts })
 }
 
-fn create_topic(reader: &mut Reader<'_>, version: i16, name: &str) -> Result<Reply, Invalid> {
+fn create_topic(reader: &mut Reader<'_>, version: i16, name: &str) -> Decoded<Reply> {
     let response = CreateTopicsResponse::decode(reader, version)?;
     match &response.topics[..] {
         [topic] if topic.name == name => Ok(Reply::CreateTopic {
@@ -383,7 +356,7 @@ fn delete_topic(
     version: i16,
     name: Option<&std::sync::Arc<str>>,
     id: &[u8; 16],
-) -> Result<Reply, Invalid> {
+) -> Decoded<Reply> {
     let response = DeleteTopicsResponse::decode(reader, version)?;
     let fits = |entry: Option<&str>, entry_id: &[u8; 16]| match name {
         Some(name) => entry == Some(&**name),
@@ -402,7 +375,7 @@ fn describe_configs(
     version: i16,
     name: &str,
     documentation: bool,
-) -> Result<Reply, Invalid> {
+) -> Decoded<Reply> {
     let response = DescribeConfigsResponse::decode(reader, version)?;
     let [entry] = &response.results[..] else {
         return invalid(format!("{} resources, expected 1", response.results.len()));
@@ -428,7 +401,7 @@ fn describe_configs(
 }
 
 /// Decodes an admin response to its first error.
-fn admin(reader: &mut Reader<'_>, version: i16, operation: &Operation) -> Result<Reply, Invalid> {
+fn admin(reader: &mut Reader<'_>, version: i16, operation: &Operation) -> Decoded<Reply> {
     let errors: Vec<i16> = match operation {
         Operation::Reassign { .. } => {
             let response = AlterPartitionReassignmentsResponse::decode(reader, version)?;

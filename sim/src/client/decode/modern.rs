@@ -8,14 +8,14 @@ use ottla_protocol::messages::{
     StreamsGroupHeartbeatResponse,
 };
 
-use super::{Invalid, invalid};
+use super::{Decoded, invalid};
 use crate::modern::{Held, ModernRequest, ModernResponse, Protocol, units};
 
 pub(super) fn response(
     reader: &mut Reader<'_>,
     version: i16,
     request: &ModernRequest,
-) -> Result<ModernResponse, Invalid> {
+) -> Decoded<ModernResponse> {
     match request {
         ModernRequest::Heartbeat(sent) if sent.protocol == Protocol::Consumer => {
             let it = ConsumerGroupHeartbeatResponse::decode(reader, version)?;
@@ -65,7 +65,7 @@ pub(super) fn response(
     }
 }
 
-fn streams_heartbeat(reader: &mut Reader<'_>, version: i16) -> Result<ModernResponse, Invalid> {
+fn streams_heartbeat(reader: &mut Reader<'_>, version: i16) -> Decoded<ModernResponse> {
     let it = StreamsGroupHeartbeatResponse::decode(reader, version)?;
     let assignment = match (it.active_tasks, it.standby_tasks, it.warmup_tasks) {
         (Some(active), Some(standby), Some(_)) => Some(Held {
@@ -91,7 +91,7 @@ fn streams_heartbeat(reader: &mut Reader<'_>, version: i16) -> Result<ModernResp
     })
 }
 
-fn only<T>(groups: &[T]) -> Result<&T, Invalid> {
+fn only<T>(groups: &[T]) -> Decoded<&T> {
     match groups {
         [group] => Ok(group),
         _ => invalid(format!("it has {} groups, expected one", groups.len())),

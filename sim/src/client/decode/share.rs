@@ -8,7 +8,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{Reader, Records, Uuid};
 
-use super::{Invalid, Parts, invalid};
+use super::{Decoded, Parts, invalid};
 use crate::batch;
 use crate::history::{Named, Partition};
 use crate::share::{Delivery, DescribedOffset, SessionRequest, ShareRequest, ShareResponse};
@@ -18,7 +18,7 @@ pub(super) fn response(
     reader: &mut Reader<'_>,
     version: i16,
     ask: &ShareRequest,
-) -> Result<ShareResponse, Invalid> {
+) -> Decoded<ShareResponse> {
     let errors: Vec<i16> = match ask {
         ShareRequest::Heartbeat { .. } => return heartbeat(reader, version),
         ShareRequest::Session(request) => return session(reader, version, request),
@@ -47,7 +47,7 @@ fn partition(Uuid(topic): Uuid, index: i32) -> Partition {
     Partition { topic, index }
 }
 
-fn heartbeat(reader: &mut Reader<'_>, version: i16) -> Result<ShareResponse, Invalid> {
+fn heartbeat(reader: &mut Reader<'_>, version: i16) -> Decoded<ShareResponse> {
     let response = ShareGroupHeartbeatResponse::decode(reader, version)?;
     let assignment = response.assignment.map(|it| {
         let topics = it.topic_partitions.iter();
@@ -66,7 +66,7 @@ fn session(
     reader: &mut Reader<'_>,
     version: i16,
     request: &SessionRequest,
-) -> Result<ShareResponse, Invalid> {
+) -> Decoded<ShareResponse> {
     let mut parts = Vec::new();
     let error = if request.fetch.is_some() {
         let response = ShareFetchResponse::decode(reader, version)?;
@@ -99,7 +99,7 @@ fn session(
     Ok(ShareResponse::Session { error, parts })
 }
 
-fn delivery(topic: Uuid, entry: &PartitionData<'_>) -> Result<Delivery, Invalid> {
+fn delivery(topic: Uuid, entry: &PartitionData<'_>) -> Decoded<Delivery> {
     let shown = batch::show(match entry.records {
         Some(Records::Bytes(bytes)) => bytes,
         _ => &[],
@@ -131,11 +131,7 @@ fn delivery(topic: Uuid, entry: &PartitionData<'_>) -> Result<Delivery, Invalid>
     })
 }
 
-fn offsets(
-    reader: &mut Reader<'_>,
-    version: i16,
-    named: &[Named],
-) -> Result<ShareResponse, Invalid> {
+fn offsets(reader: &mut Reader<'_>, version: i16, named: &[Named]) -> Decoded<ShareResponse> {
     let response = DescribeShareGroupOffsetsResponse::decode(reader, version)?;
     let [group] = &response.groups[..] else {
         return invalid(format!("{} groups, expected 1", response.groups.len()));

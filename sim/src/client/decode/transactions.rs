@@ -6,7 +6,7 @@ use ottla_protocol::messages::{
     TxnOffsetCommitResponse,
 };
 
-use super::{Invalid, Parts};
+use super::{Decoded, Parts};
 use crate::transactions::{TransactionRequest, TransactionResponse};
 
 /// The first EndTxn version that returns the next producer id and epoch.
@@ -16,7 +16,7 @@ pub(super) fn response(
     reader: &mut Reader<'_>,
     version: i16,
     ask: &TransactionRequest,
-) -> Result<TransactionResponse, Invalid> {
+) -> Decoded<TransactionResponse> {
     Ok(match ask {
         TransactionRequest::Init { .. } => {
             let response = InitProducerIdResponse::decode(reader, version)?;

@@ -37,11 +37,7 @@ impl Frame {
         let request = FindCoordinatorRequest {
             key: Cow::Borrowed(if many { "" } else { key }),
             key_type: transactional.into(),
-            coordinator_keys: if many {
-                vec![Cow::Borrowed(key)]
-            } else {
-                Vec::new()
-            },
+            coordinator_keys: Vec::from_iter(many.then_some(Cow::Borrowed(key))),
         };
         self.of(|w| request.encode(w, self.version))
     }
@@ -147,61 +143,48 @@ impl Frame {
         self.of(|w| request.encode(w, self.version))
     }
 
-    pub fn offset_fetch(
+    pub fn offset_fetch<'a>(
         self,
         group: &str,
-        parts: Option<&[Named]>,
+        parts: Option<&'a [Named]>,
         member: Option<&Who>,
         stable: bool,
     ) -> Bytes {
-        let topics = parts.map(grouped);
-        let one_group = self.version < 8;
-        let request = OffsetFetchRequest {
-            group_id: Cow::Borrowed(if one_group { group } else { "" }),
-            topics: match &topics {
-                Some(topics) if one_group => {
-                    let topics = topics.iter();
-                    let topics = topics.map(|(named, indexes)| OffsetFetchRequestTopic {
-                        name: Cow::Borrowed(&named.topic),
-                        partition_indexes: indexes.clone(),
-                    });
-                    Some(topics.collect())
-                }
-                None if one_group => None,
-                _ => Some(Vec::new()),
-            },
-            groups: if one_group {
-                Vec::new()
-            } else {
-                let topics = topics.as_ref().map(|topics| {
-                    let topics = topics.iter();
-                    let topics = topics.map(|(named, indexes)| OffsetFetchRequestTopics {
-                        name: Cow::Borrowed(&named.topic),
-                        topic_id: Uuid(named.id),
-                        partition_indexes: indexes.clone(),
-                    });
-                    topics.collect()
-                });
-                vec![OffsetFetchRequestGroup {
-                    group_id: Cow::Borrowed(group),
-                    topics,
-                    member_id: member.map(|it| Cow::Borrowed(&*it.member)),
-                    member_epoch: member.map_or(-1, |it| it.generation),
-                }]
-            },
+        let topics = parts.map(|parts| grouped(parts).into_iter());
+        let mut request = OffsetFetchRequest {
+            topics: Some(Vec::new()),
             require_stable: stable && self.version >= 7,
+            ..OffsetFetchRequest::default()
         };
+        if self.version < 8 {
+            let topic = |(named, partition_indexes): (&'a Named, _)| OffsetFetchRequestTopic {
+                name: Cow::Borrowed(&named.topic),
+                partition_indexes,
+            };
+            request.group_id = Cow::Borrowed(group);
+            request.topics = topics.map(|all| all.map(topic).collect());
+        } else {
+            let topic = |(named, partition_indexes): (&'a Named, _)| OffsetFetchRequestTopics {
+                name: Cow::Borrowed(&named.topic),
+                topic_id: Uuid(named.id),
+                partition_indexes,
+            };
+            request.groups = vec![OffsetFetchRequestGroup {
+                group_id: Cow::Borrowed(group),
+                topics: topics.map(|all| all.map(topic).collect()),
+                member_id: member.map(|it| Cow::Borrowed(&*it.member)),
+                member_epoch: member.map_or(-1, |it| it.generation),
+            }];
+        }
         self.of(|w| request.encode(w, self.version))
     }
 
     pub fn offset_delete(self, group: &str, parts: &[Named]) -> Bytes {
-        let topics = grouped(parts).into_iter();
-        let topics = topics.map(|(named, indexes)| OffsetDeleteRequestTopic {
+        let partition = |partition_index| OffsetDeleteRequestPartition { partition_index };
+        let parts = parts.iter().map(|named| (named, partition(named.index)));
+        let topics = by_topic(parts).map(|(named, partitions)| OffsetDeleteRequestTopic {
             name: Cow::Borrowed(&*named.topic),
-            partitions: indexes
-                .into_iter()
-                .map(|partition_index| OffsetDeleteRequestPartition { partition_index })
-                .collect(),
+            partitions,
         });
         let request = OffsetDeleteRequest {
             group_id: Cow::Borrowed(group),

@@ -6,6 +6,7 @@ mod share;
 mod transactions;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::vec::IntoIter;
 
 use bytes::Bytes;
@@ -24,12 +25,12 @@ use ottla_protocol::messages::offset_for_leader_epoch_request::{
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{
     ApiVersionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    DescribeConfigsRequest, FetchRequest, InitProducerIdRequest, ListOffsetsRequest,
-    MetadataRequest, OffsetForLeaderEpochRequest, ProduceRequest,
+    DescribeConfigsRequest, FetchRequest, ListOffsetsRequest, MetadataRequest,
+    OffsetForLeaderEpochRequest, ProduceRequest,
 };
 use ottla_protocol::{ApiKey, EncodeError, Records, Uuid, Writer};
 
-use super::reader::FetchTarget;
+use super::reader::Plan;
 use crate::history::Named;
 
 /// The resource type of a topic.
@@ -62,18 +63,13 @@ impl Frame {
         self.of(|w| request.encode(w, body_version))
     }
 
-    pub fn metadata<'a>(
-        self,
-        topics: Option<impl Iterator<Item = &'a str>>,
-        creates: bool,
-    ) -> Bytes {
+    pub fn metadata(self, topics: Option<&[Arc<str>]>, creates: bool) -> Bytes {
         let topics = topics.map(|names| {
-            names
-                .map(|name| MetadataRequestTopic {
-                    name: Some(Cow::Borrowed(name)),
-                    ..MetadataRequestTopic::default()
-                })
-                .collect()
+            let topics = names.iter().map(|name| MetadataRequestTopic {
+                name: Some(Cow::Borrowed(name)),
+                ..MetadataRequestTopic::default()
+            });
+            topics.collect()
         });
         // Version 0 has no null: an empty list means all topics.
         let topics = topics.or_else(|| (self.version == 0).then(Vec::new));
@@ -81,15 +77,6 @@ impl Frame {
             topics,
             allow_auto_topic_creation: creates || self.version < 4,
             ..MetadataRequest::default()
-        };
-        self.of(|w| request.encode(w, self.version))
-    }
-
-    pub fn init_producer_id(self) -> Bytes {
-        let request = InitProducerIdRequest {
-            transactional_id: None,
-            transaction_timeout_ms: 60_000,
-            ..InitProducerIdRequest::default()
         };
         self.of(|w| request.encode(w, self.version))
     }
@@ -211,11 +198,7 @@ impl Frame {
         let by_name = self.version < 6;
         let request = DeleteTopicsRequest {
             topics: if by_name { Vec::new() } else { vec![state] },
-            topic_names: if by_name {
-                vec![Cow::Borrowed(name)]
-            } else {
-                Vec::new()
-            },
+            topic_names: Vec::from_iter(by_name.then_some(Cow::Borrowed(name))),
             timeout_ms,
         };
         self.of(|w| request.encode(w, self.version))
@@ -234,14 +217,8 @@ impl Frame {
         self.of(|w| request.encode(w, self.version))
     }
 
-    pub fn fetch(
-        self,
-        limits: Limits,
-        session: (i32, i32),
-        send: &[FetchTarget],
-        forget: &[Named],
-    ) -> Bytes {
-        let parts = send.iter().map(|target| {
+    pub fn fetch(self, limits: Limits, plan: &Plan) -> Bytes {
+        let parts = plan.send.iter().map(|target| {
             let partition = FetchPartition {
                 partition: target.named.index,
                 current_leader_epoch: target.leader_epoch,
@@ -257,7 +234,7 @@ impl Frame {
             topic_id: Uuid(named.id),
             partitions: partitions.into(),
         });
-        let forgotten = forget.iter().map(|named| ForgottenTopic {
+        let forgotten = plan.forget.iter().map(|named| ForgottenTopic {
             topic: Cow::Borrowed(&named.topic),
             topic_id: Uuid(named.id),
             partitions: [named.index].into(),
@@ -267,8 +244,8 @@ impl Frame {
             min_bytes: limits.min_bytes,
             max_bytes: limits.max_bytes,
             isolation_level: limits.committed.into(),
-            session_id: session.0,
-            session_epoch: session.1,
+            session_id: plan.session.0,
+            session_epoch: plan.session.1,
             topics: topics.collect(),
             forgotten_topics_data: forgotten.collect(),
             ..FetchRequest::default()

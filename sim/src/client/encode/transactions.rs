@@ -20,10 +20,10 @@ use crate::history::Named;
 use crate::transactions::{Epoch, Of};
 
 impl Frame {
-    pub fn init_transactions(self, id: &str, timeout_ms: i32, known: Option<Epoch>) -> Bytes {
+    pub fn init_producer(self, id: Option<&str>, timeout_ms: i32, known: Option<Epoch>) -> Bytes {
         let (producer_id, producer_epoch) = known.unwrap_or((-1, -1));
         let request = InitProducerIdRequest {
-            transactional_id: Some(Cow::Borrowed(id)),
+            transactional_id: id.map(Cow::Borrowed),
             transaction_timeout_ms: timeout_ms,
             producer_id,
             producer_epoch,

@@ -34,10 +34,7 @@ const HORIZON: Nanos = 100 * SECOND;
 /// The timestamp of each batch's first record.
 pub(crate) const TIME: i64 = 1_700_000_000_000;
 /// The partition `t0-0`.
-pub(crate) const PLACE: Place = Place {
-    topic: 0,
-    partition: 0,
-};
+pub(crate) const PLACE: Place = Place::new(0, 0);
 pub(crate) const VERSIONS: Reply = Reply::ApiVersions {
     error: 0,
     ranges: Vec::new(),
