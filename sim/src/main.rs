@@ -24,9 +24,23 @@ use arguments::{Arguments, Command, CoverageArgs, HuntArgs, MutantsArgs, Outputs
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Whether a command's checks have passed, or why it could not run.
+type Outcome = Result<bool, String>;
+
 fn main() -> ExitCode {
     panics::install_hook();
-    match Arguments::parse().command {
+    match execute(Arguments::parse().command) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::from(1),
+        Err(why) => {
+            eprintln!("{why}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+fn execute(command: Command) -> Outcome {
+    match command {
         Command::Run {
             seed,
             generator,
@@ -41,14 +55,12 @@ fn main() -> ExitCode {
             seconds,
         } => match source.parse::<u64>() {
             Ok(seed) => print_shrunk(&generator.script(seed), &format!("seed {seed}"), seconds),
-            Err(_) => with_script(Path::new(&source), |script| {
-                print_shrunk(&script, &source, seconds)
-            }),
+            Err(_) => print_shrunk(&load(Path::new(&source))?, &source, seconds),
         },
         Command::Script { seed, generator } => {
             let script = generator.script(seed);
             print!("{}", text::print(&script, &format!("seed {seed}")));
-            ExitCode::SUCCESS
+            Ok(true)
         }
         Command::Mutants(args) => search_planted(args),
         Command::Coverage(args) => coverage(args),
@@ -65,15 +77,13 @@ fn main() -> ExitCode {
         } => {
             determinism::hashes(seeds, generator.profile, shipped)
                 .for_each(|line| println!("{line}"));
-            ExitCode::SUCCESS
+            Ok(true)
         }
     }
 }
 
-fn replay(file: &Path, trace: bool) -> ExitCode {
-    with_script(file, |script| {
-        run(&file.display().to_string(), Arc::new(script), trace)
-    })
+fn replay(file: &Path, trace: bool) -> Outcome {
+    run(&file.display().to_string(), Arc::new(load(file)?), trace)
 }
 
 /// Starting seeds far from each other.
@@ -85,42 +95,29 @@ fn starting(from: Option<u64>, many: usize) -> Vec<u64> {
     (0..many as u64).map(|n| first + n * 1_000_000).collect()
 }
 
-fn with_script(file: &Path, act: impl FnOnce(Script) -> ExitCode) -> ExitCode {
-    let script = fs::read_to_string(file)
-        .map_err(|why| why.to_string())
-        .and_then(|text| text::parse(&text))
-        .and_then(|script| {
-            script
-                .planted
-                .as_deref()
-                .map(arguments::planted)
-                .transpose()?;
-            Ok(script)
-        });
-    match script {
-        Ok(script) => act(script),
-        Err(why) => {
-            eprintln!("cannot load {}: {why}", file.display());
-            ExitCode::from(2)
-        }
+fn load(file: &Path) -> Result<Script, String> {
+    let failed = |why: String| format!("cannot load {}: {why}", file.display());
+    let text = fs::read_to_string(file).map_err(|why| failed(why.to_string()))?;
+    let script = text::parse(&text).map_err(failed)?;
+    if let Some(id) = &script.planted {
+        arguments::planted(id).map_err(failed)?;
     }
+    Ok(script)
 }
 
 /// Runs the seeds, reports their failures and writes the output files.
-fn campaign(hunt: &Hunt, outputs: &Outputs) -> Result<Summary, ExitCode> {
+fn campaign(hunt: &Hunt, outputs: &Outputs) -> Result<Summary, String> {
     let summary = hunt::hunt(hunt, show_progress);
     if let Some(file) = &outputs.hashes {
         let lines: Vec<String> = hunt::lines(&summary.hashes).collect();
-        if let Err(why) = fs::write(file, lines.join("\n") + "\n") {
-            eprintln!("cannot write {}: {why}", file.display());
-            return Err(ExitCode::from(2));
-        }
+        fs::write(file, lines.join("\n") + "\n")
+            .map_err(|why| format!("cannot write {}: {why}", file.display()))?;
     }
     show_failures(hunt, &summary, outputs.save.as_deref());
     Ok(summary)
 }
 
-fn hunt_seeds(args: HuntArgs) -> ExitCode {
+fn hunt_seeds(args: HuntArgs) -> Outcome {
     let hunt = Hunt {
         seeds: args.seeds,
         profile: args.generator.profile,
@@ -129,10 +126,7 @@ fn hunt_seeds(args: HuntArgs) -> ExitCode {
         first: args.first,
         time: args.minutes.map(|it| Duration::from_secs(60 * it)),
     };
-    let summary = match campaign(&hunt, &args.outputs) {
-        Ok(summary) => summary,
-        Err(code) => return code,
-    };
+    let summary = campaign(&hunt, &args.outputs)?;
     if args.json {
         let failures: Vec<_> = summary
             .failures
@@ -157,16 +151,14 @@ fn hunt_seeds(args: HuntArgs) -> ExitCode {
     } else {
         println!("{}", line(&summary));
     }
-    code(summary.failures.is_empty())
+    Ok(summary.failures.is_empty())
 }
 
 /// Prints every failure. With `save`, shrinks the first and stores it in that directory.
 fn show_failures(hunt: &Hunt, summary: &Summary, save: Option<&Path>) {
     let script = |seed| hunt::script(seed, hunt.profile, hunt.planted.as_deref());
-    let profile = Profile::ALL.iter().filter(|(_, it)| *it == hunt.profile);
-    let profile = profile.map(|(name, _)| format!(" --profile {name}"));
-    let planted = hunt.planted.iter().map(|id| format!(" --planted {id}"));
-    let flags: String = profile.chain(planted).collect();
+    let mut flags = format!(" --profile {}", profile_name(hunt.profile));
+    flags.extend(hunt.planted.iter().map(|id| format!(" --planted {id}")));
     for (seed, report) in &summary.failures {
         show(&format!("seed {seed}"), &script(*seed), report);
         println!("  to reproduce: ottla-sim run {seed}{flags} --trace");
@@ -182,17 +174,13 @@ fn show_failures(hunt: &Hunt, summary: &Summary, save: Option<&Path>) {
     }
 }
 
-fn print_shrunk(script: &Script, name: &str, seconds: u64) -> ExitCode {
-    match shrunk_text(script, name, seconds) {
-        Some(text) => {
-            print!("{text}");
-            ExitCode::SUCCESS
-        }
-        None => {
-            eprintln!("{name} does not fail");
-            ExitCode::from(1)
-        }
+fn print_shrunk(script: &Script, name: &str, seconds: u64) -> Outcome {
+    let text = shrunk_text(script, name, seconds);
+    match &text {
+        Some(text) => print!("{text}"),
+        None => eprintln!("{name} does not fail"),
     }
+    Ok(text.is_some())
 }
 
 fn shrunk_text(script: &Script, name: &str, seconds: u64) -> Option<String> {
@@ -208,7 +196,7 @@ fn shrunk_text(script: &Script, name: &str, seconds: u64) -> Option<String> {
     Some(text::print(&shrunk.script, &about))
 }
 
-fn search_planted(args: MutantsArgs) -> ExitCode {
+fn search_planted(args: MutantsArgs) -> Outcome {
     let json = args.json;
     let search = Search {
         starts: starting(args.from_seed, args.starts),
@@ -264,10 +252,10 @@ fn search_planted(args: MutantsArgs) -> ExitCode {
         median.as_secs_f64(),
         tail.as_secs_f64()
     );
-    code(all == bugs.len() && !bugs.is_empty())
+    Ok(all == bugs.len() && !bugs.is_empty())
 }
 
-fn coverage(args: CoverageArgs) -> ExitCode {
+fn coverage(args: CoverageArgs) -> Outcome {
     let hunt = Hunt {
         seeds: args.seeds,
         profile: args.generator.profile,
@@ -276,10 +264,7 @@ fn coverage(args: CoverageArgs) -> ExitCode {
         first: false,
         time: None,
     };
-    let mut summary = match campaign(&hunt, &args.outputs) {
-        Ok(summary) => summary,
-        Err(code) => return code,
-    };
+    let mut summary = campaign(&hunt, &args.outputs)?;
     for (profile, count) in args.also {
         let first = *hunt.seeds.start();
         let hunt = Hunt {
@@ -313,10 +298,10 @@ fn coverage(args: CoverageArgs) -> ExitCode {
         rows.len(),
         summary.seeds
     );
-    code(never <= args.most && !rows.is_empty() && summary.failures.is_empty())
+    Ok(never <= args.most && !rows.is_empty() && summary.failures.is_empty())
 }
 
-fn history(seed: u64, planted: Option<&str>) -> ExitCode {
+fn history(seed: u64, planted: Option<&str>) -> Outcome {
     let report = World::new(hunt::script(seed, Profile::Cluster, planted), false)
         .exporting()
         .run();
@@ -324,45 +309,33 @@ fn history(seed: u64, planted: Option<&str>) -> ExitCode {
     if let Some(failure) = &report.failure {
         eprintln!("seed {seed}: {}", failure.violation.what);
     }
-    code(report.failure.is_none())
+    Ok(report.failure.is_none())
 }
 
 fn check_determinism(
     seeds: RangeInclusive<u64>,
     profile: Profile,
     beside: Option<&Path>,
-) -> ExitCode {
+) -> Outcome {
     let (first, last) = seeds.into_inner();
+    let differ = determinism::compare(first, last, profile_name(profile), beside)?;
+    for line in &differ {
+        println!("{line}");
+    }
+    let all = last - first + 1;
+    println!(
+        "{} of {all} seeds are the same in both processes",
+        all - differ.len() as u64
+    );
+    Ok(differ.is_empty())
+}
+
+fn profile_name(profile: Profile) -> &'static str {
     let found = Profile::ALL.into_iter().find(|(_, it)| *it == profile);
-    let (name, _) = found.expect("every profile has a name");
-    match determinism::compare(first, last, name, beside) {
-        Err(why) => {
-            eprintln!("{why}");
-            ExitCode::from(2)
-        }
-        Ok(differ) => {
-            for line in &differ {
-                println!("{line}");
-            }
-            let all = last - first + 1;
-            println!(
-                "{} of {all} seeds are the same in both processes",
-                all - differ.len() as u64
-            );
-            code(differ.is_empty())
-        }
-    }
+    found.expect("every profile has a name").0
 }
 
-fn code(good: bool) -> ExitCode {
-    if good {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::from(1)
-    }
-}
-
-fn run(name: &str, script: Arc<Script>, trace: bool) -> ExitCode {
+fn run(name: &str, script: Arc<Script>, trace: bool) -> Outcome {
     let report = World::new(Arc::clone(&script), trace).run();
     for line in &report.lines {
         println!("{line}");
@@ -377,7 +350,7 @@ fn run(name: &str, script: Arc<Script>, trace: bool) -> ExitCode {
         report.ended as f64 / 1e9,
         report.hash
     );
-    code(report.failure.is_none())
+    Ok(report.failure.is_none())
 }
 
 fn show(name: &str, script: &Arc<Script>, report: &Report) {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::script::NodeScript;
 use crate::script::security::UserScript;
-use crate::script::{Arm, Chances, Operation, Script, Span, TimedOp};
+use crate::script::{Arm, Operation, Script, Span, TimedOp};
 use crate::world::{Failure, World};
 
 /// The result of shrinking.
@@ -41,14 +41,7 @@ pub fn shrink(script: &Script, time: Duration) -> Option<Shrunk> {
         best: script.clone(),
         failure,
     };
-    let listed = Script {
-        chances: Chances {
-            rates: script.chances.rates.clone(),
-            only: Some(report.fired.into_iter().collect()),
-        },
-        ..script.clone()
-    };
-    shrinker.attempt(listed);
+    shrinker.attempt(|script| script.chances.only = Some(report.fired.into_iter().collect()));
     loop {
         let before = shrinker.best.clone();
         shrinker.round();
@@ -68,8 +61,10 @@ impl Shrinker {
         Instant::now() > self.until
     }
 
-    /// Keeps a script if the same oracle fires.
-    fn attempt(&mut self, script: Script) -> bool {
+    /// Keeps a change to the script if the same oracle fires.
+    fn attempt(&mut self, change: impl FnOnce(&mut Script)) -> bool {
+        let mut script = self.best.clone();
+        change(&mut script);
         if self.late() || script == self.best {
             return false;
         }
@@ -121,55 +116,39 @@ impl Shrinker {
 
     /// Drops everything after the failure, and then tries shorter runs.
     fn horizon(&mut self) {
-        if self.failure.at < self.best.horizon {
-            let mut script = self.best.clone();
-            script.truncate_at(self.failure.at + 1);
-            self.attempt(script);
+        let failed_at = self.failure.at;
+        if failed_at < self.best.horizon {
+            self.attempt(|script| script.truncate_at(failed_at + 1));
         }
         for _ in 0..4 {
-            let mut script = self.best.clone();
-            let half = script.horizon / 2;
-            script.truncate_at(half);
-            if !self.attempt(script) {
+            if !self.attempt(|script| script.truncate_at(script.horizon / 2)) {
                 return;
             }
         }
     }
 
-    /// Removes as much of a list as possible: halves, then quarters, down to single entries.
     fn list<T: Clone>(&mut self, of: impl Fn(&mut Script) -> &mut Vec<T>) {
-        let mut size = of(&mut self.best.clone()).len();
-        while size > 0 && !self.late() {
-            let mut at = 0;
-            loop {
-                let mut script = self.best.clone();
-                let list = of(&mut script);
-                if at >= list.len() {
-                    break;
-                }
-                let end = (at + size).min(list.len());
-                list.drain(at..end);
-                if !self.attempt(script) {
-                    at += size;
-                }
-            }
-            size /= 2;
-        }
+        let list = of(&mut self.best).clone();
+        self.reduce(list, |script, fewer| *of(script) = fewer);
     }
 
     fn fired(&mut self) {
-        let listed = self.best.chances.only.clone().unwrap_or_default();
-        let mut listed: Vec<_> = listed.into_iter().collect();
-        let mut size = listed.len();
+        let listed = self.best.chances.only.iter().flatten().copied().collect();
+        self.reduce(listed, |script, fewer| {
+            script.chances.only = Some(fewer.into_iter().collect());
+        });
+    }
+
+    /// Removes as much of a list as possible: halves, then quarters, down to single entries.
+    fn reduce<T: Clone>(&mut self, mut list: Vec<T>, store: impl Fn(&mut Script, Vec<T>)) {
+        let mut size = list.len();
         while size > 0 && !self.late() {
             let mut at = 0;
-            while at < listed.len() {
-                let mut fewer = listed.clone();
-                fewer.drain(at..(at + size).min(listed.len()));
-                let mut script = self.best.clone();
-                script.chances.only = Some(fewer.iter().copied().collect());
-                if self.attempt(script) {
-                    listed = fewer;
+            while at < list.len() {
+                let mut fewer = list.clone();
+                fewer.drain(at..(at + size).min(list.len()));
+                if self.attempt(|script| store(script, fewer.clone())) {
+                    list = fewer;
                 } else {
                     at += size;
                 }
@@ -180,9 +159,7 @@ impl Shrinker {
 
     fn settings(&mut self) {
         for name in self.best.settings.keys().cloned().collect::<Vec<_>>() {
-            let mut script = self.best.clone();
-            script.settings.remove(&name);
-            self.attempt(script);
+            self.attempt(|script| _ = script.settings.remove(&name));
         }
     }
 
@@ -210,12 +187,7 @@ impl Shrinker {
                     script.topology.nodes.pop();
                 }
             },
-            |script| {
-                script
-                    .clients
-                    .iter_mut()
-                    .for_each(|client| client.padding = 0)
-            },
+            |script| script.clients.iter_mut().for_each(|it| it.padding = 0),
             |script| script.limits = None,
             |script| script.arm = Arm::Contract,
             |script| script.weather.turn = 256,
@@ -228,9 +200,7 @@ impl Shrinker {
             |script| script.weather.job = Span::default(),
         ];
         for simpler in simple {
-            let mut script = self.best.clone();
-            simpler(&mut script);
-            self.attempt(script);
+            self.attempt(simpler);
         }
     }
 
@@ -238,9 +208,7 @@ impl Shrinker {
         for client in 0..self.best.clients.len() {
             for op in 0..self.best.clients[client].ops.len() {
                 for simpler in simpler(&self.best.clients[client].ops[op]) {
-                    let mut script = self.best.clone();
-                    script.clients[client].ops[op].what = simpler;
-                    self.attempt(script);
+                    self.attempt(|script| script.clients[client].ops[op].what = simpler);
                 }
                 if self.late() {
                     return;
