@@ -126,6 +126,17 @@ pub struct Occasion {
     pub link: Option<Link>,
 }
 
+impl Occasion {
+    /// An occasion on which `source` has affected `target`.
+    pub fn new(source: NodeId, target: NodeId, link: Option<Link>) -> Occasion {
+        Occasion {
+            source,
+            target,
+            link,
+        }
+    }
+}
+
 /// A temporary condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Over {

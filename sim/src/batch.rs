@@ -338,11 +338,7 @@ fn show_batch(batch: &View<'_>, shown: &mut Shown) -> Result<(), Malformed> {
         base_offset: header.base_offset,
         last_offset: header.last_offset(),
         leader_epoch: header.partition_leader_epoch,
-        producer: header.has_producer_id().then_some(Producer {
-            id: header.producer_id,
-            epoch: header.producer_epoch,
-            sequence: header.base_sequence,
-        }),
+        producer: Producer::of(header),
         attributes: header.attributes,
         crc_is_valid: batch.crc_is_right(),
         hash: hash(0, batch.bytes()),

@@ -11,7 +11,7 @@ use ottla_coordinator::{ClassicGroupMetadata, CommittedOffset, StoredMember};
 use ottla_machine::Offset;
 use ottla_media::Media;
 use ottla_protocol::messages::{GroupMetadataValue, GroupRecord};
-use ottla_record::{Batches, COMMIT, HEADER_LEN, control_kind};
+use ottla_record::{Batches, COMMIT, control_kind};
 
 use crate::on_disk;
 
@@ -58,11 +58,7 @@ pub fn fold(
         }
         end = end.max(base);
         let bytes = on_disk::file(media, &format!("{dir}/{name}")).unwrap_or_default();
-        let mut at = 0;
-        while bytes.len() - at >= HEADER_LEN {
-            let Some(Ok(batch)) = Batches::new(&bytes[at..]).next() else {
-                break;
-            };
+        for batch in Batches::new(&bytes).flatten() {
             let header = *batch.header();
             if header.base_offset < end || !batch.crc_is_right() {
                 break;
@@ -70,18 +66,13 @@ pub fn fold(
             if header.base_offset >= to {
                 return Ok(end);
             }
-            at += header.size();
             end = header.next_offset();
-            let records = batch
-                .records(on_disk::DECOMPRESSED_LIMIT)
-                .map_err(|error| format!("{error:?}"))?;
-            for record in records.iter() {
-                let record = record.map_err(|error| format!("{error:?}"))?;
+            on_disk::each_record(&batch, |record| {
                 let key = record.key.ok_or("a record has no key")?;
                 if header.is_control() {
                     let commits = control_kind(record.key) == Ok(COMMIT);
                     offsets.end(header.producer_id, commits, groups);
-                    continue;
+                    return Ok(());
                 }
                 let decoded = GroupRecord::decode(key, record.value);
                 let decoded = decoded.map_err(|error| {
@@ -90,7 +81,8 @@ pub fn fold(
                 })?;
                 let producer = header.is_transactional().then_some(header.producer_id);
                 offsets.apply(header.offset_of(&record), producer, decoded, groups);
-            }
+                Ok(())
+            })?;
         }
     }
     Ok(end)

@@ -424,14 +424,8 @@ impl Ledger {
                     self.known(at, topic.id, &topic.name);
                 }
             }
-            (
-                Ask::CreateTopic { name, .. },
-                Reply::CreateTopic {
-                    error: 0,
-                    id: Some(id),
-                },
-            ) => {
-                self.known(at, *id, name);
+            (Ask::CreateTopic { name, .. }, Reply::CreateTopic { error: 0, id }) => {
+                self.known(at, id.unwrap_or_default(), name);
             }
             _ => {}
         }
@@ -463,7 +457,7 @@ impl Ledger {
             return;
         }
         self.known(at, partition.topic, &named.topic);
-        let of_this_life = self.died.is_none_or(|died| died < asked.at);
+        let of_this_life = !self.died_since(asked.at);
         let book = self.books.entry(partition).or_default();
         book.record_offsets(at, if of_this_life { produced.log_start } else { -1 }, 0);
         let acked = book
@@ -485,13 +479,10 @@ impl Ledger {
     }
 
     fn fetched(&mut self, at: Nanos, asked: &SentRequest, named: &Named, fetched: &Fetched) {
-        let Some(partition) = self.sure(named) else {
+        let Some(partition) = self.sure(named).filter(|_| fetched.error == 0) else {
             return;
         };
-        if fetched.error != 0 {
-            return;
-        }
-        let of_this_life = self.died.is_none_or(|died| died < asked.at);
+        let of_this_life = !self.died_since(asked.at);
         let book = self.books.entry(partition).or_default();
         let start = if of_this_life { fetched.log_start } else { -1 };
         book.record_offsets(at, start, fetched.high_watermark);
@@ -585,17 +576,11 @@ impl Ledger {
 
     /// Each replica applies retention by itself, so a new leader's log may start earlier.
     fn on_cluster(&mut self, at: Nanos, event: &ClusterEvent) {
-        let partition = match event {
-            ClusterEvent::LeaderEstablished(partition) => partition,
-            ClusterEvent::PartitionChanged {
-                partition,
-                before: Some(before),
-                after,
-            } if before.leader_epoch != after.leader_epoch => partition,
-            _ => return,
+        let Some(partition) = event.leader_change() else {
+            return;
         };
         self.died = Some(at);
-        if let Some(book) = self.books.get_mut(partition) {
+        if let Some(book) = self.books.get_mut(&partition) {
             book.told.push((at, 0, book.high_watermark));
         }
     }

@@ -6,9 +6,7 @@ use std::collections::BTreeSet;
 use crate::atlas::Atlas;
 use crate::history::Death;
 use crate::oracle::{Verdict, Violation, require};
-use crate::script::{
-    ClientScript, MS, Nanos, Operation, Place, SECOND, Script, Span, TimedOp, Versions,
-};
+use crate::script::{ClientScript, MS, Nanos, Operation, Place, SECOND, Script, Span, TimedOp};
 
 /// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +58,7 @@ const MAX_PERIODS: u64 = 1_000;
 
 /// How long clients are idle before the shutdown.
 pub fn rest(script: &Script) -> Nanos {
-    let set = |name: &&str| script.settings.get(*name)?.parse::<u64>().ok();
+    let set = |name: &&str| script.setting(name);
     let busy = INTERVALS.iter().filter_map(set);
     let shortest = busy.clone().min().unwrap_or(u64::MAX);
     let longest = busy.chain(DELAYS.iter().filter_map(set)).max().unwrap_or(0);
@@ -105,18 +103,12 @@ pub fn late(phase: Phase, pending: &str) -> Violation {
         Phase::Stopping => "a node did not shut down in time",
         Phase::Faulty | Phase::Over => "a phase without a bound timed out",
     };
-    Violation {
-        oracle: ORACLE,
-        what: format!("{what}: {pending}"),
-    }
+    Violation::new(ORACLE, format!("{what}: {pending}"))
 }
 
 /// The violation for a run that has no events left.
 pub fn stuck(phase: Phase) -> Violation {
-    Violation {
-        oracle: ORACLE,
-        what: format!("no events are left in phase {phase:?}"),
-    }
+    Violation::new(ORACLE, format!("no events are left in phase {phase:?}"))
 }
 
 /// Checks that the final shutdown was clean, unless an earlier injected disk error has surfaced
@@ -137,10 +129,8 @@ pub fn may_stop(how: &Death, refuses: bool, atlas: &Atlas) -> Verdict {
 
 /// The violation for a final shutdown that was not clean.
 pub fn not_clean(how: &Death) -> Violation {
-    Violation {
-        oracle: ORACLE,
-        what: format!("the shutdown was not clean, and no fault excuses it: {how:?}"),
-    }
+    let what = format!("the shutdown was not clean, and no fault excuses it: {how:?}");
+    Violation::new(ORACLE, what)
 }
 
 /// Checks how a process ended. It may exit by itself only after a fault of its disk.
@@ -174,40 +164,22 @@ pub fn last_clients(script: &Script, now: Nanos) -> Script {
         op(2, Operation::ReadEverything),
     ];
     // After reading, it fetches the committed offsets of every group.
-    let groups = groups(&script).into_iter().zip(3..);
-    ops.extend(groups.map(|(group, number)| {
+    let fetch_offsets = |(group, number)| {
         let places = None;
         op(number, Operation::FetchOffsets { group, places })
-    }));
+    };
+    ops.extend(groups(&script).into_iter().zip(3..).map(fetch_offsets));
     if script.is_cluster() {
         // A broker forwards this to the controller. No reassignment is left to cancel.
-        let (topic, partition, replicas) = (1, 0, Vec::new());
-        let place = Place { topic, partition };
-        ops.push(op(
-            ops.len() as u32 + 1,
-            Operation::Reassign { place, replicas },
-        ));
+        let (place, replicas) = (Place::new(1, 0), Vec::new());
+        let number = ops.len() as u32 + 1;
+        ops.push(op(number, Operation::Reassign { place, replicas }));
     }
-    let last = ClientScript {
-        id: id.unwrap_or(0) + 1,
-        idempotent: true,
-        in_flight: 1,
-        versions: Versions::Newest,
-        sessions: false,
-        committed: false,
-        retries: u32::MAX,
-        patience: CHECKING,
-        listener: 0,
-        padding: 0,
-        ops,
-    };
+    let last = ClientScript::sequential(id.unwrap_or(0) + 1, u32::MAX, CHECKING, ops);
     // The consumer fetches the offsets that transactions committed, once they have all ended.
     let transacted = script.transacted();
-    let offsets = transacted.iter().flatten().zip(2..);
-    let offsets = offsets.map(|(group, number)| {
-        let (group, places) = (*group, None);
-        op(number, Operation::FetchOffsets { group, places })
-    });
+    let offsets = transacted.iter().flatten().copied().zip(2..);
+    let offsets = offsets.map(fetch_offsets);
     let reads = [op(1, Operation::ReadEverything)];
     let reader = ClientScript {
         id: last.id + 1,

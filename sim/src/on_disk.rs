@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_media::Media;
 use ottla_protocol::Uuid;
-use ottla_record::{Batch, HEADER_LEN};
+use ottla_record::{Batch, Batches, Record};
 
 use crate::draw::mix;
 use crate::places::{Partition, Producer};
@@ -133,6 +133,24 @@ pub fn checkpoint(media: &Media, name: &str) -> BTreeMap<String, i64> {
     text.lines().filter_map(entry).collect()
 }
 
+/// The checkpointed log start offset of a partition directory, or 0.
+pub fn log_start(media: &Media, dir: &str) -> i64 {
+    let starts = checkpoint(media, "log-start-offset-checkpoint");
+    starts.get(dir).copied().unwrap_or(0)
+}
+
+/// Calls `visit` with each record of a batch. Fails if it does, or a record is malformed.
+pub fn each_record(
+    batch: &Batch<'_>,
+    mut visit: impl FnMut(Record<'_>) -> Result<(), String>,
+) -> Result<(), String> {
+    let describe = |why| format!("{why:?}");
+    let records = batch.records(DECOMPRESSED_LIMIT).map_err(describe)?;
+    records
+        .iter()
+        .try_for_each(|it| visit(it.map_err(describe)?))
+}
+
 /// The log in a directory. Gaps are allowed below the log start offset, and anywhere if it is
 /// `compacted`. A `.swap` segment counts once the deletion of those that it replaces has started.
 pub fn log(media: &Media, dir: &str, compacted: bool) -> LogOnDisk {
@@ -140,8 +158,7 @@ pub fn log(media: &Media, dir: &str, compacted: bool) -> LogOnDisk {
         dir: dir.to_owned(),
         ..LogOnDisk::default()
     };
-    let starts = checkpoint(media, "log-start-offset-checkpoint");
-    let start = starts.get(dir).copied().unwrap_or(0);
+    let start = log_start(media, dir);
     for (at, (base, name)) in segments(media, dir).into_iter().enumerate() {
         if at == 0 {
             (log.first, log.end) = (base, base);
@@ -180,15 +197,9 @@ pub fn covered(media: &Media, dir: &str, base: i64) -> Option<Bytes> {
     let segments = segments(media, dir);
     let (_, name) = segments.range(..=base).next_back()?;
     let bytes = file(media, &format!("{dir}/{name}"))?;
-    let mut at = 0;
-    while let Ok(batch) = Batch::parse(&bytes[at..]) {
-        let size = batch.header().size();
-        if batch.header().base_offset == base {
-            return Some(bytes.slice(at + COVERED_FROM..at + size));
-        }
-        at += size;
-    }
-    None
+    let mut batches = Batches::new(&bytes).flatten();
+    let batch = batches.find(|it| it.header().base_offset == base)?;
+    Some(bytes.slice_ref(&batch.bytes()[COVERED_FROM..]))
 }
 
 /// Whether a segment of this directory contains these bytes.
@@ -216,12 +227,8 @@ pub fn segments(media: &Media, dir: &str) -> BTreeMap<i64, String> {
 
 /// Appends the leading valid batches to `log`. Returns whether nothing else follows them.
 fn batches(bytes: &[u8], compacted: bool, log: &mut LogOnDisk) -> bool {
-    let mut at = 0;
-    while at < bytes.len() {
-        if bytes.len() - at < HEADER_LEN {
-            return false;
-        }
-        let Ok(batch) = Batch::parse(&bytes[at..]) else {
+    for batch in Batches::new(bytes) {
+        let Ok(batch) = batch else {
             return false;
         };
         let header = batch.header();
@@ -236,18 +243,13 @@ fn batches(bytes: &[u8], compacted: bool, log: &mut LogOnDisk) -> bool {
             base: header.base_offset,
             next: header.next_offset(),
             epoch: header.partition_leader_epoch,
-            producer: header.has_producer_id().then_some(Producer {
-                id: header.producer_id,
-                epoch: header.producer_epoch,
-                sequence: header.base_sequence,
-            }),
+            producer: Producer::of(header),
             control: header.is_control(),
             records: header.records_count,
             hash: hash(batch.bytes()),
         });
         log.end = header.next_offset();
         log.bytes += header.size() as u64;
-        at += header.size();
     }
     true
 }

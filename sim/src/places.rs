@@ -3,6 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use ottla_broker::ReplicaView;
+use ottla_record::Header;
+
 /// A topic's id.
 pub type TopicId = [u8; 16];
 
@@ -19,6 +22,11 @@ impl Partition {
     /// The partition with this index.
     pub fn new(topic: TopicId, index: i32) -> Partition {
         Partition { topic, index }
+    }
+
+    /// The partition of a replica.
+    pub fn of(replica: &ReplicaView<'_>) -> Partition {
+        Partition::new(replica.id.topic_id.0, replica.id.index)
     }
 }
 
@@ -60,5 +68,12 @@ impl Producer {
             epoch,
             sequence,
         }
+    }
+
+    /// The producer in a batch's header, if it has one.
+    pub fn of(header: &Header) -> Option<Producer> {
+        let (id, epoch) = (header.producer_id, header.producer_epoch);
+        let producer = Producer::new(id, epoch, header.base_sequence);
+        header.has_producer_id().then_some(producer)
     }
 }

@@ -8,7 +8,7 @@ use ottla_protocol::messages::{TransactionLogKey, TransactionLogValue};
 use ottla_record::Batch;
 
 use crate::observer::StoredBatch;
-use crate::on_disk::DECOMPRESSED_LIMIT;
+use crate::on_disk;
 
 /// Kafka's codes for the states in which a transaction has open partitions.
 pub const ONGOING: i8 = 1;
@@ -58,14 +58,11 @@ pub fn replay(
     for stored in batches {
         let bytes = stored.bytes(media);
         let batch = Batch::parse(&bytes).map_err(|why| format!("{why:?}"))?;
-        let records = batch
-            .records(DECOMPRESSED_LIMIT)
-            .map_err(|why| format!("{why:?}"))?;
-        for record in records.iter() {
-            let record = record.map_err(|why| format!("{why:?}"))?;
+        on_disk::each_record(&batch, |record| {
             let applied = apply(log, record.key.unwrap_or_default(), record.value);
             transitions.push(applied.map_err(|why| why.to_string())?);
-        }
+            Ok(())
+        })?;
     }
     Ok(transitions)
 }

@@ -71,6 +71,14 @@ pub struct LogCursor {
 }
 
 impl LogCursor {
+    /// A cursor that reads from this offset on.
+    pub fn at(offset: i64) -> LogCursor {
+        LogCursor {
+            offset,
+            ..LogCursor::default()
+        }
+    }
+
     /// Reads the batches up to offset `to`, as far as the disk has them.
     pub fn read(&mut self, media: &Media, dir: &str, to: i64) -> Vec<StoredBatch> {
         let mut batches = Vec::new();
@@ -160,7 +168,7 @@ pub struct Requirement {
 }
 
 /// The batches below the highest high watermark that any leader of a log has reached.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct CommittedLog {
     /// The name of the log's directory.
     pub dir: String,
@@ -173,8 +181,7 @@ impl CommittedLog {
     pub fn new(dir: String) -> CommittedLog {
         CommittedLog {
             dir,
-            batches: BTreeMap::new(),
-            cursor: LogCursor::default(),
+            ..CommittedLog::default()
         }
     }
 
@@ -221,14 +228,9 @@ impl CommittedLog {
         let mut moved = cursor.clone();
         for batch in moved.read(media, &self.dir, required.to) {
             let (base, found) = (batch.header.base_offset, Stamp::of(&batch.header));
-            let matches = |committed: &Stamp| match required.compacted {
-                true => {
-                    Stamp {
-                        crc: found.crc,
-                        ..*committed
-                    } == found
-                }
-                false => *committed == found,
+            let matches = |it: &Stamp| {
+                (it.next_offset, it.leader_epoch) == (found.next_offset, found.leader_epoch)
+                    && (required.compacted || it.crc == found.crc)
             };
             let committed = self.batches.get(&base);
             if !committed.is_some_and(matches) {
@@ -244,10 +246,7 @@ impl CommittedLog {
         }
         if moved.offset < required.to && on_disk::segments(media, &self.dir).is_empty() {
             // A log without segments starts and ends at its checkpointed log start offset.
-            let starts = on_disk::checkpoint(media, "log-start-offset-checkpoint");
-            moved.offset = moved
-                .offset
-                .max(starts.get(&self.dir).copied().unwrap_or(0));
+            moved.offset = moved.offset.max(on_disk::log_start(media, &self.dir));
         }
         if moved.offset < required.to {
             let (has, to) = (moved.offset, required.to);

@@ -92,9 +92,7 @@ impl MetadataLog {
     pub fn voter_sets(&self, media: &Media) -> Vec<Voters> {
         let mut sets = vec![self.voters.clone()];
         if self.voters.iter().all(|(_, directory)| directory.is_some()) {
-            let mut cursor = LogCursor::default();
-            cursor.offset = self.log.end();
-            let tail = cursor.read(media, METADATA_DIR, i64::MAX);
+            let tail = LogCursor::at(self.log.end()).read(media, METADATA_DIR, i64::MAX);
             let control = tail.iter().filter(|stored| stored.header.is_control());
             sets.extend(control.filter_map(|it| voters_in(&Batch::parse(&it.bytes(media)).ok()?)));
         }
@@ -121,18 +119,12 @@ pub fn replay(builder: &mut ImageBuilder, batch: &Batch<'_>) -> Result<(), Strin
         builder.advance_to(Offset(header.last_offset()), epoch);
         return Ok(());
     }
-    let records = batch
-        .records(DECOMPRESSED_LIMIT)
-        .map_err(|why| format!("{why:?}"))?;
-    for record in records.iter() {
-        let record = record.map_err(|why| format!("{why:?}"))?;
+    on_disk::each_record(batch, |record| {
         let offset = Offset(header.offset_of(&record));
         let value = record.value.ok_or("a metadata record has no value")?;
-        builder
-            .apply(offset, epoch, value)
-            .map_err(|why| format!("offset {offset}: {why:?}"))?;
-    }
-    Ok(())
+        let applied = builder.apply(offset, epoch, value);
+        applied.map_err(|why| format!("offset {offset}: {why:?}"))
+    })
 }
 
 fn voters_in(batch: &Batch<'_>) -> Option<Voters> {

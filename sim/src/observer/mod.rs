@@ -11,7 +11,7 @@ mod metadata_log;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_broker::{Broker, ReplicaView};
+use ottla_broker::{Broker, MetadataLogView, ReplicaView};
 use ottla_machine::NodeId;
 use ottla_media::Media;
 use ottla_metadata::{Delta, Image, Topic, TopicChange};
@@ -44,6 +44,18 @@ pub struct NodeView<'a> {
     pub is_running: bool,
 }
 
+impl NodeView<'_> {
+    /// Its metadata log, if a process has opened it.
+    pub fn metadata_log(&self) -> Option<MetadataLogView> {
+        self.broker?.metadata_log()
+    }
+
+    /// Whether it acts as the active controller.
+    pub fn is_controller(&self) -> bool {
+        self.metadata_log().is_some_and(|log| log.leads)
+    }
+}
+
 /// The offsets of an open replica after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are those of `ReplicaView`")]
@@ -61,10 +73,7 @@ impl ReplicaState {
     /// The state of a replica, unless it is not open or is being deleted.
     pub fn of(replica: &ReplicaView<'_>) -> Option<ReplicaState> {
         (replica.is_open() && !replica.leaving).then(|| ReplicaState {
-            partition: Partition {
-                topic: replica.id.topic_id.0,
-                index: replica.id.index,
-            },
+            partition: Partition::of(replica),
             leader_epoch: replica.leader_epoch.map(|epoch| epoch.0),
             log_start: replica.log_start.0,
             high_watermark: replica.high_watermark.0,
@@ -115,6 +124,21 @@ pub enum ClusterEvent {
     Committed(Partition, Vec<StoredBatch>),
 }
 
+impl ClusterEvent {
+    /// The partition whose leader epoch has changed, or whose leader has started to lead.
+    pub fn leader_change(&self) -> Option<Partition> {
+        match self {
+            ClusterEvent::LeaderEstablished(partition) => Some(*partition),
+            ClusterEvent::PartitionChanged {
+                partition,
+                before: Some(before),
+                after,
+            } if before.leader_epoch != after.leader_epoch => Some(*partition),
+            _ => None,
+        }
+    }
+}
+
 /// How much a run still guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guarantee {
@@ -140,7 +164,7 @@ pub struct Loss {
 }
 
 /// What is known about one partition.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct PartitionTruth {
     /// Its topic's name.
     pub topic: Arc<str>,
@@ -235,17 +259,23 @@ impl Observer {
     pub fn assignments(&self) -> impl Iterator<Item = (Partition, &Topic, &Assignment)> {
         self.image().topics().flat_map(|topic| {
             let numbered = (0..).zip(&topic.partitions);
-            numbered.map(|(index, it)| {
-                (
-                    Partition {
-                        topic: topic.id.0,
-                        index,
-                    },
-                    &**topic,
-                    it,
-                )
-            })
+            numbered.map(|(index, it)| (Partition::new(topic.id.0, index), &**topic, it))
         })
+    }
+
+    /// As [`Observer::assignments`], without the internal topics.
+    pub fn user_assignments(&self) -> impl Iterator<Item = (Partition, &Topic, &Assignment)> {
+        self.assignments().filter(|it| !it.1.name.starts_with("__"))
+    }
+
+    /// Whether any node has lost data and not caught up.
+    pub fn has_lost_data(&self) -> bool {
+        self.losses.iter().flatten().any(|loss| loss.of_data)
+    }
+
+    /// Whether this node has lost metadata and not caught up.
+    pub fn has_lost_metadata(&self, node: NodeId) -> bool {
+        self.losses[index(node)].is_some_and(|loss| loss.of_metadata.is_some())
     }
 
     /// Whether the node has been the partition's leader, in its current epoch, since then.
@@ -272,7 +302,7 @@ impl Observer {
         replicas: &[ReplicaState],
         events: &mut Vec<ClusterEvent>,
     ) -> Result<(), String> {
-        let Some(view) = node.broker.and_then(Broker::metadata_log) else {
+        let Some(view) = node.metadata_log() else {
             return Ok(());
         };
         let epoch = view.epoch.0;
@@ -338,24 +368,14 @@ impl Observer {
             if before == Some(after) {
                 continue;
             }
-            let partition = Partition {
-                topic: topic.id.0,
-                index,
-            };
+            let partition = Partition::new(topic.id.0, index);
             let truth = self
                 .partitions
                 .entry(partition)
                 .or_insert_with(|| PartitionTruth {
                     topic: Arc::clone(&topic.name),
                     log: CommittedLog::new(format!("{}-{index}", topic.name)),
-                    established: None,
-                    current_since: None,
-                    acting: [false; MAX_NODES],
-                    highest_watermark: 0,
-                    highest_start: 0,
-                    unclean: false,
-                    expirable_below: 0,
-                    missed_below: 0,
+                    ..PartitionTruth::default()
                 });
             if before.is_some_and(|before| before.leader_epoch != after.leader_epoch) {
                 truth.established = None;

@@ -57,7 +57,7 @@ impl AckedDurability {
 
     fn over(&self, scene: &Scene<'_>) -> Verdict {
         for (partition, book) in &scene.ledger.books {
-            let truth = scene.observer.partitions.get(partition);
+            let truth = scene.truth(*partition);
             if scene.ledger.may_be_deleted(&partition.topic)
                 || scene.is_refused(*partition)
                 // The final clients do not read the topics of restricted users.

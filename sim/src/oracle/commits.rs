@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::forgotten::Forgotten;
-use super::{Oracle, Rehearsal, Scene, Verdict, excuses, fired};
+use super::{Oracle, Rehearsal, Scene, Verdict, Violation, excuses, fired};
 use crate::group_log;
 use crate::groups::{Commit, GroupRequest, GroupResponse, Who};
 use crate::history::{Ask, Named, Reply, Seen, SentRequest};
@@ -88,15 +88,9 @@ impl Oracle for Commits {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.forgotten.see(scene, seen);
         match seen {
-            Seen::SentRequest(asked) => {
-                if let Ask::Group(ask) = &asked.ask {
-                    self.asked(asked, ask);
-                }
-            }
-            Seen::Answered(asked, Reply::Group(reply)) => {
-                if let Ask::Group(ask) = &asked.ask {
-                    return self.answered(scene, asked, ask, reply);
-                }
+            Seen::SentRequest(asked) if let Ask::Group(ask) = &asked.ask => self.asked(asked, ask),
+            Seen::Answered(asked, Reply::Group(reply)) if let Ask::Group(ask) = &asked.ask => {
+                return self.answered(scene, asked, ask, reply);
             }
             Seen::Died { how, .. } if excuses::loses(scene, how) => self.forget(|_| true),
             Seen::Started { .. } => {
@@ -114,10 +108,7 @@ impl Oracle for Commits {
             return Ok(());
         }
         // The disk belongs to the restarted node, which has finished recovery.
-        let groups = match group_log::groups(scene.media) {
-            Ok(groups) => groups,
-            Err(what) => return fired(NAME, what),
-        };
+        let groups = group_log::groups(scene.media).map_err(|what| Violation::new(NAME, what))?;
         // Include every acknowledgement so far.
         let asked = scene.at + 1;
         let now = scene.at + rehearsal.lasted;

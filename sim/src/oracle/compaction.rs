@@ -42,7 +42,7 @@ impl Oracle for Compaction {
             let hurt = scene.atlas.damaged_from(partition).is_some();
             let gone = scene.ledger.may_be_deleted(&partition.topic);
             // A node that was down during a reassignment keeps a stale directory.
-            let assignment = scene.observer.assignment(partition);
+            let assignment = scene.assignment(partition);
             let is_stale = assignment.is_some_and(|it| !it.replicas.contains(&scene.node));
             if hurt || gone || is_stale || !scene.ledger.is_compacted(partition) {
                 continue;

@@ -22,6 +22,7 @@ use ottla_machine::NodeId;
 use ottla_metadata::{Delta, Image};
 use ottla_protocol::Uuid;
 
+use super::excuses::setting;
 use super::metadata_replay::differs;
 use super::{Oracle, Rest, Scene, Verdict, fired, require};
 use crate::atlas::Entry;
@@ -191,11 +192,7 @@ impl Controller {
             return Ok(());
         };
         let heartbeat = self.heartbeats[index(broker)].filter(|(by, _)| *by == controller);
-        let session = scene
-            .script
-            .setting("broker.session.timeout.ms")
-            .unwrap_or(9_000)
-            * MS;
+        let session = setting(scene, "broker.session.timeout.ms", 9_000) * MS;
         let renewed = heartbeat.map_or(elected, |(_, sent)| sent.max(elected));
         if !scene.view(broker).ready || scene.at >= renewed + session {
             return Ok(());

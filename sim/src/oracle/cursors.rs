@@ -61,7 +61,7 @@ impl Cursors {
                 held.assigned.0
             );
         }
-        let partition = Partition::new(held.id.topic_id.0, held.id.index);
+        let partition = Partition::of(held);
         let term = (scene.life, held.leader_epoch);
         let before = self.seen.insert((scene.node, partition), (term, now));
         let before = before

@@ -24,6 +24,7 @@ const NAME: &str = "deletions";
 
 impl Oracle for Deletions {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        let counts = |asked, named, error| error == 0 && scene.is_from_leader(asked, named);
         match seen {
             Seen::SentRequest(asked) => {
                 if let Ask::Fetch { .. } | Ask::ListOffsets { .. } = asked.ask {
@@ -31,10 +32,7 @@ impl Oracle for Deletions {
                 }
                 if let Ask::DeleteRecords { parts } = &asked.ask {
                     for partition in parts.iter().filter_map(|(it, _)| scene.ledger.sure(it)) {
-                        let epoch = scene
-                            .observer
-                            .assignment(partition)
-                            .map(|it| it.partition_epoch);
+                        let epoch = scene.assignment(partition).map(|it| it.partition_epoch);
                         self.epochs
                             .extend(epoch.map(|epoch| ((asked.number, partition), epoch)));
                     }
@@ -48,9 +46,7 @@ impl Oracle for Deletions {
             }
             Seen::Answered(asked, Reply::Fetch { parts, .. }) => {
                 let since = self.open.remove(&asked.number).unwrap_or(0);
-                for (named, fetched) in parts
-                    .iter()
-                    .filter(|(named, it)| it.error == 0 && scene.is_from_leader(asked, named))
+                for (named, fetched) in parts.iter().filter(|(of, it)| counts(asked, of, it.error))
                 {
                     let last = fetched.batches.first().map(|batch| batch.last_offset);
                     self.check(scene, named, since, fetched.log_start, last)?;
@@ -58,10 +54,7 @@ impl Oracle for Deletions {
             }
             Seen::Answered(asked, Reply::ListOffsets { parts }) => {
                 let since = self.open.remove(&asked.number).unwrap_or(0);
-                for (named, listed) in parts
-                    .iter()
-                    .filter(|(named, it)| it.error == 0 && scene.is_from_leader(asked, named))
-                {
+                for (named, listed) in parts.iter().filter(|(of, it)| counts(asked, of, it.error)) {
                     self.check(scene, named, since, -1, Some(listed.offset))?;
                 }
             }
@@ -136,7 +129,6 @@ impl Deletions {
 /// Checks the disks of an ISR and ELR that have not changed since partition epoch `epoch`.
 fn check_replicas(scene: &Scene<'_>, partition: Partition, epoch: i32, start: i64) -> Verdict {
     let unchanged = scene
-        .observer
         .assignment(partition)
         .filter(|it| it.partition_epoch == epoch);
     let candidates = unchanged

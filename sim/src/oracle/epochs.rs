@@ -3,7 +3,7 @@
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Partition, Reply, Seen};
-use crate::ledger::{Book, requested};
+use crate::ledger::{Book, Shown, requested};
 use crate::script::Nanos;
 
 /// The epoch information in one response.
@@ -125,12 +125,7 @@ fn at_offset(book: &Book, offset: i64, epoch: i32) -> Option<String> {
     let (base, shown) = book.shown.range(..=offset).next_back()?;
     let there = shown.batch.last_offset >= offset && *base >= book.log_start;
     let differs = there && shown.batch.leader_epoch != epoch;
-    differs.then(|| {
-        format!(
-            "the batch at {base} is of epoch {}",
-            shown.batch.leader_epoch
-        )
-    })
+    differs.then(|| describe(*base, shown))
 }
 
 fn ends(book: &Book, asked: i32, epoch: i32, end: i64) -> Option<String> {
@@ -146,10 +141,12 @@ fn ends(book: &Book, asked: i32, epoch: i32, end: i64) -> Option<String> {
         .shown
         .range(book.log_start..)
         .find(|(base, shown)| newer(base, shown.batch.leader_epoch))?;
-    Some(format!(
-        "the batch at {base} is of epoch {}",
-        shown.batch.leader_epoch
-    ))
+    Some(describe(*base, shown))
+}
+
+fn describe(base: i64, shown: &Shown) -> String {
+    let epoch = shown.batch.leader_epoch;
+    format!("the batch at {base} is of epoch {epoch}")
 }
 
 #[cfg(test)]

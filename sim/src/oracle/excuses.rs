@@ -12,7 +12,6 @@ use crate::group_log::TOPIC;
 use crate::groups::GroupResponse;
 use crate::history::{Ask, Death, Reply, Seen};
 use crate::ledger::Sent;
-use crate::observer::ClusterEvent;
 use crate::script::share::{ShareOperation, share_group_name};
 use crate::script::{Fault, MS, Nanos, Operation};
 
@@ -61,18 +60,13 @@ pub(super) fn log_corrupted_since(scene: &Scene<'_>, index: i32, since: Nanos) -
 
 /// Whether this event may end the tenure of a group coordinator, or start one.
 pub(super) fn is_failover(scene: &Scene<'_>, seen: &Seen<'_>) -> bool {
-    let partition = match seen {
-        Seen::Died { .. } => return true,
-        Seen::Cluster(ClusterEvent::LeaderEstablished(partition)) => partition,
-        Seen::Cluster(ClusterEvent::PartitionChanged {
-            partition,
-            before: Some(before),
-            after,
-        }) if before.leader_epoch != after.leader_epoch => partition,
-        _ => return false,
-    };
-    let truth = scene.observer.partitions.get(partition);
-    scene.script.is_cluster() && truth.is_some_and(|it| &*it.topic == TOPIC)
+    match seen {
+        Seen::Died { .. } => true,
+        Seen::Cluster(event) if let Some(partition) = event.leader_change() => {
+            scene.script.is_cluster() && scene.is_of_topic(partition, TOPIC)
+        }
+        _ => false,
+    }
 }
 
 /// Whether the current response to this client has a throttle time.

@@ -94,12 +94,9 @@ impl Fencing {
         requested: &RequestedEpoch,
         error: Option<i16>,
     ) -> Verdict {
-        let Some(error) = error else {
+        let (Some(error), Some(_)) = (error, scene.ledger.sure(&requested.named)) else {
             return Ok(());
         };
-        if scene.ledger.sure(&requested.named).is_none() {
-            return Ok(());
-        }
         let (epoch, known) = (requested.epoch, requested.known);
         let odd = match error {
             0 if epoch < known => "served",
@@ -173,16 +170,13 @@ impl Fencing {
 
 /// A partition's error code in a response.
 fn error(reply: &Reply, asked: &Named) -> Option<i16> {
-    fn find<T>(parts: &[(Named, T)], asked: &Named, error: impl Fn(&T) -> i16) -> Option<i16> {
-        let of = parts.iter().find(|(named, _)| same(asked, named));
-        of.map(|(_, answer)| error(answer))
-    }
+    let is_it = |named| same(asked, named);
     match reply {
         Reply::Fetch {
             error: 0, parts, ..
-        } => find(parts, asked, |fetched| fetched.error),
-        Reply::ListOffsets { parts } => find(parts, asked, |listed| listed.error),
-        Reply::EpochEnd { parts } => find(parts, asked, |end| end.error),
+        } => Some(parts.iter().find(|it| is_it(&it.0))?.1.error),
+        Reply::ListOffsets { parts } => Some(parts.iter().find(|it| is_it(&it.0))?.1.error),
+        Reply::EpochEnd { parts } => Some(parts.iter().find(|it| is_it(&it.0))?.1.error),
         _ => None,
     }
 }
@@ -252,15 +246,15 @@ mod tests {
         .collect()
     }
 
+    fn all_fire(verdicts: Vec<Verdict>, words: &str) {
+        verdicts.into_iter().for_each(|it| fires(it, words));
+    }
+
     #[test]
     fn older_epoch_is_fenced() {
         history(2, 74).into_iter().for_each(passes);
-        for verdict in history(2, 0) {
-            fires(verdict, "was served");
-        }
-        for verdict in history(2, 75) {
-            fires(verdict, "unknown");
-        }
+        all_fire(history(2, 0), "was served");
+        all_fire(history(2, 75), "unknown");
     }
 
     #[test]
@@ -268,16 +262,12 @@ mod tests {
         for (epoch, error) in [(-1, 0), (3, 0), (4, 0), (3, 74), (4, 75)] {
             history(epoch, error).into_iter().for_each(passes);
         }
-        for verdict in history(4, 74) {
-            fires(verdict, "was fenced");
-        }
+        all_fire(history(4, 74), "was fenced");
     }
 
     #[test]
     fn newer_epoch_is_unknown() {
         history(5, 75).into_iter().for_each(passes);
-        for verdict in history(5, 0) {
-            fires(verdict, "was served");
-        }
+        all_fire(history(5, 0), "was served");
     }
 }

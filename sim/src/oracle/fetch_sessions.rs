@@ -28,18 +28,15 @@ const INVALID_FETCH_SESSION_EPOCH: i16 = 71;
 impl Oracle for FetchSessions {
     fn see(&mut self, _scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Lost(asked) => {
-                if let Ask::Fetch { session, .. } = &asked.ask {
-                    self.lost(asked.node, *session);
-                }
+            Seen::Lost(asked) if let Ask::Fetch { session, .. } = asked.ask => {
+                self.lost(asked.node, session);
                 Ok(())
             }
-            Seen::Answered(asked, Reply::Fetch { error, session, .. }) => match &asked.ask {
-                Ask::Fetch {
-                    session: requested, ..
-                } => self.answered(asked, *requested, *error, *session),
-                _ => Ok(()),
-            },
+            Seen::Answered(asked, Reply::Fetch { error, session, .. })
+                if let Ask::Fetch { session: sent, .. } = asked.ask =>
+            {
+                self.answered(asked, sent, *error, *session)
+            }
             _ => Ok(()),
         }
     }

@@ -157,9 +157,7 @@ impl Generations {
         }
         Ok(())
     }
-}
 
-impl Generations {
     /// Whether the group's generations may have restarted since then.
     fn may_have_reset(&self, scene: &Scene<'_>, group: &Arc<str>, since: Nanos) -> bool {
         self.deleted.contains(group)

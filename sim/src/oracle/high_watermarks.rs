@@ -128,7 +128,7 @@ impl HighWatermarks {
         if may_fall_in_crash(scene) && scene.ledger.died_since(asked.at) {
             return;
         }
-        let truth = scene.observer.partitions.get(&partition);
+        let truth = scene.truth(partition);
         let truth = truth.filter(|_| scene.observer.guarantee == Guarantee::Full);
         if kind == End::LastStable && truth.is_none_or(|it| end <= it.highest_start) {
             return;

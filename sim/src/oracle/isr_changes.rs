@@ -90,7 +90,7 @@ impl IsrChanges {
             partition_epoch: before.partition_epoch,
         };
         let proposed = self.proposed.get(&basis);
-        let truth = scene.observer.partitions.get(&partition);
+        let truth = scene.truth(partition);
         let is_disqualified = |id: &NodeId| {
             let epoch = |image: &Image| image.broker(*id).map(|it| it.epoch);
             !after.replicas.contains(id) || epoch(&self.previous) != epoch(&self.image)

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_record::end_transaction_epoch;
 
-use super::{Oracle, Scene, Verdict, excuses, fired};
+use super::{Oracle, Scene, Verdict, Violation, excuses, fired};
 use crate::history::{Ask, Partition, Reply, Seen};
 use crate::net::{Link, Marker, Rpc, RpcEvent};
 use crate::observer::{ClusterEvent, StoredBatch};
@@ -69,6 +69,14 @@ impl Oracle for Markers {
     }
 }
 
+/// The status with which the coordinator logs its decision.
+fn decision(commit: bool) -> i8 {
+    match commit {
+        true => PREPARE_COMMIT,
+        false => PREPARE_ABORT,
+    }
+}
+
 fn grants_unusable_epoch(reply: &TransactionResponse) -> bool {
     match reply {
         TransactionResponse::Init { error: 0, producer } => producer.1 == i16::MAX,
@@ -99,11 +107,8 @@ fn may_follow(before: Option<&LoggedTransaction>, after: Option<&LoggedTransacti
 impl Markers {
     fn on_decisions(&mut self, scene: &Scene<'_>, batches: &[StoredBatch]) -> Verdict {
         for batch in batches.chunks(1) {
-            let transitions = match transaction_log::replay(&mut self.log, scene.media, batch) {
-                Ok(transitions) => transitions,
-                Err(why) => return fired(NAME, why),
-            };
-            for (before, after) in transitions {
+            let transitions = transaction_log::replay(&mut self.log, scene.media, batch);
+            for (before, after) in transitions.map_err(|why| Violation::new(NAME, why))? {
                 if !may_follow(before.as_ref(), after.as_ref()) {
                     return fired!("the coordinator went from {before:?} to {after:?}");
                 }
@@ -153,17 +158,9 @@ impl Markers {
     fn on_rpc(&mut self, rpc: &Rpc) -> Verdict {
         match &rpc.event {
             RpcEvent::MarkersSent(markers) => {
-                let status = |it: &Marker| {
-                    if it.commit {
-                        PREPARE_COMMIT
-                    } else {
-                        PREPARE_ABORT
-                    }
-                };
-                if let Some(early) = markers
-                    .iter()
-                    .find(|it| !self.logged.contains(&(it.producer, status(it))))
-                {
+                let is_logged =
+                    |it: &Marker| self.logged.contains(&(it.producer, decision(it.commit)));
+                if let Some(early) = markers.iter().find(|it| !is_logged(it)) {
                     return fired!("{early:?} was sent before its decision was committed");
                 }
                 if let Some(earlier) = self.in_flight.insert(rpc.link, markers.clone()) {
@@ -185,22 +182,14 @@ impl Markers {
                 .next()
                 .is_some(),
             (
-                Ask::Transaction(TransactionRequest::End { of, commit: true }),
+                Ask::Transaction(TransactionRequest::End { of, commit }),
                 TransactionResponse::End { error: 0, next },
             ) => {
                 let epoch = of.producer.1.wrapping_add(next.is_some().into());
-                self.logged
-                    .contains(&((of.producer.0, epoch), PREPARE_COMMIT))
-            }
-            (
-                Ask::Transaction(TransactionRequest::End { of, commit: false }),
-                TransactionResponse::End { error: 0, next },
-            ) => {
-                let epoch = of.producer.1.wrapping_add(next.is_some().into());
+                let has = |producer, status| self.logged.contains(&(producer, status));
                 // An empty transaction completes without being prepared.
-                self.logged
-                    .contains(&((of.producer.0, epoch), PREPARE_ABORT))
-                    || next.is_some_and(|next| self.logged.contains(&(next, COMPLETE_ABORT)))
+                has((of.producer.0, epoch), decision(*commit))
+                    || !commit && next.is_some_and(|next| has(next, COMPLETE_ABORT))
             }
             (
                 Ask::Transaction(TransactionRequest::AddOffsets { of, .. }),
@@ -232,7 +221,7 @@ impl Markers {
 
     /// The state of the producer's transaction, if that includes the partition.
     fn status(&self, scene: &Scene<'_>, producer: i64, partition: Partition) -> Option<i8> {
-        let topic = &scene.observer.partitions.get(&partition)?.topic;
+        let topic = &scene.truth(partition)?.topic;
         let transaction = self.log.values().find(|it| it.producer.0 == producer)?;
         let is_included = transaction
             .partitions
@@ -241,7 +230,7 @@ impl Markers {
     }
 
     fn check_open(&self, scene: &Scene<'_>, producer: i64, partition: Partition) -> Verdict {
-        let Some(truth) = scene.observer.partitions.get(&partition) else {
+        let Some(truth) = scene.truth(partition) else {
             return Ok(());
         };
         if let Some(ONGOING | PREPARE_COMMIT | PREPARE_ABORT) =
@@ -290,14 +279,11 @@ impl Markers {
         partition: Partition,
         marker: &StoredBatch,
     ) -> Verdict {
-        let (kind, decision) = if marker.commits(scene.media) {
-            ("COMMIT", PREPARE_COMMIT)
-        } else {
-            ("ABORT", PREPARE_ABORT)
-        };
+        let commits = marker.commits(scene.media);
+        let kind = if commits { "COMMIT" } else { "ABORT" };
         let (producer, offset) = (marker.header.producer_id, marker.header.base_offset);
         let status = self.status(scene, producer, partition);
-        if status == Some(decision) {
+        if status == Some(decision(commits)) {
             return Ok(());
         }
         let dir = &scene.observer.partitions[&partition].log.dir;

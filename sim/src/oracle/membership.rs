@@ -133,13 +133,7 @@ impl Oracle for Membership {
 /// The member that sends a request, if any.
 fn sender(asked: &SentRequest) -> Option<&Who> {
     match &asked.ask {
-        Ask::Group(
-            GroupRequest::Join { who, .. }
-            | GroupRequest::Sync { who, .. }
-            | GroupRequest::Heartbeat { who }
-            | GroupRequest::Leave { who }
-            | GroupRequest::Commit { who, .. },
-        ) => (!who.member.is_empty()).then_some(who),
+        Ask::Group(ask) => ask.who().filter(|who| !who.member.is_empty()),
         _ => None,
     }
 }

@@ -4,17 +4,16 @@
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_metadata::{Image, ImageBuilder};
-use ottla_record::{Batch, Batches, HEADER_LEN, SNAPSHOT_FOOTER, control_kind};
+use ottla_record::{Batches, SNAPSHOT_FOOTER, control_kind};
 
-use super::{Oracle, Scene, Verdict, fired, require, security};
+use super::{Oracle, Scene, Verdict, Violation, fired, require, security};
 use crate::observer;
-use crate::on_disk;
+use crate::on_disk::{self, METADATA_DIR as DIR};
 
 #[derive(Clone, Debug, Default)]
 pub struct MetadataReplay;
 
 const NAME: &str = "metadata-replay";
-const DIR: &str = "__cluster_metadata-0";
 
 /// A snapshot of everything below `end`.
 struct Snapshot {
@@ -25,14 +24,8 @@ struct Snapshot {
 
 impl Oracle for MetadataReplay {
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
-        let Some(broker) = scene.broker else {
-            return Ok(());
-        };
-        let Some(view) = broker.metadata_log() else {
-            return Ok(());
-        };
-        let committed = view.high_watermark;
-        let Some(image) = broker.committed_image() else {
+        let image = scene.broker.and_then(|it| it.committed_image());
+        let (Some(view), Some(image)) = (scene.metadata_log(), image) else {
             return Ok(());
         };
         // A follower's image may still be loading, at startup or from its leader's snapshot.
@@ -45,12 +38,9 @@ impl Oracle for MetadataReplay {
         let committed = if scene.script.is_cluster() {
             image.offset.plus(1)
         } else {
-            committed
+            view.high_watermark
         };
-        let snapshots = match snapshots(scene) {
-            Ok(snapshots) => snapshots,
-            Err(what) => return fired(NAME, what),
-        };
+        let snapshots = snapshots(scene).map_err(|what| Violation::new(NAME, what))?;
         let segments = segments(scene);
         let begins = segments.first().map_or(0, |(base, _)| *base);
         let reaching = snapshots.iter().filter(|snapshot| snapshot.end >= begins);
@@ -99,17 +89,14 @@ fn values(file: &[u8]) -> Result<Vec<Vec<u8>>, String> {
         if !batch.crc_is_right() {
             return Err("a checksum is wrong".to_owned());
         }
-        let records = batch
-            .records(on_disk::DECOMPRESSED_LIMIT)
-            .map_err(|why| format!("{why:?}"))?;
-        for record in records.iter() {
-            let record = record.map_err(|why| format!("{why:?}"))?;
+        on_disk::each_record(&batch, |record| {
             if batch.header().is_control() {
                 closed |= control_kind(record.key) == Ok(SNAPSHOT_FOOTER);
             } else {
                 values.push(record.value.unwrap_or_default().to_vec());
             }
-        }
+            Ok(())
+        })?;
     }
     if closed {
         Ok(values)
@@ -148,17 +135,12 @@ fn replay(
     };
     for (_, name) in segments {
         let bytes = on_disk::file(scene.media, &format!("{DIR}/{name}")).unwrap_or_default();
-        let mut at = 0;
-        while next < to.0 && bytes.len() - at >= HEADER_LEN {
-            let Ok(batch) = Batch::parse(&bytes[at..]) else {
-                break;
-            };
-            let header = *batch.header();
-            at += header.size();
+        for batch in Batches::new(&bytes).flatten() {
+            let header = batch.header();
             if header.next_offset() <= snapshot.end {
                 continue;
             }
-            if header.base_offset != next || !batch.crc_is_right() {
+            if next >= to.0 || header.base_offset != next || !batch.crc_is_right() {
                 break;
             }
             observer::replay(&mut fold, &batch)?;

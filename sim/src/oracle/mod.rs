@@ -62,7 +62,7 @@ mod visibility;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_broker::Broker;
+use ottla_broker::{Broker, MetadataLogView};
 use ottla_coordinator::partition_of;
 use ottla_machine::NodeId;
 use ottla_media::Media;
@@ -76,7 +76,9 @@ use crate::history::{
 };
 use crate::ledger::{Ledger, same};
 use crate::modern::LiveMember;
-use crate::observer::{ClusterEvent, Guarantee, NodeView, Observer, ReplicaState};
+use crate::observer::{
+    Assignment, ClusterEvent, Guarantee, NodeView, Observer, PartitionTruth, ReplicaState,
+};
 use crate::on_disk::{self, LogOnDisk};
 use crate::script::{Nanos, Script};
 use crate::topology::index;
@@ -94,6 +96,13 @@ pub struct Violation {
     pub oracle: &'static str,
     /// The observed and the expected behavior.
     pub what: String,
+}
+
+impl Violation {
+    /// A violation of this oracle's rule.
+    pub fn new(oracle: &'static str, what: String) -> Violation {
+        Violation { oracle, what }
+    }
 }
 
 /// The result of a check.
@@ -114,9 +123,9 @@ pub struct Rehearsal<'a> {
     pub lasted: Nanos,
 }
 
-/// The state that an oracle may inspect.
+/// The state of the run. [`Oracles`] adds its ledger to make a [`Scene`].
 #[derive(Clone, Copy)]
-pub struct Scene<'a> {
+pub struct Stage<'a> {
     /// The current time.
     pub at: Nanos,
     /// The run's script.
@@ -137,15 +146,57 @@ pub struct Scene<'a> {
     pub nodes: &'a [NodeView<'a>],
     /// The ground truth.
     pub observer: &'a Observer,
+}
+
+impl<'a> Stage<'a> {
+    fn with(self, ledger: &'a Ledger) -> Scene<'a> {
+        Scene {
+            stage: self,
+            ledger,
+        }
+    }
+}
+
+/// The state that an oracle may inspect: the fields of [`Stage`], and the ledger.
+#[derive(Clone, Copy)]
+pub struct Scene<'a> {
+    stage: Stage<'a>,
     /// The results that clients have seen before the current event.
     pub ledger: &'a Ledger,
 }
 
-impl Scene<'_> {
+impl<'a> std::ops::Deref for Scene<'a> {
+    type Target = Stage<'a>;
+
+    fn deref(&self) -> &Stage<'a> {
+        &self.stage
+    }
+}
+
+impl<'a> Scene<'a> {
+    /// The ground truth of a partition, unless it was deleted.
+    pub fn truth(&self, partition: Partition) -> Option<&'a PartitionTruth> {
+        self.observer.partitions.get(&partition)
+    }
+
+    fn is_of_topic(&self, partition: Partition, topic: &str) -> bool {
+        self.truth(partition).is_some_and(|it| *it.topic == *topic)
+    }
+
+    /// The committed state of a partition.
+    pub fn assignment(&self, partition: Partition) -> Option<&'a Assignment> {
+        self.observer.assignment(partition)
+    }
+
+    /// The node's metadata log, if a process has opened it.
+    pub fn metadata_log(&self) -> Option<MetadataLogView> {
+        self.broker?.metadata_log()
+    }
+
     /// Whether a replica of a compacted log may have missed an expired tombstone or marker at this
     /// offset, because it was rolled back or is new.
     pub fn may_have_missed(&self, partition: Partition, offset: i64) -> bool {
-        let truth = self.observer.partitions.get(&partition);
+        let truth = self.truth(partition);
         self.ledger.rolled_back || truth.is_some_and(|it| offset < it.missed_below)
     }
 
@@ -158,11 +209,7 @@ impl Scene<'_> {
     /// does not know that it was replaced, serves committed data but may lag.
     pub fn is_from_leader(&self, asked: &SentRequest, named: &Named) -> bool {
         let has_led = |partition| {
-            let current = self
-                .observer
-                .partitions
-                .get(&partition)
-                .and_then(|it| it.current_since);
+            let current = self.truth(partition).and_then(|it| it.current_since);
             let may_lag = matches!(asked.ask, Ask::Fetch { .. })
                 && current.is_none_or(|since| since > asked.at);
             self.observer.has_led_since(asked.node, partition, asked.at) && !may_lag
@@ -228,13 +275,8 @@ impl Scene<'_> {
     /// Whether the node has taken this partition offline because a segment was corrupted.
     pub fn is_refused(&self, partition: Partition) -> bool {
         let damaged = self.atlas.damaged_from(partition).is_some();
-        let refused = |broker: &Broker| {
-            let mut refused = broker.logs().filter(|held| held.damaged);
-            refused.any(|held| {
-                (held.id.topic_id.0, held.id.index) == (partition.topic, partition.index)
-            })
-        };
-        damaged && self.broker.is_some_and(refused)
+        let mut logs = self.broker.into_iter().flat_map(Broker::logs);
+        damaged && logs.any(|held| held.damaged && Partition::of(&held) == partition)
     }
 
     /// The fetched batches that precede any corruption. Later ones may be arbitrary, including
@@ -330,6 +372,7 @@ pub trait Oracle {
 }
 
 /// All oracles of a run, and the ledger that they share.
+#[derive(Default)]
 pub struct Oracles {
     /// The results that clients have seen.
     pub ledger: Ledger,
@@ -406,12 +449,7 @@ impl Oracles {
                 Box::<membership::Membership>::default(),
                 Box::<rebalances::Rebalances>::default(),
             ],
-            modern: modern::ModernGroups::default(),
-            commits: commits::Commits::default(),
-            known_errors: known_errors::KnownErrors::default(),
-            cursors: cursors::Cursors::default(),
-            periodic_work: periodic_work::PeriodicWork::default(),
-            groups_replay: groups_replay::GroupsReplay::default(),
+            ..Oracles::default()
         }
     }
 
@@ -527,38 +565,4 @@ impl Oracles {
 fn rules_in_force(stage: &Stage<'_>) -> (bool, bool) {
     let full = stage.observer.guarantee == Guarantee::Full;
     (full, full || !stage.script.is_cluster())
-}
-
-/// A [`Scene`] without the ledger, which [`Oracles`] owns.
-#[derive(Clone, Copy)]
-#[allow(missing_docs, reason = "the fields are those of `Scene`")]
-pub struct Stage<'a> {
-    pub at: Nanos,
-    pub script: &'a Arc<Script>,
-    pub clock: &'a Clock,
-    pub atlas: &'a Atlas,
-    pub broker: Option<&'a Broker>,
-    pub media: &'a Media,
-    pub life: u32,
-    pub node: NodeId,
-    pub nodes: &'a [NodeView<'a>],
-    pub observer: &'a Observer,
-}
-
-impl<'a> Stage<'a> {
-    fn with(&self, ledger: &'a Ledger) -> Scene<'a> {
-        Scene {
-            at: self.at,
-            script: self.script,
-            clock: self.clock,
-            atlas: self.atlas,
-            broker: self.broker,
-            media: self.media,
-            life: self.life,
-            node: self.node,
-            nodes: self.nodes,
-            observer: self.observer,
-            ledger,
-        }
-    }
 }

@@ -99,11 +99,7 @@ impl Oracle for Monitoring {
         self.check_overrides(scene, broker.image())?;
         let mut gauges = Gauges::default();
         broker.inspect(&mut gauges);
-        for (partition, topic, assignment) in scene
-            .observer
-            .assignments()
-            .filter(|(_, it, _)| !it.name.starts_with("__"))
-        {
+        for (partition, topic, assignment) in scene.observer.user_assignments() {
             let (truth, index) = (&scene.observer.partitions[&partition], partition.index);
             let reported = gauges.get(
                 "kafka_topic_partition_current_offset",

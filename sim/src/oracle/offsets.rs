@@ -130,9 +130,7 @@ fn check(scene: &Scene<'_>, answer: &Lookup, crashed: bool) -> Verdict {
     };
     // An earlier leader may have deleted more than the last one.
     let truth = scene
-        .observer
-        .partitions
-        .get(&answer.partition)
+        .truth(answer.partition)
         .filter(|_| scene.script.is_cluster());
     let start = book.log_start.max(truth.map_or(0, |it| it.highest_start));
     let from = start.max(given_up);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::forgotten::Forgotten;
 use super::{Oracle, Scene, Verdict, excuses, fired};
 use crate::groups::{Assignment, GroupRequest, GroupResponse, Owned, Who};
-use crate::history::{Ask, Reply, Seen, SentRequest};
+use crate::history::{Ask, Reply, Seen};
 use crate::script::Nanos;
 
 /// A group and a generation.
@@ -44,14 +44,8 @@ impl Oracle for Ownership {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.forgotten.see(scene, seen);
         match seen {
-            Seen::SentRequest(SentRequest {
-                ask: Ask::Group(ask),
-                ..
-            }) => self.asked(ask),
-            Seen::Answered(asked, Reply::Group(reply)) => {
-                let Ask::Group(ask) = &asked.ask else {
-                    return Ok(());
-                };
+            Seen::SentRequest(asked) if let Ask::Group(ask) = &asked.ask => self.asked(ask),
+            Seen::Answered(asked, Reply::Group(reply)) if let Ask::Group(ask) = &asked.ask => {
                 return self.answered(scene, asked.number, ask, reply);
             }
             _ => {}
@@ -87,15 +81,10 @@ impl Ownership {
                     member, members, ..
                 },
             ) => {
-                if let Some(instance) = &who.instance {
+                let others = members.iter().map(|it| (&it.member, &it.instance));
+                for (member, instance) in [(member, &who.instance)].into_iter().chain(others) {
                     let of = (Arc::clone(&who.group), Arc::clone(member));
-                    self.instances.insert(of, Arc::clone(instance));
-                }
-                for shown in members {
-                    if let Some(instance) = &shown.instance {
-                        let of = (Arc::clone(&who.group), Arc::clone(&shown.member));
-                        self.instances.insert(of, Arc::clone(instance));
-                    }
+                    self.instances.extend(instance.clone().map(|it| (of, it)));
                 }
                 Ok(())
             }

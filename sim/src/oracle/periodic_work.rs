@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use ottla_broker::{Broker, ReplicaView};
 use ottla_machine::NodeId;
 use ottla_metadata::config::{Layers, StaticConfig};
-use ottla_record::Batch;
+use ottla_record::Batches;
 
 use super::{Oracle, Scene, Verdict, excuses, fired, require};
 use crate::atlas::Entry;
@@ -92,7 +92,7 @@ impl Oracle for PeriodicWork {
         let durable = scene.logs(&crate::journal::replayed(&durable).unwrap_or(durable));
         let points = on_disk::checkpoint(scene.media, "replication-offset-checkpoint");
         for held in broker.logs() {
-            let partition = Partition::new(held.id.topic_id.0, held.id.index);
+            let partition = Partition::of(&held);
             if held.leaving || !held.is_open() || scene.atlas.damaged_from(partition).is_some() {
                 continue;
             }
@@ -191,12 +191,10 @@ fn check_retention(
 /// The size of a segment's batches, and its highest timestamp.
 fn size(scene: &Scene<'_>, dir: &str, name: &str) -> (u64, i64) {
     let bytes = on_disk::file(scene.media, &format!("{dir}/{name}")).unwrap_or_default();
-    let (mut at, mut newest) = (0, -1);
-    while let Ok(batch) = Batch::parse(&bytes[at..]) {
-        at += batch.bytes().len();
-        newest = newest.max(batch.header().max_timestamp);
-    }
-    (at as u64, newest)
+    let headers = Batches::new(&bytes).flatten().map(|it| *it.header());
+    headers.fold((0, -1), |(size, newest), it| {
+        (size + it.size() as u64, newest.max(it.max_timestamp))
+    })
 }
 
 /// Checks that metadata snapshots are taken.
@@ -206,9 +204,7 @@ fn metadata(scene: &Scene<'_>, statics: &StaticConfig, rest: Rest) -> Verdict {
     let mut behind = 0;
     for name in on_disk::segments(scene.media, DIR).values() {
         let bytes = on_disk::file(scene.media, &format!("{DIR}/{name}")).unwrap_or_default();
-        let mut at = 0;
-        while let Ok(batch) = Batch::parse(&bytes[at..]) {
-            at += batch.bytes().len();
+        for batch in Batches::new(&bytes).flatten() {
             if batch.header().base_offset >= newest && !batch.header().is_control() {
                 behind += batch.bytes().len() as i64;
             }

@@ -40,7 +40,7 @@ pub struct Preservation {
 impl Oracle for Preservation {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         if matches!(seen, Seen::DiskLost)
-            && scene.observer.losses[index(scene.node)].is_some_and(|it| it.of_metadata.is_some())
+            && scene.observer.has_lost_metadata(scene.node)
             && on_disk::directory_id(scene.media).is_some()
         {
             self.trimmed_to.get_or_insert(0);
@@ -78,7 +78,7 @@ impl Oracle for Preservation {
     fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
         if scene.observer.guarantee == Guarantee::Preservation
             && let Some(trimmed_to) = &mut self.trimmed_to
-            && let Some(log) = scene.broker.and_then(Broker::metadata_log)
+            && let Some(log) = scene.metadata_log()
         {
             let segments = on_disk::segments(scene.media, METADATA_DIR);
             let start = segments.into_keys().next().unwrap_or(0);
@@ -116,8 +116,8 @@ impl Oracle for Preservation {
                 Some(partition) => &scene.observer.partitions[partition].log,
                 None => &scene.observer.metadata.log,
             };
-            let mut cursor = LogCursor::default();
-            cursor.offset = partition.map_or_else(|| snapshot_end(scene.media), |_| 0);
+            let mut cursor =
+                LogCursor::at(partition.map_or_else(|| snapshot_end(scene.media), |_| 0));
             let required = Requirement {
                 to: *to,
                 durable: false,
@@ -174,7 +174,7 @@ fn inventory(scene: &Scene<'_>) -> BTreeMap<(NodeId, Option<Partition>), i64> {
         .filter(|node| observer.losses[index(node.id)].is_none())
     {
         // A node cannot defend what it does not know to be committed.
-        let known = node.broker.and_then(|broker| broker.metadata_log());
+        let known = node.metadata_log();
         let known = known.map_or(0, |view| view.high_watermark.0);
         kept.insert(
             (node.id, None),

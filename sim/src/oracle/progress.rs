@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_broker::{Broker, ReplicaView};
+use ottla_broker::ReplicaView;
 use ottla_machine::NodeId;
 
 use super::{Oracle, Scene, Verdict, fired};
@@ -65,11 +65,7 @@ impl Oracle for Progress {
             let (_, since) = *self.waiting.entry(key).or_insert((state, scene.at));
             if scene.at - since > scene.atlas.recovery {
                 let (node, partition, what) = key;
-                let subject = scene
-                    .observer
-                    .partitions
-                    .get(&partition)
-                    .zip(scene.observer.assignment(partition));
+                let subject = scene.truth(partition).zip(scene.assignment(partition));
                 let subject = subject.map(|(truth, it)| {
                     format!(" for {} ({})", truth.log.dir, describe_assignment(it))
                 });
@@ -131,13 +127,7 @@ fn healthy_majority(scene: &Scene<'_>) -> Option<Vec<NodeId>> {
 }
 
 fn find_stalled_nodes(scene: &Scene<'_>, healthy: &[NodeId], stalled: &mut Stalled) {
-    let leads = |id: &NodeId| {
-        scene
-            .view(*id)
-            .broker
-            .and_then(Broker::metadata_log)
-            .is_some_and(|log| log.leads)
-    };
+    let leads = |id: &NodeId| scene.view(*id).is_controller();
     let mut stall = |node, what| stalled.push(((node, NO_PARTITION, what), 0));
     if !healthy.iter().any(leads) {
         stall(healthy[0], "has no controller");
@@ -167,7 +157,7 @@ fn find_stalled_replicas(
     let mut stall = |node, what, state| stalled.push(((node, partition, what), state));
     let replica = |node: NodeId| -> Option<ReplicaView<'_>> {
         let mut replicas = scene.view(node).broker?.logs();
-        replicas.find(|it| (it.id.topic_id.0, it.id.index) == (partition.topic, partition.index))
+        replicas.find(|it| Partition::of(it) == partition)
     };
     let leader = truth
         .established

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use ottla_machine::NodeId;
 use ottla_media::Media;
 
+use super::excuses::setting;
 use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::Seen;
 use crate::net::{Rpc, RpcEvent, Vote};
@@ -86,7 +87,7 @@ impl Oracle for Quorum {
     }
 
     fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
-        let Some(view) = scene.broker.and_then(|broker| broker.metadata_log()) else {
+        let Some(view) = scene.metadata_log() else {
             return Ok(());
         };
         let cursor = &mut self.matching[index(scene.node)];
@@ -161,11 +162,7 @@ impl Quorum {
         let Some((node, ..)) = scene.observer.controller else {
             return Ok(());
         };
-        let leads = scene
-            .view(node)
-            .broker
-            .and_then(|it| it.metadata_log())
-            .is_some_and(|it| it.leads);
+        let leads = scene.view(node).is_controller();
         let sets = scene.observer.metadata.voter_sets(scene.view(node).media);
         let [old, new, rest @ ..] = &sets[..] else {
             return Ok(());
@@ -224,8 +221,7 @@ impl Quorum {
     fn on_commit(&mut self, scene: &Scene<'_>, end: i64) -> Verdict {
         let mut has_it = |voter: NodeId| {
             let cursor = &mut self.durable[index(voter)];
-            let has_lost =
-                scene.observer.losses[index(voter)].is_some_and(|it| it.of_metadata.is_some());
+            let has_lost = scene.observer.has_lost_metadata(voter);
             has_lost || has_committed(scene, voter, cursor, end, true).is_ok()
         };
         let metadata = &scene.observer.metadata;
@@ -254,15 +250,10 @@ impl Quorum {
 /// Compares the candidate's log with the voter's, unless a leader may have changed that since.
 fn check_candidate(scene: &Scene<'_>, rpc: &Rpc, vote: Vote) -> Verdict {
     let (voter, candidate) = (scene.view(rpc.to), rpc.from);
-    let Some(view) = voter
-        .broker
-        .and_then(|it| it.metadata_log())
-        .filter(|it| it.epoch.0 == vote.epoch)
-    else {
+    let Some(view) = voter.metadata_log().filter(|it| it.epoch.0 == vote.epoch) else {
         return Ok(());
     };
-    let mut cursor = LogCursor::default();
-    cursor.offset = vote.log_end.1.min(scene.observer.metadata.log.end());
+    let mut cursor = LogCursor::at(vote.log_end.1.min(scene.observer.metadata.log.end()));
     let last = cursor.read(voter.media, METADATA_DIR, i64::MAX).pop();
     let own = last.map(|it| (it.header.partition_leader_epoch, it.header.next_offset()));
     match own.filter(|own| own.1 == view.assigned.0 && own.0 < vote.epoch && *own > vote.log_end) {
@@ -276,10 +267,7 @@ fn check_candidate(scene: &Scene<'_>, rpc: &Rpc, vote: Vote) -> Verdict {
 
 /// Checks that a leader that has started its epoch does not commit only earlier batches.
 fn check_commit_epoch(scene: &Scene<'_>, commit: &MetadataCommit) -> Verdict {
-    let epoch = scene
-        .broker
-        .and_then(|it| it.metadata_log())
-        .map_or(0, |it| it.epoch.0);
+    let epoch = scene.metadata_log().map_or(0, |it| it.epoch.0);
     if commit.epoch >= epoch || commit.end < scene.observer.metadata.log.end() {
         return Ok(());
     }
@@ -297,16 +285,9 @@ fn check_commit_epoch(scene: &Scene<'_>, commit: &MetadataCommit) -> Verdict {
 
 /// Checks that a node does not lead long after it has lost its majority.
 fn check_resigned(scene: &Scene<'_>, node: &NodeView<'_>) -> Verdict {
-    let leads = node
-        .broker
-        .and_then(|it| it.metadata_log())
-        .is_some_and(|it| it.leads);
+    let leads = node.is_controller();
     let (since, away) = scene.atlas.stable_since(scene.at);
-    let timeout = scene
-        .script
-        .setting("controller.quorum.fetch.timeout.ms")
-        .unwrap_or(2_000)
-        * MS;
+    let timeout = setting(scene, "controller.quorum.fetch.timeout.ms", 2_000) * MS;
     if !leads || !node.is_running || away.is_empty() || scene.at < since + 2 * timeout + SECOND {
         return Ok(());
     }
@@ -321,14 +302,13 @@ fn check_resigned(scene: &Scene<'_>, node: &NodeView<'_>) -> Verdict {
 
 /// The batches on the node's disk that follow the committed ones.
 fn uncommitted(scene: &Scene<'_>) -> Vec<StoredBatch> {
-    let mut cursor = LogCursor::default();
-    cursor.offset = scene.observer.metadata.log.end();
+    let mut cursor = LogCursor::at(scene.observer.metadata.log.end());
     cursor.read(scene.media, METADATA_DIR, i64::MAX)
 }
 
 fn has_unwritten_records(scene: &Scene<'_>) -> bool {
     let written = uncommitted(scene).last().map(|it| it.header.next_offset());
-    let view = scene.broker.and_then(|it| it.metadata_log());
+    let view = scene.metadata_log();
     view.is_some_and(|it| it.assigned.0 > written.unwrap_or(scene.observer.metadata.log.end()))
 }
 

@@ -28,7 +28,7 @@ impl Oracle for Recovery {
         let found = scene.logs(scene.media);
         let starts = on_disk::checkpoint(rehearsal.left, "log-start-offset-checkpoint");
         for held in broker.logs() {
-            let partition = Partition::new(held.id.topic_id.0, held.id.index);
+            let partition = Partition::of(&held);
             if held.leaving || scene.atlas.damaged_from(partition).is_some() {
                 continue;
             }

@@ -87,12 +87,7 @@ impl Replication {
 
     fn check_replica(&mut self, scene: &Scene<'_>, replica: &ReplicaState) -> Verdict {
         let (node, partition, written) = (scene.node, replica.partition, replica.written);
-        let Some(truth) = scene
-            .observer
-            .partitions
-            .get(&partition)
-            .filter(|it| !it.unclean)
-        else {
+        let Some(truth) = scene.truth(partition).filter(|it| !it.unclean) else {
             return Ok(());
         };
         if let Some(end) = required_end(scene, node, partition).filter(|end| written < *end) {
@@ -104,7 +99,7 @@ impl Replication {
         let cursor = self.matching.entry((node, partition)).or_default();
         cursor.offset = cursor.offset.min(written).max(replica.log_start);
         if self.written.insert((node, partition), written) != Some(written)
-            && let Some(assignment) = scene.observer.assignment(partition)
+            && let Some(assignment) = scene.assignment(partition)
         {
             let tail = cursor.clone().read(scene.media, &truth.log.dir, written);
             let newest = tail.iter().map(|it| it.header.partition_leader_epoch).max();
@@ -152,8 +147,8 @@ impl Replication {
 
 /// The offset up to which a node must have a partition, if it could be elected.
 fn required_end(scene: &Scene<'_>, node: NodeId, partition: Partition) -> Option<i64> {
-    let truth = scene.observer.partitions.get(&partition)?;
-    let assignment = scene.observer.assignment(partition)?;
+    let truth = scene.truth(partition)?;
+    let assignment = scene.assignment(partition)?;
     let is_candidate = assignment.isr.contains(&node) || assignment.elr.contains(&node);
     let is_exempt =
         truth.unclean || truth.log.is_empty() || scene.observer.hides_loss(scene.view(node));
@@ -162,10 +157,7 @@ fn required_end(scene: &Scene<'_>, node: NodeId, partition: Partition) -> Option
 
 fn violation(scene: &Scene<'_>, node: NodeId, partition: Partition, why: &str) -> Verdict {
     let dir = &scene.observer.partitions[&partition].log.dir;
-    let state = scene
-        .observer
-        .assignment(partition)
-        .map(describe_assignment);
+    let state = scene.assignment(partition).map(describe_assignment);
     fired!(
         "{dir} on node {node}: {why} ({})",
         state.unwrap_or_default()

@@ -4,7 +4,7 @@
 
 use ottla_protocol::ErrorCode;
 
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::{Ask, Named, Reply, Seen};
 use crate::ledger::same;
 
@@ -26,27 +26,19 @@ impl Oracle for Replies {
                     fired!("request #{number} timed out on a single node")
                 }
                 (Ask::Produce { parts, .. }, Reply::Produce { parts: answers }) => {
-                    let asked = parts.iter().map(|(named, _)| named);
-                    all(asked, answers.iter().map(|(named, _)| named))
+                    all(parts, answers)
                 }
                 (Ask::ListOffsets { parts, .. }, Reply::ListOffsets { parts: answers }) => {
-                    let asked = parts.iter().map(|(named, _)| named);
-                    all(asked, answers.iter().map(|(named, _)| named))
+                    all(parts, answers)
                 }
                 (Ask::EpochEnd { parts, .. }, Reply::EpochEnd { parts: answers }) => {
-                    let asked = parts.iter().map(|(named, _)| named);
-                    all(asked, answers.iter().map(|(named, _)| named))
+                    all(parts, answers)
                 }
                 (Ask::Fetch { wanted, .. }, Reply::Fetch { parts, .. }) => {
-                    let stray = parts
-                        .iter()
-                        .find(|(named, _)| !wanted.iter().any(|(wanted, ..)| same(wanted, named)));
-                    match stray {
-                        Some((named, _)) => {
-                            fired!("{}-{} was not requested", named.topic, named.index)
-                        }
-                        None => Ok(()),
-                    }
+                    parts.iter().try_for_each(|(named, _)| {
+                        let is_wanted = wanted.iter().any(|(it, ..)| same(it, named));
+                        require!(is_wanted, "{named} was not requested")
+                    })
                 }
                 _ => Ok(()),
             },
@@ -66,30 +58,16 @@ fn times_out(reply: &Reply) -> bool {
 }
 
 /// Checks that the response has each requested partition once, and no others.
-fn all<'a>(
-    asked: impl Iterator<Item = &'a Named>,
-    answered: impl Iterator<Item = &'a Named> + Clone,
-) -> Verdict {
-    let mut count = 0;
-    for named in asked {
-        count += 1;
-        let times = answered
-            .clone()
-            .filter(|answer| same(named, answer))
-            .count();
-        if times != 1 {
-            return fired!(
-                "{}-{} is in the response {times} times",
-                named.topic,
-                named.index
-            );
-        }
+fn all<A, B>(asked: &[(Named, A)], answered: &[(Named, B)]) -> Verdict {
+    for (named, _) in asked {
+        let times = answered.iter().filter(|(it, _)| same(named, it)).count();
+        require!(times == 1, "{named} is in the response {times} times")?;
     }
-    let more = answered.count();
-    if more != count {
-        return fired!("the request has {count} partitions, the response {more}");
-    }
-    Ok(())
+    let (count, more) = (asked.len(), answered.len());
+    require!(
+        more == count,
+        "the request has {count} partitions, the response {more}"
+    )
 }
 
 #[cfg(test)]

@@ -87,6 +87,6 @@ fn check_acknowledged(scene: &Scene<'_>, parts: &[(Named, Produced)]) -> Verdict
 
 fn truth_of<'a>(scene: &Scene<'a>, named: &Named) -> Option<(Partition, &'a PartitionTruth)> {
     let partition = scene.ledger.sure(named)?;
-    let truth = scene.observer.partitions.get(&partition)?;
+    let truth = scene.truth(partition)?;
     (!truth.unclean).then_some((partition, truth))
 }

@@ -104,8 +104,8 @@ impl Oracle for Security {
                 self.on_facts(scene, commit.after.offset.0, model::facts(&commit.after))
             }
             Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
-                let truth = scene.observer.partitions.get(partition);
-                if truth.is_some_and(|it| &*it.topic == group_log::TOPIC) {
+                let truth = scene.truth(*partition);
+                if scene.is_of_topic(*partition, group_log::TOPIC) {
                     batches
                         .iter()
                         .try_for_each(|it| self.check_regexes(scene, it))?;

@@ -86,7 +86,7 @@ impl Oracle for ShareGroups {
                 before: None,
                 ..
             }) => {
-                if let Some(truth) = scene.observer.partitions.get(partition) {
+                if let Some(truth) = scene.truth(*partition) {
                     let source = self.source(*partition);
                     (source.topic, source.created_at) = (Arc::clone(&truth.topic), scene.at);
                 }
@@ -249,10 +249,7 @@ impl ShareGroups {
         value: Option<&[u8]>,
     ) -> Verdict {
         let decoded = share_log::decode(key, value);
-        let (key, change, leader_epoch) = decoded.map_err(|what| Violation {
-            oracle: STATE,
-            what,
-        })?;
+        let (key, change, leader_epoch) = decoded.map_err(|what| Violation::new(STATE, what))?;
         self.replay.on_change(at, &key, &change);
         let changes = self.changes.iter();
         let requested =
@@ -367,10 +364,7 @@ impl ShareGroups {
         parts: &[Delivery],
     ) -> Verdict {
         let opened_at = self.locks.on_served(scene.at, asked, request);
-        let opened_at = opened_at.map_err(|what| Violation {
-            oracle: LOCKS,
-            what,
-        })?;
+        let opened_at = opened_at.map_err(|what| Violation::new(LOCKS, what))?;
         let reads_committed = self.reads_committed.remove(&asked.number);
         let records = parts
             .iter()

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use ottla_machine::Offset;
 
-use super::{Oracle, Scene, Verdict, Violation, fired};
+use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
 use crate::observer::{ClusterEvent, LogCursor, ReplicaState};
 use crate::topology::MAX_NODES;
@@ -105,7 +105,7 @@ impl Oracle for TransactionIndex {
 
 fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
     let (partition, end) = (replica.partition, replica.high_watermark);
-    let truth = scene.observer.partitions.get(&partition);
+    let truth = scene.truth(partition);
     let Some(truth) = truth.filter(|it| !it.unclean && end <= it.log.end()) else {
         return Ok(());
     };
@@ -127,12 +127,8 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
     if !missed.any(|it| (it.first..it.end).contains(&replica.last_stable))
         && !(expected..=highest).contains(&replica.last_stable)
     {
-        let mut cursor = LogCursor::default();
-        cursor.offset = expected;
-        let batches = cursor
-            .read(scene.media, dir, end)
-            .into_iter()
-            .map(|it| it.header);
+        let batches = LogCursor::at(expected).read(scene.media, dir, end);
+        let batches = batches.iter().map(|it| it.header);
         let batches: Vec<_> = batches
             .map(|it| (it.base_offset, it.producer_id, it.is_control()))
             .collect();
@@ -143,10 +139,7 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
     }
     match is_compacted {
         true => Ok(()),
-        false => check_aborted(scene, replica, spans).map_err(|why| Violation {
-            oracle: NAME,
-            what: format!("{dir}: {why}"),
-        }),
+        false => check_aborted(scene, replica, spans).or_else(|why| fired!("{dir}: {why}")),
     }
 }
 
@@ -159,8 +152,7 @@ fn check_aborted<'a>(
     // The node may still be deleting its replica of an earlier assignment.
     let views = scene.broker.iter().flat_map(|it| it.logs());
     let mut views = views.filter(|it| !it.leaving);
-    let view =
-        views.find(|it| (it.id.topic_id.0, it.id.index) == (partition.topic, partition.index));
+    let view = views.find(|it| Partition::of(it) == partition);
     let Some(view) = view else {
         return Ok(());
     };

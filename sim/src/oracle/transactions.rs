@@ -92,9 +92,7 @@ fn first_open(known: &Known, start: i64) -> Option<i64> {
 
 /// The log start offset, even if no response has reported it.
 fn log_start(scene: &Scene<'_>, partition: Partition) -> i64 {
-    let is_it = |held: &ReplicaView<'_>| {
-        (held.id.topic_id.0, held.id.index) == (partition.topic, partition.index)
-    };
+    let is_it = |held: &ReplicaView<'_>| Partition::of(held) == partition;
     let held = scene.broker.and_then(|broker| broker.logs().find(is_it));
     let told = scene.ledger.books.get(&partition);
     let told = told.map_or(0, |book| book.log_start);

@@ -27,13 +27,7 @@ pub struct TransactionsReplay {
 
 impl Oracle for TransactionsReplay {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        let is_ours = |partition| {
-            scene
-                .observer
-                .partitions
-                .get(partition)
-                .is_some_and(|it| &*it.topic == transactions::TOPIC)
-        };
+        let is_ours = |it: &Partition| scene.is_of_topic(*it, transactions::TOPIC);
         match seen {
             Seen::Cluster(ClusterEvent::LeaderEstablished(partition)) if is_ours(partition) => {
                 self.loading.retain(|(_, other)| other != partition);
@@ -58,15 +52,8 @@ impl Oracle for TransactionsReplay {
 
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
         for (id, state, end) in scene.broker.iter().flat_map(|broker| broker.transactions()) {
-            let partition = Partition {
-                topic: id.topic_id.0,
-                index: id.index,
-            };
-            let committed = scene
-                .observer
-                .partitions
-                .get(&partition)
-                .map(|it| it.log.end());
+            let partition = Partition::new(id.topic_id.0, id.index);
+            let committed = scene.truth(partition).map(|it| it.log.end());
             if committed != Some(end.0)
                 || !scene
                     .observer

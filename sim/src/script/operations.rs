@@ -36,6 +36,25 @@ pub struct ClientScript {
     pub ops: Vec<TimedOp>,
 }
 
+impl ClientScript {
+    /// An idempotent client that sends one request at a time, in the newest versions.
+    pub fn sequential(id: u32, retries: u32, patience: Nanos, ops: Vec<TimedOp>) -> ClientScript {
+        ClientScript {
+            id,
+            idempotent: true,
+            in_flight: 1,
+            versions: Versions::Newest,
+            sessions: false,
+            committed: false,
+            retries,
+            patience,
+            listener: 0,
+            padding: 0,
+            ops,
+        }
+    }
+}
+
 /// How a client chooses API versions.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Versions {

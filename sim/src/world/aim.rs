@@ -40,23 +40,18 @@ impl World {
     /// Passes the traffic between nodes to the triggers and the oracles.
     pub(super) fn observe_rpcs(&mut self) {
         for rpc in self.around.net.take_rpcs() {
-            let towards = |target| Occasion {
-                source: rpc.from,
-                target,
-                link: Some(rpc.link),
-            };
+            let towards = |target| Occasion::new(rpc.from, target, Some(rpc.link));
             if let RpcEvent::Request(key) = rpc.event {
                 self.trigger(Trigger::Request(key.code()), towards(rpc.to));
                 self.delay_if_slow(key, rpc.link);
-                self.lines.say(self.now, Lane::Node(rpc.from), || {
+                self.say(Lane::Node(rpc.from), || {
                     format!("sends {key} to node {}", rpc.to)
                 });
                 continue;
             }
             if rpc.event == RpcEvent::OldFormatFetched {
                 let (what, until) = (Slow::Node, self.now + OLD_FORMAT_BACKOFF);
-                self.atlas
-                    .note_for(rpc.from, self.now, Entry::Late { what, until });
+                self.note(rpc.from, Entry::Late { what, until });
             }
             if let RpcEvent::IsrProposed(basis, members) = &rpc.event
                 && let Some(current) = self.observer.assignment(basis.partition)
@@ -70,11 +65,7 @@ impl World {
 
     /// Fires the triggers that match a cluster event from this node.
     pub(super) fn trigger_by(&mut self, node: NodeId, event: &ClusterEvent) {
-        let between = |source, target| Occasion {
-            source,
-            target,
-            link: None,
-        };
+        let between = |source, target| Occasion::new(source, target, None);
         match event {
             ClusterEvent::Elected { previous, .. } => {
                 self.around.net.on_founded();
@@ -101,52 +92,32 @@ impl World {
     /// The nodes that a fault affects. Empty if no node has the targeted role.
     pub(super) fn targets(&self, aim: Aim, occasion: Option<Occasion>) -> Vec<NodeId> {
         let controller = self.observer.controller.map(|(id, ..)| id);
-        let replicas =
-            |internal: Option<bool>, select: fn(&Assignment, NodeId) -> bool| -> Vec<NodeId> {
-                let all = self.observer.assignments();
-                let all = all.filter(|(_, topic, _)| {
-                    internal.is_none_or(|it| it == topic.name.starts_with("__"))
-                });
-                all.flat_map(|(.., it)| {
-                    it.replicas
-                        .iter()
-                        .copied()
-                        .filter(move |id| select(it, *id))
-                })
-                .collect()
-            };
+        let topology = &self.script.topology;
+        let replicas = |internal: Option<bool>, select: fn(&Assignment, NodeId) -> bool| {
+            let mut found = Vec::new();
+            for (_, topic, it) in self.observer.assignments() {
+                if internal.is_none_or(|it| it == topic.name.starts_with("__")) {
+                    found.extend(it.replicas.iter().copied().filter(|id| select(it, *id)));
+                }
+            }
+            found
+        };
+        let standbys = topology.controllers().filter(|id| Some(*id) != controller);
+        let follows = |it: &Assignment, id| it.leader != id && it.isr.contains(&id);
         let (candidates, nth) = match aim {
-            Aim::All => return self.script.topology.ids().collect(),
-            Aim::Voters => return self.script.topology.controllers().collect(),
-            Aim::Node(id) => (
-                self.script.topology.ids().filter(|it| it.0 == id).collect(),
-                0,
-            ),
+            Aim::All => return topology.ids().collect(),
+            Aim::Voters => return topology.controllers().collect(),
+            Aim::Node(id) => (topology.ids().filter(|it| it.0 == id).collect(), 0),
             Aim::Controller => (controller.into_iter().collect(), 0),
             Aim::Source => (occasion.iter().map(|it| it.source).collect(), 0),
             Aim::Target => (occasion.iter().map(|it| it.target).collect(), 0),
-            Aim::Standby(nth) => (
-                self.script
-                    .topology
-                    .controllers()
-                    .filter(|id| Some(*id) != controller)
-                    .collect(),
-                nth,
-            ),
+            Aim::Standby(nth) => (standbys.collect(), nth),
             Aim::Leader(nth) => (replicas(Some(false), |it, id| it.leader == id), nth),
             Aim::Coordinator(nth) => (replicas(Some(true), |it, id| it.leader == id), nth),
-            Aim::Follower(nth) => (
-                replicas(Some(false), |it, id| {
-                    it.leader != id && it.isr.contains(&id)
-                }),
-                nth,
-            ),
+            Aim::Follower(nth) => (replicas(Some(false), follows), nth),
             Aim::OutOfSync(nth) => (replicas(None, |it, id| !it.isr.contains(&id)), nth),
         };
-        candidates
-            .get(nth as usize % candidates.len().max(1))
-            .copied()
-            .into_iter()
-            .collect()
+        let chosen = candidates.get(nth as usize % candidates.len().max(1));
+        Vec::from_iter(chosen.copied())
     }
 }

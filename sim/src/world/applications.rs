@@ -35,11 +35,7 @@ impl World {
         applications.on_event(id, event, self.clock.wall(self.now), &mut wire);
         for (key, node, link) in wire.requests {
             self.counts.asked += 1;
-            let occasion = Occasion {
-                source: node,
-                target: node,
-                link: Some(link),
-            };
+            let occasion = Occasion::new(node, node, Some(link));
             self.trigger(Trigger::Request(key.code()), occasion);
         }
         self.take_findings();
@@ -74,7 +70,7 @@ impl World {
         let findings = self.applications.as_ref().map(Applications::take_findings);
         let (lines, violation) = findings.unwrap_or_default();
         for (id, line) in lines {
-            self.lines.say(self.now, Lane::Client(id), || line);
+            self.say(Lane::Client(id), || line);
         }
         // After a loss that the cluster does not tolerate, the committed logs are unknown.
         if !self.is_tolerated() {

@@ -33,7 +33,7 @@ impl World {
         topology.dynamic_quorum = false;
         let mut copy = self.copy(topology);
         let leads_alone = |world: &World| {
-            let log = world.view(NODE).broker.and_then(Broker::metadata_log);
+            let log = world.view(NODE).metadata_log();
             let mut all = world.brokers().filter_map(Broker::metadata_log);
             log.is_some_and(|it| it.leads)
                 && all.all(|it| it.leads || it.assigned.0 == 0)

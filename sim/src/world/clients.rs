@@ -81,22 +81,12 @@ impl World {
                     self.reached("a model client was throttled");
                 }
                 Act::Lost(asked) => self.tell(lane, asked.node, &Seen::Lost(&asked)),
-                Act::HungUp(node, open) => self.tell(
-                    lane,
-                    node,
-                    &Seen::HungUp {
-                        client,
-                        open: &open,
-                    },
-                ),
-                Act::Garbled(node, what) => self.tell(
-                    lane,
-                    node,
-                    &Seen::Garbled {
-                        client,
-                        what: &what,
-                    },
-                ),
+                Act::HungUp(node, ref open) => {
+                    self.tell(lane, node, &Seen::HungUp { client, open })
+                }
+                Act::Garbled(node, ref what) => {
+                    self.tell(lane, node, &Seen::Garbled { client, what })
+                }
             }
         }
         self.wake(place);
@@ -118,9 +108,7 @@ impl World {
         let at = at.max(self.now);
         if self.awake[place].is_none_or(|known| at < known) {
             self.awake[place] = Some(at);
-            self.around
-                .agenda
-                .at(at, ScheduledEvent::Client(self.clients[place].id()));
+            self.schedule(at, ScheduledEvent::Client(self.clients[place].id()));
         }
     }
 }

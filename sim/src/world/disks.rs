@@ -50,7 +50,7 @@ impl World {
             Fault::DiskFull { lasts } => {
                 let until = self.end_of(lasts);
                 self.around.node(id).full = true;
-                self.atlas.note_for(id, self.now, Entry::Full { until });
+                self.note(id, Entry::Full { until });
                 self.over_at(until, Over::DiskFull(id));
             }
             Fault::Damage(ref what) => self.damage(id, what),
@@ -117,21 +117,14 @@ impl World {
         for id in self.script.topology.ids() {
             self.stop_for_editing(id);
         }
-        for (partition, topic, assignment) in self
-            .observer
-            .assignments()
-            .filter(|(_, topic, _)| !topic.name.starts_with("__"))
-        {
+        for (partition, topic, assignment) in self.observer.user_assignments() {
             let dir = format!("{}-{}", topic.name, partition.index);
             let is_empty =
                 |id: &NodeId| damage::is_empty_replica(&self.around.nodes[index(*id)].media, &dir);
             if assignment.replicas.iter().all(is_empty) {
                 for id in &assignment.replicas {
-                    damage::start_at(
-                        &mut self.around.nodes[index(*id)].media,
-                        &dir,
-                        i64::from(i32::MAX) - 20,
-                    );
+                    let media = &mut self.around.nodes[index(*id)].media;
+                    damage::start_at(media, &dir, i64::from(i32::MAX) - 20);
                 }
                 *self
                     .sites
@@ -152,9 +145,8 @@ impl World {
         self.stop_for_editing(id);
         let draw = self.around.draw;
         if let Some(entry) = damage::damage(&mut self.around.node(id).media, what, draw) {
-            self.lines
-                .say(self.now, Lane::Fault, || format!("{entry:?}"));
-            self.atlas.note_for(id, self.now, entry);
+            self.say(Lane::Fault, || format!("{entry:?}"));
+            self.note(id, entry);
             if matches!(what.target, Target::Segment | Target::LeaderEpochs) {
                 self.stop_observing();
             }
@@ -194,19 +186,12 @@ impl World {
     /// Whether a marker file claims that the disk has every record that the broker acknowledged.
     /// The controller then keeps the broker eligible for leadership.
     fn claims_everything(&self, id: NodeId) -> bool {
-        let served = self
-            .observer
-            .image()
-            .broker(id)
-            .map(|broker| broker.served_epoch);
-        [clean_shutdown::FILE, clean_shutdown::DURABLE_EPOCH_FILE]
-            .iter()
-            .any(|name| {
-                let marker = on_disk::file(self.view(id).media, name);
-                marker
-                    .and_then(|bytes| clean_shutdown::parse(&bytes))
-                    .is_some_and(|epoch| Some(epoch) >= served)
-            })
+        let broker = self.observer.image().broker(id);
+        let served = broker.map(|it| it.served_epoch);
+        let epoch_in = |name| clean_shutdown::parse(&on_disk::file(self.view(id).media, name)?);
+        let markers = [clean_shutdown::FILE, clean_shutdown::DURABLE_EPOCH_FILE];
+        let mut epochs = markers.into_iter().filter_map(epoch_in);
+        epochs.any(|epoch| Some(epoch) >= served)
     }
 
     /// Stops checking committed data if a replica with undetectable data loss becomes leader.
@@ -268,15 +253,9 @@ impl World {
 
     /// Crashes a node, unless the cluster cannot tolerate the possible loss of its unsynced data.
     pub(super) fn crash_if_tolerated(&mut self, id: NodeId, crash: Crash, effects: Option<u32>) {
-        let has_lost_data = self
-            .observer
-            .losses
-            .iter()
-            .flatten()
-            .any(|loss| loss.of_data);
         let is_risky = self.script.is_cluster()
             && self.script.is_lossy()
-            && (crash == Crash::PowerCut || has_lost_data);
+            && (crash == Crash::PowerCut || self.observer.has_lost_data());
         if !is_risky || self.is_within_tolerance(id, Extent::Partitions) {
             self.crash(id, crash, effects);
         }
@@ -285,13 +264,7 @@ impl World {
     /// Handles the unclean shutdown of a node that runs without `log.flush.on.ack`.
     pub(super) fn on_unsynced_death(&mut self, id: NodeId, how: &Death) {
         let of_data = *how == Death::PowerCut || self.atlas.of(id).failed_in_last_life();
-        let is_risky = of_data
-            || self
-                .observer
-                .losses
-                .iter()
-                .flatten()
-                .any(|loss| loss.of_data);
+        let is_risky = of_data || self.observer.has_lost_data();
         if is_risky && !self.is_within_tolerance(id, Extent::Partitions) {
             self.stop_observing();
         }
@@ -344,7 +317,7 @@ impl World {
         let (observer, topology) = (&self.observer, &self.script.topology);
         let voters = topology.controllers().count();
         let has_lost = |other: &NodeId| {
-            observer.losses[index(*other)].is_some_and(|it| it.of_metadata.is_some())
+            observer.has_lost_metadata(*other)
                 || on_disk::is_catching_up(&self.view(*other).media.durable_image())
         };
         let affected = topology
@@ -353,7 +326,6 @@ impl World {
             .count();
         let position = |id| {
             self.view(id)
-                .broker?
                 .metadata_log()
                 .map(|log| (log.epoch, log.assigned))
         };
@@ -389,16 +361,11 @@ impl World {
             let mut voters = self.observer.metadata.voters.iter();
             let is_voter =
                 voters.any(|(voter, of)| *voter == id && (of.is_none() || *of == directory));
-            let known = view
-                .broker
-                .and_then(|it| it.metadata_log())
-                .map_or(-1, |log| log.high_watermark.0);
+            let known = view.metadata_log().map_or(-1, |log| log.high_watermark.0);
             let has_metadata = loss.of_metadata.is_none_or(|end| is_voter && known >= end);
             if view.ready && view.life != loss.life && is_in_sync && has_metadata {
                 self.observer.losses[index(id)] = None;
-                self.lines.say(self.now, Lane::Cluster, || {
-                    format!("node {id} has caught up")
-                });
+                self.say(Lane::Cluster, || format!("node {id} has caught up"));
             }
         }
     }

@@ -21,9 +21,7 @@ impl World {
         }
         let fault = self.script.faults[place].clone();
         for id in self.targets(fault.aim, occasion) {
-            self.lines.say(self.now, Lane::Fault, || {
-                format!("node {id}: {:?}", fault.what)
-            });
+            self.say(Lane::Fault, || format!("node {id}: {:?}", fault.what));
             if fault.down > 0 {
                 self.node(id).down = fault.down;
             }
@@ -70,9 +68,7 @@ impl World {
                     None if syncing => {}
                     _ => {
                         self.crash(id, Crash::of(power), None);
-                        self.around
-                            .agenda
-                            .at(self.until(after), ScheduledEvent::Start(id));
+                        self.schedule(self.until(after), ScheduledEvent::Start(id));
                     }
                 }
             }
@@ -100,7 +96,7 @@ impl World {
                 let until = self.end_of(lasts);
                 let node = self.node(id);
                 node.paused = node.paused.max(until);
-                self.atlas.note_for(id, self.now, Entry::Away { until });
+                self.note(id, Entry::Away { until });
             }
             (Fault::RestartLoop { times, power }, _) => {
                 node.loops = (times, Crash::of(power));
@@ -119,15 +115,9 @@ impl World {
             Fault::Break { client, how } => self.break_links(client.into(), how),
             Fault::Cut { client, lasts } => {
                 // An end that is alone on its link may not learn that before the horizon.
-                let noticed = self.until(self.script.horizon.saturating_sub(self.now).max(lasts));
+                let until = self.until(self.script.horizon.saturating_sub(self.now).max(lasts));
                 let what = client.map_or(Slow::Clients, Slow::Client);
-                self.atlas.note(
-                    self.now,
-                    Entry::Late {
-                        what,
-                        until: noticed,
-                    },
-                );
+                self.atlas.note(self.now, Entry::Late { what, until });
                 self.around.net.cut(client.into(), self.until(lasts));
             }
             Fault::SlowReader { client, lasts } if index(id) == 0 => {
@@ -154,7 +144,7 @@ impl World {
                 let others = self.script.topology.ids().filter(|other| *other != id);
                 self.isolate(id, others.clone().filter(is_cut), direction, clients, until);
                 match direction == Direction::Both && others.clone().all(|it| is_cut(&it)) {
-                    true => self.atlas.note_for(id, self.now, Entry::Away { until }),
+                    true => self.note(id, Entry::Away { until }),
                     false => self.late(id, Slow::Node, lasts),
                 }
             }
@@ -186,13 +176,10 @@ impl World {
             }
             Fault::Refuse { lasts } => {
                 let until = self.end_of(lasts);
-                self.atlas.note_for(id, self.now, Entry::Refuses { until });
+                self.note(id, Entry::Refuses { until });
                 self.around.net.refuse(id, until);
-                let links = self
-                    .around
-                    .net
-                    .peer_links()
-                    .filter(|(_, from, to)| [*from, *to].contains(&id));
+                let links = self.around.net.peer_links();
+                let links = links.filter(|(_, from, to)| [*from, *to].contains(&id));
                 for (link, ..) in links.collect::<Vec<_>>() {
                     self.break_links(LinkSelector::Link(link), BreakHow::Reset);
                 }
@@ -213,17 +200,14 @@ impl World {
 
     /// The given connection, or else about half of those between this node and others.
     fn some_peer_links(&self, id: NodeId, given: Option<Link>) -> Vec<Link> {
-        let links = self
-            .around
-            .net
-            .peer_links()
-            .filter(|(link, from, to)| match given {
-                Some(given) => given == *link,
-                None => {
-                    [*from, *to].contains(&id)
-                        && self.around.draw.one_in(Domain::Crash, link.0, self.now, 2)
-                }
-            });
+        let links = self.around.net.peer_links();
+        let links = links.filter(|(link, from, to)| match given {
+            Some(given) => given == *link,
+            None => {
+                [*from, *to].contains(&id)
+                    && self.around.draw.one_in(Domain::Crash, link.0, self.now, 2)
+            }
+        });
         links.map(|(link, ..)| link).collect()
     }
 
@@ -266,23 +250,16 @@ impl World {
 
     /// Records in the atlas that operations which use this part of a node may be delayed.
     pub(super) fn late(&mut self, id: NodeId, what: Slow, lasts: Nanos) {
-        self.atlas.note_for(
-            id,
-            self.now,
-            Entry::Late {
-                what,
-                until: self.end_of(lasts),
-            },
-        );
+        let until = self.end_of(lasts);
+        self.note(id, Entry::Late { what, until });
     }
 
     pub(super) fn over_at(&mut self, at: Nanos, over: Over) {
-        self.around.agenda.at(at, ScheduledEvent::Over(over));
+        self.schedule(at, ScheduledEvent::Over(over));
     }
 
     pub(super) fn on_over(&mut self, over: Over) {
-        self.lines
-            .say(self.now, Lane::Fault, || format!("over: {over:?}"));
+        self.say(Lane::Fault, || format!("over: {over:?}"));
         match over {
             Over::WallFreeze => self.clock.thaw(self.now),
             Over::Rest => {}

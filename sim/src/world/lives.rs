@@ -21,6 +21,7 @@ use crate::{journal, liveness, node_config};
 const CLEAN: Death = Death::Stopped { clean: true };
 
 /// A node, with or without a process.
+#[derive(Default)]
 pub(super) struct Node {
     pub id: NodeId,
     pub process: Option<Process>,
@@ -58,21 +59,8 @@ impl Node {
     pub(super) fn new(id: NodeId) -> Node {
         Node {
             id,
-            process: None,
             life: topology::life(id, 0),
-            ready: false,
-            paused: 0,
-            restless: 0,
-            down: 0,
-            start_at: 0,
-            loops: (0, Crash::Kill),
-            stop_opening: None,
-            crash_swapping: None,
-            visitor: false,
-            was_removed: false,
-            backup: None,
-            unmounted: None,
-            replayed: None,
+            ..Node::default()
         }
     }
 
@@ -117,11 +105,8 @@ impl World {
             draw.at(Domain::NodeSeed, life.into(), at as u64 / 8)
                 .to_le_bytes()[at % 8]
         });
-        process.ask(BrokerCommand::Start(Box::new(node_config::start(
-            &self.script,
-            id,
-            seed,
-        ))));
+        let start = node_config::start(&self.script, id, seed);
+        process.ask(BrokerCommand::Start(Box::new(start)));
         if node.loops.0 > 0 {
             node.loops.0 -= 1;
             let after = draw.below(Domain::Restart, life.into(), 1, 200);
@@ -133,20 +118,13 @@ impl World {
         self.counts.lives += 1;
         self.around.net.listening(id, true);
         self.tell(Lane::Node(id), id, &Seen::Started { life });
-        self.trigger(
-            Trigger::Start,
-            Occasion {
-                source: id,
-                target: id,
-                link: None,
-            },
-        );
+        self.trigger(Trigger::Start, Occasion::new(id, id, None));
     }
 
     /// Asks a node to shut down.
     pub(super) fn ask_to_stop(&mut self, id: NodeId, patience: Nanos) {
         let until = self.until(patience);
-        self.atlas.note_for(id, self.now, Entry::Stops { until });
+        self.note(id, Entry::Stops { until });
         if let Some(process) = &mut self.node(id).process {
             process.ask(BrokerCommand::Stop {
                 by: Time(process.origin + until),
@@ -173,11 +151,8 @@ impl World {
         add(&mut self.sites, process.take_sites());
         node.crash_swapping = process.crash_swapping;
         (node.ready, node.restless) = (false, 0);
-        let (life, unplugged, visitor) = (
-            node.life,
-            process.unplugged,
-            std::mem::take(&mut node.visitor),
-        );
+        let (life, unplugged) = (node.life, process.unplugged);
+        let visitor = std::mem::take(&mut node.visitor);
         let has_corrupt_log = process.broker.logs().any(|replica| replica.damaged);
         drop(process);
         match how {
@@ -221,13 +196,8 @@ impl World {
 
     fn plan_restart(&mut self, id: NodeId, is_silent: bool) {
         let node = &mut self.nodes[index(id)];
-        let soon = self.now
-            + MS
-            + self
-                .around
-                .draw
-                .below(Domain::Restart, node.life.into(), 0, 2_000)
-                * MS;
+        let draw = self.around.draw;
+        let soon = self.now + MS + draw.below(Domain::Restart, node.life.into(), 0, 2_000) * MS;
         let until = match std::mem::take(&mut node.down) {
             0 => soon,
             down => (self.now + down).min(self.script.horizon.max(soon)),
@@ -235,7 +205,7 @@ impl World {
         self.around.agenda.at(until, ScheduledEvent::Start(id));
         if self.script.is_cluster() {
             node.start_at = until;
-            self.atlas.note_for(id, self.now, Entry::Away { until });
+            self.note(id, Entry::Away { until });
             // A machine without power neither resets nor refuses connections.
             if is_silent {
                 self.isolate_completely(id, until);
@@ -244,28 +214,18 @@ impl World {
     }
 
     fn visit(&mut self, id: NodeId) {
-        let (draw, life, wall) = (
-            self.around.draw,
-            self.nodes[index(id)].life,
-            self.clock.wall(self.now),
-        );
+        let (life, wall) = (self.nodes[index(id)].life, self.clock.wall(self.now));
         let is_hurt = |partition| self.atlas.damaged_from(partition).is_some();
-        let left = visit(
-            &mut self.around.nodes[index(id)].media,
-            draw,
-            life,
-            wall,
-            is_hurt,
-        );
+        let media = &mut self.around.nodes[index(id)].media;
+        let left = visit(media, self.around.draw, life, wall, is_hurt);
         self.stop_observing();
         self.tell(Lane::Fault, id, &Seen::Visited { left: &left });
     }
 
     fn note_death(&mut self, id: NodeId, how: &Death) {
         let life = self.nodes[index(id)].life;
-        self.atlas.note_for(
+        self.note(
             id,
-            self.now,
             Entry::Died {
                 life,
                 how: how.clone(),

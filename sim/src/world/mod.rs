@@ -270,10 +270,8 @@ impl World {
 
     fn guarded(&mut self, act: impl FnOnce(&mut World)) {
         if let Err(payload) = catch_unwind(AssertUnwindSafe(|| act(self))) {
-            self.fail(Violation {
-                oracle: "panic",
-                what: format!("a panic: {}", crate::panics::message(&*payload)),
-            });
+            let what = format!("a panic: {}", crate::panics::message(&*payload));
+            self.fail(Violation::new("panic", what));
         }
     }
 
@@ -379,9 +377,7 @@ impl World {
             Seen::Cluster(event) => self.lines.say(self.now, lane, || {
                 format!("node {node} {}", self.observer.describe(event))
             }),
-            seen => self
-                .lines
-                .say(self.now, lane, || crate::messages::say(seen)),
+            seen => self.say(lane, || crate::messages::say(seen)),
         }
         self.show_applications(node, seen);
         if let Some(export) = &mut self.export {
@@ -424,7 +420,7 @@ impl World {
     }
 
     fn fail(&mut self, violation: Violation) {
-        self.lines.say(self.now, Lane::Oracle, || {
+        self.say(Lane::Oracle, || {
             format!("{}: {}", violation.oracle, violation.what)
         });
         let failure = Failure {
@@ -433,6 +429,20 @@ impl World {
             violation,
         };
         self.failure.get_or_insert(failure);
+    }
+
+    /// Records a line, if tracing is on.
+    fn say(&mut self, lane: Lane, what: impl FnOnce() -> String) {
+        self.lines.say(self.now, lane, what);
+    }
+
+    /// Records a fault of one node in the atlas.
+    fn note(&mut self, id: NodeId, entry: Entry) {
+        self.atlas.note_for(id, self.now, entry);
+    }
+
+    fn schedule(&mut self, at: Nanos, event: ScheduledEvent) {
+        self.around.agenda.at(at, event);
     }
 
     /// Counts a rare situation.

@@ -25,8 +25,7 @@ use crate::{group_log, liveness};
 impl World {
     /// Ends all faults.
     pub(super) fn heal(&mut self) {
-        self.lines
-            .say(self.now, Lane::Fault, || "no more faults".to_owned());
+        self.say(Lane::Fault, || "no more faults".to_owned());
         self.clock.thaw(self.now);
         self.clock.synchronize();
         for id in self.script.topology.ids() {
@@ -44,9 +43,7 @@ impl World {
     }
 
     pub(super) fn on_tick(&mut self) {
-        self.around
-            .agenda
-            .at(self.now + crate::script::TICK, ScheduledEvent::Tick);
+        self.schedule(self.now + crate::script::TICK, ScheduledEvent::Tick);
         if self.is_tolerated() {
             self.forget_repaired_losses();
             self.restore_voters();
@@ -219,48 +216,24 @@ impl World {
     /// A description of what the current phase waits for.
     pub(super) fn pending(&mut self) -> String {
         let group = self.unsettled_group();
-        let nodes = self.nodes.iter().filter(|node| !node.ready);
-        let nodes = nodes.map(|node| {
-            format!(
-                "node {} is {}",
-                node.id,
-                if node.process.is_some() {
-                    "starting"
-                } else {
-                    "down"
-                }
-            )
-        });
-        let lost = self
-            .nodes
-            .iter()
-            .zip(&self.observer.losses)
-            .filter(|(_, loss)| loss.is_some());
-        let lost = lost.map(|(node, _)| format!("node {} has not caught up", node.id));
-        let partitions = self
-            .observer
-            .assignments()
-            .filter(|(.., it)| !is_healthy(it))
-            .take(3);
-        let partitions = partitions.map(|(partition, topic, it)| {
-            format!(
-                "{}-{} has {}",
-                topic.name,
-                partition.index,
-                describe_assignment(it)
-            )
-        });
-        let clients = self.clients.iter().filter(|client| !client.is_idle());
-        let clients = clients.map(|client| format!("client {} is busy", client.id()));
-        let voters = format!("{} voters", self.observer.metadata.voters.len());
-        nodes
-            .chain(lost)
-            .chain(partitions)
-            .chain(clients)
-            .chain([voters])
-            .chain(group)
-            .collect::<Vec<_>>()
-            .join("; ")
+        let mut pending = Vec::new();
+        for node in self.nodes.iter().filter(|node| !node.ready) {
+            let state = node.process.as_ref().map_or("down", |_| "starting");
+            pending.push(format!("node {} is {state}", node.id));
+        }
+        for (node, loss) in self.nodes.iter().zip(&self.observer.losses) {
+            pending.extend(loss.map(|_| format!("node {} has not caught up", node.id)));
+        }
+        let partitions = self.observer.assignments();
+        for (partition, topic, it) in partitions.filter(|(.., it)| !is_healthy(it)).take(3) {
+            let state = describe_assignment(it);
+            pending.push(format!("{}-{} has {state}", topic.name, partition.index));
+        }
+        let busy = self.clients.iter().filter(|client| !client.is_idle());
+        pending.extend(busy.map(|client| format!("client {} is busy", client.id())));
+        pending.push(format!("{} voters", self.observer.metadata.voters.len()));
+        pending.extend(group);
+        pending.join("; ")
     }
 }
 

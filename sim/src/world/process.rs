@@ -57,9 +57,10 @@ impl ProcessHost {
 }
 
 /// The kind of an injected crash.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Crash {
     /// The page cache survives.
+    #[default]
     Kill,
     /// The page cache is lost.
     PowerCut,
@@ -378,11 +379,8 @@ impl Process {
 
     /// The crash to inject before this effect, if any.
     fn crashes_before(&mut self, effect: &Effect<Broker>) -> Option<Crash> {
-        if let Some((left, crash)) = &mut self.crash_after {
-            match left.checked_sub(1) {
-                Some(less) => *left = less,
-                None => return Some(*crash),
-            }
+        if let Some(crash) = count_down(&mut self.crash_after) {
+            return Some(crash);
         }
         if self.crash_syncing.is_some() && syncs_records(effect) {
             return self.crash_syncing;
@@ -396,39 +394,41 @@ impl Process {
             }
             *removed += 1;
         }
-        if let Some((left, crash)) = self
-            .crash_ending
-            .as_mut()
-            .filter(|_| ends_transaction(effect))
+        if self.crash_ending.is_some()
+            && ends_transaction(effect)
+            && let Some(crash) = count_down(&mut self.crash_ending)
         {
-            match left.checked_sub(1) {
-                Some(less) => *left = less,
-                None => return Some(*crash),
-            }
+            return Some(crash);
         }
         self.crashes_swapping(effect)
     }
 
     fn crashes_swapping(&mut self, effect: &Effect<Broker>) -> Option<Crash> {
-        let (left, crash) = self.crash_swapping.as_mut()?;
+        self.crash_swapping?;
         let dir = changed_directory(effect)?;
         if self.swapping.is_none() && starts_swap(effect) {
             self.swapping = Some(dir);
         } else if self.swapping == Some(dir) {
-            let Some(less) = left.checked_sub(1) else {
-                let crash = *crash;
-                self.crash_swapping = None;
-                return Some(crash);
-            };
-            *left = less;
+            return count_down(&mut self.crash_swapping).inspect(|_| self.crash_swapping = None);
         }
         None
     }
 
     /// How often each coverage site was reached since the last call.
     pub(crate) fn take_sites(&mut self) -> BTreeMap<&'static str, u64> {
-        take_sites(&mut self.fx)
+        #[cfg(feature = "planted")]
+        return self.fx.take_sites();
+        #[cfg(not(feature = "planted"))]
+        BTreeMap::new()
     }
+}
+
+/// Counts one effect toward a pending crash. Returns the crash if no effects are left.
+fn count_down(pending: &mut Option<(u32, Crash)>) -> Option<Crash> {
+    let (left, crash) = pending.as_mut()?;
+    let due = (*left == 0).then_some(*crash);
+    *left = left.saturating_sub(1);
+    due
 }
 
 /// Whether the effect syncs a segment. The shard does that; a log syncs only its other files.
@@ -481,16 +481,6 @@ fn starts_swap(effect: &Effect<Broker>) -> bool {
 
 fn opens_segment(effect: &Effect<Broker>) -> bool {
     matches!(effect, Effect::Disk(op, DiskOp::Open { name, .. }) if op.owner.part == LOGS && name.as_str().ends_with(".log"))
-}
-
-#[cfg(feature = "planted")]
-fn take_sites(fx: &mut Effects<Broker>) -> BTreeMap<&'static str, u64> {
-    fx.take_sites()
-}
-
-#[cfg(not(feature = "planted"))]
-fn take_sites(_fx: &mut Effects<Broker>) -> BTreeMap<&'static str, u64> {
-    BTreeMap::new()
 }
 
 #[cfg(test)]

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use super::World;
 use crate::draw::Domain;
-use crate::oracle::{Rehearsal, Stage, Verdict, Violation};
+use crate::oracle::{Rehearsal, Stage, Verdict, fired};
 use crate::script::{Arm, Chances, Nanos, SECOND, Script, Topology};
 use crate::topology::index;
+
+const NAME: &str = "recovery";
 
 /// How long the nodes may take to start.
 pub(super) const PATIENCE: Nanos = 120 * SECOND;
@@ -23,10 +25,7 @@ impl World {
         }
         let verdict = match self.copy(self.script.topology.clone()).restarted() {
             Ok(copy) => self.judge_copy(&copy),
-            Err(why) => Err(Violation {
-                oracle: "recovery",
-                what: format!("a restart on a copy of the disks, without faults: {why}"),
-            }),
+            Err(why) => fired!("a restart on a copy of the disks, without faults: {why}"),
         };
         if let Err(violation) = verdict {
             self.fail(violation);
@@ -52,16 +51,9 @@ impl World {
                 nodes: views,
                 observer: &self.observer,
             };
-            let left = self.nodes[index(view.id)]
-                .view(&self.around, self.now)
-                .media;
-            oracles.rehearsed(
-                &stage,
-                &Rehearsal {
-                    left,
-                    lasted: copy.now,
-                },
-            )
+            let original = self.nodes[index(view.id)].view(&self.around, self.now);
+            let (left, lasted) = (original.media, copy.now);
+            oracles.rehearsed(&stage, &Rehearsal { left, lasted })
         })
     }
 

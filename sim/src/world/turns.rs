@@ -3,7 +3,7 @@
 use ottla_broker::{Broker, BrokerReply, LogPhase, StopReason};
 use ottla_machine::{DiskOp, Effect, Event, Level, NodeId, Output, Spent, Time};
 
-use super::process::{TurnOutcome, Watch};
+use super::process::{Process, TurnOutcome, Watch};
 use super::{Counts, World};
 use crate::agenda::ScheduledEvent;
 use crate::atlas::Entry;
@@ -91,10 +91,7 @@ impl Watch for Watcher<'_> {
     fn settled(&mut self, broker: &Broker, spent: Spent) -> bool {
         self.lines.cursors(self.at, self.node, broker.touched());
         for replica in broker.touched() {
-            let partition = Partition {
-                topic: replica.id.topic_id.0,
-                index: replica.id.index,
-            };
+            let partition = Partition::of(&replica);
             // The final flush of a leader's log can advance its high watermark.
             let has_offsets = replica.is_open() || replica.phase == Some(LogPhase::Closed);
             let is_closing = replica.phase == Some(LogPhase::Closing) && !replica.leaving;
@@ -150,11 +147,8 @@ impl World {
             return;
         };
         let n = process.turns + (u64::from(node.life) << 40);
-        let late = self
-            .script
-            .weather
-            .wake
-            .draw(self.around.draw, Domain::TurnDelay, 0, n);
+        let weather = &self.script.weather;
+        let late = weather.wake.draw(self.around.draw, Domain::TurnDelay, 0, n);
         let at = (wanted + late).max(node.paused);
         if process.turn_at.is_none_or(|known| at < known) {
             process.turn_at = Some(at);
@@ -166,8 +160,7 @@ impl World {
         let (id, now) = (node_of(life), self.now);
         self.stirred |= 1 << index(id);
         let node = &mut self.nodes[index(id)];
-        let is_due =
-            |process: &&mut super::Process| node.life == life && process.turn_at == Some(now);
+        let is_due = |process: &&mut Process| node.life == life && process.turn_at == Some(now);
         let Some(process) = node.process.as_mut().filter(is_due) else {
             return;
         };
@@ -195,10 +188,8 @@ impl World {
             self.update_replayed(id);
         }
         if let Some(what) = &turned.panicked {
-            return self.fail(Violation {
-                oracle: "panic",
-                what: format!("node {id} panicked: {what}"),
-            });
+            let what = format!("node {id} panicked: {what}");
+            return self.fail(Violation::new("panic", what));
         }
         if let Err(violation) = verdict {
             return self.fail(violation);
@@ -226,22 +217,14 @@ impl World {
         if self.observer.guarantee != Guarantee::Full {
             return;
         }
-        let (view, mut events) = (
-            self.nodes[index(id)].view(&self.around, self.now),
-            Vec::new(),
-        );
-        if let Err(what) = self
-            .observer
-            .observe(self.now, &view, replicas, &mut events)
-        {
-            return self.fail(Violation {
-                oracle: "controller",
-                what: format!("the committed metadata cannot be replayed: {what}"),
-            });
+        let view = self.nodes[index(id)].view(&self.around, self.now);
+        let (observer, mut events) = (&mut self.observer, Vec::new());
+        if let Err(what) = observer.observe(self.now, &view, replicas, &mut events) {
+            let what = format!("the committed metadata cannot be replayed: {what}");
+            return self.fail(Violation::new("controller", what));
         }
         for follower in followers {
-            self.observer
-                .observe_follower(&view, *follower, &mut events);
+            observer.observe_follower(&view, *follower, &mut events);
         }
         for event in &events {
             self.excuse_unclean_election(id, event);
@@ -275,20 +258,14 @@ impl World {
         let is_clean = !after.has_leader()
             || before.isr.contains(&after.leader)
             || before.elr.contains(&after.leader);
-        let Some(topic) = self
-            .observer
-            .partitions
-            .get(partition)
-            .filter(|_| !is_clean)
-            .map(|it| it.topic.clone())
-        else {
-            return;
-        };
-        if node_config::allows_unclean(&self.script, self.observer.image(), &topic, controller) {
-            self.observer
-                .partitions
-                .entry(*partition)
-                .and_modify(|truth| truth.unclean = true);
+        let truth = self.observer.partitions.get(partition);
+        let (script, image) = (&self.script, self.observer.image());
+        if !is_clean
+            && truth
+                .is_some_and(|it| node_config::allows_unclean(script, image, &it.topic, controller))
+        {
+            let truth = self.observer.partitions.entry(*partition);
+            truth.and_modify(|it| it.unclean = true);
             self.atlas
                 .note(self.now, Entry::ElectedUncleanly(*partition));
             self.reached("an unclean election");
@@ -328,35 +305,21 @@ impl World {
         let node = &mut self.nodes[index(id)];
         node.restless = if turned.idle { node.restless + 1 } else { 0 };
         let (life, restless) = (node.life, node.restless);
-        let (operations, connections) = node
-            .process
-            .as_ref()
-            .map_or((0, 0), |process| process.open());
+        let (operations, connections) = node.process.as_ref().map_or((0, 0), Process::open);
         if operations > OPERATIONS {
             let what =
                 format!("{operations} operations are in flight, on {connections} connections");
-            self.fail(Violation {
-                oracle: "resource-bounds",
-                what,
-            });
+            self.fail(Violation::new("resource-bounds", what));
         }
         if restless > RESTLESS {
             let what = format!("node {id} spins: {RESTLESS} consecutive turns did nothing");
-            self.fail(Violation {
-                oracle: "rest",
-                what,
-            });
+            self.fail(Violation::new("rest", what));
         }
         for number in turned.jobs {
             let n = number + (u64::from(life) << 32);
-            let lasts = self
-                .script
-                .weather
-                .job
-                .draw(self.around.draw, Domain::Job, 0, n);
-            self.around
-                .agenda
-                .at(self.now + lasts, ScheduledEvent::Job(life, number));
+            let weather = &self.script.weather;
+            let lasts = weather.job.draw(self.around.draw, Domain::Job, 0, n);
+            self.schedule(self.now + lasts, ScheduledEvent::Job(life, number));
         }
         for reply in turned.tells {
             match reply {

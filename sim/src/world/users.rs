@@ -109,9 +109,8 @@ impl World {
         let wanted = user.wake_at().map(|at| at.max(self.now));
         if let Some(at) = wanted.filter(|at| user.awake.is_none_or(|known| *at < known)) {
             user.awake = Some(at);
-            self.around
-                .agenda
-                .at(at, ScheduledEvent::Client(user.client));
+            let event = ScheduledEvent::Client(user.client);
+            self.schedule(at, event);
         }
     }
 }

@@ -28,11 +28,7 @@ impl World {
         let Some((controller, ..)) = observer.controller else {
             return;
         };
-        let has_lost = observer
-            .losses
-            .iter()
-            .flatten()
-            .any(|it| it.of_metadata.is_some());
+        let has_lost = topology.ids().any(|it| observer.has_lost_metadata(it));
         let voter = observer.metadata.voters.iter().find(|(it, _)| *it == id);
         let frame = match (voter, on_disk::directory_id(self.view(id).media)) {
             (Some((_, Some(directory))), _) if !has_lost => remove_voter(id, *directory),

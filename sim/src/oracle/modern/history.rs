@@ -94,7 +94,7 @@ impl History {
     /// The node's groups, if it has been the coordinator since then and has committed all its log.
     pub fn coordinator<'a>(&self, scene: &Scene<'a>, since: Nanos) -> Option<&'a Groups> {
         let partition = scene.group_partition(&self.name)?;
-        let committed = scene.observer.partitions.get(&partition)?.log.end();
+        let committed = scene.truth(partition)?.log.end();
         let mut loaded = scene.broker?.groups();
         let (_, groups, end) = loaded.find(|(id, ..)| id.index == partition.index)?;
         let has_led = scene.observer.has_led_since(scene.node, partition, since);

@@ -70,7 +70,7 @@ pub(super) fn check_counts(
     let is_leader = scene
         .observer
         .has_led_since(asked.node, delivery.partition, asked.at);
-    let current = scene.observer.assignment(delivery.partition);
+    let current = scene.assignment(delivery.partition);
     let is_unfenced = current.is_some_and(|it| partition.leader_epoch < it.leader_epoch.0);
     if is_leader && is_unfenced && !delivery.acquired.is_empty() {
         return Err("the leader delivers before it has stored its epoch".to_owned());

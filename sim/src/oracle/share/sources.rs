@@ -68,7 +68,7 @@ impl Source {
 
 /// The ground truth of a partition, unless it was deleted or has had an unclean election.
 pub(super) fn truth<'a>(scene: &Scene<'a>, partition: Partition) -> Option<&'a PartitionTruth> {
-    let truth = scene.observer.partitions.get(&partition);
+    let truth = scene.truth(partition);
     truth.filter(|it| !it.unclean)
 }
 

@@ -20,10 +20,10 @@ use crate::history::{
 };
 use crate::ledger::Ledger;
 use crate::observer::{NodeView, Observer};
-use crate::oracle::{Oracle, Rehearsal, Scene, Verdict};
+use crate::oracle::{Oracle, Rehearsal, Scene, Stage, Verdict};
 use crate::script::{
     Arm, Chances, ClientScript, Damage, DamageKind, MS, Nanos, Operation, Place, SECOND, Script,
-    Span, Target, TimedOp, US, Versions, Weather,
+    Span, Target, TimedOp, US, Weather,
 };
 use crate::topology::Topology;
 use crate::transactions::TransactionRequest;
@@ -287,7 +287,7 @@ impl<O: Oracle + Default> Rig<O> {
             ready: true,
             is_running: true,
         };
-        let scene = Scene {
+        let stage = Stage {
             at: self.at,
             script: &self.script,
             clock: &self.clock,
@@ -298,9 +298,8 @@ impl<O: Oracle + Default> Rig<O> {
             node: node.id,
             nodes: &[node],
             observer: &Observer::new(&self.script),
-            ledger: &self.ledger,
         };
-        judge(&mut self.oracle, &scene)
+        judge(&mut self.oracle, &stage.with(&self.ledger))
     }
 }
 
@@ -523,19 +522,7 @@ pub(crate) fn script(operations: Vec<Operation>) -> Script {
         number,
         what,
     });
-    let client = ClientScript {
-        id: 1,
-        idempotent: true,
-        in_flight: 1,
-        versions: Versions::Newest,
-        sessions: false,
-        committed: false,
-        retries: 10,
-        patience: 30 * SECOND,
-        listener: 0,
-        padding: 0,
-        ops: ops.collect(),
-    };
+    let client = ClientScript::sequential(1, 10, 30 * SECOND, ops.collect());
     Script {
         seed: 1,
         planted: None,
