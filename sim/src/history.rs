@@ -241,7 +241,7 @@ pub struct Produced {
 }
 
 /// A partition in a Fetch response.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are those of the response")]
 pub struct Fetched {
     pub error: i16,

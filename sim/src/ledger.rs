@@ -424,9 +424,13 @@ impl Ledger {
                     self.known(at, topic.id, &topic.name);
                 }
             }
-            (Ask::CreateTopic { name, .. }, Reply::CreateTopic { error: 0, id }) => {
-                self.known(at, id.unwrap_or_default(), name);
-            }
+            (
+                Ask::CreateTopic { name, .. },
+                Reply::CreateTopic {
+                    error: 0,
+                    id: Some(id),
+                },
+            ) => self.known(at, *id, name),
             _ => {}
         }
     }

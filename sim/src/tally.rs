@@ -70,28 +70,10 @@ fn outcome(reply: &Reply) -> (&'static str, bool) {
             ("Metadata", topics.is_empty() || known)
         }
         Reply::InitProducerId { error, .. } => ("InitProducerId", *error == 0),
-        Reply::Produce { parts } => {
-            let mut parts = parts.iter();
-            ("Produce", parts.any(|(_, produced)| produced.error == 0))
-        }
-        Reply::Fetch { parts, .. } => {
-            let mut parts = parts.iter();
-            (
-                "Fetch",
-                parts.any(|(_, fetched)| !fetched.batches.is_empty()),
-            )
-        }
-        Reply::ListOffsets { parts } => {
-            let mut parts = parts.iter();
-            ("ListOffsets", parts.any(|(_, listed)| listed.offset >= 0))
-        }
-        Reply::EpochEnd { parts } => {
-            let mut parts = parts.iter();
-            (
-                "OffsetForLeaderEpoch",
-                parts.any(|(_, end)| end.end_offset >= 0),
-            )
-        }
+        Reply::Produce { parts } => ("Produce", any(parts, |it| it.error == 0)),
+        Reply::Fetch { parts, .. } => ("Fetch", any(parts, |it| !it.batches.is_empty())),
+        Reply::ListOffsets { parts } => ("ListOffsets", any(parts, |it| it.offset >= 0)),
+        Reply::EpochEnd { parts } => ("OffsetForLeaderEpoch", any(parts, |it| it.end_offset >= 0)),
         Reply::CreateTopic { error, .. } => ("CreateTopics", *error == 0),
         Reply::DeleteTopic { error } => ("DeleteTopics", *error == 0),
         Reply::Admin { error } => ("Admin", *error == 0),
@@ -105,6 +87,14 @@ fn outcome(reply: &Reply) -> (&'static str, bool) {
         Reply::Share(reply) => of_share_group(reply),
         Reply::Transaction(reply) => of_transaction(reply),
     }
+}
+
+fn any<T>(parts: &[(Named, T)], succeeded: fn(&T) -> bool) -> bool {
+    parts.iter().any(|(_, it)| succeeded(it))
+}
+
+fn any_ok(parts: &[(Named, i16)]) -> bool {
+    any(parts, |error| *error == 0)
 }
 
 fn of_share_group(reply: &ShareResponse) -> (&'static str, bool) {
@@ -123,12 +113,11 @@ fn of_share_group(reply: &ShareResponse) -> (&'static str, bool) {
 }
 
 fn of_transaction(reply: &TransactionResponse) -> (&'static str, bool) {
-    let any = |parts: &[(Named, i16)]| parts.iter().any(|(_, error)| *error == 0);
     match reply {
         TransactionResponse::Init { error, .. } => ("InitProducerId", *error == 0),
-        TransactionResponse::AddPartitions { parts } => ("AddPartitionsToTxn", any(parts)),
+        TransactionResponse::AddPartitions { parts } => ("AddPartitionsToTxn", any_ok(parts)),
         TransactionResponse::AddOffsets { error } => ("AddOffsetsToTxn", *error == 0),
-        TransactionResponse::Commit { parts } => ("TxnOffsetCommit", any(parts)),
+        TransactionResponse::Commit { parts } => ("TxnOffsetCommit", any_ok(parts)),
         TransactionResponse::End { error, .. } => ("EndTxn", *error == 0),
     }
 }
@@ -140,9 +129,7 @@ fn of_group(reply: &GroupResponse) -> (&'static str, bool) {
         GroupResponse::Sync { error, .. } => ("SyncGroup", *error == 0),
         GroupResponse::Heartbeat { error } => ("Heartbeat", *error == 0),
         GroupResponse::Leave { error } => ("LeaveGroup", *error == 0),
-        GroupResponse::Commit { parts } => {
-            ("OffsetCommit", parts.iter().any(|(_, error)| *error == 0))
-        }
+        GroupResponse::Commit { parts } => ("OffsetCommit", any_ok(parts)),
         GroupResponse::Fetch { parts, .. } => {
             let mut parts = parts.iter();
             (
@@ -150,9 +137,7 @@ fn of_group(reply: &GroupResponse) -> (&'static str, bool) {
                 parts.any(|(_, commit, _)| commit.offset >= 0),
             )
         }
-        GroupResponse::DeleteOffsets { parts, .. } => {
-            ("OffsetDelete", parts.iter().any(|(_, error)| *error == 0))
-        }
+        GroupResponse::DeleteOffsets { parts, .. } => ("OffsetDelete", any_ok(parts)),
         GroupResponse::Describe { error, .. } => ("DescribeGroups", *error == 0),
         GroupResponse::List { groups, .. } => ("ListGroups", !groups.is_empty()),
         GroupResponse::Delete { error } => ("DeleteGroups", *error == 0),

@@ -259,6 +259,7 @@ impl Client {
         })
     }
 
+    /// Sends the request, or FindCoordinator if it needs a coordinator that is unknown.
     fn send_share_request(&mut self, mut task: Task, group: Arc<str>, request: ShareRequest) {
         let needs_coordinator = !matches!(request, ShareRequest::Session(_));
         if needs_coordinator && !self.coordinators.contains_key(&group) {

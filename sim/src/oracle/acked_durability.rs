@@ -196,9 +196,7 @@ mod tests {
     fn fetch_returns_acknowledged_batches() {
         let (t, one, two, other) = (topic("t", 1), batch(1, 2), batch(2, 3), batch(3, 3));
         let reading = |second| {
-            let mut rig = Rig::<AckedDurability>::new();
-            passes(rig.produce(&t, &one, 0));
-            passes(rig.produce(&t, &two, 2));
+            let mut rig = Rig::<AckedDurability>::acked(&t, &[(&one, 0), (&two, 2)]);
             rig.fetch(&t, 0, fetched(5, vec![shown(&one, 0), second]))
         };
         passes(reading(shown(&two, 2)));
@@ -209,9 +207,7 @@ mod tests {
     fn final_read_returns_acknowledged_batches() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 3));
         let end = |last| {
-            let mut rig = Rig::<AckedDurability>::new();
-            passes(rig.produce(&t, &one, 0));
-            passes(rig.produce(&t, &two, 2));
+            let mut rig = Rig::<AckedDurability>::acked(&t, &[(&one, 0), (&two, 2)]);
             rig.start_final_read();
             passes(rig.fetch(&t, 0, last));
             rig.over()
@@ -225,9 +221,7 @@ mod tests {
     fn records_after_reported_corruption_are_excused() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 3));
         let end = |damaged, error| {
-            let mut rig = Rig::<AckedDurability>::new();
-            passes(rig.produce(&t, &one, 0));
-            passes(rig.produce(&t, &two, 2));
+            let mut rig = Rig::<AckedDurability>::acked(&t, &[(&one, 0), (&two, 2)]);
             if damaged {
                 rig.damage(&t, 2);
             }

@@ -3,7 +3,7 @@
 use ottla_machine::limits::{STEP_BYTES, STEP_PARTITIONS, STEP_RECORDS};
 use ottla_machine::{Inspect, Spent};
 
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, fired, require};
 use crate::script::Script;
 
 const NAME: &str = "step-budget";
@@ -15,10 +15,7 @@ pub fn step_budget(spent: Spent) -> Verdict {
     let within = spent.bytes <= STEP_BYTES as u64 + BATCH
         && spent.records <= STEP_RECORDS as u64 + BATCH / 8
         && spent.partitions <= 2 * STEP_PARTITIONS as u64;
-    if within {
-        return Ok(());
-    }
-    fired!("a step exceeded its budget: {spent:?}")
+    require!(within, "a step exceeded its budget: {spent:?}")
 }
 
 #[derive(Clone, Debug, Default)]
@@ -82,7 +79,6 @@ impl Inspect for Gauges {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
 
     use super::super::rig::{Rig, create, fires, node, passes, script};
     use super::{BUDGET, Gauges, OVER, ResourceBounds, STEP_PARTITIONS, Spent, step_budget};
@@ -111,14 +107,10 @@ mod tests {
         let (broker, _) = node(script(vec![create(1)]));
         let mut rig = Rig::<ResourceBounds>::new();
         passes(rig.sweep(Some(&broker)));
-        let most = |rig: &mut Rig<ResourceBounds>, most: &str| {
-            let settings = &mut Arc::make_mut(&mut rig.script).settings;
-            settings.insert("max.connections".to_owned(), most.to_owned());
-        };
-        most(&mut rig, "1");
+        rig.set("max.connections", "1");
         passes(rig.sweep(Some(&broker)));
         // The node's only client now exceeds the limit.
-        most(&mut rig, "0");
+        rig.set("max.connections", "0");
         fires(rig.sweep(Some(&broker)), "connections: 1");
     }
 

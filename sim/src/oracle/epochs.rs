@@ -151,9 +151,9 @@ fn describe(base: i64, shown: &Shown) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{Rig, batch, fetched, fires, offset, passes, shown, topic};
-    use super::{Ask, Epochs, Reply, Seen};
-    use crate::history::{Death, EpochEnd, Listed};
+    use super::super::rig::{self, Rig, batch, fetched, fires, offset, passes, shown, topic};
+    use super::{Epochs, Seen};
+    use crate::history::{Death, Listed};
 
     /// A log with a batch of epoch 0 at 0..2 and one of epoch 3 at 2..4.
     fn log() -> Rig<Epochs> {
@@ -189,17 +189,8 @@ mod tests {
         let ended = |asked, epoch, end, dies: bool| {
             let mut rig = log();
             let t = topic("t", 1);
-            let ask = Ask::EpochEnd {
-                parts: vec![(t.clone(), asked)],
-                epochs: vec![-1],
-            };
-            let end = EpochEnd {
-                error: 0,
-                leader_epoch: epoch,
-                end_offset: end,
-            };
-            let parts = vec![(t, end)];
-            passes(rig.exchange(ask, &Reply::EpochEnd { parts }));
+            let reply = rig::epoch_reply(&t, 0, epoch, end);
+            passes(rig.exchange(rig::epoch_end(&t, asked, -1), &reply));
             if dies {
                 rig.die(Death::Kill);
             }

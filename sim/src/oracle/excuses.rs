@@ -1,7 +1,7 @@
 //! The excuses and time bounds that several oracles share. Each follows from the atlas, the
 //! settings or the script.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_coordinator::partition_of;
@@ -10,7 +10,7 @@ use super::Scene;
 use crate::atlas::{Entry, Slow};
 use crate::group_log::TOPIC;
 use crate::groups::GroupResponse;
-use crate::history::{Ask, Death, Reply, Seen};
+use crate::history::{Ask, Death, Reply, Seen, SentRequest};
 use crate::ledger::Sent;
 use crate::script::share::{ShareOperation, share_group_name};
 use crate::script::{Fault, MS, Nanos, Operation};
@@ -124,6 +124,36 @@ pub(super) fn forgets(scene: &Scene<'_>, topic: &str, index: i32, id: i64, now: 
         && partitions
             .any(|(id, it)| *it.topic == *topic && id.index == index && it.highest_start > 0);
     scene.clock.aged(0, now, now) >= kept || restarted || its_own.any(is_old)
+}
+
+/// Tracks which requests may have to wait for an earlier one on their connection.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Pipelines {
+    /// The number of requests in flight, by connection.
+    links: BTreeMap<u64, u32>,
+    /// The requests that were sent on an idle connection.
+    alone: BTreeSet<u64>,
+}
+
+impl Pipelines {
+    pub(super) fn on_sent(&mut self, asked: &SentRequest) {
+        let open = self.links.entry(asked.link).or_default();
+        *open += 1;
+        if *open == 1 {
+            self.alone.insert(asked.number);
+        }
+    }
+
+    /// Records a response or a loss. Returns whether the request was sent on an idle connection.
+    pub(super) fn on_ended(&mut self, asked: &SentRequest) -> bool {
+        if let Some(open) = self.links.get_mut(&asked.link) {
+            *open -= 1;
+            if *open == 0 {
+                self.links.remove(&asked.link);
+            }
+        }
+        self.alone.remove(&asked.number)
+    }
 }
 
 /// Since when each group's coordinator is known to be loaded. Until then, as in Kafka, heartbeats

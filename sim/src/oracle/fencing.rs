@@ -170,13 +170,16 @@ impl Fencing {
 
 /// A partition's error code in a response.
 fn error(reply: &Reply, asked: &Named) -> Option<i16> {
-    let is_it = |named| same(asked, named);
+    fn find<T>(parts: &[(Named, T)], asked: &Named, error: impl Fn(&T) -> i16) -> Option<i16> {
+        let of = parts.iter().find(|(named, _)| same(asked, named));
+        of.map(|(_, answer)| error(answer))
+    }
     match reply {
         Reply::Fetch {
             error: 0, parts, ..
-        } => Some(parts.iter().find(|it| is_it(&it.0))?.1.error),
-        Reply::ListOffsets { parts } => Some(parts.iter().find(|it| is_it(&it.0))?.1.error),
-        Reply::EpochEnd { parts } => Some(parts.iter().find(|it| is_it(&it.0))?.1.error),
+        } => find(parts, asked, |fetched| fetched.error),
+        Reply::ListOffsets { parts } => find(parts, asked, |listed| listed.error),
+        Reply::EpochEnd { parts } => find(parts, asked, |end| end.error),
         _ => None,
     }
 }
@@ -185,7 +188,7 @@ fn error(reply: &Reply, asked: &Named) -> Option<i16> {
 mod tests {
     use super::super::rig::{self, Rig, fires, passes};
     use super::*;
-    use crate::history::{EpochEnd, Fetched, Listed};
+    use crate::history::{Fetched, Listed};
 
     /// Reports this leader epoch for partition 0 in a Metadata response.
     fn led(rig: &mut Rig<Fencing>, topic: &Named, epoch: i32) {
@@ -213,21 +216,12 @@ mod tests {
             error,
             ..rig::offset(0, -1)
         };
-        let end = Ask::EpochEnd {
-            parts: vec![(topic.clone(), 0)],
-            epochs: vec![epoch],
-        };
-        let ended = EpochEnd {
-            error,
-            leader_epoch: 0,
-            end_offset: 0,
-        };
+        let end = rig::epoch_end(topic, 0, epoch);
         let listed = vec![(topic.clone(), listed)];
-        let ended = vec![(topic.clone(), ended)];
         [
             (fetch, rig::fetch_reply(topic, fetched)),
             (list, Reply::ListOffsets { parts: listed }),
-            (end, Reply::EpochEnd { parts: ended }),
+            (end, rig::epoch_reply(topic, error, 0, 0)),
         ]
     }
 

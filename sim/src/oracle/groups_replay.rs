@@ -158,9 +158,7 @@ mod tests {
             group: 2,
             places: None,
         };
-        let (broker, own) = node(with(vec![member(), find(), commit(3)]));
-        let mut rig = Rig::<GroupsReplay>::new();
-        rig.media = own;
+        let (mut rig, broker) = Rig::<GroupsReplay>::after(with(vec![member(), find(), commit(3)]));
         let (_, groups, _) = broker.groups().next().expect("one partition");
         let shown: Vec<Group> = groups.groups().values().map(shown).collect();
         assert_eq!(shown.len(), 2, "{shown:?}");

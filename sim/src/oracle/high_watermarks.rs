@@ -177,7 +177,7 @@ mod tests {
         let topic = rig::topic("t0", 1);
         for link in [1, 2] {
             let mut rig = Rig::<HighWatermarks>::new();
-            let ask = rig::list_offsets(&topic, LATEST);
+            let ask = rig::list_offsets(&topic, LATEST, false);
             let list = rig.ask(ask);
             let fetch = rig.ask(rig::fetch(&topic, 0));
             let fetch = SentRequest { link, ..fetch };

@@ -93,11 +93,8 @@ fn check_rejection(
     // Later batches may have been appended without an acknowledgement.
     let there = |sent: &&Sent| sent.topic == named.topic && sent.index == named.index;
     let unacked = |batch: &Batch| {
-        let told = book.acked.values();
-        batch.wrong.is_none()
-            && !told
-                .into_iter()
-                .any(|acked| acked.batch.records == batch.records)
+        let mut told = book.acked.values();
+        batch.wrong.is_none() && !told.any(|acked| acked.batch.records == batch.records)
     };
     let sent = scene.ledger.sent.values().filter(there);
     let silent = sent.filter(|sent| its_own(&sent.batch) && unacked(&sent.batch));
@@ -232,11 +229,8 @@ fn in_sequence(
         producer.epoch > before.epoch && producer.sequence == 0
     };
     // A fault may have removed batches in between.
-    let struck = scene
-        .ledger
-        .books
-        .get(&partition)
-        .is_some_and(|book| book.struck.is_some());
+    let book = scene.ledger.books.get(&partition);
+    let struck = book.is_some_and(|book| book.struck.is_some());
     require!(
         fits || struck || forgets(scene, partition, producer.id),
         "{} at {base}: after sequence {} with {records} records of producer {} comes {}",
@@ -260,11 +254,7 @@ mod tests {
     #[test]
     fn retry_gets_the_original_offset() {
         let (t, one) = (topic("t", 1), in_sequence(&batch(1, 2), 7, 0));
-        let again = |base| {
-            let mut rig = Rig::<Idempotence>::new();
-            passes(rig.produce(&t, &one, 0));
-            rig.produce(&t, &one, base)
-        };
+        let again = |base| Rig::<Idempotence>::acked(&t, &[(&one, 0)]).produce(&t, &one, base);
         passes(again(0));
         fires(again(2), "retry was acknowledged at 2");
     }
@@ -272,8 +262,7 @@ mod tests {
     #[test]
     fn corrupt_snapshot_excuses_a_duplicate() {
         let (t, one) = (topic("t", 1), in_sequence(&batch(1, 2), 7, 0));
-        let mut rig = Rig::<Idempotence>::new();
-        passes(rig.produce(&t, &one, 0));
+        let mut rig = Rig::<Idempotence>::acked(&t, &[(&one, 0)]);
         rig.damage_snapshot(&t);
         passes(rig.produce(&t, &one, 2));
         let both = vec![shown(&one, 0), shown(&one, 2)];
@@ -284,11 +273,7 @@ mod tests {
     #[test]
     fn two_batches_never_share_an_offset() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 2));
-        let second = |base| {
-            let mut rig = Rig::<Idempotence>::new();
-            passes(rig.produce(&t, &one, 0));
-            rig.produce(&t, &two, base)
-        };
+        let second = |base| Rig::<Idempotence>::acked(&t, &[(&one, 0)]).produce(&t, &two, base);
         passes(second(2));
         fires(second(0), "two batches were acknowledged at 0");
     }
@@ -321,9 +306,8 @@ mod tests {
     fn five_latest_batches_are_recognized() {
         let t = topic("t", 1);
         let refused = |since: u16, dies: bool| {
-            let mut rig = Rig::<Idempotence>::new();
             let one = in_sequence(&batch(1, 1), 7, 0);
-            passes(rig.produce(&t, &one, 0));
+            let mut rig = Rig::<Idempotence>::acked(&t, &[(&one, 0)]);
             for n in 1..=since {
                 let next = in_sequence(&batch(1 + u32::from(n), 1), 7, n.into());
                 passes(rig.produce(&t, &next, n.into()));
@@ -343,9 +327,8 @@ mod tests {
     fn unacknowledged_batches_count_among_the_latest() {
         let t = topic("t", 1);
         let refused = |unacked: u16| {
-            let mut rig = Rig::<Idempotence>::new();
             let one = in_sequence(&batch(1, 1), 7, 0);
-            passes(rig.produce(&t, &one, 0));
+            let mut rig = Rig::<Idempotence>::acked(&t, &[(&one, 0)]);
             for n in 1..=unacked {
                 let next = in_sequence(&batch(1 + u32::from(n), 1), 7, n.into());
                 let _unanswered = rig.ask(produce(&t, &next, -1));

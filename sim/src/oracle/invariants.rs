@@ -55,14 +55,12 @@ fn holds(check: impl FnOnce()) -> Verdict {
 mod tests {
     use std::sync::Arc;
 
-    use super::super::rig::{Rig, create, fires, node, passes, script, write};
+    use super::super::rig::{Rig, create, fires, passes, script, write};
     use super::{Invariants, holds};
 
     #[test]
     fn real_node_passes() {
-        let (broker, media) = node(script(vec![create(1), write()]));
-        let mut rig = Rig::<Invariants>::new();
-        rig.media = media;
+        let (mut rig, broker) = Rig::<Invariants>::after(script(vec![create(1), write()]));
         passes(rig.settled(Some(&broker)));
         passes(rig.sweep(Some(&broker)));
     }
@@ -97,9 +95,7 @@ mod tests {
             how: BreakHow::Reset,
         };
         planted.faults = vec![TimedFault::new(2 * SECOND + 500 * MS, reset)];
-        let (broker, media) = node(planted.clone());
-        let mut rig = Rig::<Invariants>::new();
-        rig.media = media;
+        let (mut rig, broker) = Rig::<Invariants>::after(planted.clone());
         let found = rig.sweep(Some(&broker));
         assert!(found.is_err());
         rig.script = Arc::new(planted);

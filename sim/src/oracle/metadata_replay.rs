@@ -199,9 +199,7 @@ mod tests {
 
     #[test]
     fn image_equals_a_replay_of_the_log() {
-        let (broker, own) = node(script(vec![create(1)]));
-        let mut rig = Rig::<MetadataReplay>::new();
-        rig.media = own;
+        let (mut rig, broker) = Rig::<MetadataReplay>::after(script(vec![create(1)]));
         passes(rig.sweep(Some(&broker)));
         assert_eq!(
             broker.committed_image().map(|image| image.topics().count()),
@@ -223,9 +221,8 @@ mod tests {
             replicas: 0,
             settings: vec![(name.to_owned(), value.to_owned())],
         };
-        let (broker, own) = node(script(vec![with("retention.ms", "1000")]));
-        let mut rig = Rig::<MetadataReplay>::new();
-        rig.media = own;
+        let (mut rig, broker) =
+            Rig::<MetadataReplay>::after(script(vec![with("retention.ms", "1000")]));
         passes(rig.sweep(Some(&broker)));
         (_, rig.media) = node(script(vec![with("retention.ms", "2000")]));
         fires(rig.sweep(Some(&broker)), "\"2000\"");
@@ -250,9 +247,7 @@ mod tests {
     #[test]
     fn snapshots_must_be_complete_and_reach_the_log() {
         let operations = vec![create(1), Operation::InitProducerId];
-        let (broker, own) = node(often(script(operations.clone())));
-        let mut rig = Rig::<MetadataReplay>::new();
-        rig.media = own;
+        let (mut rig, broker) = Rig::<MetadataReplay>::after(often(script(operations.clone())));
         passes(rig.sweep(Some(&broker)));
         let files = on_disk::names(&rig.media, DIR);
         let of = |suffix: &str| -> Vec<String> {

@@ -7,9 +7,7 @@
 //! - If the size limits allow it, the response has records of every partition that was readable
 //!   when the fetch was sent.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use super::excuses::{has_small_request_queue, is_throttled, setting, shortly, turns};
+use super::excuses::{Pipelines, has_small_request_queue, is_throttled, setting, shortly, turns};
 use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::{Ask, Fetched, Named, Reply, Seen, SentRequest};
 use crate::ledger::same;
@@ -21,10 +19,7 @@ use crate::security::accounts::APP;
 pub struct Polls {
     /// When a process last became ready.
     ready: Nanos,
-    /// The number of requests in flight, by connection.
-    links: BTreeMap<u64, u32>,
-    /// The fetches that were sent on an idle connection.
-    alone: BTreeSet<u64>,
+    pipelines: Pipelines,
     /// The script's largest batch, in bytes.
     largest: Option<u64>,
 }
@@ -42,13 +37,7 @@ impl Oracle for Polls {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::Ready { .. } => self.ready = scene.at,
-            Seen::SentRequest(asked) => {
-                let open = self.links.entry(asked.link).or_default();
-                *open += 1;
-                if *open == 1 && matches!(asked.ask, Ask::Fetch { .. }) {
-                    self.alone.insert(asked.number);
-                }
-            }
+            Seen::SentRequest(asked) => self.pipelines.on_sent(asked),
             Seen::Lost(asked) => return self.ended(scene, asked, "was lost"),
             Seen::Answered(asked, reply) => {
                 self.ended(scene, asked, "completed")?;
@@ -70,13 +59,7 @@ impl Oracle for Polls {
 impl Polls {
     /// Checks that a fetch has completed in time.
     fn ended(&mut self, scene: &Scene<'_>, asked: &SentRequest, how: &str) -> Verdict {
-        if let Some(open) = self.links.get_mut(&asked.link) {
-            *open -= 1;
-            if *open == 0 {
-                self.links.remove(&asked.link);
-            }
-        }
-        let alone = self.alone.remove(&asked.number);
+        let alone = self.pipelines.on_ended(asked);
         let Ask::Fetch { max_wait_ms, .. } = &asked.ask else {
             return Ok(());
         };

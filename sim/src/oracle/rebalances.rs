@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::excuses::{has_small_request_queue, turns};
+use super::excuses::{Pipelines, has_small_request_queue, turns};
 use super::{Oracle, Scene, Verdict, excuses, fired, require};
 use crate::groups::{GroupRequest, GroupResponse, MemberDescription};
 use crate::history::{Ask, Reply, Seen, SentRequest};
@@ -29,10 +29,7 @@ const HEARTBEAT_THIRDS: u64 = 2;
 #[derive(Clone, Debug, Default)]
 pub struct Rebalances {
     ready: Nanos,
-    /// The number of requests in flight, by connection.
-    links: BTreeMap<u64, u32>,
-    /// The JoinGroup and SyncGroup requests that were sent on an idle connection.
-    alone: BTreeSet<u64>,
+    pipelines: Pipelines,
     /// The time of each group's first join, and the shortest rebalance timeout since.
     first: BTreeMap<Arc<str>, (Nanos, Nanos)>,
     /// The time of each static id's last join.
@@ -86,11 +83,7 @@ impl Rebalances {
         if !scene.script.operations().any(joins) {
             return;
         }
-        let open = self.links.entry(asked.link).or_default();
-        *open += 1;
-        if *open == 1 && waits_for(asked).is_some() {
-            self.alone.insert(asked.number);
-        }
+        self.pipelines.on_sent(asked);
         if let Ask::Group(GroupRequest::Join {
             who, rebalance_ms, ..
         }) = &asked.ask
@@ -108,13 +101,7 @@ impl Rebalances {
 
     /// Checks that a request has completed in time.
     fn ended(&mut self, scene: &Scene<'_>, asked: &SentRequest) -> Verdict {
-        if let Some(open) = self.links.get_mut(&asked.link) {
-            *open -= 1;
-            if *open == 0 {
-                self.links.remove(&asked.link);
-            }
-        }
-        let alone = self.alone.remove(&asked.number);
+        let alone = self.pipelines.on_ended(asked);
         let Some(group) = waits_for(asked).filter(|_| alone) else {
             return Ok(());
         };

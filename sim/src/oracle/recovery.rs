@@ -226,10 +226,8 @@ mod tests {
     use crate::script::Operation;
 
     fn restarted(lived: Vec<Operation>, left: Vec<Operation>) -> super::Verdict {
-        let (broker, media) = node(script(lived));
+        let (mut rig, broker) = Rig::<Recovery>::after(script(lived));
         let (_, left) = node(script(left));
-        let mut rig = Rig::<Recovery>::new();
-        rig.media = media;
         rig.rehearsed(&broker, &left)
     }
 

@@ -158,7 +158,7 @@ mod tests {
     use super::super::rig::{self, Rig, fetched, fires, passes, topic};
     use super::{LATEST, Refusal, Verdict};
     use crate::atlas::Entry;
-    use crate::history::{Ask, Death, Partition, Reply};
+    use crate::history::{Death, Partition, Reply};
     use crate::on_disk::made::put;
     use crate::script::{Damage, DamageKind, Target};
 
@@ -211,11 +211,7 @@ mod tests {
         let ask = |timestamp, offset, committed| {
             let mut rig = damaged(DamageKind::Misdirected, 10);
             let t = topic("t1", 1);
-            let ask = Ask::ListOffsets {
-                committed,
-                parts: vec![(t.clone(), timestamp)],
-                epochs: vec![-1],
-            };
+            let ask = rig::list_offsets(&t, timestamp, committed);
             let parts = vec![(t, listed(offset))];
             rig.exchange(ask, &Reply::ListOffsets { parts })
         };

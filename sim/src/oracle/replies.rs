@@ -73,7 +73,7 @@ fn all<A, B>(asked: &[(Named, A)], answered: &[(Named, B)]) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::super::rig::{self, Rig, batch, fetched, fires, passes, produce, taken, topic};
-    use super::{Ask, ErrorCode, Named, Replies, Reply, Seen};
+    use super::{ErrorCode, Named, Replies, Reply, Seen};
     use crate::history::Produced;
 
     fn produced(acks: i16, parts: Vec<(Named, Produced)>) -> super::Verdict {
@@ -126,22 +126,13 @@ mod tests {
     fn offset_responses_have_the_requested_partitions() {
         let (t, u) = (topic("t", 1), topic("u", 2));
         let epoch = |of: &Named| {
-            let ask = Ask::EpochEnd {
-                parts: vec![(t.clone(), 0)],
-                epochs: vec![-1],
-            };
-            let end = crate::history::EpochEnd {
-                error: 0,
-                leader_epoch: 0,
-                end_offset: 0,
-            };
-            let parts = vec![(of.clone(), end)];
-            Rig::<Replies>::new().exchange(ask, &Reply::EpochEnd { parts })
+            let ask = rig::epoch_end(&t, 0, -1);
+            Rig::<Replies>::new().exchange(ask, &rig::epoch_reply(of, 0, 0, 0))
         };
         passes(epoch(&t));
         fires(epoch(&u), "t-0 is in the response 0 times");
         let offset = |of: &Named| {
-            let ask = rig::list_offsets(&t, -1);
+            let ask = rig::list_offsets(&t, -1, false);
             let parts = vec![(of.clone(), rig::offset(0, -1))];
             Rig::<Replies>::new().exchange(ask, &Reply::ListOffsets { parts })
         };

@@ -294,11 +294,7 @@ mod tests {
             let t = topic("t", 1);
             let mut rig = Rig::<Transactions>::new();
             visited(&mut rig, &t, true);
-            let asked = rig.ask(Ask::ListOffsets {
-                committed: true,
-                parts: vec![(t.clone(), LATEST)],
-                epochs: vec![-1],
-            });
+            let asked = rig.ask(rig::list_offsets(&t, LATEST, true));
             let parts = vec![(t, offset(told, -1))];
             rig.answer(&asked, &Reply::ListOffsets { parts })
         };

@@ -154,10 +154,7 @@ fn check_contents(scene: &Scene<'_>, named: &Named, batch: &FetchedBatch) -> Ver
     }
     let appended = batch.records.iter().map(|(_, time, ..)| *time);
     let stamped = sent.batch.records.iter().map(|(_, time)| *time);
-    let by_broker = batch
-        .records
-        .iter()
-        .all(|(_, time, ..)| *time == batch.records[0].1);
+    let by_broker = has_one_timestamp(batch);
     if !appended.eq(stamped) && !by_broker {
         return wrong(format!(
             "the timestamps of {first:?} differ from those sent"
@@ -166,12 +163,14 @@ fn check_contents(scene: &Scene<'_>, named: &Named, batch: &FetchedBatch) -> Ver
     Ok(())
 }
 
+/// Whether the broker may have set the timestamps.
+fn has_one_timestamp(batch: &FetchedBatch) -> bool {
+    batch.records.iter().all(|it| it.1 == batch.records[0].1)
+}
+
 /// A record of a compacted batch whose offset or content differs from what was sent.
 fn changed_record(batch: &FetchedBatch, sent: &Batch) -> Option<FetchedRecord> {
-    let by_broker = batch
-        .records
-        .iter()
-        .all(|(_, time, ..)| *time == batch.records[0].1);
+    let by_broker = has_one_timestamp(batch);
     let fits = |(offset, time, id, hash): &FetchedRecord| {
         let place = usize::try_from(offset - batch.base_offset).unwrap_or(usize::MAX);
         let made = sent.records.get(place).zip(sent.contents.get(place));
@@ -191,8 +190,7 @@ mod tests {
     /// Produces two records at offset 0, and fetches them with `change` applied.
     fn given(change: impl FnOnce(&mut Fetched)) -> super::Verdict {
         let (t, one) = (topic("t", 1), batch(1, 2));
-        let mut rig = Rig::<Visibility>::new();
-        passes(rig.produce(&t, &one, 0));
+        let mut rig = Rig::<Visibility>::acked(&t, &[(&one, 0)]);
         let mut given = fetched(2, vec![shown(&one, 0)]);
         change(&mut given);
         rig.fetch(&t, 0, given)
@@ -229,8 +227,7 @@ mod tests {
     fn batch_is_fetched_only_from_its_partition() {
         let (t, u, one) = (topic("t", 1), topic("u", 2), batch(1, 2));
         let reading = |of| {
-            let mut rig = Rig::<Visibility>::new();
-            passes(rig.produce(&t, &one, 0));
+            let mut rig = Rig::<Visibility>::acked(&t, &[(&one, 0)]);
             rig.fetch(of, 0, fetched(2, vec![shown(&one, 0)]))
         };
         passes(reading(&t));
@@ -244,8 +241,7 @@ mod tests {
     fn offset_of_a_corrupt_batch_is_ignored() {
         let (t, one) = (topic("t", 1), batch(1, 2));
         let far = |damaged: bool| {
-            let mut rig = Rig::<Visibility>::new();
-            passes(rig.produce(&t, &one, 0));
+            let mut rig = Rig::<Visibility>::acked(&t, &[(&one, 0)]);
             if damaged {
                 rig.damage(&t, 0);
             }

@@ -131,8 +131,7 @@ impl Script {
 
     /// The groups whose offsets are committed in transactions, or `None` without transactions.
     pub fn transacted(&self) -> Option<BTreeSet<u32>> {
-        let ops = self.clients.iter().flat_map(|client| &client.ops);
-        let mut transactions = ops.filter_map(|op| match &op.what {
+        let mut transactions = self.operations().filter_map(|op| match op {
             Operation::Transact { offsets, .. } => Some(offsets.as_ref().map(|(group, _)| *group)),
             _ => None,
         });
@@ -142,14 +141,9 @@ impl Script {
 
     /// Whether the topic with this number may elect a leader that lacks committed records.
     pub fn allows_unclean_election(&self, number: u32) -> bool {
-        self.operations().any(|op| match op {
-            Operation::CreateTopic {
-                topic, settings, ..
-            } if *topic == number => settings
-                .iter()
-                .any(|it| it.0 == "unclean.leader.election.enable"),
-            _ => false,
-        })
+        let created = self.created_topics().filter(|(topic, _)| *topic == number);
+        let mut settings = created.flat_map(|(_, settings)| settings);
+        settings.any(|(name, _)| name == "unclean.leader.election.enable")
     }
 
     /// Whether a simulated Apache Kafka broker may leave transactions that never end.

@@ -409,7 +409,9 @@ impl Process {
         if self.swapping.is_none() && starts_swap(effect) {
             self.swapping = Some(dir);
         } else if self.swapping == Some(dir) {
-            return count_down(&mut self.crash_swapping).inspect(|_| self.crash_swapping = None);
+            let crash = count_down(&mut self.crash_swapping)?;
+            self.crash_swapping = None;
+            return Some(crash);
         }
         None
     }

@@ -137,20 +137,13 @@ impl Producers {
         };
         inits.insert(asked.number, (now, *error == 0));
         if *error == 0 {
-            let (id, init, timeout) = (
-                Arc::clone(id),
-                (asked.number, asked.at),
-                u64::from(timeout_ms.unsigned_abs()) * MS,
-            );
-            self.sessions.insert(
-                asked.client,
-                Session {
-                    id,
-                    init,
-                    timeout,
-                    ..Session::default()
-                },
-            );
+            let session = Session {
+                id: Arc::clone(id),
+                init: (asked.number, asked.at),
+                timeout: u64::from(timeout_ms.unsigned_abs()) * MS,
+                ..Session::default()
+            };
+            self.sessions.insert(asked.client, session);
         }
     }
 

@@ -80,7 +80,7 @@ impl Oracle for ModernGroups {
         match seen {
             _ if self.groups.is_empty() => Ok(()),
             Seen::Cluster(ClusterEvent::Committed(partition, batches))
-                if (scene.truth(*partition)).is_some_and(|it| &*it.topic == group_log::TOPIC) =>
+                if scene.is_of_topic(*partition, group_log::TOPIC) =>
             {
                 batches.iter().try_for_each(|it| self.on_batch(scene, it))
             }

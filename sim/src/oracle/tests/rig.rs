@@ -15,8 +15,8 @@ use ottla_media::Media;
 use crate::atlas::{Atlas, Entry};
 use crate::clock::Clock;
 use crate::history::{
-    Ask, Batch, Death, Fetched, FetchedBatch, Key, Listed, Named, Partition, Produced, Producer,
-    RecordId, Reply, Seen, SentRequest, TopicMetadata,
+    Ask, Batch, Death, EpochEnd, Fetched, FetchedBatch, Key, Listed, Named, Partition, Produced,
+    Producer, RecordId, Reply, Seen, SentRequest, TopicMetadata,
 };
 use crate::ledger::Ledger;
 use crate::observer::{NodeView, Observer};
@@ -82,6 +82,23 @@ impl<O: Oracle + Default> Rig<O> {
         let mut rig = Rig::new();
         rig.set(name, value);
         rig.atlas.flush_on_ack = !rig.script.is_lossy();
+        rig
+    }
+
+    /// An empty history with the disk that this script leaves, and the script's node.
+    pub fn after(script: Script) -> (Rig<O>, Broker) {
+        let (broker, media) = node(script);
+        let mut rig = Rig::new();
+        rig.media = media;
+        (rig, broker)
+    }
+
+    /// A history in which these batches were acknowledged at these offsets.
+    pub fn acked(to: &Named, batches: &[(&Arc<Batch>, i64)]) -> Rig<O> {
+        let mut rig = Rig::new();
+        for (batch, base) in batches {
+            passes(rig.produce(to, batch, *base));
+        }
         rig
     }
 
@@ -185,7 +202,7 @@ impl<O: Oracle + Default> Rig<O> {
 
     /// Sends ListOffsets for this timestamp, and receives `listed`.
     pub fn list(&mut self, of: &Named, timestamp: i64, listed: Listed) -> Verdict {
-        let ask = list_offsets(of, timestamp);
+        let ask = list_offsets(of, timestamp, false);
         let reply = Reply::ListOffsets {
             parts: vec![(of.clone(), listed)],
         };
@@ -416,15 +433,10 @@ pub(crate) fn shown(batch: &Batch, base: i64) -> FetchedBatch {
 /// A fetch result from a log that starts at 0.
 pub(crate) fn fetched(high_watermark: i64, batches: Vec<FetchedBatch>) -> Fetched {
     Fetched {
-        error: 0,
         high_watermark,
         last_stable: high_watermark,
-        log_start: 0,
-        diverging: None,
         batches,
-        aborted: Vec::new(),
-        torn: 0,
-        garbled: None,
+        ..Fetched::default()
     }
 }
 
@@ -479,10 +491,29 @@ pub(crate) fn fetch_reply(of: &Named, fetched: Fetched) -> Reply {
     }
 }
 
-/// A `read_uncommitted` ListOffsets request.
-pub(crate) fn list_offsets(of: &Named, timestamp: i64) -> Ask {
+/// An OffsetForLeaderEpoch request for this epoch.
+pub(crate) fn epoch_end(of: &Named, epoch: i32, current: i32) -> Ask {
+    Ask::EpochEnd {
+        parts: vec![(of.clone(), epoch)],
+        epochs: vec![current],
+    }
+}
+
+/// An OffsetForLeaderEpoch response for one partition.
+pub(crate) fn epoch_reply(of: &Named, error: i16, leader_epoch: i32, end_offset: i64) -> Reply {
+    let end = EpochEnd {
+        error,
+        leader_epoch,
+        end_offset,
+    };
+    let parts = vec![(of.clone(), end)];
+    Reply::EpochEnd { parts }
+}
+
+/// A ListOffsets request, with `read_committed` if `committed`.
+pub(crate) fn list_offsets(of: &Named, timestamp: i64, committed: bool) -> Ask {
     Ask::ListOffsets {
-        committed: false,
+        committed,
         parts: vec![(of.clone(), timestamp)],
         epochs: vec![-1],
     }

@@ -403,13 +403,8 @@ fn name_of(metadata: &str) -> Option<Name> {
 /// Checks that a transaction has ended, with the same allowed outcome everywhere.
 fn check_outcome(name: Name, made: &ClientTransaction, ends: &[(Option<bool>, String)]) -> Verdict {
     let find = |wanted: Option<bool>| ends.iter().find(|(end, _)| *end == wanted);
-    let place = |of: Option<&(Option<bool>, String)>| of.map(|(_, place)| place.clone());
-    let (open, held, aborted) = (
-        place(find(None)),
-        place(find(Some(true))),
-        place(find(Some(false))),
-    );
-    let what = match (open, held, aborted) {
+    let place = |end| find(end).map(|(_, place)| place);
+    let what = match (place(None), place(Some(true)), place(Some(false))) {
         (Some(open), ..) => format!("is still open in {open}"),
         (_, Some(held), Some(aborted)) => {
             format!("was committed in {held} and aborted in {aborted}")
