@@ -51,7 +51,13 @@ fn as_nobody(dir: &Path, arguments: &[&str]) -> Command {
     }
     let copy = dir.join("ottla");
     if !copy.exists() {
-        fs::copy(ours.get_program(), &copy).expect("a copy");
+        // Another process writes the copy. If this one did, a child that another test forks
+        // meanwhile would inherit the open file, and running the copy would fail with ETXTBSY.
+        let cp = Command::new("cp")
+            .arg(ours.get_program())
+            .arg(&copy)
+            .status();
+        assert!(cp.expect("cp starts").success(), "cp copies the binary");
         fs::set_permissions(&copy, Permissions::from_mode(0o755)).expect("ours");
     }
     let mut command = Command::new(copy);
