@@ -5,6 +5,8 @@
 //!   the leader reports, or if the replica is lost. It could otherwise lead without all records
 //!   (KIP-841, KIP-903). A leader that is shutting down may still add a successor, and then gives
 //!   up leadership.
+//! - Unlike in Kafka, that rejection advances the partition epoch. The leader then commits without
+//!   the replica, so a delayed copy of the proposal must fail even after the broker is unfenced.
 
 use ottla_machine::{LeaderEpoch, NodeId, Switch, plant};
 use ottla_metadata::{Image, Partition, RecoveryState};
@@ -45,7 +47,17 @@ fn alter(
     let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
     let partition = image.partition(topic.id, requested.index);
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    validate(&image, partition, broker, requested, ctx.view.switch)?;
+    validate(partition, broker, requested, ctx.view.switch)?;
+    if !is_eligible(&image, partition, requested, ctx.view.switch) {
+        // A record without any field would be dropped, so this one repeats the current ISR.
+        draft.push(MetadataRecord::PartitionChange(PartitionChangeRecord {
+            topic_id: topic.id,
+            partition_id: requested.index,
+            isr: Some(partition.isr.iter().map(|node| node.0).collect()),
+            ..PartitionChangeRecord::default()
+        }));
+        return Err(ErrorCode::IneligibleReplica);
+    }
     let isr: Vec<NodeId> = requested.isr.iter().map(|(node, _)| *node).collect();
     let rules = ElectionRules {
         may_lead: &|node| is_online(&image, partition, node),
@@ -76,7 +88,6 @@ fn alter(
 }
 
 fn validate(
-    image: &Image,
     partition: &Partition,
     broker: NodeId,
     requested: &IsrChange,
@@ -104,17 +115,23 @@ fn validate(
     {
         return Err(ErrorCode::InvalidRequest);
     }
-    let is_eligible = |(node, epoch): &(NodeId, i64)| {
-        let known = image.broker(*node);
-        let is_unfenced_leader = *node == broker && known.is_some_and(|it| !it.fenced);
-        let same_epoch = known.is_some_and(|it| *epoch < 0 || it.epoch == *epoch);
+    Ok(())
+}
+
+/// Whether every proposed member may be in the ISR.
+fn is_eligible(
+    image: &Image,
+    partition: &Partition,
+    requested: &IsrChange,
+    switch: Switch,
+) -> bool {
+    requested.isr.iter().all(|&(node, epoch)| {
+        let known = image.broker(node);
+        let is_unfenced_leader = node == partition.leader && known.is_some_and(|it| !it.fenced);
+        let same_epoch = known.is_some_and(|it| epoch < 0 || it.epoch == epoch);
         plant!(switch, "stale-broker-epoch-joins-isr" => let same_epoch = true);
-        (is_unfenced_leader || is_online(image, partition, *node)) && same_epoch
-    };
-    match requested.isr.iter().all(is_eligible) {
-        true => Ok(()),
-        false => Err(ErrorCode::IneligibleReplica),
-    }
+        (is_unfenced_leader || is_online(image, partition, node)) && same_epoch
+    })
 }
 
 impl IsrState {

@@ -4,7 +4,8 @@
 //! - One outcome: every proposal gets one outcome, unless it is still queued when a proposal for
 //!   the same partition in a later leader epoch replaces it.
 //! - Definite rejections: a proposal is reported as rejected only if no controller can have
-//!   accepted it. A retry of an accepted proposal fails with a partition epoch mismatch.
+//!   accepted it. A retry of an accepted proposal fails with a partition epoch mismatch. So does a
+//!   delayed copy of a rejected one, unless the controller is Apache Kafka's.
 
 use ottla_controller::{IsrChange, IsrState, Request, Response};
 use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Time};

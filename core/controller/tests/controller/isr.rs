@@ -94,6 +94,32 @@ fn invalid_isr_proposals_are_rejected() {
     assert_eq!(gone.error, Some(ErrorCode::IneligibleReplica));
 }
 
+#[test]
+fn delayed_copy_of_a_rejected_proposal_is_rejected() {
+    let mut world = World::one_broker(&[]);
+    let two = world.join(TWO, 1, -1);
+    let id = world.topic("t", &[&[1, 2]]);
+    alter(&mut world, id, &[(ONE, -1)], &|_| {});
+    let before = world.partition(id, 0);
+    let propose = |world: &mut World| {
+        let basis = |it: &mut IsrChange| it.partition_epoch = before.partition_epoch;
+        alter(world, id, &[(ONE, -1), (TWO, two)], &basis).error
+    };
+    let mut beat = alive(TWO, two, world.runtime.end_offset());
+    beat.want_fence = true;
+    assert!(world.beat(beat).unwrap().fenced);
+    assert_eq!(propose(&mut world), Some(ErrorCode::IneligibleReplica));
+    // The leader now commits without node 2, which returns in the same broker epoch.
+    let beat = alive(TWO, two, world.runtime.end_offset());
+    assert!(!world.beat(beat).unwrap().fenced);
+    assert_eq!(propose(&mut world), Some(ErrorCode::InvalidUpdateVersion));
+    let mut expected = before.clone();
+    expected.partition_epoch += 1;
+    assert_eq!(world.partition(id, 0), expected);
+    let fresh = alter(&mut world, id, &[(ONE, -1), (TWO, two)], &|_| {});
+    assert_eq!((fresh.error, fresh.isr), (None, vec![ONE, TWO]));
+}
+
 /// A partition on nodes 1 and 2. Only node 1 is in sync, and it is in controlled shutdown.
 fn alone_and_leaving() -> (World, Uuid, [i64; 2]) {
     let mut world = World::one_broker(&[]);
