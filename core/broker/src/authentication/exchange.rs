@@ -174,7 +174,6 @@ impl Authenticator {
             exchange.waiting = Some(token);
             return self.waiting.push_back(conn);
         };
-        plant!(context.switch, "failed-scram-accepted" => let step = accept_failed_scram(mechanism, step));
         let challenge = match step {
             ServerStep::Challenge(challenge) => challenge,
             // The client may hang up instead of acknowledging, so the failure counts now.
@@ -308,19 +307,4 @@ fn handshake_response(
         mechanisms: mechanisms.iter().map(|it| it.name().into()).collect(),
     };
     context.encode(call, |w, version| response.encode(w, version))
-}
-
-/// A planted bug: the claimed user of a failed SCRAM login is authenticated.
-fn accept_failed_scram(mechanism: Mechanism, step: ServerStep) -> ServerStep {
-    match (mechanism, step) {
-        (Mechanism::Scram(_), ServerStep::Failed(error)) => {
-            let identity = Identity {
-                user: error.user.unwrap_or_default(),
-                delegation_token_id: None,
-                expires_at_ms: None,
-            };
-            ServerStep::Authenticated(Vec::new(), identity)
-        }
-        (_, step) => step,
-    }
 }
