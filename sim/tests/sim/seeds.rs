@@ -64,17 +64,17 @@ fn most_requests_succeed_without_faults() {
 #[cfg(unix)]
 #[test]
 fn determinism_check_reports_the_seed_that_differs() {
-    use std::os::unix::fs::PermissionsExt;
-
     let program = env!("CARGO_BIN_EXE_ottla-sim");
     let folder = std::env::temp_dir().join(format!("ottla-sim-{}", std::process::id()));
     std::fs::create_dir_all(&folder).expect("the directory is writable");
     let compare = |change: &str| {
-        let beside = folder.join("beside");
+        let (source, beside) = (folder.join("source"), folder.join("beside"));
         let text = format!("#!/bin/sh\n'{program}' \"$@\" | sed '{change}'\n");
-        std::fs::write(&beside, text).expect("the directory is writable");
-        let executable = std::fs::Permissions::from_mode(0o755);
-        std::fs::set_permissions(&beside, executable).expect("the file exists");
+        std::fs::write(&source, text).expect("the directory is writable");
+        // A file that this process has written can fail with ETXTBSY while other tests fork.
+        let mut install = std::process::Command::new("install");
+        let installed = install.args([&source, &beside]).status();
+        assert!(installed.expect("install starts").success());
         let mut command = std::process::Command::new(program);
         command.args(["check-determinism", "--profile", "single"]);
         command.args(["--seeds", "1..3", "--beside"]);
