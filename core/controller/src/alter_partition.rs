@@ -5,8 +5,8 @@
 //!   the leader reports, or if the replica is lost. It could otherwise lead without all records
 //!   (KIP-841, KIP-903). A leader that is shutting down may still add a successor, and then gives
 //!   up leadership.
-//! - Unlike in Kafka, that rejection advances the partition epoch. The leader then commits without
-//!   the replica, so a delayed copy of the proposal must fail even after the broker is unfenced.
+//! - Unlike in Kafka, that rejection advances the partition epoch if the proposal could become valid
+//!   again. The leader now commits without the replica, so a delayed copy must fail too.
 
 use ottla_machine::{LeaderEpoch, NodeId, Switch, plant};
 use ottla_metadata::{Image, Partition, RecoveryState};
@@ -48,15 +48,21 @@ fn alter(
     let partition = image.partition(topic.id, requested.index);
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     validate(partition, broker, requested, ctx.view.switch)?;
-    if !is_eligible(&image, partition, requested, ctx.view.switch) {
-        // A record without any field would be dropped, so this one repeats the current ISR.
-        draft.push(MetadataRecord::PartitionChange(PartitionChangeRecord {
-            topic_id: topic.id,
-            partition_id: requested.index,
-            isr: Some(partition.isr.iter().map(|node| node.0).collect()),
-            ..PartitionChangeRecord::default()
-        }));
-        return Err(ErrorCode::IneligibleReplica);
+    let members = requested.isr.iter();
+    let each = members.map(|member| eligibility(&image, partition, *member, ctx.view.switch));
+    match each.max() {
+        None | Some(Eligibility::Eligible) => {}
+        Some(Eligibility::NotNow) => {
+            // A record without any field would be dropped, so this one repeats the current ISR.
+            draft.push(MetadataRecord::PartitionChange(PartitionChangeRecord {
+                topic_id: topic.id,
+                partition_id: requested.index,
+                isr: Some(partition.isr.iter().map(|node| node.0).collect()),
+                ..PartitionChangeRecord::default()
+            }));
+            return Err(ErrorCode::IneligibleReplica);
+        }
+        Some(Eligibility::Never) => return Err(ErrorCode::IneligibleReplica),
     }
     let isr: Vec<NodeId> = requested.isr.iter().map(|(node, _)| *node).collect();
     let rules = ElectionRules {
@@ -110,28 +116,47 @@ fn validate(
         return Err(ErrorCode::InvalidUpdateVersion);
     }
     let members = || requested.isr.iter().map(|(node, _)| node);
-    if !members().any(|node| *node == broker)
-        || !members().all(|node| partition.replicas.contains(node))
-    {
+    let assigned = partition.replicas.iter();
+    // The counts differ if a member is not a replica, or is listed twice.
+    let replicas = assigned.filter(|replica| members().any(|node| node == *replica));
+    if !members().any(|node| *node == broker) || replicas.count() != requested.isr.len() {
         return Err(ErrorCode::InvalidRequest);
     }
     Ok(())
 }
 
-/// Whether every proposed member may be in the ISR.
-fn is_eligible(
+/// Whether a proposed member may be in the ISR. The greatest value decides a proposal.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Eligibility {
+    Eligible,
+    /// The member may become eligible in the same partition epoch, as when its broker is unfenced.
+    NotNow,
+    /// It cannot. No record is needed then, so a leader that keeps proposing it adds none.
+    Never,
+}
+
+fn eligibility(
     image: &Image,
     partition: &Partition,
-    requested: &IsrChange,
+    (node, epoch): (NodeId, i64),
     switch: Switch,
-) -> bool {
-    requested.isr.iter().all(|&(node, epoch)| {
-        let known = image.broker(node);
-        let is_unfenced_leader = node == partition.leader && known.is_some_and(|it| !it.fenced);
-        let same_epoch = known.is_some_and(|it| epoch < 0 || it.epoch == epoch);
-        plant!(switch, "stale-broker-epoch-joins-isr" => let same_epoch = true);
-        (is_unfenced_leader || is_online(image, partition, node)) && same_epoch
-    })
+) -> Eligibility {
+    let Some(broker) = image.broker(node) else {
+        return Eligibility::NotNow;
+    };
+    let epoch = if epoch < 0 { broker.epoch } else { epoch };
+    plant!(switch, "stale-broker-epoch-joins-isr" => let epoch = broker.epoch);
+    let is_unfenced_leader = node == partition.leader && !broker.fenced;
+    let mut placements = partition.replicas.iter().zip(&partition.directories);
+    if epoch == broker.epoch && (is_unfenced_leader || is_online(image, partition, node)) {
+        Eligibility::Eligible
+    } else if epoch < broker.epoch
+        || node != partition.leader && placements.any(|it| it == (&node, &Partition::LOST))
+    {
+        Eligibility::Never
+    } else {
+        Eligibility::NotNow
+    }
 }
 
 impl IsrState {

@@ -83,6 +83,10 @@ fn invalid_isr_proposals_are_rejected() {
         validate(&stranger, &|_| {}),
         Some(ErrorCode::InvalidRequest)
     );
+    assert_eq!(
+        validate(&[(ONE, -1), (ONE, -1)], &|_| {}),
+        Some(ErrorCode::InvalidRequest)
+    );
     // A replica is ineligible with a stale broker epoch, and when it is fenced.
     let earlier = [(ONE, -1), (TWO, two - 1)];
     assert_eq!(
@@ -118,6 +122,26 @@ fn delayed_copy_of_a_rejected_proposal_is_rejected() {
     assert_eq!(world.partition(id, 0), expected);
     let fresh = alter(&mut world, id, &[(ONE, -1), (TWO, two)], &|_| {});
     assert_eq!((fresh.error, fresh.isr), (None, vec![ONE, TWO]));
+}
+
+#[test]
+fn proposal_that_cannot_become_valid_writes_no_record() {
+    let mut world = World::one_broker(&[]);
+    let two = world.join(TWO, 1, -1);
+    let id = world.topic("t", &[&[1, 2]]);
+    let reject = |world: &mut World, epoch: i64| {
+        let before = world.runtime.end_offset();
+        let state = alter(world, id, &[(ONE, -1), (TWO, epoch)], &|_| {});
+        assert_eq!(state.error, Some(ErrorCode::IneligibleReplica));
+        assert_eq!(world.runtime.end_offset(), before);
+    };
+    reject(&mut world, two - 1);
+    world.send(Request::AssignReplicasToDirs {
+        broker: TWO,
+        epoch: two,
+        partitions: vec![(id, 0, ottla_metadata::Partition::LOST)],
+    });
+    reject(&mut world, two);
 }
 
 /// A partition on nodes 1 and 2. Only node 1 is in sync, and it is in controlled shutdown.
