@@ -140,10 +140,10 @@ impl IsrTracker {
             return;
         }
         let since = Time(now.mono.0.saturating_sub(self.max_lag.as_nanos() as u64));
-        let (id, start) = (
-            partition.id,
-            partition.replica().map(|it| it.log().start_offset()),
-        );
+        // A log that closes for a move gets a new leader state, which would not know the proposal.
+        let log = partition.replica().map(Replica::log);
+        let open = log.filter(|it| it.phase() == LogPhase::Open);
+        let (id, start) = (partition.id, open.map(|it| it.start_offset()));
         let (Some(leader), Some(start)) = (partition.leader_mut(), start) else {
             return;
         };
@@ -264,7 +264,11 @@ pub(crate) fn record_fetch(
     };
     let counts = is_consistent(replica, read);
     plant!(fx, "diverged-fetch-counted" => let counts = true);
-    if replica.log().phase() != LogPhase::Open || !counts {
+    // The controller would reject every proposal with a replaced process, even one that also
+    // removes a lagging member.
+    let registered = image.and_then(|it| it.broker(follower.node));
+    let is_replaced = registered.is_some_and(|it| (0..it.epoch).contains(&follower.epoch));
+    if replica.log().phase() != LogPhase::Open || !counts || is_replaced {
         return FetchEffect::Ignored;
     }
     let before = replica.high_watermark();

@@ -17,6 +17,7 @@ mod failed_relocations;
 mod faults;
 mod groups;
 mod health;
+mod isr;
 mod lifecycle;
 mod log_start;
 mod produce_and_fetch;

@@ -6,9 +6,7 @@ use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Level, NodeId, Offset, Part};
 use ottla_protocol::ErrorCode;
 use ottla_record::{BuilderSettings, Compression};
-use ottla_shard::{
-    Answer, Fetched, Follower, Isolation, IsrOutcome, Query, Read, ShardCommand, Source,
-};
+use ottla_shard::{Answer, Fetched, Follower, Isolation, Query, Read, ShardCommand, Source};
 
 use crate::disk::Disk;
 use crate::world::{Setting, World, batch, list, partition, read_at, watching};
@@ -66,85 +64,6 @@ fn follower_fetch_does_not_wait_for_the_leaders_disk() {
     let ticket = world.read(replicating(2, 0));
     world.settle();
     assert!(world.answers.contains_key(&ticket));
-}
-
-#[test]
-fn isr_shrinks_on_lag_and_expands_on_catch_up() {
-    let mut world = World::new(Setting::clean(2));
-    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
-    let mut world = world.up();
-    let ticket = world.produce(1, 0, -1, "held up");
-    world.run();
-    world.pass(29_000);
-    world.run();
-    assert_eq!(world.wishes, []);
-    world.pass(20_000);
-    world.run();
-    let wish = world.wishes.pop().expect("the follower has not fetched");
-    let members: Vec<i32> = wish.isr.iter().map(|it| it.node.0).collect();
-    assert_eq!(members, [1]);
-    assert_eq!(
-        world.produce_result(ticket),
-        None,
-        "the controller has not said so yet"
-    );
-    let granted = IsrOutcome::Granted(1);
-    let altered = ShardCommand::Altered(partition(1, 0), wish.leader_epoch, granted);
-    world.ask(altered);
-    world.cluster.isr(1, 0, &[1]);
-    world.follow();
-    world.run();
-    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
-    // The follower returns and catches up.
-    world.answer_read(replicating(2, 0)).expect("an answer");
-    assert_eq!(world.wishes, []);
-    world.answer_read(replicating(2, 1)).expect("an answer");
-    let wish = world.wishes.pop().expect("it has caught up");
-    assert_eq!((wish.partition_epoch, wish.isr.len()), (1, 2));
-    assert_eq!((wish.isr[0].epoch, wish.isr[1].epoch), (-1, 5));
-}
-
-/// A broker that is about to stop still fetches for a moment.
-#[test]
-fn stopping_broker_is_not_waited_for() {
-    let mut world = World::new(Setting::clean(3));
-    for node in [1, 2, 3] {
-        world.cluster.broker(node, "");
-    }
-    world.cluster.topic_on("t", 1, 1, &[1, 2, 3], &[1, 2]);
-    world.cluster.stops(3);
-    let mut world = world.up();
-    world.answer_read(replicating(3, 0)).expect("an answer");
-    assert_eq!(world.wishes, []);
-    let ticket = world.produce(1, 0, -1, "for two");
-    world.run();
-    world.answer_read(replicating(2, 1)).expect("an answer");
-    world.run();
-    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
-}
-
-/// A follower catches up and dies before the controller admits it. Proposals that still included it
-/// would keep all others out.
-#[test]
-fn dead_follower_does_not_block_isr_expansion() {
-    let mut world = World::new(Setting::clean(8));
-    for node in [1, 2, 3] {
-        world.cluster.broker(node, "");
-    }
-    world.cluster.topic_on("t", 1, 1, &[1, 2, 3], &[1]);
-    let mut world = world.up();
-    world.answer_read(replicating(3, 0)).expect("an answer");
-    let wish = world.wishes.pop().expect("it has everything");
-    let refused = ShardCommand::Altered(partition(1, 0), wish.leader_epoch, IsrOutcome::Refused);
-    world.ask(refused);
-    world.cluster.stops(3);
-    world.follow();
-    world.pass(1_000);
-    world.run();
-    world.answer_read(replicating(2, 0)).expect("an answer");
-    let wish = world.wishes.pop().expect("it has everything, too");
-    let members: Vec<i32> = wish.isr.iter().map(|it| it.node.0).collect();
-    assert_eq!(members, [1, 2]);
 }
 
 /// A batch as it is stored in the leader's log.
