@@ -3,11 +3,12 @@
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_media::Media;
 use ottla_metadata::{Image, ImageBuilder};
-use ottla_protocol::messages::VotersRecord;
+use ottla_protocol::messages::{MetadataRecord, VotersRecord};
 use ottla_protocol::{Reader, Uuid};
 use ottla_record::{Batch, KRAFT_VOTERS, control_kind};
 
 use super::committed_log::{CommittedLog, LogCursor};
+use super::metadata_model::MetadataModel;
 use crate::on_disk::{self, DECOMPRESSED_LIMIT, METADATA_DIR};
 
 /// The voters, each with its directory id if the quorum is dynamic.
@@ -34,6 +35,7 @@ pub struct MetadataLog {
     /// The committed voters. Empty until a dynamic quorum is founded.
     pub voters: Voters,
     builder: ImageBuilder,
+    model: MetadataModel,
     /// The image after each batch, by the offset of its last record.
     images: Vec<Image>,
 }
@@ -44,6 +46,7 @@ impl MetadataLog {
             log: CommittedLog::new(METADATA_DIR.to_owned()),
             voters,
             builder: ImageBuilder::new(),
+            model: MetadataModel::default(),
             images: Vec::new(),
         }
     }
@@ -73,6 +76,14 @@ impl MetadataLog {
             let bytes = stored.bytes(media);
             let batch = Batch::parse(&bytes).map_err(|why| format!("{why:?}"))?;
             replay(&mut self.builder, &batch)?;
+            if !stored.header.is_control() {
+                on_disk::each_record(&batch, |record| {
+                    let decoded = MetadataRecord::decode(record.value.unwrap_or_default());
+                    self.model.apply(decoded.map_err(|why| why.to_string())?);
+                    Ok(())
+                })?;
+                self.model.compare(self.builder.image())?;
+            }
             if let Some(voters) = voters_in(&batch) {
                 self.voters = voters;
             }

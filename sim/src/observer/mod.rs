@@ -7,6 +7,7 @@
 
 mod committed_log;
 mod metadata_log;
+mod metadata_model;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

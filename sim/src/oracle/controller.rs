@@ -28,7 +28,9 @@ use super::{Oracle, Rest, Scene, Verdict, fired, require};
 use crate::atlas::Entry;
 use crate::history::{Partition, Reply, Seen};
 use crate::net::RpcEvent;
-use crate::observer::{Assignment, ClusterEvent, MetadataCommit, describe_assignment};
+use crate::observer::{
+    Assignment, ClusterEvent, MetadataCommit, ReplicaState, describe_assignment,
+};
 use crate::script::{Chance, MS, Nanos, Operation, Place};
 use crate::topology::{MAX_NODES, index};
 use crate::transactions::TransactionResponse;
@@ -43,6 +45,8 @@ pub struct Controller {
     heartbeats: [Option<(NodeId, Nanos)>; MAX_NODES],
     /// When each node last became ready.
     ready_since: [Nanos; MAX_NODES],
+    /// The new controllers whose own image has not been checked yet.
+    is_loading: [bool; MAX_NODES],
     /// The image after the batch that is being checked.
     image: Image,
 }
@@ -72,7 +76,10 @@ impl Oracle for Controller {
                 self.ready_since[index(scene.node)] = scene.at;
                 self.sweep(scene)
             }
-            Seen::Cluster(ClusterEvent::Elected { .. }) => self.sweep(scene),
+            Seen::Cluster(ClusterEvent::Elected { .. }) => {
+                self.is_loading[index(scene.node)] = true;
+                self.sweep(scene)
+            }
             Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) => self.on_commit(scene, commit),
             Seen::Cluster(ClusterEvent::PartitionChanged {
                 partition,
@@ -97,13 +104,19 @@ impl Oracle for Controller {
         }
     }
 
+    fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
+        let is_loading = &mut self.is_loading[index(scene.node)];
+        if !*is_loading || controller_image(scene).is_none() {
+            return Ok(());
+        }
+        *is_loading = false;
+        self.sweep(scene)
+    }
+
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
         let Some(broker) = scene.broker else {
             return Ok(());
         };
-        let leads = broker
-            .metadata_log()
-            .filter(|log| log.leads && log.assigned == log.high_watermark);
         let (applied, end) = (
             broker.committed_image().map_or(-1, |it| it.offset.0),
             scene.observer.metadata.log.end(),
@@ -113,10 +126,7 @@ impl Oracle for Controller {
             "node {} has applied offset {applied}, but only {end} records are committed",
             scene.node
         )?;
-        let images = [
-            broker.committed_image(),
-            leads.and(broker.controller_image()),
-        ];
+        let images = [broker.committed_image(), controller_image(scene)];
         for image in images.into_iter().flatten() {
             if let Some(replayed) = scene.observer.metadata.image_at(image.offset) {
                 differs(image, replayed)?;
@@ -154,6 +164,13 @@ impl Oracle for Controller {
         }
         Ok(())
     }
+}
+
+/// The state of the node's active controller, if all of it is committed.
+fn controller_image<'a>(scene: &Scene<'a>) -> Option<&'a Image> {
+    let log = scene.metadata_log()?;
+    let image = scene.broker?.controller_image();
+    image.filter(|_| log.leads && log.assigned == log.high_watermark)
 }
 
 impl Controller {
