@@ -57,6 +57,11 @@ impl Clock {
         self.walls(0, now).max().unwrap_or(self.begins) + self.extremes.1
     }
 
+    /// The earliest reading of any wall clock between two times, in milliseconds.
+    pub fn earliest(&self, from: Nanos, to: Nanos) -> i64 {
+        self.walls(from, to).min().unwrap_or(self.begins) + self.extremes.0
+    }
+
     /// The readings at both times and at each change between them. These include the extremes.
     fn walls(&self, from: Nanos, to: Nanos) -> impl Iterator<Item = i64> {
         let changes = self.changes.iter();

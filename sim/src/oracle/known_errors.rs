@@ -1,11 +1,12 @@
 //! A client gets no error code that real clients treat as fatal, unless the request or a fault
 //! justifies it.
 //!
-//! The codes for groups are those that Java's consumer handles for each API (AbstractCoordinator
-//! and ConsumerCoordinator of 4.3). For transactions, older clients retry only the coordinator's
-//! own codes. Other APIs may return any retriable code.
+//! The codes for groups are those that Java's consumer and admin client of 4.3 handle for each API.
+//! For transactions, older clients retry only the coordinator's own codes. Other APIs may return
+//! any retriable code.
 
 mod fenced;
+mod requests;
 mod share;
 
 use ottla_metadata::Image;
@@ -15,7 +16,6 @@ use super::{Oracle, Scene, Verdict, fired};
 use crate::atlas::Entry;
 use crate::groups::{GroupRequest, GroupResponse};
 use crate::history::{Ask, Named, Reply, Seen, SentRequest};
-use crate::modern;
 use crate::observer::ClusterEvent;
 use crate::script::{Nanos, Operation, SECOND};
 use crate::transactions::{TransactionRequest, TransactionResponse};
@@ -28,43 +28,6 @@ pub struct KnownErrors {
 }
 
 const NAME: &str = "known-errors";
-
-/// The codes that clients handle for every group API.
-const EVERYWHERE: &[ErrorCode] = &[
-    ErrorCode::None,
-    ErrorCode::CoordinatorNotAvailable,
-    ErrorCode::NotCoordinator,
-    ErrorCode::InvalidGroupId,
-    ErrorCode::FencedInstanceId,
-    ErrorCode::UnknownMemberId,
-];
-const JOIN: &[ErrorCode] = &[
-    ErrorCode::CoordinatorLoadInProgress,
-    ErrorCode::InconsistentGroupProtocol,
-    ErrorCode::InvalidSessionTimeout,
-    ErrorCode::GroupMaxSizeReached,
-    ErrorCode::UnsupportedVersion,
-    ErrorCode::MemberIdRequired,
-    ErrorCode::RebalanceInProgress,
-];
-const SYNC: &[ErrorCode] = &[ErrorCode::RebalanceInProgress, ErrorCode::IllegalGeneration];
-const COMMIT: &[ErrorCode] = &[
-    ErrorCode::CoordinatorLoadInProgress,
-    ErrorCode::OffsetMetadataTooLarge,
-    ErrorCode::InvalidCommitOffsetSize,
-    ErrorCode::UnknownTopicOrPartition,
-    ErrorCode::UnknownTopicId,
-    ErrorCode::GroupIdNotFound,
-    ErrorCode::RequestTimedOut,
-    ErrorCode::RebalanceInProgress,
-    ErrorCode::IllegalGeneration,
-];
-const FETCH: &[ErrorCode] = &[
-    ErrorCode::CoordinatorLoadInProgress,
-    ErrorCode::UnknownTopicOrPartition,
-    ErrorCode::UnknownTopicId,
-    ErrorCode::UnstableOffsetCommit,
-];
 
 /// The codes with which a transactional commit may be rejected if it names a member.
 pub(super) const FENCED_MEMBER: &[ErrorCode] = &[
@@ -86,9 +49,6 @@ impl Oracle for KnownErrors {
         let Seen::Answered(asked, reply) = seen else {
             return Ok(());
         };
-        if let (Ask::Group(ask), Reply::Group(reply)) = (&asked.ask, reply) {
-            return check_group(ask, reply);
-        }
         if let (Ask::Share(_, ask), Reply::Share(reply)) = (&asked.ask, reply)
             && let Some(code) = share::fatal(scene.script, ask, reply)
         {
@@ -101,6 +61,7 @@ impl Oracle for KnownErrors {
             let error = ErrorCode::from_code(code);
             if !error.is_some_and(|error| {
                 is_handled(scene, asked, error)
+                    || requests::deserves(scene, asked, named, error)
                     || error == ErrorCode::InvalidReplicationFactor
                         && self.cannot_place(scene, asked)
                     || self.producers.justifies(scene, asked, named, error)
@@ -163,13 +124,32 @@ fn errors(reply: &Reply) -> Vec<(Option<&Named>, i16)> {
         | Reply::DeleteTopic { error }
         | Reply::Admin { error }
         | Reply::DescribeConfigs { error, .. } => vec![(None, *error)],
-        Reply::ApiVersions { .. } | Reply::Group(_) | Reply::Modern(_) | Reply::Share(_) => {
-            Vec::new()
-        }
+        Reply::Group(reply) => group_errors(reply)
+            .into_iter()
+            .map(|it| (None, it))
+            .collect(),
+        Reply::ApiVersions { .. } | Reply::Modern(_) | Reply::Share(_) => Vec::new(),
     }
 }
 
-/// Whether clients retry this error, or the request itself may deserve it.
+fn group_errors(reply: &GroupResponse) -> Vec<i16> {
+    use GroupResponse as R;
+    match reply {
+        R::Commit { parts } => parts.iter().map(|it| it.1).collect(),
+        R::Fetch { error, parts } => parts.iter().map(|it| it.2).chain([*error]).collect(),
+        R::DeleteOffsets { error, parts } => parts.iter().map(|it| it.1).chain([*error]).collect(),
+        R::FindCoordinator { error, .. }
+        | R::Join { error, .. }
+        | R::Sync { error, .. }
+        | R::Heartbeat { error }
+        | R::Leave { error }
+        | R::Describe { error, .. }
+        | R::List { error, .. }
+        | R::Delete { error } => vec![*error],
+    }
+}
+
+/// Whether clients retry this error, or expect it from this API in some state of the cluster.
 fn is_handled(scene: &Scene<'_>, asked: &SentRequest, error: ErrorCode) -> bool {
     use ErrorCode as E;
     let is_coordinators = matches!(
@@ -177,7 +157,8 @@ fn is_handled(scene: &Scene<'_>, asked: &SentRequest, error: ErrorCode) -> bool 
         E::CoordinatorLoadInProgress | E::CoordinatorNotAvailable | E::NotCoordinator
     );
     let is_missing = matches!(error, E::UnknownTopicOrPartition | E::UnknownTopicId);
-    let deserved: &[E] = match &asked.ask {
+    let expected: &[E] = match &asked.ask {
+        Ask::Group(ask) => return is_handled_for_group(ask, error),
         Ask::Transaction(TransactionRequest::Commit { who, .. }) => {
             let is_retried = error == E::ConcurrentTransactions && asked.version >= 5;
             if who.is_some() && FENCED_MEMBER.contains(&error) {
@@ -188,35 +169,18 @@ fn is_handled(scene: &Scene<'_>, asked: &SentRequest, error: ErrorCode) -> bool 
         Ask::Transaction(_) | Ask::InitProducerId => {
             return is_coordinators
                 || is_missing
-                || matches!(
-                    error,
-                    E::ConcurrentTransactions
-                        | E::OperationNotAttempted
-                        | E::InvalidTransactionTimeout
-                );
+                || matches!(error, E::ConcurrentTransactions | E::OperationNotAttempted);
         }
-        Ask::Produce { parts, .. } if parts.iter().any(|(_, batch)| batch.transactional) => &[
-            E::MessageTooLarge,
-            E::RecordListTooLarge,
-            E::InvalidTimestamp,
-        ],
+        Ask::Produce { parts, .. } if parts.iter().any(|(_, batch)| batch.transactional) => &[],
         Ask::Produce { .. } => &[
-            E::MessageTooLarge,
-            E::RecordListTooLarge,
-            E::InvalidRecord,
-            E::InvalidTimestamp,
-            E::UnsupportedVersion,
             // An idempotent producer recovers from these with a new epoch.
             E::OutOfOrderSequenceNumber,
             E::UnknownProducerId,
             E::InvalidProducerEpoch,
         ],
-        Ask::Fetch { .. } | Ask::ListOffsets { .. } => &[
-            E::OffsetOutOfRange,
-            E::UnsupportedVersion,
-            E::UnsupportedCompressionType,
-        ],
-        Ask::DeleteRecords { .. } => &[E::OffsetOutOfRange, E::PolicyViolation],
+        Ask::Fetch { .. } | Ask::ListOffsets { .. } | Ask::DeleteRecords { .. } => {
+            &[E::OffsetOutOfRange]
+        }
         Ask::CreateTopic { .. } => &[E::TopicAlreadyExists],
         Ask::Admin(Operation::CreatePartitions { .. }) => &[E::InvalidPartitions],
         Ask::Admin(_) => &[
@@ -235,50 +199,38 @@ fn is_handled(scene: &Scene<'_>, asked: &SentRequest, error: ErrorCode) -> bool 
         entry => matches!(entry, Entry::Damaged { .. }),
     };
     error.is_retriable()
-        || deserved.contains(&error)
+        || expected.contains(&error)
         || error == E::UnknownServerError && scene.atlas.entries().any(has_failed)
 }
 
-fn check_group(ask: &GroupRequest, reply: &GroupResponse) -> Verdict {
-    // Only members of modern groups handle STALE_MEMBER_EPOCH.
-    let is_stale = |error: i16| {
-        let is_modern = ask
-            .group()
-            .and_then(|it| modern::group_number(it))
-            .is_some();
-        is_modern && error == ErrorCode::StaleMemberEpoch.code()
-    };
-    match (ask, reply) {
-        (_, GroupResponse::Fetch { error, .. }) if is_stale(*error) => Ok(()),
-        (GroupRequest::Join { .. }, GroupResponse::Join { error, .. }) => {
-            check_code("JoinGroup", JOIN, *error)
+/// Whether consumers or admin clients handle this error for a group API.
+fn is_handled_for_group(ask: &GroupRequest, error: ErrorCode) -> bool {
+    use ErrorCode as E;
+    use GroupRequest as R;
+    match error {
+        E::CoordinatorNotAvailable | E::NotCoordinator => true,
+        E::CoordinatorLoadInProgress => !matches!(ask, R::Sync { .. } | R::Heartbeat { .. }),
+        E::UnknownMemberId => ask.who().is_some() || matches!(ask, R::Fetch { .. }),
+        E::RebalanceInProgress => ask.who().is_some() && !matches!(ask, R::Leave { .. }),
+        E::IllegalGeneration => {
+            matches!(ask, R::Sync { .. } | R::Heartbeat { .. } | R::Commit { .. })
         }
-        (GroupRequest::Sync { .. }, GroupResponse::Sync { error, .. }) => {
-            check_code("SyncGroup", SYNC, *error)
+        E::MemberIdRequired => matches!(ask, R::Join { .. }),
+        E::RequestTimedOut => matches!(ask, R::Commit { .. }),
+        E::UnstableOffsetCommit => matches!(ask, R::Fetch { .. }),
+        E::UnknownTopicOrPartition | E::UnknownTopicId => {
+            matches!(
+                ask,
+                R::Commit { .. } | R::Fetch { .. } | R::DeleteOffsets { .. }
+            )
         }
-        (GroupRequest::Heartbeat { .. }, GroupResponse::Heartbeat { error }) => {
-            check_code("Heartbeat", SYNC, *error)
-        }
-        (GroupRequest::Commit { .. }, GroupResponse::Commit { parts }) => parts
-            .iter()
-            .filter(|(_, error)| !is_stale(*error))
-            .try_for_each(|(_, error)| check_code("OffsetCommit", COMMIT, *error)),
-        (GroupRequest::Fetch { .. }, GroupResponse::Fetch { error, parts }) => {
-            check_code("OffsetFetch", FETCH, *error)?;
-            let mut parts = parts.iter();
-            parts.try_for_each(|(.., error)| check_code("OffsetFetch", FETCH, *error))
-        }
-        _ => Ok(()),
-    }
-}
-
-fn check_code(request: &str, also: &[ErrorCode], error: i16) -> Verdict {
-    let known = |it: ErrorCode| EVERYWHERE.contains(&it) || also.contains(&it);
-    match ErrorCode::from_code(error) {
-        Some(it) if known(it) => Ok(()),
-        _ => {
-            fired!("{request} failed with error {error}, which clients do not handle for that API")
-        }
+        E::GroupIdNotFound => matches!(
+            ask,
+            R::Commit { .. } | R::Describe { .. } | R::Delete { .. } | R::DeleteOffsets { .. }
+        ),
+        E::NonEmptyGroup => matches!(ask, R::Delete { .. } | R::DeleteOffsets { .. }),
+        E::GroupSubscribedToTopic => matches!(ask, R::DeleteOffsets { .. }),
+        _ => false,
     }
 }
 
@@ -303,17 +255,16 @@ mod tests {
         passes(sync(ErrorCode::RebalanceInProgress));
         fires(
             sync(ErrorCode::CoordinatorLoadInProgress),
-            "SyncGroup failed with error 14",
+            "CoordinatorLoadInProgress",
         );
         let commit = |error: ErrorCode| {
             let ask = groups::commit(&who, 7, "");
             Rig::<KnownErrors>::new().exchange(ask, &groups::committed(error.code()))
         };
         passes(commit(ErrorCode::CoordinatorLoadInProgress));
-        fires(
-            commit(ErrorCode::KafkaStorageError),
-            "OffsetCommit failed with error 56",
-        );
+        fires(commit(ErrorCode::KafkaStorageError), "KafkaStorageError");
+        fires(commit(ErrorCode::OffsetMetadataTooLarge), "is fatal");
+        fires(commit(ErrorCode::FencedInstanceId), "is fatal");
         let heartbeat = |error: ErrorCode| {
             let ask = groups::heartbeat(&who);
             Rig::<KnownErrors>::new().exchange(ask, &groups::heard(error.code()))
@@ -321,7 +272,7 @@ mod tests {
         passes(heartbeat(ErrorCode::IllegalGeneration));
         fires(
             heartbeat(ErrorCode::CoordinatorLoadInProgress),
-            "Heartbeat failed with error 14",
+            "CoordinatorLoadInProgress",
         );
     }
 

@@ -1,0 +1,140 @@
+//! Decides whether a request itself deserves an error that clients treat as fatal.
+
+use ottla_protocol::ErrorCode as E;
+
+use crate::groups::{Commit, GroupRequest};
+use crate::history::{Ask, Batch, Named, SentRequest};
+use crate::modern;
+use crate::oracle::Scene;
+use crate::oracle::excuses::setting;
+use crate::transactions::TransactionRequest;
+
+/// The default of `message.max.bytes`.
+const MAX_BATCH_BYTES: u64 = 1_048_588;
+/// The default of `message.timestamp.after.max.ms`.
+const MAX_AHEAD_MS: i64 = 3_600_000;
+/// The most bytes that the record of a committed offset needs besides its metadata.
+const RECORD_OVERHEAD: usize = 200;
+
+/// Whether the request's sizes, timestamps, version or fields justify this error for `named`.
+pub(super) fn deserves(
+    scene: &Scene<'_>,
+    asked: &SentRequest,
+    named: Option<&Named>,
+    error: E,
+) -> bool {
+    match (&asked.ask, error) {
+        (Ask::Produce { .. }, E::UnsupportedVersion) => asked.version < 3,
+        (Ask::Produce { parts, .. }, _) => {
+            let mut own = parts.iter().filter(|(of, _)| {
+                // A response may name a topic only by its id.
+                named.is_none_or(|it| crate::ledger::same(it, of))
+            });
+            own.any(|(of, batch)| batch_deserves(scene, asked, of, batch, error))
+        }
+        (Ask::Fetch { .. }, E::UnsupportedCompressionType) => asked.version < 10,
+        (Ask::ListOffsets { parts, .. }, E::UnsupportedVersion) => {
+            let first_versions = [(-3, 7), (-4, 8), (-5, 9), (-6, 11)];
+            let is_known = |timestamp: i64| {
+                let first = first_versions.iter().find(|it| it.0 == timestamp);
+                timestamp >= -2 || first.is_some_and(|it| asked.version >= it.1)
+            };
+            parts.iter().any(|(_, timestamp)| !is_known(*timestamp))
+        }
+        (Ask::DeleteRecords { parts }, E::PolicyViolation) => {
+            parts.iter().any(|(of, _)| has_compact_policy(scene, of))
+        }
+        (
+            Ask::Transaction(TransactionRequest::Init { timeout_ms, .. }),
+            E::InvalidTransactionTimeout,
+        ) => !(1..=900_000).contains(timeout_ms),
+        (Ask::Transaction(TransactionRequest::Commit { parts, .. }), _) => {
+            commit_deserves(scene, parts, error)
+        }
+        (Ask::Group(ask), _) => group_request_deserves(scene, ask, error),
+        _ => false,
+    }
+}
+
+/// The values that a topic's config may have. A recreated topic may have another.
+fn config_values<'a>(
+    scene: &Scene<'a>,
+    of: &'a Named,
+    name: &'a str,
+) -> impl Iterator<Item = &'a str> + use<'a> {
+    let topics = scene.script.created_topics();
+    let own = topics.filter(move |(number, _)| *of.topic == format!("t{number}"));
+    let all = own.flat_map(|(_, settings)| settings);
+    all.filter(move |it| it.0 == name).map(|it| &*it.1)
+}
+
+fn has_compact_policy(scene: &Scene<'_>, of: &Named) -> bool {
+    config_values(scene, of, "cleanup.policy").any(|it| it.contains("compact"))
+}
+
+fn batch_deserves(
+    scene: &Scene<'_>,
+    asked: &SentRequest,
+    of: &Named,
+    batch: &Batch,
+    error: E,
+) -> bool {
+    let configs = |name| config_values(scene, of, name);
+    // The limits apply to the batch after the leader has compressed it again.
+    let is_rewritten = configs("compression.type").any(|it| it != "producer");
+    let exceeds = |limit: u64| is_rewritten || batch.bytes as u64 > limit;
+    let exceeds_config = |name| configs(name).flat_map(str::parse).any(exceeds);
+    match error {
+        E::MessageTooLarge => {
+            exceeds_config("max.message.bytes")
+                || exceeds(setting(scene, "message.max.bytes", MAX_BATCH_BYTES))
+        }
+        E::RecordListTooLarge => exceeds_config("internal.segment.bytes"),
+        E::InvalidRecord => {
+            let lacks_key = batch.keys.iter().any(|it| it.hash.is_none());
+            batch.wrong.is_some() || lacks_key && has_compact_policy(scene, of)
+        }
+        E::InvalidTimestamp => {
+            let latest = scene.clock.earliest(asked.at, scene.at) + MAX_AHEAD_MS;
+            batch.records.iter().any(|(_, time)| *time > latest)
+        }
+        _ => false,
+    }
+}
+
+fn group_request_deserves(scene: &Scene<'_>, ask: &GroupRequest, error: E) -> bool {
+    let is_modern = ask
+        .group()
+        .and_then(|it| modern::group_number(it))
+        .is_some();
+    match (ask, error) {
+        (_, E::FencedInstanceId) => ask.who().is_some_and(|it| it.instance.is_some()),
+        (GroupRequest::Commit { .. } | GroupRequest::Fetch { .. }, E::StaleMemberEpoch)
+        | (GroupRequest::Join { .. }, E::InconsistentGroupProtocol) => is_modern,
+        (GroupRequest::Join { session_ms, .. }, E::InvalidSessionTimeout) => {
+            let least = setting(scene, "group.min.session.timeout.ms", 6_000) as i32;
+            !(least..=1_800_000).contains(session_ms)
+        }
+        (GroupRequest::Join { .. }, E::GroupMaxSizeReached) => {
+            let mut names = scene.script.settings.keys();
+            names.any(|it| it.starts_with("group.") && it.ends_with("max.size"))
+        }
+        (GroupRequest::Commit { parts, .. }, _) => commit_deserves(scene, parts, error),
+        _ => false,
+    }
+}
+
+fn commit_deserves(scene: &Scene<'_>, parts: &[(Named, Commit)], error: E) -> bool {
+    let mut sizes = parts.iter().map(|(_, commit)| commit.metadata.len());
+    match error {
+        E::OffsetMetadataTooLarge => {
+            let most = setting(scene, "offset.metadata.max.bytes", 4_096);
+            sizes.any(|it| it as u64 > most)
+        }
+        E::InvalidCommitOffsetSize => {
+            let bytes: usize = sizes.map(|it| it + RECORD_OVERHEAD).sum();
+            bytes as u64 > setting(scene, "message.max.bytes", MAX_BATCH_BYTES)
+        }
+        _ => false,
+    }
+}
