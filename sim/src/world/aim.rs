@@ -44,6 +44,7 @@ impl World {
             if let RpcEvent::Request(key) = rpc.event {
                 self.trigger(Trigger::Request(key.code()), towards(rpc.to));
                 self.delay_if_slow(key, rpc.link);
+                self.count_request(rpc.from, key);
                 self.say(Lane::Node(rpc.from), || {
                     format!("sends {key} to node {}", rpc.to)
                 });

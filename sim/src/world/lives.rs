@@ -33,6 +33,8 @@ pub(super) struct Node {
     pub paused: Nanos,
     /// The number of consecutive turns that did nothing.
     pub restless: u32,
+    /// The second of its last request to another node, and its number of requests in that second.
+    pub requests: (u64, u32),
     /// How long the node stays down after its next exit; zero for a short random time.
     pub down: Nanos,
     /// The earliest time at which the node may start.

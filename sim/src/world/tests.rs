@@ -7,7 +7,7 @@ use ottla_machine::{Conn, Effect, Want};
 use ottla_media::{Media, Opening};
 
 use super::process::{Crash, Process, TurnOutcome};
-use super::turns::RESTLESS;
+use super::turns::{REQUEST_RATE, RESTLESS};
 use super::{Phase, World};
 use crate::agenda::Agenda;
 use crate::history::Death;
@@ -184,4 +184,15 @@ fn spinning_broker_is_a_violation() {
     };
     assert_passes(spin(RESTLESS / 2));
     assert_fails(spin(RESTLESS + 1), "rest", "consecutive turns did nothing");
+}
+
+#[test]
+fn tight_request_loop_is_a_violation() {
+    let send = |requests: u32| {
+        let mut world = calm(Arm::Contract);
+        (0..requests).for_each(|_| world.count_request(NODE, ottla_protocol::ApiKey::Fetch));
+        world
+    };
+    assert_passes(send(REQUEST_RATE));
+    assert_fails(send(REQUEST_RATE + 1), "rest", "Fetch in a tight loop");
 }

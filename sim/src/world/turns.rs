@@ -2,6 +2,7 @@
 
 use ottla_broker::{Broker, BrokerReply, LogPhase, StopReason};
 use ottla_machine::{DiskOp, Effect, Event, Level, NodeId, Output, Spent, Time};
+use ottla_protocol::ApiKey;
 
 use super::process::{Process, TurnOutcome, Watch};
 use super::{Counts, World};
@@ -13,7 +14,7 @@ use crate::net::IsrBasis;
 use crate::observer::{ClusterEvent, FollowerState, Guarantee, ReplicaState};
 use crate::oracle::{Verdict, Violation, step_budget};
 use crate::places::Partition;
-use crate::script::Nanos;
+use crate::script::{Nanos, SECOND};
 use crate::topology::{index, node_of};
 use crate::trace::{Hash, Lane, Lines};
 use crate::{node_config, on_disk};
@@ -24,6 +25,8 @@ const SWEEP: u64 = 1_500;
 const OPERATIONS: usize = 10_000;
 /// The most consecutive turns that may do nothing visible. Long work is done in slices.
 pub(super) const RESTLESS: u32 = 300;
+/// The most requests that a node may send to others in a second. No workload comes near it.
+pub(super) const REQUEST_RATE: u32 = 10_000;
 
 /// Watches a process during one turn.
 struct Watcher<'a> {
@@ -34,6 +37,8 @@ struct Watcher<'a> {
     lines: &'a mut Lines,
     /// The last state of each replica that the turn has touched.
     replicas: Vec<ReplicaState>,
+    /// Their states after each settle, in order. One commit can cause another within a turn.
+    history: Vec<ReplicaState>,
     /// Those that do not lead, including closing ones and those being deleted.
     followers: Vec<FollowerState>,
     verdict: Verdict,
@@ -50,6 +55,13 @@ fn proposals(broker: &Broker, now: Time) -> impl Iterator<Item = ClusterEvent> {
         };
         ClusterEvent::IsrProposed(basis, it.isr.iter().map(|it| (it.node, it.epoch)).collect())
     })
+}
+
+/// Keeps the states in which a replica had the role and the epoch that it has in `last`.
+fn of_current_epochs(mut history: Vec<ReplicaState>, last: &[ReplicaState]) -> Vec<ReplicaState> {
+    let term = |it: &ReplicaState| (it.partition, it.leader_epoch);
+    history.retain(|state| last.iter().any(|it| term(it) == term(state)));
+    history
 }
 
 impl Watch for Watcher<'_> {
@@ -104,7 +116,9 @@ impl Watch for Watcher<'_> {
                 });
             }
             self.replicas.retain(|it| it.partition != partition);
-            self.replicas.extend(ReplicaState::of(&replica));
+            let state = ReplicaState::of(&replica);
+            self.replicas.extend(state);
+            self.history.extend(state);
         }
         self.stepped(spent)
     }
@@ -175,6 +189,7 @@ impl World {
             hash: &mut self.hash,
             lines: &mut self.lines,
             replicas: Vec::new(),
+            history: Vec::new(),
             followers: Vec::new(),
             verdict: Ok(()),
         };
@@ -182,6 +197,7 @@ impl World {
         let turned = process.turn(clocks, &mut self.around.outside(now, life), &mut watcher);
         let sweeps = process.turns.is_multiple_of(SWEEP);
         let (replicas, followers, verdict) = (watcher.replicas, watcher.followers, watcher.verdict);
+        let history = of_current_epochs(watcher.history, &replicas);
         let proposals: Vec<_> = proposals(&process.broker, clocks.mono).collect();
         self.note_failures();
         if self.node(id).replayed.is_some() {
@@ -205,7 +221,7 @@ impl World {
         for event in proposals {
             self.tell(Lane::Cluster, id, &Seen::Cluster(&event));
         }
-        self.observe(id, &replicas, &followers);
+        self.observe(id, &history, &followers);
         self.judge(id, |oracles, stage| oracles.settled(stage, &replicas));
         if sweeps {
             self.judge(id, |oracles, stage| oracles.sweep(stage));
@@ -298,6 +314,17 @@ impl World {
                     .is_empty()
         }) {
             truth.missed_below = truth.expirable_below;
+        }
+    }
+
+    /// Fails the run if a node retries without a backoff. Such a run could take many minutes.
+    pub(super) fn count_request(&mut self, id: NodeId, key: ApiKey) {
+        let (second, requests) = (self.now / SECOND, &mut self.nodes[index(id)].requests);
+        let before = if requests.0 == second { requests.1 } else { 0 };
+        *requests = (second, before + 1);
+        if before >= REQUEST_RATE {
+            let what = format!("node {id} sends {key} in a tight loop");
+            self.fail(Violation::new("rest", what));
         }
     }
 
