@@ -158,7 +158,7 @@ fn known_topics(scene: &Scene<'_>) -> Vec<(NodeId, Offset, Uuid)> {
         if let Some(image) = node.broker.and_then(Broker::committed_image)
             && scene.observer.losses[index(node.id)].is_none()
         {
-            let lasting = image.topics().filter(|it| !may_shrink(scene, &it.name));
+            let lasting = image.topics().filter(|it| !may_be_deleted(scene, &it.name));
             known.extend(lasting.map(|it| (node.id, image.offset, it.id)));
         }
     }
@@ -204,14 +204,21 @@ fn durable_end(log: &CommittedLog, node: &NodeView<'_>) -> i64 {
         .map_or(0, |()| log.end())
 }
 
+fn may_be_deleted(scene: &Scene<'_>, name: &str) -> bool {
+    let deletes = |op: &Operation| match op {
+        Operation::DeleteTopic { topic, .. } => name == format!("t{topic}"),
+        _ => false,
+    };
+    scene.script.deleted_by_users().any(|it| it == name) || scene.script.operations().any(deletes)
+}
+
 /// Whether a replica of this topic may legitimately lose batches in the middle, or be deleted.
 fn may_shrink(scene: &Scene<'_>, name: &str) -> bool {
     let is_it = |topic: &u32| name == format!("t{topic}");
     name.starts_with("__")
         || scene.ledger.compacted.contains(name)
-        || scene.script.deleted_by_users().any(|it| it == name)
+        || may_be_deleted(scene, name)
         || scene.script.operations().any(|op| match op {
-            Operation::DeleteTopic { topic, .. } => is_it(topic),
             Operation::Reassign { place, .. } => is_it(&place.topic),
             Operation::CreateTopic {
                 topic, settings, ..
