@@ -30,7 +30,7 @@ const MEMBER_EPOCH_SINCE: i16 = 9;
 const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 
 /// Exceeds the default `offset.metadata.max.bytes`.
-const TOO_LONG: usize = 5_000;
+const TOO_LONG: u32 = 5_000;
 /// The longest commit metadata that the protocol can encode, less the request's number.
 const MAX_METADATA: u64 = 32_000;
 
@@ -82,7 +82,7 @@ impl Client {
                     return;
                 };
                 let mut stream = self.stream(number);
-                pending.long = stream.one_in(32);
+                pending.padding = stream.one_in(32).then_some(TOO_LONG);
                 let mut task = self.task(number, until, TaskKind::Commit(pending));
                 task.not_before = now + late;
                 self.enqueue(task);
@@ -91,8 +91,10 @@ impl Client {
                 group,
                 places,
                 ahead,
+                padding,
             } => {
-                let pending = self.standalone_commit(*group, places, *ahead);
+                let mut pending = self.standalone_commit(*group, places, *ahead);
+                pending.padding = *padding;
                 self.enqueue_new(number, until, TaskKind::Commit(pending));
             }
             Operation::KnockAtGroup { .. }
@@ -130,7 +132,7 @@ impl Client {
         (!offsets.is_empty()).then_some(PendingCommit {
             who,
             offsets,
-            long: false,
+            padding: None,
         })
     }
 
@@ -150,7 +152,7 @@ impl Client {
         PendingCommit {
             offsets: offsets.collect(),
             who: non_member(group_name(group)),
-            long: false,
+            padding: None,
         }
     }
 
@@ -337,12 +339,9 @@ impl Client {
         let version = self.version(ApiKey::OffsetCommit, &mut task.stream, least, most);
         let frame = self.frame(ApiKey::OffsetCommit, version);
         let mut metadata = format!("{:x}", self.number(frame));
-        let padding = match self.me().padding {
-            _ if pending.long => TOO_LONG,
-            0 => 0,
-            most => task.stream.size(1, u64::from(most).min(MAX_METADATA)) as usize,
-        };
-        metadata.extend(std::iter::repeat_n('.', padding));
+        let padding = pending.padding;
+        let padding = padding.unwrap_or_else(|| self.commit_padding(&mut task));
+        metadata.extend(std::iter::repeat_n('.', padding as usize));
         let metadata: Arc<str> = metadata.into();
         let named = self.topics.all_named(&places, version >= 10);
         let parts = named.into_iter().zip(pending.offsets);
@@ -355,6 +354,14 @@ impl Client {
         let ask = Ask::Group(GroupRequest::Commit { who, parts });
         self.send_request(task, frame, ask, bytes, 0);
         Sent::Done
+    }
+
+    /// A random length for the padding of a commit's metadata.
+    pub(super) fn commit_padding(&self, task: &mut Task) -> u32 {
+        match self.me().padding {
+            0 => 0,
+            most => task.stream.size(1, u64::from(most).min(MAX_METADATA)) as u32,
+        }
     }
 
     /// Sends a group request that needs no membership.

@@ -110,6 +110,6 @@ pub(crate) struct Produce {
 pub(crate) struct PendingCommit {
     pub who: Who,
     pub offsets: Vec<(Place, i64)>,
-    /// Whether to send metadata that exceeds the broker's limit.
-    pub long: bool,
+    /// The padding of the metadata, if it is not random.
+    pub padding: Option<u32>,
 }

@@ -271,9 +271,10 @@ impl Client {
         let version = self.version(ApiKey::TxnOffsetCommit, &mut task.stream, least, most);
         let frame = self.frame(ApiKey::TxnOffsetCommit, version);
         let group = spec.group();
+        let padding = ".".repeat(self.commit_padding(&mut task) as usize);
         let commit = Commit {
             offset: of.name.1.into(),
-            metadata: format!("x{}.{}", of.name.0, of.name.1).into(),
+            metadata: format!("x{}.{}{padding}", of.name.0, of.name.1).into(),
         };
         let named = self.topics.all_named(places, version > OLDER_COMMIT + 1);
         let parts: Vec<_> = named.into_iter().map(|it| (it, commit.clone())).collect();

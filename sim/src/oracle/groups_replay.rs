@@ -149,6 +149,7 @@ mod tests {
             group: 2,
             places: vec![PLACE],
             ahead,
+            padding: None,
         }
     }
 

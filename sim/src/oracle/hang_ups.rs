@@ -1,10 +1,12 @@
-//! A node does not close a connection while a request is in flight, however long that takes.
+//! A node does not close a connection while a request is in flight, however long that takes. It
+//! does not respond to a request above `socket.request.max.bytes`.
 //!
 //! The exceptions are:
 //! - The node is shutting down, has crashed, or is affected by another fault in the atlas.
 //! - The request may have crossed the close of an idle connection.
 //! - The connection has never been served, so it may exceed `max.connections`.
-//! - It carried a request that is rejected by closing: acks=0, or a Produce version below 3.
+//! - It carried a request that is rejected by closing: acks=0, a Produce version below 3, or one
+//!   that is too large.
 //! - An older controller may lack the version of a forwarded request. Kafka closes then too.
 //! - A disk stall may have blocked the response for the idle timeout. The node cannot distinguish
 //!   that from a client that does not read.
@@ -16,9 +18,10 @@ use bytes::Bytes;
 
 use super::excuses::{has_small_request_queue, setting, turns};
 use super::{Oracle, Scene, Verdict, require};
-use crate::groups::GroupRequest;
-use crate::history::{Ask, Seen, SentRequest};
+use crate::groups::{Commit, GroupRequest};
+use crate::history::{Ask, Named, Seen, SentRequest};
 use crate::script::{MS, Nanos};
+use crate::transactions::TransactionRequest;
 
 #[derive(Clone, Debug, Default)]
 pub struct HangUps {
@@ -34,13 +37,23 @@ const NAME: &str = "hang-ups";
 const PRODUCE_SINCE: i16 = 3;
 /// The default of `connections.max.idle.ms`.
 const IDLE: u64 = 600_000;
+/// The default of `socket.request.max.bytes`.
+const MAX_REQUEST_BYTES: u64 = 100 << 20;
+/// The most bytes that a Produce request for one partition has besides its batch.
+const PRODUCE_OVERHEAD: u64 = 100;
 
 impl Oracle for HangUps {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        let exceeds_limit = |asked: &SentRequest, overhead: u64| {
+            let limit = setting(scene, "socket.request.max.bytes", MAX_REQUEST_BYTES);
+            payload_bytes(asked) + overhead > limit
+        };
         match seen {
             Seen::SentRequest(asked) => {
                 if let Ask::Produce { acks, .. } = &asked.ask
-                    && (*acks == 0 || asked.version < PRODUCE_SINCE)
+                    && (*acks == 0
+                        || asked.version < PRODUCE_SINCE
+                        || exceeds_limit(asked, PRODUCE_OVERHEAD))
                 {
                     self.ended.insert(asked.link);
                 }
@@ -48,7 +61,11 @@ impl Oracle for HangUps {
             }
             Seen::Answered(asked, _) => {
                 self.served.insert(asked.link, scene.at);
-                Ok(())
+                require!(
+                    !matches!(asked.ask, Ask::Produce { .. }) || !exceeds_limit(asked, 0),
+                    "request #{} exceeds socket.request.max.bytes, but got a response",
+                    asked.number
+                )
             }
             Seen::HungUp { open, .. } => match open.first() {
                 Some(oldest) => self.check(scene, oldest),
@@ -96,15 +113,21 @@ fn stuck(scene: &Scene<'_>, age: Nanos) -> bool {
 
 /// The worst-case time for the request to arrive and a close to travel back.
 fn round_trip(scene: &Scene<'_>, asked: &SentRequest) -> Nanos {
+    let weather = &scene.script.weather;
+    weather.travel(payload_bytes(asked) + 500) + weather.travel(0) + 100 * MS + turns(scene)
+}
+
+/// The size of a request's batches, or an estimate of its other variable data.
+fn payload_bytes(asked: &SentRequest) -> u64 {
     let bytes = match &asked.ask {
         Ask::Produce { parts, .. } => parts.iter().map(|(_, batch)| batch.bytes).sum(),
         Ask::Fetch { wanted, .. } => 100 * wanted.len(),
         Ask::ListOffsets { parts, .. } => 50 * parts.len(),
         Ask::Group(ask) => group_request_bytes(ask),
+        Ask::Transaction(TransactionRequest::Commit { parts, .. }) => commit_bytes(parts),
         _ => 0,
     };
-    let weather = &scene.script.weather;
-    weather.travel(bytes as u64 + 500) + weather.travel(0) + 100 * MS + turns(scene)
+    bytes as u64
 }
 
 /// The approximate size of a group request, in bytes.
@@ -114,12 +137,13 @@ fn group_request_bytes(ask: &GroupRequest) -> usize {
     match ask {
         GroupRequest::Join { protocols, .. } => words(protocols),
         GroupRequest::Sync { assignments, .. } => words(assignments),
-        GroupRequest::Commit { parts, .. } => {
-            let each = parts.iter().map(|(_, commit)| 50 + commit.metadata.len());
-            each.sum()
-        }
+        GroupRequest::Commit { parts, .. } => commit_bytes(parts),
         _ => 0,
     }
+}
+
+fn commit_bytes(parts: &[(Named, Commit)]) -> usize {
+    parts.iter().map(|(_, it)| 50 + it.metadata.len()).sum()
 }
 
 #[cfg(test)]
@@ -155,6 +179,25 @@ mod tests {
         passes(rig.exchange(Ask::ApiVersions, &rig::VERSIONS));
         rig.at += SECOND;
         passes(close(&mut rig, &[]));
+    }
+
+    #[test]
+    fn only_an_oversized_request_closes_its_connection() {
+        let (topic, batch) = (rig::topic("t0", 1), rig::batch(1, 2));
+        let limited = |limit: usize| {
+            let mut rig = Rig::<HangUps>::with("socket.request.max.bytes", &limit.to_string());
+            passes(rig.exchange(Ask::ApiVersions, &rig::VERSIONS));
+            rig
+        };
+        let closed = |mut rig: Rig<HangUps>| {
+            let asked = rig.ask(rig::produce(&topic, &batch, -1));
+            rig.at += SECOND;
+            close(&mut rig, &[Arc::new(asked)])
+        };
+        passes(closed(limited(batch.bytes - 1)));
+        fires(closed(limited(batch.bytes + 100)), "closed by the node");
+        let mut rig = limited(batch.bytes - 1);
+        fires(rig.produce(&topic, &batch, 0), "but got a response");
     }
 
     #[test]

@@ -348,6 +348,9 @@ pub enum Operation {
         group: u32,
         places: Vec<Place>,
         ahead: i64,
+        /// The padding of each partition's metadata, instead of a random one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        padding: Option<u32>,
     },
     /// Fetches the committed offsets of `places`, or all the group's offsets.
     FetchOffsets {

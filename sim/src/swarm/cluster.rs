@@ -11,11 +11,10 @@ use crate::script::{
 pub(super) const STARTUP: Nanos = 2 * SECOND;
 
 /// Settings that make rare things common. Each is left alone in half of the seeds.
-const UNUSUAL: [(&str, &[&str]); 6] = [
+const UNUSUAL: [(&str, &[&str]); 5] = [
     ("replica.fetch.max.bytes", &["2000", "20000"]),
     ("replica.fetch.response.max.bytes", &["3000", "50000"]),
     ("replica.fetch.wait.max.ms", &["200", "1000"]),
-    ("metadata.max.retention.bytes", &["1000", "5000"]),
     ("broker.fast.failover.enable", &["true", "false"]),
     (
         "transaction.abort.timed.out.transaction.cleanup.interval.ms",
@@ -224,7 +223,7 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
         }
     }
     // Only a configured id lets two histories share it.
-    if stream.one_in(3) || script.topology.exceeds_tolerance && !stream.one_in(3) {
+    if stream.one_in(3) || script.topology.exceeds_tolerance && stream.one_in(3) {
         script
             .settings
             .insert("cluster.id".to_owned(), "b3R0bGEtc2ltdWxhdGlvbg".to_owned());
@@ -247,10 +246,9 @@ fn add_chores(
     topology: &Topology,
     settings: &mut Vec<(&str, u64)>,
 ) {
-    let tests_snapshots = focus == Focus::Metadata || topology.exceeds_tolerance;
     let one_in = match focus {
-        Focus::Metadata if topology.exceeds_tolerance => 1,
-        _ if tests_snapshots => 2,
+        _ if topology.exceeds_tolerance => 1,
+        Focus::Metadata => 2,
         _ => 8,
     };
     if stream.one_in(one_in) {
@@ -258,7 +256,6 @@ fn add_chores(
         settings.extend([
             ("internal.metadata.log.segment.bytes", bytes),
             ("metadata.log.max.record.bytes.between.snapshots", bytes),
-            ("metadata.max.retention.bytes", bytes),
         ]);
     }
     if matches!(focus, Focus::Coordinators | Focus::Groups) && stream.coin() {
@@ -288,6 +285,9 @@ fn vary_topics(stream: &mut Stream, focus: Focus, script: &mut Script, usual: u6
         _ => 3,
     };
     let (varies, allows_unclean) = (stream.one_in(3), stream.one_in(10));
+    if compacts {
+        script.settings.remove("log.cleaner.enable");
+    }
     for op in script.clients.iter_mut().flat_map(|client| &mut client.ops) {
         let Operation::CreateTopic {
             topic,
@@ -302,6 +302,8 @@ fn vary_topics(stream: &mut Stream, focus: Focus, script: &mut Script, usual: u6
         *partitions = (*partitions).min(most_partitions);
         if compacts {
             let own = [
+                // Commits, and with them compaction, continue while a replica is away.
+                ("min.insync.replicas", (usual - 1).clamp(1, 2).to_string()),
                 ("cleanup.policy", "compact".to_owned()),
                 (
                     "internal.segment.bytes",
@@ -313,7 +315,7 @@ fn vary_topics(stream: &mut Stream, focus: Focus, script: &mut Script, usual: u6
             settings.retain(|(name, _)| own.iter().all(|(other, _)| other != name));
             settings.extend(own.map(|(name, value)| (name.to_owned(), value)));
         }
-        if varies && stream.coin() {
+        if varies && !compacts && stream.coin() {
             *replicas = stream.within(usual.min(2), usual) as i16;
             let padding = if stream.one_in(4) { " " } else { "" };
             settings.push((
@@ -331,19 +333,18 @@ fn vary_topics(stream: &mut Stream, focus: Focus, script: &mut Script, usual: u6
 }
 
 /// Adds a client with these operations.
-pub(super) fn add_client(script: &mut Script, idempotent: bool, mut ops: Vec<(Nanos, Operation)>) {
+pub(super) fn add_client(
+    script: &mut Script,
+    idempotent: bool,
+    mut ops: Vec<(Nanos, Operation)>,
+) -> &mut ClientScript {
     ops.sort_by_key(|(at, _)| *at);
     let ops = (1..)
         .zip(ops)
         .map(|(number, (at, what))| TimedOp { at, number, what });
-    script.clients.push(ClientScript {
-        id: script
-            .clients
-            .iter()
-            .map(|client| client.id)
-            .max()
-            .unwrap_or(0)
-            + 1,
+    let last_id = script.clients.iter().map(|client| client.id).max();
+    script.clients.push_mut(ClientScript {
+        id: last_id.unwrap_or(0) + 1,
         idempotent,
         in_flight: 3,
         versions: Versions::Newest,
@@ -354,7 +355,7 @@ pub(super) fn add_client(script: &mut Script, idempotent: bool, mut ops: Vec<(Na
         listener: 0,
         padding: 0,
         ops: ops.collect(),
-    });
+    })
 }
 
 /// The partitions of the topics that the script creates.

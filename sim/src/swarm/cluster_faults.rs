@@ -12,7 +12,7 @@ use crate::draw::Stream;
 use crate::node_config;
 use crate::script::{
     Aim, BreakHow, Chance, Direction, Fault, MS, Nanos, SECOND, Script, Target, TimedFault,
-    Trigger, US,
+    Trigger, US, is_compacted,
 };
 
 /// Kinds of fault. Each is off in half of the seeds.
@@ -145,10 +145,14 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
 /// Thins out the faults that were generated for one node, and aims them at all.
 fn spread(stream: &mut Stream, script: &mut Script) {
     let (rate, nodes) = (stream.size(4, 32), script.topology.nodes.len() as u64);
+    // Corruption that startup may not notice ends most checks, so it is rarer than `LoseReplica`.
+    let corrupts_logs = stream.one_in(4);
     script.faults.retain(|fault| match &fault.what {
         Fault::Visit { .. } | Fault::Wipe => false,
-        // `LoseReplica` corrupts records, and expects the cluster to repair them.
-        Fault::Damage(damage) => !matches!(damage.target, Target::Segment | Target::LeaderEpochs),
+        Fault::Damage(it) if matches!(it.target, Target::Segment | Target::LeaderEpochs) => {
+            corrupts_logs && stream.one_in(4)
+        }
+        Fault::Damage(_) => true,
         _ => stream.one_in(rate),
     });
     for fault in &mut script.faults {
@@ -337,6 +341,15 @@ impl Generator<'_> {
             let at = self.stream.within(STARTUP, horizon);
             self.add(at, aim, Fault::Kill { effects: None }).down =
                 self.stream.size(4 * SECOND, horizon);
+        }
+        // A broker is away for maintenance for longer than tombstones are retained.
+        let has_compaction = script.created_topics().any(|(_, it)| is_compacted(it));
+        if self.focus == Focus::Replication && has_compaction && !self.stream.one_in(4) {
+            let (patience, power) = (30 * SECOND, false);
+            let at = self.stream.within(STARTUP, horizon / 2);
+            let last = Aim::Node(self.nodes as i32);
+            self.add(at, last, Fault::Stop { patience, power }).down =
+                self.stream.within(horizon / 3, horizon / 2);
         }
         // One or two kinds of request fail or stall again and again.
         for _ in 0..self.stream.below(3) + u64::from(self.focus == Focus::Transactions) {

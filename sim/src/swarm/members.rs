@@ -372,6 +372,7 @@ fn non_member_ops(
                     group,
                     places,
                     ahead: stream.size(1, 100) as i64,
+                    padding: None,
                 }
             }
             3 if features.queries => Operation::DescribeGroup { group },

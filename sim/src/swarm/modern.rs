@@ -362,6 +362,7 @@ fn operator_ops(stream: &mut Stream, groups: &[Group], horizon: Nanos) -> Vec<(N
                 group: number,
                 places: vec![place(stream)],
                 ahead: 1,
+                padding: None,
             },
             _ => describe(group),
         };

@@ -3,7 +3,10 @@
 
 use super::cluster::{Focus, STARTUP, add_client, partitions};
 use crate::draw::Stream;
-use crate::script::{ConfigResource, MS, Nanos, Operation, Place, SECOND, Script, US, Versions};
+use crate::script::{
+    Aim, ConfigResource, Fault, MS, Nanos, Operation, Place, SECOND, Script, TimedFault, US,
+    Versions,
+};
 
 /// Configs that may change at any time without deleting data: the topic's name, the broker's name,
 /// and the range of values.
@@ -74,10 +77,29 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
     };
     for first in 0..clients.min(ops.len()) {
         let own = ops[first..].iter().step_by(clients).cloned();
-        add_client(script, false, own.collect());
-        if let Some(operator) = script.clients.last_mut().filter(|_| stream.one_in(4)) {
+        let operator = add_client(script, false, own.collect());
+        if stream.one_in(4) {
             operator.versions = Versions::Drawn;
         }
+    }
+    reconfigure_after_quorum_loss(stream, script);
+}
+
+/// Adds automation that keeps changing configs after all voters have lost their disks. Their new
+/// history then outgrows the one that the other nodes know.
+fn reconfigure_after_quorum_loss(stream: &mut Stream, script: &mut Script) {
+    let is_loss = |it: &&TimedFault| it.aim == Aim::Voters && it.what != Fault::Backup;
+    let Some(lost_at) = script.faults.iter().filter(is_loss).map(|it| it.at).min() else {
+        return;
+    };
+    for _ in 0..4 {
+        let mut at = stream.within(lost_at, script.horizon);
+        let changes = (0..stream.size(10, 100)).map(|_| {
+            at += stream.size(MS, 20 * MS);
+            (at, alter_config(stream, script, &[]))
+        });
+        let changes = changes.collect();
+        add_client(script, false, changes);
     }
 }
 

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::cluster::Focus;
+use super::cluster::{Focus, STARTUP, add_client, partitions};
 use crate::draw::Stream;
-use crate::script::{Operation, Script};
+use crate::script::{ClientScript, Operation, Place, Script};
 
 /// Sizes at which the broker handles a batch differently: in its tail cache, as a file range, in
 /// one read or several, and the default limit.
@@ -14,6 +14,12 @@ const THRESHOLDS: [u64; 6] = [4 << 10, 8 << 10, 16 << 10, 64 << 10, 256 << 10, 1
 const BUDGET: u64 = 3 << 20;
 /// The most transactional ids that a run makes long, each with its own length.
 const LONG_IDS: usize = 4;
+/// The most padding of a client's subscription. One member of a run may have more.
+const PADDING: u64 = 100_000;
+/// A `socket.request.max.bytes` that the other requests of a run stay below.
+const REQUEST_LIMIT: u64 = BUDGET + (1 << 20);
+/// The topic, its partitions and the group of the commits that can fill a batch.
+const WIDE: (u32, i32, u32) = (90, 34, 90);
 
 pub(super) fn enlarge(stream: &mut Stream, focus: Focus, script: &mut Script) {
     for name in ["message.max.bytes", "queued.max.request.bytes"] {
@@ -31,7 +37,7 @@ pub(super) fn enlarge(stream: &mut Stream, focus: Focus, script: &mut Script) {
         client.padding = if stream.one_in(4) {
             0
         } else {
-            size(stream, 200, 100_000) as u32
+            size(stream, 200, PADDING) as u32
         };
         for op in &mut client.ops {
             match &mut op.what {
@@ -68,6 +74,85 @@ pub(super) fn enlarge(stream: &mut Stream, focus: Focus, script: &mut Script) {
             }
         }
     }
+    if script.clients.iter().any(is_member) {
+        match stream.below(8) {
+            0 => enlarge_member(stream, script),
+            1 => add_wide_commits(stream, script),
+            _ => {}
+        }
+    }
+    if stream.one_in(12) {
+        add_largest_requests(stream, script);
+    }
+}
+
+fn is_member(client: &ClientScript) -> bool {
+    let mut ops = client.ops.iter();
+    ops.any(|op| matches!(op.what, Operation::JoinGroup { .. }))
+}
+
+/// Gives one member a subscription that nearly fills its group's record.
+fn enlarge_member(stream: &mut Stream, script: &mut Script) {
+    // Rebalances must still complete within the members' timeouts.
+    (script.weather.segment, script.weather.socket) = (256 << 10, 4 << 20);
+    let members = script.clients.iter_mut().filter(|it| is_member(it));
+    let mut members: Vec<_> = members.collect();
+    members.iter_mut().for_each(|it| it.padding = 0);
+    let chosen = stream.below(members.len() as u64) as usize;
+    members[chosen].padding = stream.within(2 * PADDING, 1_040_000) as u32;
+}
+
+/// Adds commits for many partitions, on both sides of the batch limit.
+fn add_wide_commits(stream: &mut Stream, script: &mut Script) {
+    let (topic, partitions, group) = WIDE;
+    let create = Operation::CreateTopic {
+        topic,
+        partitions,
+        replicas: 0,
+        settings: Vec::new(),
+    };
+    let mut ops = vec![(STARTUP / 2, create)];
+    for _ in 0..stream.within(1, 4) {
+        let commit = Operation::CommitAlone {
+            group,
+            places: (0..partitions).map(|it| Place::new(topic, it)).collect(),
+            ahead: 1,
+            padding: Some(match stream.coin() {
+                true => stream.within(30_600, 30_900) as u32,
+                false => stream.size(1_000, 32_000) as u32,
+            }),
+        };
+        let at = stream.within(STARTUP / 2, script.horizon);
+        let places = None;
+        ops.extend([
+            (at, commit),
+            (at, Operation::FetchOffsets { group, places }),
+        ]);
+    }
+    add_client(script, false, ops);
+}
+
+/// Adds Produce requests on both sides of the request limit.
+fn add_largest_requests(stream: &mut Stream, script: &mut Script) {
+    let mut plain = partitions(script).into_iter().filter(|it| it.topic < 100);
+    let Some(place) = plain.next() else {
+        return;
+    };
+    let limit = REQUEST_LIMIT.to_string();
+    (script.settings).insert("socket.request.max.bytes".to_owned(), limit);
+    let mut produce = |bytes: u64| {
+        let produce = Operation::Produce {
+            places: vec![place],
+            acks: -1,
+            records: 1,
+            bytes: (bytes + stream.below(100)) as u32,
+            codec: 0,
+            skew: 0,
+        };
+        (stream.within(STARTUP / 2, script.horizon), produce)
+    };
+    let ops = vec![produce(REQUEST_LIMIT - 200), produce(REQUEST_LIMIT - 50)];
+    add_client(script, false, ops).retries = 0;
 }
 
 /// A size of any magnitude in this range, or one next to a threshold.

@@ -397,7 +397,7 @@ fn begins(ask: &Ask) -> Option<Name> {
 /// The transaction that a commit's metadata names.
 fn name_of(metadata: &str) -> Option<Name> {
     let (client, op) = metadata.strip_prefix('x')?.split_once('.')?;
-    Some((client.parse().ok()?, op.parse().ok()?))
+    Some((client.parse().ok()?, op.trim_end_matches('.').parse().ok()?))
 }
 
 /// Checks that a transaction has ended, with the same allowed outcome everywhere.
