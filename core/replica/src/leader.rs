@@ -176,9 +176,9 @@ impl Leader {
         self.joining.values().map(|(_, until)| *until).max()
     }
 
-    /// Stops tracking the non-members whose brokers are fenced or shutting down. The controller
-    /// would reject any proposal that includes one, which would keep other replicas out too. An ISR
-    /// member stays until the controller removes it.
+    /// Stops tracking the non-members whose brokers are fenced, shutting down or unregistered. The
+    /// controller would reject any proposal that includes one, which would keep other replicas out
+    /// too. An ISR member stays until the controller removes it.
     pub fn forget_non_members(&mut self, is_inactive: impl Fn(NodeId) -> bool) {
         let stays = |node| self.promised.contains(node) || !is_inactive(node);
         self.followers.retain(stays);
@@ -274,6 +274,11 @@ impl Leader {
     /// Whether a proposal is unresolved, so the ISR may have changed without this leader knowing.
     pub fn has_proposal(&self) -> bool {
         self.proposed.is_some()
+    }
+
+    /// Whether a proposal has no outcome yet. The image may have resolved it already.
+    pub fn awaits_outcome(&self) -> bool {
+        self.in_flight
     }
 
     /// The latest partition epoch known to this leader.

@@ -282,8 +282,7 @@ pub(crate) fn record_fetch(
         false => FetchEffect::Recorded,
     };
     leader.forget_non_members(|node| {
-        let broker = image.and_then(|it| it.broker(node));
-        broker.is_some_and(|it| !it.is_active())
+        image.is_some_and(|image| image.broker(node).is_none_or(|it| !it.is_active()))
     });
     leader.on_log_start(follower.node, read.log_start);
     effect

@@ -12,14 +12,19 @@ use crate::peers::log_bounds::LogBounds;
 use crate::security_config::Destination;
 
 impl Broker {
-    /// Sends a replica fetch to its leader, or fails it if the leader's address is unknown.
+    /// Sends a replica fetch to its leader, or fails it if the leader's address is unknown or this
+    /// broker is not registered.
     pub(super) fn replicate(&mut self, now: Now, round: FetchRound) {
         let image = Arc::clone(&self.image);
         let context = &self.front_mut().context;
         let node = context.config.node_id;
-        let epoch = image.broker(node).map_or(-1, |broker| broker.epoch);
         let at = cluster::inter_broker_endpoint(&context.config, &image, round.leader);
         let fetch = self.peers_mut().fetch_for(round);
+        // A fetch without a broker epoch would vouch for this broker's next process too (KIP-903).
+        let Some(epoch) = image.broker(node).map(|broker| broker.epoch) else {
+            let failed = ShardCommand::Fetched(fetch.leader, fetch.number, None);
+            return self.command_shard(now, failed);
+        };
         match at {
             Some(at) => {
                 let incarnation = image.broker(fetch.leader).map_or(-1, |broker| broker.epoch);

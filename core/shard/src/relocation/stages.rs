@@ -252,8 +252,9 @@ impl Relocator<'_> {
         let replica = partition
             .replica_mut()
             .expect("an open partition has a log");
-        // The reopened leader takes its ISR from the image, so the image must be current.
-        let is_current = |it: &Leader| !it.has_proposal();
+        // The reopened leader takes its ISR from the image, so the image must be current. It would
+        // also take the outcome of an earlier proposal for that of its own.
+        let is_current = |it: &Leader| !it.has_proposal() && !it.awaits_outcome();
         let action = if replica.awaited().is_none() && replica.leader().is_none_or(is_current) {
             it.stage = RelocationStage::Closing;
             replica.log_mut().stop(now, fx);

@@ -4,7 +4,7 @@ use ottla_media::Media;
 use ottla_shard::{IsrOutcome, ShardCommand};
 
 use crate::cluster::Cluster;
-use crate::relocations::setting;
+use crate::relocations::{place, setting};
 use crate::reopening::start_move;
 use crate::replication::replicating;
 use crate::world::{SECOND, Setting, World, at, partition};
@@ -12,6 +12,7 @@ use crate::world::{SECOND, Setting, World, at, partition};
 #[test]
 fn isr_shrinks_on_lag_and_expands_on_catch_up() {
     let mut world = World::new(Setting::clean(2));
+    world.cluster.broker(2, "");
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
     let mut world = world.up();
     let ticket = world.produce(1, 0, -1, "held up");
@@ -125,4 +126,33 @@ fn proposal_is_not_forgotten_during_a_move_between_log_directories() {
         // A leader that had lost its unresolved proposal would make another.
         assert_eq!(world.wishes.len(), 1, "after {turns} turns");
     }
+}
+
+#[test]
+fn move_between_log_directories_waits_for_the_outcome_of_a_proposal() {
+    let mut cluster = Cluster::new();
+    cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+    let mut world = World::over(Media::new(1 << 30), cluster, setting(1)).up();
+    world.produce(1, 0, 1, "node 2 never fetches this");
+    world.pass(60_000);
+    let proposal = world.wishes.pop().expect("node 2 lags");
+    // The image overtakes the controller's response.
+    world.cluster.isr(1, 0, &[1]);
+    world.follow();
+    start_move(&mut world, SECOND, 0);
+    (0..3).for_each(|_| world.pass(5_000));
+    assert_ne!(place(&mut world).0, SECOND);
+    let (id, epoch) = (proposal.partition, proposal.leader_epoch);
+    world.ask(ShardCommand::Altered(id, epoch, IsrOutcome::Granted(1)));
+    (0..3).for_each(|_| world.pass(5_000));
+    assert_eq!(place(&mut world).0, SECOND);
+}
+
+#[test]
+fn unregistered_broker_is_not_proposed() {
+    let mut world = World::new(Setting::clean(10));
+    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1]);
+    let mut world = world.up();
+    world.answer_read(replicating(2, 0)).expect("an answer");
+    assert_eq!(world.wishes, []);
 }
