@@ -42,7 +42,9 @@ pub(super) fn deserves(
             parts.iter().any(|(_, timestamp)| !is_known(*timestamp))
         }
         (Ask::DeleteRecords { parts }, E::PolicyViolation) => {
-            parts.iter().any(|(of, _)| has_compact_policy(scene, of))
+            let policies = |of| config_values(scene, of, "cleanup.policy");
+            let mut all = parts.iter().flat_map(|(of, _)| policies(of));
+            all.any(|it| it == "compact")
         }
         (
             Ask::Transaction(TransactionRequest::Init { timeout_ms, .. }),
@@ -68,10 +70,6 @@ fn config_values<'a>(
     all.filter(move |it| it.0 == name).map(|it| &*it.1)
 }
 
-fn has_compact_policy(scene: &Scene<'_>, of: &Named) -> bool {
-    config_values(scene, of, "cleanup.policy").any(|it| it.contains("compact"))
-}
-
 fn batch_deserves(
     scene: &Scene<'_>,
     asked: &SentRequest,
@@ -82,7 +80,12 @@ fn batch_deserves(
     let configs = |name| config_values(scene, of, name);
     // The limits apply to the batch after the leader has compressed it again.
     let is_rewritten = configs("compression.type").any(|it| it != "producer");
-    let exceeds = |limit: u64| is_rewritten || batch.bytes as u64 > limit;
+    let most_bytes = match (is_rewritten, batch.codec) {
+        (false, _) => batch.bytes,
+        (true, 0) => batch.bytes + batch.bytes / 4 + 100,
+        (true, _) => usize::MAX,
+    };
+    let exceeds = |limit: u64| most_bytes as u64 > limit;
     let exceeds_config = |name| configs(name).flat_map(str::parse).any(exceeds);
     match error {
         E::MessageTooLarge => {
@@ -92,7 +95,8 @@ fn batch_deserves(
         E::RecordListTooLarge => exceeds_config("internal.segment.bytes"),
         E::InvalidRecord => {
             let lacks_key = batch.keys.iter().any(|it| it.hash.is_none());
-            batch.wrong.is_some() || lacks_key && has_compact_policy(scene, of)
+            let is_compacted = configs("cleanup.policy").any(|it| it.contains("compact"));
+            batch.wrong.is_some() || lacks_key && is_compacted
         }
         E::InvalidTimestamp => {
             let latest = scene.clock.earliest(asked.at, scene.at) + MAX_AHEAD_MS;
