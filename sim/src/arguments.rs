@@ -73,7 +73,8 @@ pub enum Command {
     /// Same as `hunt --profile cluster`: seeds with two to five nodes
     #[command(mut_arg("profile", |arg| arg.default_value("cluster").hide(true)))]
     Cluster(HuntArgs),
-    /// Print the client history of a cluster seed for jepsen/check; exit with 1 if the seed fails
+    /// Print the client history of a cluster seed for jepsen/check. The oracles are off; exit with
+    /// 1 if a node panics or does not recover
     History {
         /// The seed, as in `run --profile cluster`
         seed: u64,
@@ -224,7 +225,8 @@ fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
     let (first, last) = text.split_once("..").ok_or_else(invalid)?;
     let number = |text: &str| text.parse().map_err(|_| invalid());
     let (first, last): (u64, u64) = (number(first)?, number(last)?);
-    (first <= last).then_some(first..=last).ok_or_else(invalid)
+    let reversed = || "the first seed must not be greater than the last".to_owned();
+    (first <= last).then_some(first..=last).ok_or_else(reversed)
 }
 
 pub fn planted(id: &str) -> Result<String, String> {

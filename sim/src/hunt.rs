@@ -118,6 +118,9 @@ pub fn hunt(hunt: &Hunt, mut progress: impl FnMut(&Summary)) -> Summary {
                     let script = script(seed, hunt.profile, hunt.planted.as_deref());
                     let start = ThreadTime::now();
                     let report = World::new(script, false).run();
+                    if report.failure.is_some() && hunt.first {
+                        stop.store(true, Ordering::Relaxed);
+                    }
                     // The send fails only if the collecting thread has panicked.
                     let _ = send.send((seed, report, start.elapsed()));
                 }
@@ -126,9 +129,6 @@ pub fn hunt(hunt: &Hunt, mut progress: impl FnMut(&Summary)) -> Summary {
         drop(send);
         let mut shown = Instant::now();
         for (seed, report, took) in receive {
-            if report.failure.is_some() && hunt.first {
-                stop.store(true, Ordering::Relaxed);
-            }
             summary.add(seed, report, took);
             if shown.elapsed() > Duration::from_secs(5) {
                 shown = Instant::now();

@@ -54,7 +54,10 @@ fn execute(command: Command) -> Outcome {
             generator,
             seconds,
         } => match source.parse::<u64>() {
-            Ok(seed) => print_shrunk(&generator.script(seed), &format!("seed {seed}"), seconds),
+            Ok(seed) => {
+                let name = format!("seed {seed} of profile {}", profile_name(generator.profile));
+                print_shrunk(&generator.script(seed), &name, seconds)
+            }
             Err(_) => print_shrunk(&load(Path::new(&source))?, &source, seconds),
         },
         Command::Script { seed, generator } => {
@@ -306,6 +309,13 @@ fn history(seed: u64, planted: Option<&str>) -> Outcome {
         .exporting()
         .run();
     report.history.iter().for_each(|line| println!("{line}"));
+    if !report
+        .history
+        .iter()
+        .any(|it| it.contains(r#""op":"write""#))
+    {
+        eprintln!("seed {seed} has no writes that jepsen/check can verify; try another seed");
+    }
     if let Some(failure) = &report.failure {
         eprintln!("seed {seed}: {}", failure.violation.what);
     }

@@ -1,9 +1,11 @@
 //! Prints and parses scripts as RON, with one line per operation or fault.
 
+use ottla_metadata::config::StaticConfig;
 use ron::extensions::Extensions;
 use ron::ser::PrettyConfig;
 
 use crate::script::Script;
+use crate::topology::MAX_NODES;
 
 /// The nesting depth down to which lists and maps are broken into lines.
 const DEPTH: usize = 3;
@@ -22,7 +24,25 @@ pub fn print(script: &Script, about: &str) -> String {
 /// Parses a script.
 pub fn parse(text: &str) -> Result<Script, String> {
     let options = ron::Options::default().with_default_extension(Extensions::IMPLICIT_SOME);
-    options.from_str(text).map_err(|why| why.to_string())
+    let script = options.from_str(text).map_err(|why| why.to_string())?;
+    validate(&script).map(|()| script)
+}
+
+/// Rejects a script that would fail a run through no fault of the broker.
+fn validate(script: &Script) -> Result<(), String> {
+    let topology = &script.topology;
+    let has_roles = topology.brokers().count() > 0 && topology.controllers().count() > 0;
+    if !has_roles || topology.nodes.len() > MAX_NODES {
+        return Err(format!(
+            "topology needs 1 to {MAX_NODES} nodes, including a broker and a controller"
+        ));
+    }
+    let of_nodes = topology.nodes.iter().flat_map(|node| &node.settings);
+    for (name, value) in script.settings.iter().chain(of_nodes) {
+        let set = StaticConfig::new().set(name, value);
+        set.map_err(|why| format!("the setting {name}={value} is invalid: {why:?}"))?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -37,6 +57,17 @@ mod tests {
             let text = print(&script, "a seed\nand more");
             assert_eq!(parse(&text), Ok(script), "{text}");
         }
+    }
+
+    #[test]
+    fn script_without_nodes_or_with_an_invalid_setting_is_rejected() {
+        let mut script = swarm::script(1, Profile::Mixed);
+        script.settings.insert("num.partitions".into(), "x".into());
+        let why = parse(&print(&script, "")).expect_err("the value is invalid");
+        assert!(why.contains("num.partitions=x"), "{why}");
+        script.topology.nodes.clear();
+        let why = parse(&print(&script, "")).expect_err("there is no node");
+        assert!(why.contains("1 to 5 nodes"), "{why}");
     }
 
     #[test]
