@@ -29,6 +29,9 @@ const UNKNOWN_OUTCOME: [ErrorCode; 2] = [
     ErrorCode::CoordinatorNotAvailable,
 ];
 
+/// The batches per producer among which a partition recognizes a retry, as in Kafka.
+const REMEMBERED_BATCHES: usize = 5;
+
 /// One client's use of a transactional id, since its last successful InitProducerId.
 #[derive(Clone, Debug, Default)]
 struct Session {
@@ -196,7 +199,8 @@ impl Producers {
         FENCING.contains(&error) && (is_init || is_transactional(&asked.ask)) && is_explained
     }
 
-    /// A batch is out of order if an earlier one is missing, or a new leader took a later one.
+    /// A batch is out of order if an earlier one is missing, or a new leader took a later one. So
+    /// is the retry of a stored batch that the partition no longer remembers.
     fn may_be_out_of_order(
         &self,
         scene: &Scene<'_>,
@@ -211,7 +215,14 @@ impl Producers {
             .acked
             .get(&((of.id, of.epoch), Arc::clone(&named.topic), named.index));
         let next = std::iter::successors(Some(0), |sequence| acked?.get(sequence).copied()).last();
+        // A later batch may be stored although its request has timed out.
+        let sent = scene.ledger.sent.values();
+        let here = sent.filter(|it| it.topic == named.topic && it.index == named.index);
+        let later = here
+            .filter_map(|it| it.batch.producer)
+            .filter(|it| (it.id, it.epoch) == (of.id, of.epoch) && it.sequence > of.sequence);
         next != Some(of.sequence)
+            || later.count() >= REMEMBERED_BATCHES
             || session.has_lost
             || !scene.has_led_since(asked, named, session.begun.unwrap_or(0))
             || excuses::forgets(scene, &named.topic, named.index, of.id, scene.at)
@@ -294,7 +305,7 @@ mod tests {
 
     /// Sends two transactional records.
     fn produce(rig: &mut TestRig, sequence: i32, error: ErrorCode) -> Verdict {
-        let mut batch = rig::in_sequence(&rig::batch(1, 2), 7, sequence);
+        let mut batch = rig::in_sequence(&rig::batch(1 + sequence as u32, 2), 7, sequence);
         Arc::make_mut(&mut batch).transactional = true;
         rig.produce_with(&rig::topic("t", 1), &batch, sequence.into(), error.code())
     }
@@ -364,6 +375,17 @@ mod tests {
         fires(rig.exchange(init_transactions(), &fenced), "ProducerFenced");
         rig.die(Death::Kill);
         passes(rig.exchange(init_transactions(), &fenced));
+    }
+
+    #[test]
+    fn retry_is_out_of_order_only_after_five_later_batches() {
+        let (mut rig, error) = (initialized(), ErrorCode::OutOfOrderSequenceNumber);
+        passes(produce(&mut rig, 0, ErrorCode::RequestTimedOut));
+        for sequence in [2, 4, 6, 8, 10] {
+            fires(produce(&mut rig, 0, error), "OutOfOrder");
+            passes(produce(&mut rig, sequence, ErrorCode::None));
+        }
+        passes(produce(&mut rig, 0, error));
     }
 
     #[test]
