@@ -5,18 +5,15 @@
 //!   allocations. Evenly loaded files all need space at the same time.
 //! - Combined syncs: queued syncs are combined when [`SyncCombiner`] allows it.
 //! - Exit: a closed lane discards its queue. Another machine may own the directory by then.
-//! - Paced truncation: the completion of a truncation is delayed by [`TRUNCATION_PAUSE`], and
-//!   completions are at least that far apart. This paces the slices in which removed files are
-//!   truncated.
 
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall};
 
@@ -30,13 +27,6 @@ use crate::sync_combiner::SyncCombiner;
 
 /// The maximum number of syncs that are combined.
 const MAX_COMBINED_SYNCS: usize = 1024;
-
-/// The pause after each slice of a removed file, which leaves the disk free for other I/O.
-///
-/// A disk mounted with `discard` processes freed space in bursts. In measurements, unlinking 1 GB
-/// delayed a concurrent `fdatasync` by 600 ms. Slices of 1 MiB every 2 ms delayed it by 150 ms, and
-/// every 30 ms by 20 ms.
-const TRUNCATION_PAUSE: Duration = Duration::from_millis(30);
 
 /// A call and the descriptor that it operates on.
 #[derive(Debug)]
@@ -174,8 +164,6 @@ struct Lane {
     completions: Arc<Completions>,
     sync_combiner: SyncCombiner,
     descriptor_wait: DescriptorWait,
-    /// Delayed completions and their due times.
-    held: VecDeque<(Instant, Completion)>,
     /// The allocations that syncs may pass.
     allocations: VecDeque<Submission>,
 }
@@ -187,7 +175,6 @@ impl Lane {
             root,
             completions,
             descriptor_wait: DescriptorWait::default(),
-            held: VecDeque::new(),
             allocations: VecDeque::new(),
         }
     }
@@ -197,7 +184,7 @@ impl Lane {
     fn round(&mut self, inbox: &Receiver<Submission>, closed: &AtomicBool) -> bool {
         let mut first = None;
         if self.allocations.is_empty() {
-            first = self.next(inbox);
+            first = inbox.recv().ok();
             if first.is_none() {
                 return false;
             }
@@ -231,22 +218,6 @@ impl Lane {
         true
     }
 
-    /// Waits for the next call, and delivers delayed completions as they become due.
-    fn next(&mut self, inbox: &Receiver<Submission>) -> Option<Submission> {
-        while let Some((due, _)) = self.held.front() {
-            let left = due.saturating_duration_since(Instant::now());
-            if !left.is_zero() {
-                match inbox.recv_timeout(left) {
-                    Err(RecvTimeoutError::Timeout) => {}
-                    order => return order.ok(),
-                }
-            }
-            self.completions
-                .put(self.held.pop_front().map(|(_, made)| made));
-        }
-        inbox.recv().ok()
-    }
-
     fn make(&mut self, order: Submission) {
         let Submission { id, call, file } = order;
         let place = CallTarget {
@@ -254,7 +225,6 @@ impl Lane {
             root: &self.root,
             other: &self.root,
         };
-        let shortened = matches!(call, FileCall::Ftruncate { .. });
         if let FileCall::Openat { again, .. } = call {
             // A reopen must not fail, because the machine considers the file open.
             while !self.descriptor_wait.wait_for_file(&self.root) && again {
@@ -270,13 +240,7 @@ impl Lane {
             opened,
             call_error,
         };
-        if shortened {
-            let last = self.held.back().map(|(due, _)| *due);
-            let from = last.map_or_else(Instant::now, |last| last.max(Instant::now()));
-            self.held.push_back((from + TRUNCATION_PAUSE, made));
-        } else {
-            self.completions.put([made]);
-        }
+        self.completions.put([made]);
     }
 
     fn sync(&mut self, orders: Vec<Submission>) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane, Opened, Path, Stat};
+use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane, Opened, Path};
 use ottla_machine::{Dir, DirEntry, Kind, Mode, Name};
 use ottla_media::{Media, MediaError, Node, Opening, Status};
 
@@ -208,7 +208,7 @@ impl MemoryDisk<'_> {
             }
             FileCall::Lookup { path } => {
                 let status = self.media.status(&self.path(&path));
-                CallDone::Stat(status.map(stat).map_err(errno))
+                CallDone::Stat(status.map(kind).map_err(errno))
             }
             FileCall::StatFs { .. } => CallDone::Space(Ok(self.media.space())),
         }
@@ -270,15 +270,6 @@ impl MemoryDisk<'_> {
 
 fn kind(status: Status) -> Kind {
     if status.is_dir { Kind::Dir } else { Kind::File }
-}
-
-fn stat(status: Status) -> Stat {
-    Stat {
-        kind: kind(status),
-        len: status.len,
-        node: status.node.0,
-        links: status.links,
-    }
 }
 
 fn plain(result: Result<(), MediaError>) -> CallDone {

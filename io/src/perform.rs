@@ -7,7 +7,7 @@ use std::thread;
 
 use bytes::Bytes;
 use ottla_driver::limits::SLICES;
-use ottla_driver::{CallDone, Errno, Fd, FileCall, Opened, Path, Stat};
+use ottla_driver::{CallDone, Errno, Fd, FileCall, Opened, Path};
 use ottla_machine::{DirEntry, Kind, Mode, Name};
 use rustix::buffer::spare_capacity;
 use rustix::fs::{self, AtFlags, FileType, OFlags};
@@ -206,15 +206,9 @@ fn kind(file_type: FileType) -> Kind {
     }
 }
 
-fn stat_entry(root: &LogDir, path: &Path) -> Result<Stat, Os> {
+fn stat_entry(root: &LogDir, path: &Path) -> Result<Kind, Os> {
     let stat = fs::statat(root, relative(path), AtFlags::SYMLINK_NOFOLLOW)?;
-    let kind = kind(FileType::from_raw_mode(stat.st_mode));
-    Ok(Stat {
-        kind,
-        len: if kind == Kind::File { length(&stat) } else { 0 },
-        node: stat.st_ino,
-        links: stat.st_nlink as u64,
-    })
+    Ok(kind(FileType::from_raw_mode(stat.st_mode)))
 }
 
 /// Lists the first `most` names after `after` in byte order. Skips names that are not UTF-8, since

@@ -40,15 +40,6 @@ impl Path {
             rest,
         }
     }
-
-    /// The parent directory. The parent of a log directory is the log directory itself.
-    pub(crate) fn parent(&self) -> Path {
-        let rest = self.rest.rsplit_once('/').map_or("", |(parent, _)| parent);
-        Path {
-            root: self.root,
-            rest: rest.into(),
-        }
-    }
 }
 
 /// The execution context of a file call.
@@ -183,7 +174,7 @@ pub enum FileCall {
         /// The maximum number of entries.
         most: u32,
     },
-    /// Reads an entry's metadata without opening it. Returns [`CallDone::Stat`].
+    /// Reads an entry's type without opening it. Returns [`CallDone::Stat`].
     Lookup {
         /// The entry to inspect.
         path: Path,
@@ -331,19 +322,6 @@ pub struct Opened {
     pub node: u64,
 }
 
-/// The metadata of a directory entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stat {
-    /// The entry's type.
-    pub kind: Kind,
-    /// The length in bytes, for a regular file.
-    pub len: u64,
-    /// The inode number, which identifies the entry independently of its name.
-    pub node: u64,
-    /// The number of hard links.
-    pub links: u64,
-}
-
 /// The result of a call.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CallDone {
@@ -352,7 +330,7 @@ pub enum CallDone {
     /// The result of `Openat`.
     Opened(Result<Opened, Errno>),
     /// The result of `Lookup`.
-    Stat(Result<Stat, Errno>),
+    Stat(Result<Kind, Errno>),
     /// The result of `Pwritev`.
     Written {
         /// The call's buffers, unchanged.

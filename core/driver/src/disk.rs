@@ -18,17 +18,15 @@ use crate::call::{CallDone, Errno, Fd, FileCall, Lane};
 use crate::descriptors::{Descriptor, Descriptors, Outgoing};
 use crate::dirs::{Dirs, NoPath};
 use crate::file::OpenFile;
-use crate::limits::CONCURRENT_TRUNCATIONS;
 use crate::removal::{Removal, RemovalStep};
 use crate::slots::Slots;
-use crate::table::{NodesOf, Table};
+use crate::table::Table;
 use crate::{Outcome, Waiting};
 
 /// A removal in progress, with the directories that it traverses or removes.
 #[derive(Clone, Debug)]
 struct Removing {
     op: Op,
-    what: DiskOp,
     root: Dir,
     dir: Dir,
     gone: Vec<Dir>,
@@ -42,8 +40,6 @@ pub(crate) struct Disk {
     pub(crate) dirs: Dirs,
     pub(crate) descriptors: Descriptors,
     removals: Slots<Removing>,
-    /// Removals that are waiting for a free descriptor slot.
-    queued_removals: VecDeque<(Op, DiskOp)>,
     /// Calls that are ready to be issued.
     pub(crate) ready: VecDeque<Outgoing>,
     /// Files that may have a call to issue.
@@ -62,7 +58,6 @@ impl Disk {
             dirs: Dirs::new(roots),
             descriptors: Descriptors::new(switch),
             removals: Slots::default(),
-            queued_removals: VecDeque::new(),
             ready: VecDeque::new(),
             runnable: VecDeque::new(),
             held: VecDeque::new(),
@@ -147,7 +142,7 @@ impl Disk {
                 self.ready.push_back((waiting, Lane::Inline, root, call));
                 return Ok(());
             }
-            DiskOp::Remove { dir, name } => return self.start_removal(op, what, *dir, name),
+            DiskOp::Remove { dir, name } => return self.start_removal(op, *dir, name),
             DiskOp::Rename { from, to } => return self.start_rename(op, what, from, to),
             DiskOp::MakeDir { dir, name, .. } => {
                 let path = self.dirs.path(*dir)?.join(name.as_str());
@@ -186,7 +181,6 @@ impl Disk {
     fn start_removal(
         &mut self,
         op: Op,
-        what: &DiskOp,
         dir: Dir,
         name: &ottla_machine::Name,
     ) -> Result<(), NoPath> {
@@ -207,7 +201,6 @@ impl Disk {
         let (removal, call) = Removal::new(path, self.switch);
         let task = self.removals.insert(Removing {
             op,
-            what: what.clone(),
             root,
             dir,
             gone,
@@ -262,11 +255,8 @@ impl Disk {
             return Some(ready);
         }
         while let Some(&slot) = self.runnable.front() {
-            let slice = self
-                .table
-                .slice(!self.queued_removals.is_empty(), self.switch);
             if let Some(Some(file)) = self.table.slots.get_mut(slot)
-                && let Some((waiting, lane, call)) = file.next(slice, out)
+                && let Some((waiting, lane, call)) = file.next(out)
             {
                 return Some((waiting, lane, file.root(), call));
             }
@@ -287,9 +277,6 @@ impl Disk {
 
     /// Handles the completion of a call.
     pub(crate) fn back(&mut self, waiting: Waiting, done: CallDone, out: &mut VecDeque<Outcome>) {
-        if done.errno() == Some(Errno::NoSpace) {
-            self.table.skip_slicing();
-        }
         match waiting {
             Waiting::Open {
                 op,
@@ -311,18 +298,10 @@ impl Disk {
                 self.table.unname(slot);
                 if let Some(Some(file)) = self.table.slots.remove(slot) {
                     self.table.nodes.remove(&(file.root(), file.node, slot));
-                    // Descriptors that a removal opened do not count towards the cache.
-                    if file.descriptor == Descriptor::Held && !self.table.truncating.contains(&slot)
-                    {
+                    if file.descriptor == Descriptor::Held {
                         self.descriptors.closed();
                     }
                 }
-                self.table.truncating.remove(&slot);
-                self.start_queued_removals(out);
-            }
-            Waiting::Shrink { slot } => {
-                self.table.open(slot).shrunk(plain(done));
-                self.runnable.push_back(slot);
             }
             Waiting::Change { slot } => {
                 let file = self.table.open(slot);
@@ -480,52 +459,22 @@ impl Disk {
         let removing = self.removals.get_mut(task);
         let removing = removing.expect("a removal is tracked until it completes");
         let root = removing.root;
-        let mut nodes = NodesOf {
-            root,
-            table: &mut self.table,
-            runnable: &mut self.runnable,
-            switch: self.switch,
-        };
-        let result = match removing.removal.back(done, &mut nodes) {
+        let result = match removing.removal.back(done) {
             RemovalStep::Call(call) => {
                 return self.again(Waiting::Removal { task }, Lane::Bulk, root, call);
             }
-            RemovalStep::Done(result) => Some(result),
-            RemovalStep::Later => None,
+            RemovalStep::Done(result) => result,
         };
         let removing = self.removals.remove(task);
-        let Removing {
-            op,
-            what,
-            dir,
-            gone,
-            ..
-        } = removing.expect("a removal is tracked until it completes");
-        if result == Some(Ok(())) {
+        let Removing { op, dir, gone, .. } =
+            removing.expect("a removal is tracked until it completes");
+        if result.is_ok() {
             self.dirs.forget(&gone);
         }
         for dir in gone.iter().chain([&dir]) {
             self.passed(*dir, out);
         }
-        match result {
-            Some(result) => out.push_back(Outcome::Done(op, result.map(|()| DiskOutput::Done))),
-            None => self.queued_removals.push_back((op, what)),
-        }
-        self.start_queued_removals(out);
-    }
-
-    /// Starts one waiting removal per free slot. A removal that needs no slot starts the next one
-    /// when it finishes.
-    fn start_queued_removals(&mut self, out: &mut VecDeque<Outcome>) {
-        let taken = self.table.truncating.len();
-        let mut free = CONCURRENT_TRUNCATIONS.of(self.switch).saturating_sub(taken);
-        while free > 0
-            && let Some((op, what)) = self.queued_removals.pop_front()
-        {
-            let in_flight = self.removals.len();
-            self.start(op, what, out);
-            free -= self.removals.len() - in_flight;
-        }
+        out.push_back(Outcome::Done(op, result.map(|()| DiskOutput::Done)));
     }
 
     fn read(

@@ -14,11 +14,9 @@
 //! |---|---|---|
 //! | open | `Openat` completes | accepts operations |
 //! | shut | `Close` is accepted | `Close` completes last; ranges stay readable |
-//! | shrinking | the file is shut, idle and unlinked | truncates in slices on the bulk lane |
 //! | closing | `CloseFile` is issued | frees the slot on completion |
 //!
-//! A file that a removal opened itself starts in the shrinking state. The `descriptors` module
-//! decides whether a file holds a descriptor in the meantime.
+//! The `descriptors` module decides whether a file holds a descriptor in the meantime.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,7 +26,6 @@ use ottla_machine::{Dir, DiskOutput, Fault, Mode, Name, Op, Switch};
 use crate::call::{Errno, Fd, FileCall, Lane, Opened};
 use crate::descriptors::Descriptor;
 use crate::limits::{MERGE_BYTES, SLICES};
-use crate::removal::shorter;
 use crate::{Outcome, Waiting};
 
 #[derive(Clone, Debug)]
@@ -113,8 +110,6 @@ pub(crate) struct OpenFile {
     /// The ranges queued for sending, by end position: their count and their lowest start position.
     pins: BTreeMap<u64, (u32, u64)>,
     pinned: u32,
-    pub(crate) unlinked: bool,
-    shrinking: bool,
     state: FileState,
     mode: Mode,
     /// The file's directory and name, if known.
@@ -158,8 +153,6 @@ impl OpenFile {
             reads: 0,
             pins: BTreeMap::new(),
             pinned: 0,
-            unlinked: false,
-            shrinking: false,
             state: FileState::Open,
             mode,
             name: None,
@@ -168,25 +161,6 @@ impl OpenFile {
             keeps: false,
             leaving: false,
         }
-    }
-
-    /// Creates the state of an unlinked file that only a finished removal has open.
-    pub(crate) fn truncating(slot: u32, root: Dir, opened: Opened, switch: Switch) -> OpenFile {
-        OpenFile {
-            unlinked: true,
-            state: FileState::Idle,
-            ..OpenFile::new(slot, root, (opened, Mode::Write), switch)
-        }
-    }
-
-    /// The known length of the file.
-    pub(crate) fn len(&self) -> u64 {
-        self.len
-    }
-
-    /// Skips the remaining slices, so that the file's space is freed all at once.
-    pub(crate) fn skip_slicing(&mut self) {
-        self.len = 0;
     }
 
     pub(crate) fn fd(&self) -> Fd {
@@ -210,7 +184,6 @@ impl OpenFile {
         self.descriptor == Descriptor::Held
             && self.state == FileState::Open
             && self.name.is_some()
-            && !self.unlinked
             && !self.keeps
             && !self.leaving
             && self.unfinished.is_empty()
@@ -340,11 +313,9 @@ impl OpenFile {
         self.state = FileState::Shut(op);
     }
 
-    /// The next call that can start now, if any. An unlinked file shrinks by `slice` bytes per
-    /// call.
+    /// The next call that can start now, if any.
     pub(crate) fn next(
         &mut self,
-        slice: u64,
         out: &mut VecDeque<Outcome>,
     ) -> Option<(Waiting, Lane, FileCall)> {
         let slot = self.slot;
@@ -379,7 +350,7 @@ impl OpenFile {
                 return Some((Waiting::Sync { slot, lane }, lane, call));
             }
         }
-        self.next_of_shut(slice, out)
+        self.next_of_shut(out)
     }
 
     /// Takes the syncs that are ready and returns their lane, which is the bulk lane only if all of
@@ -450,17 +421,12 @@ impl OpenFile {
         }
     }
 
-    fn next_of_shut(
-        &mut self,
-        slice: u64,
-        out: &mut VecDeque<Outcome>,
-    ) -> Option<(Waiting, Lane, FileCall)> {
+    fn next_of_shut(&mut self, out: &mut VecDeque<Outcome>) -> Option<(Waiting, Lane, FileCall)> {
         let quiet = matches!(self.flight, Flight::None)
             && self.syncing.is_empty()
             && self.syncs.is_empty()
             && self.allocation.is_none()
-            && self.reads == 0
-            && !self.shrinking;
+            && self.reads == 0;
         if !quiet {
             return None;
         }
@@ -472,21 +438,8 @@ impl OpenFile {
             return None;
         }
         let (file, slot) = (self.fd(), self.slot);
-        let lane = if self.unlinked {
-            Lane::Bulk
-        } else {
-            Lane::Inline
-        };
-        if self.unlinked && self.len > slice {
-            self.shrinking = true;
-            self.len = shorter(self.len, slice);
-            let len = self.len;
-            return Some((
-                Waiting::Shrink { slot },
-                lane,
-                FileCall::Ftruncate { file, len },
-            ));
-        }
+        // The last close of a removed or replaced file frees its space, which can take long.
+        let lane = if self.keeps { Lane::Bulk } else { Lane::Inline };
         self.state = FileState::Closing;
         Some((
             Waiting::CloseFile { slot },
@@ -630,15 +583,6 @@ impl OpenFile {
         self.ended(allocation.seq);
         out.push_back(Outcome::Done(allocation.op, result));
         None
-    }
-
-    /// Handles the completion of truncating one slice.
-    pub(crate) fn shrunk(&mut self, result: Result<(), Errno>) {
-        self.shrinking = false;
-        if result.is_err_and(|errno| errno != Errno::Interrupted) {
-            // Give up on slicing and let the kernel free the rest at close.
-            self.skip_slicing();
-        }
     }
 }
 

@@ -38,7 +38,7 @@ use ottla_machine::{
 };
 
 pub use call::{
-    CallDone, CallId, Errno, Fd, FileCall, Lane, NetCall, Opened, Path, SendError, SendPart, Stat,
+    CallDone, CallId, Errno, Fd, FileCall, Lane, NetCall, Opened, Path, SendError, SendPart,
     Syscall,
 };
 pub use net::NO_LISTENER;
@@ -123,9 +123,6 @@ enum Waiting {
         lane: Lane,
     },
     Allocate {
-        slot: u32,
-    },
-    Shrink {
         slot: u32,
     },
     CloseFile {

@@ -1,6 +1,6 @@
 //! The internal limits of the driver core.
 
-use ottla_machine::{Limit, Switch};
+use ottla_machine::Limit;
 
 /// The maximum size of a merged write, chosen to fit in the L2 cache.
 pub const MERGE_BYTES: Limit = Limit::new("bytes of merged writes", 1 << 20, 1);
@@ -21,24 +21,6 @@ pub const SEND_BYTES: Limit = Limit::new("bytes sent in a turn", 1 << 20, 512);
 /// therefore cannot cause a large allocation just by declaring a large length.
 pub const FRAME_PREALLOCATION: Limit = Limit::new("buffer of a frame", 1 << 20, 1);
 
-/// The number of bytes by which a removed file is truncated at a time. A multiple of this is used
-/// when there is a large backlog. Read it through [`remove_slice`].
-///
-/// Measured on a disk mounted with `discard`, unlinking 1 GiB raises the latency of a concurrent
-/// `fdatasync` to 55 ms. Slices of 32 MiB raise it to 10 ms, slices of 4 MiB to 2 ms, and slices of
-/// 1 MiB have no effect.
-const REMOVE_SLICE: Limit = Limit::new("slice of a removal", 1 << 20, SMALL_PAGE);
-
-/// The simulated kernel's page size. A randomized removal slice is a multiple of it.
-const SMALL_PAGE: usize = 4 << 10;
-
-/// The maximum number of removed files that are truncated concurrently. Each one holds a descriptor
-/// for as long as that takes.
-pub const CONCURRENT_TRUNCATIONS: Limit = Limit::new("removed files that lose their bytes", 16, 1);
-
-/// The slice size is scaled so that the backlog of removed files takes about this many slices.
-pub const SLICES_LEFT: u64 = 1000;
-
 /// The number of entries per listing when a directory is removed.
 pub const REMOVE_ENTRIES: Limit = Limit::new("entries of a removal's listing", 1024, 1);
 
@@ -48,8 +30,3 @@ pub const CHUNK_BYTES: Limit = Limit::new("bytes of a chunk", 64 << 10, 1);
 
 /// Incomplete input smaller than this is copied, so that it does not pin a chunk.
 pub const KEEP_BYTES: Limit = Limit::new("unfinished input", 4 << 10, 1);
-
-/// The number of bytes to truncate per call, rounded down to a multiple of the page size.
-pub(crate) fn remove_slice(switch: Switch) -> u64 {
-    (REMOVE_SLICE.of(switch) / SMALL_PAGE * SMALL_PAGE) as u64
-}

@@ -1,14 +1,10 @@
-//! The table of open files, indexed by descriptor slot, handle, inode and name. It also includes
-//! removed files that are being truncated in slices.
+//! The table of open files, indexed by descriptor slot, handle, inode and name.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::{Dir, File, Name, Switch};
+use ottla_machine::{Dir, File, Name};
 
-use crate::call::{Fd, Opened};
 use crate::file::OpenFile;
-use crate::limits::{CONCURRENT_TRUNCATIONS, SLICES_LEFT, remove_slice};
-use crate::removal::OpenNodes;
 use crate::slots::Slots;
 
 /// The open files. A slot holds `None` while its file is being opened.
@@ -16,10 +12,8 @@ use crate::slots::Slots;
 pub(crate) struct Table {
     pub(crate) slots: Slots<Option<OpenFile>>,
     pub(crate) by_file: BTreeMap<File, u32>,
-    /// The open slots by inode, which lets a removal detect that a file is in use.
+    /// The open slots by inode.
     pub(crate) nodes: BTreeSet<(Dir, u64, u32)>,
-    /// The slots that removals have taken.
-    pub(crate) truncating: BTreeSet<u32>,
     /// The open slots by file name. `None` sorts before all names and serves as a range bound.
     names: BTreeSet<(Dir, Option<Name>, u32)>,
 }
@@ -59,81 +53,8 @@ impl Table {
         found.map(|(.., slot)| *slot).collect()
     }
 
-    /// Frees the space of all removed files immediately, because the disk is full.
-    pub(crate) fn skip_slicing(&mut self) {
-        for slot in &self.truncating {
-            if let Some(Some(open)) = self.slots.get_mut(*slot) {
-                open.skip_slicing();
-            }
-        }
-    }
-
-    /// The number of bytes by which to truncate a removed file. It grows with the backlog, so that
-    /// removal keeps up with writes. `has_backlog` means that more removals are waiting for a slot.
-    pub(crate) fn slice(&mut self, has_backlog: bool, switch: Switch) -> u64 {
-        let least = remove_slice(switch);
-        if self.truncating.is_empty() {
-            return least;
-        }
-        if has_backlog {
-            return least * CONCURRENT_TRUNCATIONS.of(switch) as u64;
-        }
-        let slots = &mut self.slots;
-        let opened = self.truncating.iter().map(|slot| {
-            let entry = slots.get_mut(*slot);
-            entry.map_or(0, |open| open.as_ref().map_or(0, OpenFile::len))
-        });
-        let all: u64 = opened.sum();
-        (all / SLICES_LEFT / least).max(1) * least
-    }
-
     pub(crate) fn known(&mut self, file: File) -> Option<&mut OpenFile> {
         let slot = *self.by_file.get(&file)?;
         Some(self.open(slot))
-    }
-}
-
-/// A removal's view of the open files in its log directory.
-pub(crate) struct NodesOf<'a> {
-    pub(crate) root: Dir,
-    pub(crate) table: &'a mut Table,
-    /// Files that may have a call to issue.
-    pub(crate) runnable: &'a mut VecDeque<u32>,
-    pub(crate) switch: Switch,
-}
-
-impl OpenNodes for NodesOf<'_> {
-    fn adopt(&mut self, node: u64) -> bool {
-        let range = (self.root, node, 0)..=(self.root, node, u32::MAX);
-        let mut slots = self.table.nodes.range(range).map(|(_, _, slot)| *slot);
-        let Some(slot) = slots.next() else {
-            return false;
-        };
-        // With two readers, neither knows whether it is the last, so the kernel frees the file.
-        if slots.next().is_none() {
-            self.table.open(slot).unlinked = true;
-        }
-        true
-    }
-
-    fn slot(&mut self) -> Option<Fd> {
-        if self.table.truncating.len() >= CONCURRENT_TRUNCATIONS.of(self.switch) {
-            return None;
-        }
-        let slot = self.table.slots.insert(None);
-        self.table.truncating.insert(slot);
-        Some(Fd(slot))
-    }
-
-    fn release(&mut self, file: Fd) {
-        self.table.slots.remove(file.0);
-        self.table.truncating.remove(&file.0);
-    }
-
-    fn truncate_in_slices(&mut self, file: Fd, opened: Opened) {
-        let entry = self.table.slots.get_mut(file.0);
-        let open = OpenFile::truncating(file.0, self.root, opened, self.switch);
-        *entry.expect("the removal has reserved a slot") = Some(open);
-        self.runnable.push_back(file.0);
     }
 }

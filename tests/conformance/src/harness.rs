@@ -15,7 +15,6 @@
 //! - Completion: each disk operation gets one `Done`.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_machine::{
@@ -238,25 +237,6 @@ impl<'a> Harness<'a> {
             .expect("the open succeeds");
         self.run(write(file, 0, bytes)).expect("the write succeeds");
         self.files.insert(File(file), Bytes::copy_from_slice(bytes));
-    }
-
-    /// Creates a sparse file. `bytes` must be zero outside of `between`.
-    pub(crate) fn sparse_file(
-        &mut self,
-        number: u64,
-        name: &str,
-        bytes: &Bytes,
-        between: Range<usize>,
-    ) {
-        let (file, len) = (File(number), bytes.len() as u64);
-        for op in [
-            open(number, ROOT, name, Mode::Create),
-            DiskOp::Truncate { file, len },
-            write(number, between.start as u64, &bytes[between]),
-        ] {
-            self.run(op).expect("the file can be created");
-        }
-        self.files.insert(file, bytes.clone());
     }
 
     /// Connects a peer without waiting for the accept.

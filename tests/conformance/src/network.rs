@@ -12,6 +12,12 @@ use crate::harness::{Harness, range, want};
 use crate::network_driver::{Network, PeerAction, TestEffect};
 use crate::operations::{DONE, remove, write};
 
+/// The largest page cache folio on x86-64. One write of this size creates such a folio.
+const FOLIO_BYTES: usize = 2 << 20;
+
+/// A range around the middle of that folio.
+const WITHIN_FOLIO: (usize, usize) = (FOLIO_BYTES / 2 - 2000, FOLIO_BYTES / 2 + 4000);
+
 /// A named check of connections.
 pub struct NetworkCheck {
     name: &'static str,
@@ -300,16 +306,12 @@ fn removed_ranges(harness: &mut Harness<'_>) {
     });
 }
 
-/// A driver may delete a large file incrementally while the kernel still holds pages to send.
+/// The kernel still references the pages of a sent range when its file is removed.
 fn large_removal(harness: &mut Harness<'_>) {
-    const LEN: usize = (2 << 20) + 100;
-    // The range spans a boundary at which the driver truncates the file, 1 MiB at a time.
-    let (from, to) = ((1 << 20) - 2000, (1 << 20) + 4000);
-    let mut contents = vec![0; LEN];
-    contents[from..to].copy_from_slice(&random_bytes(&mut rng(14), to - from));
-    let contents = Bytes::from(contents);
+    let (from, to) = WITHIN_FOLIO;
+    let contents = long(&mut rng(14), FOLIO_BYTES + 100);
     for (file, closes_first) in [(1, false), (2, true)] {
-        harness.sparse_file(file, "a", &contents, from..to);
+        harness.file(file, "a", &contents);
         let (peer, conn) = harness.dial();
         harness.peer_action(peer, PeerAction::StopReading);
         // The range fits in any socket buffer.

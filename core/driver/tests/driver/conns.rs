@@ -176,7 +176,7 @@ fn queued_range_stays_readable_after_close_and_removal() {
         < 2 send c2 p0@0+20
         > remove d0/a #2
         < 3 bulk lookup /a
-        = 3 file 100 77
+        = 3 file
         < 4 bulk unlinkat /a
         = 4 ok
         ! #2 done
@@ -185,7 +185,7 @@ fn queued_range_stays_readable_after_close_and_removal() {
         = 2 took 8
         < 5 send c2 p0@8+12
         = 5 took 12
-        < 6 close p0
+        < 6 bulk close p0
         = 6 ok
         ",
     );

@@ -99,7 +99,7 @@ fn file_pins_its_descriptor_before_it_is_unlinked() {
         < 6 close p1
         < 7 bulk lookup /p/a
         = 6 ok
-        = 7 file 9 77
+        = 7 file
         < 8 bulk unlinkat /p/a
         = 8 ok
         ! #4 done

@@ -188,168 +188,27 @@ fn removing_a_missing_file_succeeds() {
 }
 
 #[test]
-fn large_file_is_unlinked_and_then_truncated_in_slices() {
-    play(
-        "
-        > remove d0/a #1
-        < 1 bulk lookup /a
-        = 1 file 3000000 5
-        < 2 bulk openat p0 /a Write
-        = 2 opened 3000000 5
-        < 3 bulk unlinkat /a
-        = 3 ok
-        < 4 bulk fsyncdir /
-        = 4 eintr
-        < 5 bulk fsyncdir /
-        = 5 ok
-        < 6 bulk ftruncate p0 2097152
-        ! #1 done
-        = 6 eintr
-        < 7 bulk ftruncate p0 1048576
-        = 7 ok
-        < 8 bulk close p0
-        = 8 ok
-        ",
-    );
-}
-
-#[test]
-fn full_disk_frees_a_removed_file_immediately() {
-    play(&format!(
-        "{MADE}
-        > remove d0/a #2
-        < 2 bulk lookup /a
-        = 2 file 30000000 5
-        < 3 bulk openat p0 /a Write
-        = 3 opened 30000000 5
-        < 4 bulk unlinkat /a
-        = 4 ok
-        < 5 bulk fsyncdir /
-        = 5 ok
-        < 6 bulk ftruncate p0 29360128
-        ! #2 done
-        > mkdir d0/b d8 #3
-        < 7 mkdirat /b
-        = 7 enospc
-        ! #3 Full
-        = 6 ok
-        < 8 bulk close p0
-        = 8 ok
-        "
-    ));
-}
-
-#[test]
-fn concurrent_truncations_are_limited() {
-    let mut script = MADE.to_owned();
-    let mut call = 1;
-    for file in 0..16 {
-        let op = file + 2;
-        let [look, open, name, settle, cut] = [1, 2, 3, 4, 5].map(|step| call + step);
-        call = cut;
-        script += &format!(
-            "
-        > remove d0/{file} #{op}
-        < {look} bulk lookup /{file}
-        = {look} file 1500000 {op}
-        < {open} bulk openat p{file} /{file} Write
-        = {open} opened 1500000 {op}
-        < {name} bulk unlinkat /{file}
-        = {name} ok
-        < {settle} bulk fsyncdir /
-        = {settle} ok
-        < {cut} bulk ftruncate p{file} 1048576
-        ! #{op} done"
-        );
-    }
-    // The next removal waits without blocking other operations, so its directory may be renamed.
-    play(&format!(
-        "{script}
-        > remove d7/a #18
-        < 82 bulk lookup /t/a
-        = 82 file 1500000 50
-        > rename d0/t d0/u #19
-        < 83 renameat /t /u
-        = 83 ok
-        ! #19 done
-        = 81 ok
-        < 84 bulk close p15
-        = 84 ok
-        < 85 bulk lookup /u/a
-        = 85 enoent
-        ! #18 done
-        "
-    ));
-}
-
-#[test]
-fn already_unlinked_large_file_is_not_truncated() {
-    play(
-        "
-        > remove d0/a #1
-        < 1 bulk lookup /a
-        = 1 file 3000000 5
-        < 2 bulk openat p0 /a Write
-        = 2 opened 3000000 5
-        < 3 bulk unlinkat /a
-        = 3 enoent
-        < 4 bulk close p0
-        ! #1 done
-        = 4 ok
-        ",
-    );
-}
-
-#[test]
-fn large_file_is_not_truncated_unless_its_unlink_is_durable() {
-    play(&format!(
-        "{MADE}
-        > remove d7/a #2
-        < 2 bulk lookup /t/a
-        = 2 file 3000000 5
-        < 3 bulk openat p0 /t/a Write
-        = 3 opened 3000000 5
-        < 4 bulk unlinkat /t/a
-        = 4 ok
-        < 5 bulk fsyncdir /t
-        = 5 eio
-        < 6 bulk close p0
-        ! #2 done
-        = 6 ok
-        "
-    ));
-}
-
-#[test]
-fn open_file_keeps_its_data_until_closed() {
+fn removed_file_keeps_its_data_and_is_closed_on_the_bulk_lane() {
     play(
         "
         > open f1 d0/a write #1
         < 1 openat p0 /a Write
-        = 1 opened 1500000 5
-        ! #1 opened 1500000
+        = 1 opened 30000000 5
+        ! #1 opened 30000000
         > remove d0/a #2
         < 2 bulk lookup /a
-        = 2 file 1500000 5
-        < 3 bulk openat p1 /a Write
-        = 3 opened 1500000 5
-        < 4 bulk unlinkat /a
-        = 4 ok
-        < 5 bulk fsyncdir /
-        = 5 ok
-        < 6 bulk close p1
+        = 2 file
+        < 3 bulk unlinkat /a
+        = 3 ok
         ! #2 done
-        = 6 ok
         > read f1 @0 2 #3
-        < 7 bulk pread p0 @0 2 after 0
-        = 7 read ab
+        < 4 bulk pread p0 @0 2 after 0
+        = 4 read ab
         ! #3 read ab
         > close f1 #4
-        < 8 bulk ftruncate p0 1048576
+        < 5 bulk close p0
         ! #4 done
-        = 8 ok
-        < 9 bulk close p0
-        = 9 ok
+        = 5 ok
         ",
     );
 }
@@ -360,28 +219,23 @@ fn directory_is_removed_recursively() {
         "{MADE}
         > remove d0/t #2
         < 2 bulk lookup /t
-        = 2 dir 0 5
+        = 2 dir
         < 3 bulk listdir /t
         = 3 listed a:10 s:dir
         < 4 bulk unlinkat /t/a
         = 4 ok
         < 5 bulk listdir /t/s
         = 5 listed b:99999999
-        < 6 bulk lookup /t/s/b
-        = 6 file 99999999 9
-        < 7 bulk openat p0 /t/s/b Write
-        = 7 emfile
-        -- The file is then unlinked without being truncated.
-        < 8 bulk unlinkat /t/s/b
+        < 6 bulk unlinkat /t/s/b
+        = 6 ok
+        < 7 bulk listdir /t/s
+        = 7 listed
+        < 8 bulk rmdir /t/s
         = 8 ok
-        < 9 bulk listdir /t/s
+        < 9 bulk listdir /t
         = 9 listed
-        < 10 bulk rmdir /t/s
+        < 10 bulk rmdir /t
         = 10 ok
-        < 11 bulk listdir /t
-        = 11 listed
-        < 12 bulk rmdir /t
-        = 12 ok
         ! #2 done
         > list d7 #3
         ! #3 Gone
@@ -390,26 +244,22 @@ fn directory_is_removed_recursively() {
 }
 
 #[test]
-fn failed_removal_releases_its_descriptor() {
+fn failed_removal_reports_its_fault() {
     play(
         "
         > remove d0/a #1
         < 1 bulk lookup /a
-        = 1 file 100000000 5
-        < 2 bulk openat p0 /a Write
-        = 2 opened 100000000 5
-        < 3 bulk unlinkat /a
-        = 3 eio
-        < 4 bulk close p0
+        = 1 file
+        < 2 bulk unlinkat /a
+        = 2 eio
         ! #1 Broken
-        = 4 ok
         > remove d0/b #2
-        < 5 bulk lookup /b
-        = 5 dir 0 6
-        < 6 bulk listdir /b
-        = 6 listed
-        < 7 bulk rmdir /b
-        = 7 enotempty
+        < 3 bulk lookup /b
+        = 3 dir
+        < 4 bulk listdir /b
+        = 4 listed
+        < 5 bulk rmdir /b
+        = 5 enotempty
         ! #2 Broken
         ",
     );

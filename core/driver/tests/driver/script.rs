@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 use ottla_driver::{
     CallDone, CallId, DriverCore, Errno, FileCall, Lane, NetCall, Opened, Outcome, Path, SendError,
-    SendPart, Stat, Syscall,
+    SendPart, Syscall,
 };
 use ottla_machine::{
     CloseMode, Conn, Dir, DirEntry, DiskOp, DiskOutput, Effect, Endpoint, File, Kind, Machine,
@@ -293,12 +293,7 @@ fn done_of(call: Syscall, what: &str) -> CallDone {
         }),
         Syscall::File(_, _, FileCall::Lookup { .. }) => CallDone::Stat(match failed {
             Some(errno) => Err(errno),
-            None => Ok(Stat {
-                kind: kind_of(words[0]),
-                len: number(words[1]) as u64,
-                node: number(words[2]) as u64,
-                links: 1,
-            }),
+            None => Ok(kind_of(words[0])),
         }),
         Syscall::File(_, _, FileCall::StatFs { .. }) => CallDone::Space(Ok((10, 20))),
         Syscall::Net(NetCall::Recv { mut buf, .. }) => {

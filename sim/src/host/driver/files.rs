@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_driver::{CallDone, Errno, Fd, FileCall, Opened, Path, Stat};
+use ottla_driver::{CallDone, Errno, Fd, FileCall, Opened, Path};
 use ottla_machine::{Dir, DirEntry, Kind, Mode, Name};
 use ottla_media::{Covered, CoveredNames, Failed, MediaError, Node, Opening, Status};
 
@@ -163,7 +163,7 @@ impl Files {
                 let path = self.path(&path);
                 let looked = path_faults(place, path, Errno::NoMemory, outside);
                 let status = looked.and_then(|()| outside.media.status(path).map_err(errno));
-                CallDone::Stat(status.map(stat))
+                CallDone::Stat(status.map(kind))
             }
             FileCall::StatFs { path } => {
                 let space = path_faults(place, self.path(&path), Errno::NoMemory, outside);
@@ -490,15 +490,6 @@ fn space_for_entry(place: Place, path: &str, outside: &mut Outside<'_>) -> Resul
 
 fn kind(status: Status) -> Kind {
     if status.is_dir { Kind::Dir } else { Kind::File }
-}
-
-fn stat(status: Status) -> Stat {
-    Stat {
-        kind: kind(status),
-        len: status.len,
-        node: status.node.0,
-        links: status.links,
-    }
 }
 
 fn errno(error: MediaError) -> Errno {
