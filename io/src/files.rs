@@ -20,6 +20,8 @@ pub type Finished = (CallId, CallDone);
 pub enum Range {
     /// A descriptor from which the kernel can send directly.
     Descriptor(Arc<OwnedFd>),
+    /// A descriptor whose bytes must be copied, because a truncation would change its pages.
+    Copied(Arc<OwnedFd>),
     /// The bytes in memory. Empty if the range is beyond the end of the file.
     Bytes(Bytes),
 }

@@ -11,6 +11,7 @@ use std::fs::File;
 use std::io;
 use std::net::TcpListener;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
 use rustix::fs::{self, FallocateFlags, Mode, OFlags, major, minor};
@@ -24,7 +25,8 @@ pub(crate) fn read_cached(file: impl AsFd, at: u64, into: &mut [u8]) -> Result<u
     rustix::io::preadv2(file, &mut slice, at, ReadWriteFlags::NOWAIT)
 }
 
-/// Sends a range of a file, or part of it.
+/// Sends a range of a file, or part of it. The socket references the file's pages until the peer has
+/// read them.
 pub(crate) fn send_file(
     stream: impl AsFd,
     file: impl AsFd,
@@ -32,6 +34,51 @@ pub(crate) fn send_file(
     len: usize,
 ) -> Result<usize, Os> {
     fs::sendfile(stream, file, Some(&mut at), len)
+}
+
+/// Evicts the folio that holds the byte at `at` from the page cache, even if sockets reference it.
+/// They keep the old folio, which no later change of the file reaches.
+///
+/// `fadvise` skips referenced folios, but a direct write must invalidate them, whatever their size.
+/// This one stores the block's own contents, so it needs no space and a crash loses nothing. It pads
+/// the file's last block with zeros.
+pub(crate) fn evict(file: &OwnedFd, at: u64) -> Result<(), Os> {
+    let size = fs::fstatvfs(file)?.f_bsize as usize;
+    let start = at - at % size as u64;
+    let mut buffer = vec![0_u8; 2 * size];
+    let padding = size - buffer.as_ptr().addr() % size;
+    let block = &mut buffer[padding..][..size];
+    let mut filled = 0;
+    while let got @ 1.. = rustix::io::pread(file, &mut block[filled..], start + filled as u64)? {
+        filled += got;
+    }
+    // Other threads read through `file`, so it cannot be switched to direct I/O.
+    let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    let direct = fs::open(link_to(file), flags, Mode::empty())?;
+    let written = rustix::io::pwrite(direct, block, start)?;
+    if written == size { Ok(()) } else { Err(Os::IO) }
+}
+
+/// Whether [`evict`] works in this directory. Some file systems buffer a direct write depending on
+/// the file, and are excluded. Others do so depending on their mount options, which a probe detects.
+pub(crate) fn can_evict(dir: &OwnedFd) -> io::Result<bool> {
+    if !matches!(
+        file_system(dir).as_deref(),
+        Some("ext4" | "xfs" | "overlay")
+    ) {
+        return Ok(false);
+    }
+    let (file, (sender, receiver)) = (unnamed(dir)?, UnixStream::pair()?);
+    receiver.set_nonblocking(true)?;
+    rustix::io::pwrite(&file, b"aa", 0)?;
+    send_file(&sender, &file, 0, 2)?;
+    // The socket must see the write before the eviction, and not the one after it.
+    rustix::io::pwrite(&file, b"b", 0)?;
+    evict(&file, 1)?;
+    rustix::io::pwrite(&file, b"b", 1)?;
+    let mut received = [0; 2];
+    rustix::io::read(&receiver, &mut received)?;
+    Ok(&received == b"ba")
 }
 
 /// The flags for a send. `more` means that more data follows immediately.
@@ -95,8 +142,11 @@ pub(crate) fn unnamed(dir: impl AsFd) -> Result<OwnedFd, Os> {
 
 /// The current path of an open file, or an empty path if it is unknown.
 pub(crate) fn path_of(file: impl AsFd) -> PathBuf {
-    let link = format!("/proc/self/fd/{}", file.as_fd().as_raw_fd());
-    std::fs::read_link(link).unwrap_or_default()
+    std::fs::read_link(link_to(file)).unwrap_or_default()
+}
+
+fn link_to(file: impl AsFd) -> String {
+    format!("/proc/self/fd/{}", file.as_fd().as_raw_fd())
 }
 
 /// The command line of a process, or an empty string if it is unknown.

@@ -23,6 +23,8 @@ const SHARE: u64 = 64;
 pub(crate) struct LogDir {
     descriptor: OwnedFd,
     reserve: Option<Reserve>,
+    /// Whether sockets may reference the pages of its files, because a truncation can evict them.
+    pub(crate) zero_copy: bool,
     /// Whether a sync of the entire file system has failed, on any lane.
     pub(crate) has_failed_sync: AtomicBool,
 }
@@ -42,10 +44,13 @@ impl AsFd for LogDir {
 
 impl LogDir {
     pub(crate) fn new(descriptor: OwnedFd) -> LogDir {
+        // Copying is always safe. The probe needs a free block, so it precedes the reserve.
+        let zero_copy = system::can_evict(&descriptor).unwrap_or(false);
         let reserve = Reserve::of(&descriptor).ok();
         let dir = LogDir {
             descriptor,
             reserve,
+            zero_copy,
             has_failed_sync: AtomicBool::new(false),
         };
         dir.is_whole();

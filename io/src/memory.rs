@@ -182,7 +182,7 @@ impl MemoryDisk<'_> {
                     .and_then(|node| self.media.allocate(node, at + len).map_err(errno));
                 CallDone::Plain(allocated)
             }
-            FileCall::Ftruncate { file, len } => {
+            FileCall::Ftruncate { file, len, .. } => {
                 let truncated = self
                     .to_change(file)
                     .and_then(|node| self.media.truncate(node, len).map_err(errno));

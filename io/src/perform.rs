@@ -122,7 +122,7 @@ fn perform_on(call: FileCall, file: &OwnedFd, root: &LogDir) -> CallDone {
         FileCall::Fdatasync { .. } => plain(system::sync_file(file)),
         FileCall::Fallocate { .. } if !root.is_whole() => plain(Err(Os::NOSPC)),
         FileCall::Fallocate { at, len, .. } => plain(system::allocate(file, at, len)),
-        FileCall::Ftruncate { len, .. } => plain(fs::ftruncate(file, len)),
+        FileCall::Ftruncate { len, evict, .. } => plain(truncate(file, len, evict, root)),
         FileCall::Warm { at, len, .. } => plain(warm(file, at, len)),
         other => panic!("{other:?} does not operate on an open file"),
     }
@@ -267,6 +267,13 @@ fn space(root: &LogDir, path: &Path) -> Result<(u64, u64), Os> {
     let stat = fs::fstatvfs(&dir)?;
     let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
     Ok((bytes(stat.f_bavail), bytes(stat.f_blocks)))
+}
+
+fn truncate(file: &OwnedFd, len: u64, evict: bool, root: &LogDir) -> Result<(), Os> {
+    if evict && root.zero_copy {
+        root.with_reserve(|| system::evict(file, len))?;
+    }
+    fs::ftruncate(file, len)
 }
 
 fn write(file: &OwnedFd, at: u64, bufs: &[Bytes]) -> Result<usize, Os> {

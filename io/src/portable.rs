@@ -15,9 +15,6 @@ use rustix::fs::{self, AtFlags, FlockOperation, Mode, OFlags};
 use rustix::io::{Errno as Os, FdFlags};
 use rustix::net::{self, AddressFamily, SendFlags, SocketType, sockopt};
 
-/// The maximum number of bytes per send from a file.
-const PIECE: usize = 64 << 10;
-
 /// The temporary name of a file that is unlinked immediately. Only the holder of the directory's
 /// lock creates it, so it cannot collide.
 const TEMPORARY_NAME: &str = ".ottla-reserve";
@@ -27,16 +24,24 @@ pub(crate) fn read_cached(_file: impl AsFd, _at: u64, _into: &mut [u8]) -> Resul
     Err(Os::OPNOTSUPP)
 }
 
-/// Sends the first part of a range of a file.
+/// Always fails; see [`can_evict`].
 pub(crate) fn send_file(
-    stream: impl AsFd,
-    file: impl AsFd,
-    at: u64,
-    len: usize,
+    _stream: impl AsFd,
+    _file: impl AsFd,
+    _at: u64,
+    _len: usize,
 ) -> Result<usize, Os> {
-    let mut piece = [0; PIECE];
-    let got = rustix::io::pread(file, &mut piece[..len.min(PIECE)], at)?;
-    net::send(stream, &piece[..got], send_flags(false))
+    Err(Os::OPNOTSUPP)
+}
+
+/// Always fails; see [`can_evict`].
+pub(crate) fn evict(_file: &OwnedFd, _at: u64) -> Result<(), Os> {
+    Err(Os::OPNOTSUPP)
+}
+
+/// There is no portable way to evict pages that sockets reference, so file ranges are copied.
+pub(crate) fn can_evict(_dir: &OwnedFd) -> io::Result<bool> {
+    Ok(false)
 }
 
 /// The flags for a send. There is no portable equivalent of `MSG_MORE`.

@@ -220,8 +220,10 @@ impl Files for RealFiles {
     }
 
     fn range(&mut self, file: Fd, _at: u64, _len: u32) -> Result<Range, Errno> {
+        let zero_copy = self.roots.values().all(|root| root.dir.zero_copy);
         match self.slots.get(file.0 as usize) {
-            Some(Some(descriptor)) => Ok(Range::Descriptor(descriptor.clone())),
+            Some(Some(descriptor)) if zero_copy => Ok(Range::Descriptor(descriptor.clone())),
+            Some(Some(descriptor)) => Ok(Range::Copied(descriptor.clone())),
             _ => Err(Errno::NotFound),
         }
     }

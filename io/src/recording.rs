@@ -262,10 +262,7 @@ fn copy(call: &FileCall) -> Option<FileCall> {
             at: *at,
             bufs: bufs.clone(),
         },
-        FileCall::Ftruncate { file, len } => FileCall::Ftruncate {
-            file: *file,
-            len: *len,
-        },
+        FileCall::Ftruncate { .. } => call.clone(),
         FileCall::CloseFile { file } => FileCall::CloseFile { file: *file },
         FileCall::Renameat { from, to } => FileCall::Renameat {
             from: from.clone(),

@@ -16,6 +16,9 @@ use crate::perform::{errno, of_io};
 use crate::system;
 pub(crate) use crate::system::quiet;
 
+/// The size of the buffer through which a file range is copied.
+const COPY_BYTES: usize = 64 << 10;
+
 /// Ends a connection that is about to be closed, even if a forked child has a copy of its
 /// descriptor. The peer sees what the last close(2) would cause: a reset if received data is still
 /// unread, and otherwise the unsent data followed by the end of the stream.
@@ -122,12 +125,18 @@ pub(crate) fn send_range(
     stream: &TcpStream,
     (descriptor, at, len): (BorrowedFd<'_>, u64, u32),
     warm: bool,
+    zero_copy: bool,
 ) -> Option<Result<usize, SendError>> {
     if !warm && is_cold(descriptor, at, len) {
         return Some(Err(SendError::Cold));
     }
     let result = stream.try_io(Interest::WRITABLE, || {
-        system::send_file(stream, descriptor, at, len as usize).map_err(io::Error::from)
+        let sent = if zero_copy {
+            system::send_file(stream, descriptor, at, len as usize)
+        } else {
+            copy_range(stream, descriptor, at, len as usize)
+        };
+        sent.map_err(io::Error::from)
     });
     match result {
         // A short send may mean the end of the file rather than a full socket, so the readiness
@@ -139,6 +148,24 @@ pub(crate) fn send_range(
             _ => SendError::Conn(of_io(&error)),
         })),
     }
+}
+
+/// Like `sendfile`, but gives the socket its own copy of the bytes.
+fn copy_range(stream: &TcpStream, file: BorrowedFd<'_>, at: u64, len: usize) -> Result<usize, Os> {
+    let (mut buffer, mut total) = ([0; COPY_BYTES], 0);
+    while total < len {
+        let piece = &mut buffer[..COPY_BYTES.min(len - total)];
+        let sent = rustix::io::pread(file, &mut *piece, at + total as u64)
+            .and_then(|got| rustix::net::send(stream, &piece[..got], system::send_flags(false)));
+        match sent {
+            Ok(COPY_BYTES) => total += COPY_BYTES,
+            Ok(count) => return Ok(total + count),
+            Err(os) if total == 0 => return Err(os),
+            // The next call runs into the same error.
+            Err(_) => break,
+        }
+    }
+    Ok(total)
 }
 
 /// Whether the range's first or last byte would have to be read from the disk.

@@ -38,6 +38,8 @@ pub(crate) struct Sending {
     pub(crate) parts: Vec<SendPart>,
     /// The file of each range in `parts`.
     descriptors: Vec<Arc<OwnedFd>>,
+    /// Whether the socket may reference the pages of those files.
+    zero_copy: bool,
     more: bool,
     /// The number of bytes that TLS has encrypted so far.
     encrypted: usize,
@@ -153,7 +155,7 @@ impl Sending {
         mut more: bool,
         files: &mut dyn Files,
     ) -> Result<Sending, CallDone> {
-        let mut descriptors = Vec::new();
+        let (mut descriptors, mut zero_copy) = (Vec::new(), true);
         for index in 0..parts.len() {
             let SendPart::Range { file, at, len, .. } = parts[index] else {
                 continue;
@@ -161,6 +163,11 @@ impl Sending {
             let (kept, result) = match files.range(file, at, len) {
                 Ok(Range::Descriptor(descriptor)) => {
                     descriptors.push(descriptor);
+                    continue;
+                }
+                Ok(Range::Copied(descriptor)) => {
+                    descriptors.push(descriptor);
+                    zero_copy = false;
                     continue;
                 }
                 Ok(Range::Bytes(bytes)) => {
@@ -183,6 +190,7 @@ impl Sending {
         Ok(Sending {
             parts,
             descriptors,
+            zero_copy,
             more,
             encrypted: 0,
         })
@@ -207,7 +215,7 @@ impl Sending {
             let (len, result) = if let SendPart::Range { at, len, warm, .. } = *first {
                 rest = &rest[1..];
                 let file = descriptors.next().expect("every range has a descriptor");
-                let result = send_range(stream, (file.as_fd(), at, len), warm);
+                let result = send_range(stream, (file.as_fd(), at, len), warm, self.zero_copy);
                 (len as usize, result)
             } else {
                 let bufs = rest.iter().map_while(SendPart::bytes);

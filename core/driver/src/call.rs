@@ -122,6 +122,9 @@ pub enum FileCall {
         file: Fd,
         /// The new length.
         len: u64,
+        /// Whether sockets may still reference bytes beyond `len`. If so, the driver first evicts
+        /// the folio at `len` from the page cache, because the kernel would zero its rest in place.
+        evict: bool,
     },
     /// Loads a range of a file into the page cache.
     Warm {

@@ -305,13 +305,14 @@ impl Disk {
             }
             Waiting::Change { slot } => {
                 let file = self.table.open(slot);
-                let (lane, again) = match done {
-                    CallDone::Written { bufs, result } => {
-                        (Lane::Write, file.wrote(bufs, result, out))
+                let again = match done {
+                    CallDone::Written { bufs, result } => file.wrote(bufs, result, out),
+                    done => {
+                        file.truncated(plain(done), out);
+                        None
                     }
-                    done => (Lane::Inline, file.truncated(plain(done), out)),
                 };
-                self.resume(slot, lane, waiting, again);
+                self.resume(slot, Lane::Write, waiting, again);
             }
             Waiting::Sync { slot, lane } => {
                 let again = self.table.open(slot).synced(plain(done), out);
@@ -539,9 +540,23 @@ impl Disk {
 
     /// Pins a range that is queued for sending, so that its file stays readable.
     pub(crate) fn pin(&mut self, file: File, at: u64, len: u32) -> Option<Fd> {
+        let end = at + u64::from(len);
+        self.table
+            .each_alias(file, |alias| alias.exposed = alias.exposed.max(end));
         let open = self.table.known(file)?;
         open.pin(at, u64::from(len));
         Some(open.fd())
+    }
+
+    /// The descriptors through which bytes of `file` from position `at` on are queued for sending.
+    pub(crate) fn pinned_from(&mut self, file: File, at: u64) -> Vec<Fd> {
+        let mut pinned = Vec::new();
+        self.table.each_alias(file, |alias| {
+            if alias.is_pinned_from(at) {
+                pinned.push(alias.fd());
+            }
+        });
+        pinned
     }
 
     /// Unpins a range that was sent or dropped.

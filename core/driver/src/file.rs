@@ -6,7 +6,8 @@
 //!   completed. It does not delay later ones.
 //! - One sync at a time: a file has at most one outstanding `fdatasync`. It completes exactly the
 //!   syncs that were ready when it started.
-//! - Pinned ranges: no truncation or overwrite affects a range that is queued for sending.
+//! - Pinned ranges: no write affects a range that is queued for sending.
+//! - Immutable sent bytes: a truncation evicts the pages that sockets may still reference.
 //! - Deferred close: the descriptor is closed once the handle is released, no call is outstanding,
 //!   and no range is queued.
 //!
@@ -21,7 +22,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, Bytes};
-use ottla_machine::{Dir, DiskOutput, Fault, Mode, Name, Op, Switch};
+use ottla_machine::{Dir, DiskOutput, Fault, Mode, Name, Op, Switch, plant};
 
 use crate::call::{Errno, Fd, FileCall, Lane, Opened};
 use crate::descriptors::Descriptor;
@@ -110,6 +111,9 @@ pub(crate) struct OpenFile {
     /// The ranges queued for sending, by end position: their count and their lowest start position.
     pins: BTreeMap<u64, (u32, u64)>,
     pinned: u32,
+    /// Sockets may reference the file's pages up to this position. It starts at the file's length,
+    /// because socket buffers outlive both a handle and the process.
+    pub(crate) exposed: u64,
     state: FileState,
     mode: Mode,
     /// The file's directory and name, if known.
@@ -153,6 +157,7 @@ impl OpenFile {
             reads: 0,
             pins: BTreeMap::new(),
             pinned: 0,
+            exposed: opened.len,
             state: FileState::Open,
             mode,
             name: None,
@@ -239,15 +244,12 @@ impl OpenFile {
         });
     }
 
+    /// Whether any byte from position `at` on is queued for sending.
+    pub(crate) fn is_pinned_from(&self, at: u64) -> bool {
+        self.pins.last_key_value().is_some_and(|(end, _)| at < *end)
+    }
+
     pub(crate) fn truncate(&mut self, op: Op, len: u64) {
-        let overlaps_pin = self
-            .pins
-            .last_key_value()
-            .is_some_and(|(end, _)| *end > len);
-        assert!(
-            !overlaps_pin,
-            "pinned ranges: bytes past {len} are queued for sending"
-        );
         let seq = self.number();
         self.changes.push_back(Change::Truncate { op, seq, len });
     }
@@ -376,9 +378,13 @@ impl OpenFile {
         match change {
             Change::Truncate { op, seq, len } => {
                 self.flight = Flight::Truncate { op, seq, len };
+                // The kernel drops complete folios unchanged, so emptying a file needs no eviction.
+                let evict = 0 < len && len < self.exposed && self.mode != Mode::Read;
+                plant!(self.switch, "sent-pages-truncated-in-place" => let evict = false);
+                let lane = if evict { Lane::Bulk } else { Lane::Inline };
                 let file = self.fd();
-                let call = FileCall::Ftruncate { file, len };
-                (Waiting::Change { slot }, Lane::Inline, call)
+                let call = FileCall::Ftruncate { file, len, evict };
+                (Waiting::Change { slot }, lane, call)
             }
             Change::Write {
                 op,
@@ -503,29 +509,26 @@ impl OpenFile {
         Some(FileCall::Pwritev { file, at, bufs })
     }
 
-    /// Handles the completion of a truncation. Returns a retry if it was interrupted.
-    pub(crate) fn truncated(
-        &mut self,
-        result: Result<(), Errno>,
-        out: &mut VecDeque<Outcome>,
-    ) -> Option<FileCall> {
+    /// Handles the completion of a truncation. An interrupted one is queued again.
+    pub(crate) fn truncated(&mut self, result: Result<(), Errno>, out: &mut VecDeque<Outcome>) {
         let Flight::Truncate { op, seq, len } = self.flight else {
             panic!("ordered writes: no truncation is in flight");
         };
-        let file = self.fd();
+        self.flight = Flight::None;
         let result = match result {
-            Err(Errno::Interrupted) => return Some(FileCall::Ftruncate { file, len }),
+            Err(Errno::Interrupted) => {
+                return self.changes.push_front(Change::Truncate { op, seq, len });
+            }
             Err(errno) => Err(errno.fault()),
             Ok(()) => {
                 self.len = len;
                 self.granted = self.granted.min(len);
+                self.exposed = self.exposed.min(len);
                 Ok(DiskOutput::Done)
             }
         };
-        self.flight = Flight::None;
         self.ended(seq);
         out.push_back(Outcome::Done(op, result));
-        None
     }
 
     /// Handles the completion of an `fdatasync`, and completes exactly the syncs that it covered.

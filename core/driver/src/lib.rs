@@ -184,7 +184,12 @@ impl DriverCore {
     /// the caller.
     pub fn take<M: Machine>(&mut self, effect: Effect<M>) -> Option<Effect<M>> {
         match effect {
-            Effect::Disk(op, what) => self.disk.take(op, what, &mut self.events),
+            Effect::Disk(op, what) => {
+                if let DiskOp::Truncate { file, len } = what {
+                    self.net.on_truncate(file, len, &mut self.disk);
+                }
+                self.disk.take(op, what, &mut self.events);
+            }
             Effect::Receive(conn, want) => self.net.receive(conn, want, &mut self.events),
             Effect::Send(conn, parts) => self.net.send(conn, parts, &mut self.disk),
             Effect::Close(conn, how) => self.net.close(conn, how, &mut self.disk),

@@ -7,6 +7,7 @@
 //! - Send progress: `Sent` reports the total number of bytes that the kernel has accepted, at most
 //!   once per connection per turn.
 //! - Immediate close: no queued data is sent after `Close(Now)`.
+//! - No stale ranges: a connection closes before any bytes that it has queued are truncated.
 //!
 //! | State | Entered on | Behavior |
 //! |---|---|---|
@@ -277,6 +278,23 @@ impl Net {
             }
             (CloseMode::Drained, SocketPhase::Draining) => {}
             _ => self.end(conn, CloseReason::Requested, disk),
+        }
+    }
+
+    /// Closes the connections that have queued bytes which a truncation is about to remove. They
+    /// would otherwise send the data that is written there next.
+    pub(crate) fn on_truncate(&mut self, file: File, len: u64, disk: &mut Disk) {
+        let pinned = disk.pinned_from(file, len);
+        if pinned.is_empty() {
+            return;
+        }
+        let is_stale = |out: &Out| matches!(out, Out::Range { fd, end, .. } if len < *end && pinned.contains(fd));
+        let stale = self
+            .conns
+            .iter()
+            .filter(|(_, state)| state.queue.iter().any(is_stale));
+        for conn in stale.map(|(conn, _)| *conn).collect::<Vec<_>>() {
+            self.end(conn, CloseReason::Disk(file, Fault::Gone), disk);
         }
     }
 

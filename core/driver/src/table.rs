@@ -53,6 +53,18 @@ impl Table {
         found.map(|(.., slot)| *slot).collect()
     }
 
+    /// Visits every open file with the same inode as `file`, including closed handles that still have
+    /// queued ranges.
+    pub(crate) fn each_alias(&mut self, file: File, mut visit: impl FnMut(&mut OpenFile)) {
+        let Some((root, node)) = self.known(file).map(|open| (open.root(), open.node)) else {
+            return;
+        };
+        for (.., slot) in self.nodes.range((root, node, 0)..=(root, node, u32::MAX)) {
+            let entry = self.slots.get_mut(*slot).and_then(Option::as_mut);
+            visit(entry.expect("an indexed file is in the table"));
+        }
+    }
+
     pub(crate) fn known(&mut self, file: File) -> Option<&mut OpenFile> {
         let slot = *self.by_file.get(&file)?;
         Some(self.open(slot))

@@ -49,7 +49,10 @@ pub fn real() -> Kind {
 
 /// Real files with write threads.
 pub fn real_with(offload: Offload) -> Kind {
-    let dir = TempDir::new().expect("a directory");
+    real_in(TempDir::new().expect("a directory"), offload)
+}
+
+pub fn real_in(dir: TempDir, offload: Offload) -> Kind {
     let files = RealFiles::open("arm", vec![(ROOT, dir.path().into())]);
     Kind {
         name: "real",
@@ -236,8 +239,8 @@ impl Late {
                 buf,
                 result: Err(Errno::Interrupted),
             },
-            FileCall::Pread { file, at, len, buf } if draw == 1 => {
-                let len = self.rng.below(len.max(1) as u64) as usize + 1;
+            FileCall::Pread { file, at, len, buf } if draw == 1 && 0 < len => {
+                let len = self.rng.below(len as u64) as usize + 1;
                 let call = FileCall::Pread { file, at, len, buf };
                 self.inner.submit(id, lane, root, call).expect("at once")
             }

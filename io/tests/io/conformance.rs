@@ -125,6 +125,16 @@ fn whole_driver_follows_the_connection_contract() {
     run_network_checks(NETWORK_CHECKS, wires);
 }
 
+/// The pages of tmpfs cannot be evicted, so the driver must copy file ranges.
+#[cfg(target_os = "linux")]
+#[test]
+fn driver_follows_the_connection_contract_on_tmpfs() {
+    run_network_checks(NETWORK_CHECKS, || {
+        let dir = tempfile::tempdir_in("/dev/shm").expect("a directory");
+        vec![wire(backends::real_in(dir, Offload::to(0)), Offload::to(0))]
+    });
+}
+
 #[test]
 fn whole_driver_opens_outbound_connections() {
     run_network_checks(OUTBOUND_CHECKS, wires);

@@ -207,6 +207,7 @@ pub(crate) fn send_range(
     _: &TcpStream,
     _: (BorrowedFd<'_>, u64, u32),
     _: bool,
+    _: bool,
 ) -> Option<Result<usize, SendError>> {
     unreachable!("the files are in memory")
 }

@@ -5,12 +5,14 @@
 //! in [`NETWORK_CHECKS`] or [`OUTBOUND_CHECKS`].
 
 use bytes::Bytes;
-use ottla_machine::{CloseMode, CloseReason, Conn, DiskOp, Fault, File, Part, Parts, Rng};
+use ottla_machine::{
+    CloseMode, CloseReason, Conn, DiskOp, DiskOutput, Fault, File, Mode, Part, Parts, Rng,
+};
 
 use crate::ROOT;
 use crate::harness::{Harness, range, want};
 use crate::network_driver::{Network, PeerAction, TestEffect};
-use crate::operations::{DONE, remove, write};
+use crate::operations::{DONE, open, remove, write};
 
 /// The largest page cache folio on x86-64. One write of this size creates such a folio.
 const FOLIO_BYTES: usize = 2 << 20;
@@ -60,6 +62,14 @@ pub const NETWORK_CHECKS: &[NetworkCheck] = &[
     check(
         "a sent range outlives the removal of a large file",
         large_removal,
+    ),
+    check(
+        "a sent range outlives a truncation and later writes",
+        truncated_sent_range,
+    ),
+    check(
+        "a truncation closes the connections that have its bytes queued",
+        truncated_queued_range,
     ),
     check(
         "a peer that does not read blocks no other peer",
@@ -329,6 +339,72 @@ fn large_removal(harness: &mut Harness<'_>) {
         harness.peer_action(peer, PeerAction::ResumeReading);
         harness.until(|harness| harness.delivered_all(peer));
     }
+}
+
+/// Replaces the end of a file, as a follower does with a diverged log.
+fn replace_tail(harness: &mut Harness<'_>, number: u64, len: usize) {
+    let (file, len) = (File(number), len as u64);
+    assert_eq!(harness.run(DiskOp::Truncate { file, len }), DONE);
+    assert_eq!(harness.run(write(number, len, &[7; 8000])), DONE);
+}
+
+/// Closes a handle of the file "a", and returns a new one.
+fn reopen(harness: &mut Harness<'_>, file: u64) -> u64 {
+    assert_eq!(harness.run(DiskOp::Close(File(file))), DONE);
+    harness
+        .run(open(file + 100, ROOT, "a", Mode::Write))
+        .expect("the file exists");
+    file + 100
+}
+
+/// The kernel references the pages of a sent range even after its connection and file are closed.
+fn truncated_sent_range(harness: &mut Harness<'_>) {
+    for (mut file, size, (from, to), len, reopens) in [
+        (1, FOLIO_BYTES, WITHIN_FOLIO, FOLIO_BYTES / 2, true),
+        (2, 6000, (0, 6000), 100, false),
+        (3, 6000, (0, 6000), 5999, true),
+        (4, 6000, (0, 6000), 0, false),
+    ] {
+        let contents = long(&mut rng(15), size);
+        harness.file(file, "a", &contents);
+        let (peer, conn) = harness.dial();
+        harness.peer_action(peer, PeerAction::StopReading);
+        harness.send(conn, vec![range(file, from, to - from)]);
+        harness.close(conn, CloseMode::Drained);
+        harness.until(|harness| harness.is_closed(conn));
+        if reopens {
+            file = reopen(harness, file);
+        }
+        replace_tail(harness, file, len);
+        harness.peer_action(peer, PeerAction::ResumeReading);
+        harness.until(|harness| harness.delivered_all(peer));
+        let retained = DiskOutput::Read(Bytes::copy_from_slice(&contents[from..len]));
+        let (file, at, len) = (File(file), from as u64, (len - from) as u32);
+        assert_eq!(harness.run(DiskOp::Read { file, at, len }), Ok(retained));
+        assert_eq!(harness.run(remove(ROOT, "a")), DONE);
+    }
+}
+
+fn truncated_queued_range(harness: &mut Harness<'_>) {
+    let contents = random_bytes(&mut rng(16), 1 << 16);
+    harness.file(1, "a", &contents);
+    let [(spared, _), (peer, conn)] = [1000, 1001].map(|length| {
+        let (peer, conn) = harness.dial();
+        harness.peer_action(peer, PeerAction::StopReading);
+        // These bytes fill the buffers, so the range behind them stays queued.
+        let mut parts = vec![bytes(&contents); harness.send_buffer_bound() / contents.len() + 1];
+        parts.push(range(1, 0, length));
+        harness.send(conn, parts);
+        (peer, conn)
+    });
+    let file = reopen(harness, 1);
+    replace_tail(harness, file, 1000);
+    harness.peer_action(spared, PeerAction::ResumeReading);
+    harness.peer_action(peer, PeerAction::ResumeReading);
+    harness.until(|harness| harness.delivered_all(spared));
+    harness.until(|harness| harness.is_closed(conn) && harness.peers[peer].ended);
+    let reason = CloseReason::Disk(File(file), Fault::Gone);
+    assert_eq!(harness.connection(conn).closed, Some(reason));
 }
 
 fn peer_that_does_not_read(harness: &mut Harness<'_>) {

@@ -192,6 +192,32 @@ fn queued_range_stays_readable_after_close_and_removal() {
 }
 
 #[test]
+fn truncation_evicts_only_bytes_that_sockets_may_reference() {
+    play_with_file(
+        "
+        -- An earlier process may have sent the existing bytes.
+        > truncate f1 50 #2
+        < 2 bulk ftruncate p0 50 evict
+        = 2 ok
+        ! #2 done
+        > truncate f1 90 #3
+        < 3 ftruncate p0 90
+        = 3 ok
+        ! #3 done
+        > send c2 f1@50+20
+        < 4 send c2 p0@50+20
+        = 4 took 20
+        > truncate f1 70 #4
+        < 5 ftruncate p0 70
+        = 5 ok
+        ! #4 done
+        > truncate f1 69 #5
+        < 6 bulk ftruncate p0 69 evict
+        ",
+    );
+}
+
+#[test]
 fn immediate_close_drops_queued_output_first() {
     play_with_file(
         "

@@ -268,8 +268,7 @@ fn a_queued_range_is_not_overwritten() {
 }
 
 #[test]
-#[should_panic(expected = "pinned ranges")]
-fn queued_range_is_not_truncated() {
+fn connection_closes_before_its_queued_range_is_truncated() {
     play_opened(
         "
         accept
@@ -277,6 +276,8 @@ fn queued_range_is_not_truncated() {
         > send c2 f1@10+20
         < 2 send c2 p0@10+20
         > truncate f1 29 #2
+        < 3 closeconn c2
+        < 4 bulk ftruncate p0 29 evict
         ",
     );
 }

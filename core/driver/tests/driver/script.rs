@@ -416,7 +416,10 @@ fn file_call_text(call: &FileCall) -> String {
         }
         FileCall::Fdatasync { file } => format!("fdatasync p{}", file.0),
         FileCall::Fallocate { file, at, len } => format!("fallocate p{} @{at} {len}", file.0),
-        FileCall::Ftruncate { file, len } => format!("ftruncate p{} {len}", file.0),
+        FileCall::Ftruncate { file, len, evict } => {
+            let evict = if *evict { " evict" } else { "" };
+            format!("ftruncate p{} {len}{evict}", file.0)
+        }
         FileCall::Warm { file, at, len } => format!("warm p{} @{at} {len}", file.0),
         FileCall::CloseFile { file } => format!("close p{}", file.0),
         FileCall::Renameat { from, to } => {
