@@ -109,7 +109,7 @@ impl Content {
         }
     }
 
-    /// Extends the length for a write whose data was misdirected.
+    /// Extends the length without storing data.
     pub(crate) fn grow(&mut self, to: u64) {
         self.set_len(self.len.max(to));
     }
@@ -383,6 +383,7 @@ fn within(sector: u64, position: u64) -> usize {
     position.saturating_sub(sector * SECTOR).min(SECTOR) as usize
 }
 
-fn pages(bytes: u64) -> u64 {
+/// Rounds up to a multiple of the page size.
+pub(crate) fn pages(bytes: u64) -> u64 {
     bytes.div_ceil(PAGE) * PAGE
 }

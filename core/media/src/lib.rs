@@ -24,6 +24,8 @@
 //! cache and durable storage, as if the page had been evicted and read again. Read failures change
 //! no state, so the caller injects them itself.
 //!
+//! The disk also detects changes to bytes that sockets still reference ([`Media::mark_sent`]).
+//!
 //! Invariants:
 //! - Synced data survives: a power failure never loses synced data. A sync covers nothing if
 //!   another sync of the same file fails while it is in progress, because Linux reports an error
@@ -38,16 +40,19 @@ mod chunks;
 mod content;
 mod fate;
 mod names;
+mod sent;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use content::Content;
 pub use content::Covered;
+use content::{Content, pages};
 pub use fate::{Fate, SECTOR, Unsynced};
 use names::Names;
+use sent::SentRanges;
 
 /// The directory changes that a directory sync covers, captured when it starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,8 +86,6 @@ pub struct Status {
     pub is_dir: bool,
     /// A file's length in bytes.
     pub len: u64,
-    /// The number of hard links.
-    pub links: u64,
 }
 
 /// The options for opening a file.
@@ -109,6 +112,7 @@ struct FileNode {
     /// Shared copy-on-write between clones of the disk.
     content: Arc<Content>,
     opens: u32,
+    sent: SentRanges,
 }
 
 /// An in-memory disk.
@@ -122,6 +126,7 @@ pub struct Media {
     next_node: u64,
     files: BTreeMap<Node, FileNode>,
     names: Names,
+    changed_sent_bytes: Option<(Node, Range<u64>)>,
 }
 
 impl Media {
@@ -134,6 +139,7 @@ impl Media {
             next_node: 1,
             files: BTreeMap::new(),
             names: Names::default(),
+            changed_sent_bytes: None,
         }
     }
 
@@ -176,6 +182,8 @@ impl Media {
 
     /// Writes all of `bytes` at `at`, or nothing.
     pub fn write(&mut self, node: Node, at: u64, bytes: &[u8]) -> Result<(), MediaError> {
+        let file = self.file(node)?;
+        self.record_change(node, file.sent.changed_by_write(&file.content, at, bytes));
         self.change(
             node,
             |content| content.write(at, bytes),
@@ -193,6 +201,8 @@ impl Media {
         bytes: &[u8],
         fate: impl FnMut(u64) -> Fate,
     ) -> Result<(), MediaError> {
+        let file = self.file(node)?;
+        self.record_change(node, file.sent.changed_by_write(&file.content, at, bytes));
         self.change(
             node,
             |content| content.write_some(at, bytes, fate),
@@ -214,8 +224,32 @@ impl Media {
         )
     }
 
+    /// Records that a socket references the bytes in `from..to`. The reference outlives the process.
+    pub fn mark_sent(&mut self, node: Node, from: u64, to: u64) -> Result<(), MediaError> {
+        self.sent(node)?.add(from, to);
+        Ok(())
+    }
+
+    /// The first bytes that a write or truncation changed while a socket referenced them.
+    pub fn changed_sent_bytes(&self) -> Option<(Node, Range<u64>)> {
+        self.changed_sent_bytes.clone()
+    }
+
+    /// Prepares a truncation to `len`: sockets keep their own pages of the bytes beyond it. Like the
+    /// direct write that does this on Linux, it pads the block at `len` with zeros.
+    pub fn evict(&mut self, node: Node, len: u64) -> Result<(), MediaError> {
+        self.sent(node)?.forget_from(len);
+        let content = self.content(node)?;
+        if 0 < len && len < content.len() {
+            content.grow(pages(len + 1));
+        }
+        Ok(())
+    }
+
     /// Sets the length and releases any space beyond it.
     pub fn truncate(&mut self, node: Node, len: u64) -> Result<(), MediaError> {
+        self.record_change(node, self.file(node)?.sent.changed_by_truncation(len));
+        self.sent(node)?.forget_from(len);
         self.change(
             node,
             |content| content.truncate(len),
@@ -246,7 +280,10 @@ impl Media {
     pub fn sync_fails(&mut self, node: Node, how: Failed) -> Result<(), MediaError> {
         let make = match how {
             Failed::Keeps => Content::lose,
-            Failed::Reverts => Content::revert,
+            Failed::Reverts => {
+                self.sent(node)?.forget_from(0);
+                Content::revert
+            }
         };
         self.change(node, make, Content::disk_usage)
     }
@@ -365,6 +402,7 @@ impl Media {
             .power_cut(|nth| fate(Unsynced::Names(nth)) == Fate::New);
         for (node, file) in &mut self.files {
             file.opens = 0;
+            file.sent.forget_from(0);
             if file.content.is_settled() {
                 continue;
             }
@@ -414,6 +452,7 @@ impl Media {
         to: u64,
         mask: impl FnMut(u64) -> u8,
     ) -> Result<(), MediaError> {
+        self.sent(node)?.is_corrupt = true;
         let content = self.content(node)?;
         let masks: Vec<u8> = (from..to).map(mask).collect();
         content.corrupt(from, &masks, |held, mask| held ^ mask);
@@ -423,6 +462,7 @@ impl Media {
     /// Simulates a stray write that was meant for another location. Bytes beyond the end of the
     /// file are ignored.
     pub fn stray(&mut self, node: Node, at: u64, bytes: &[u8]) -> Result<(), MediaError> {
+        self.sent(node)?.is_corrupt = true;
         self.content(node)?.corrupt(at, bytes, |_, stray| stray);
         Ok(())
     }
@@ -438,6 +478,7 @@ impl Media {
         let (node, at) = meant;
         let end = at + bytes.len() as u64;
         self.file(lands.0)?;
+        self.sent(node)?.is_corrupt = true;
         self.change(
             node,
             |content| content.grow(end),
@@ -472,6 +513,7 @@ impl Media {
             FileNode {
                 content: Arc::default(),
                 opens: 0,
+                sent: SentRanges::default(),
             },
         );
         self.names_changed();
@@ -490,6 +532,17 @@ impl Media {
     fn content(&mut self, node: Node) -> Result<&mut Content, MediaError> {
         let file = self.files.get_mut(&node).ok_or(MediaError::NotFound)?;
         Ok(Arc::make_mut(&mut file.content))
+    }
+
+    fn record_change(&mut self, node: Node, sent: Option<Range<u64>>) {
+        if let Some(sent) = sent {
+            self.changed_sent_bytes.get_or_insert((node, sent));
+        }
+    }
+
+    fn sent(&mut self, node: Node) -> Result<&mut SentRanges, MediaError> {
+        let file = self.files.get_mut(&node).ok_or(MediaError::NotFound)?;
+        Ok(&mut file.sent)
     }
 
     /// Checks that the disk has space for a change, and then applies it.
@@ -521,12 +574,7 @@ impl Media {
         } else {
             self.file(node)?.content.len()
         };
-        Ok(Status {
-            node,
-            is_dir,
-            len,
-            links: self.names.links(node),
-        })
+        Ok(Status { node, is_dir, len })
     }
 
     /// Cleans up after a directory change. On a volatile disk, the change is durable immediately.

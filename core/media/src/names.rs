@@ -162,10 +162,6 @@ impl Names {
         }
     }
 
-    pub(crate) fn links(&self, node: Node) -> u64 {
-        self.cached.links.of(node)
-    }
-
     /// Whether the node has a name, or could have one again after a power failure.
     pub(crate) fn leads_to(&self, node: Node) -> bool {
         let links = [&self.cached.links, &self.durable.links, &self.promised];

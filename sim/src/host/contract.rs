@@ -21,7 +21,7 @@ mod task;
 mod tests;
 
 use ottla_broker::Broker;
-use ottla_machine::{Dir, Effect, Event, Output};
+use ottla_machine::{Dir, DiskOp, Effect, Event, Output};
 
 use self::connections::{Connections, Context};
 use self::disk::Disk;
@@ -64,7 +64,12 @@ impl Host for Contract {
     fn take(&mut self, effect: Effect<Broker>, outside: &mut Outside<'_>) {
         let (connections, cx) = &mut self.split(outside);
         match effect {
-            Effect::Disk(op, what) => cx.disk.take(op, what, cx.outside, cx.ready),
+            Effect::Disk(op, what) => {
+                if let DiskOp::Truncate { file, len } = what {
+                    connections.on_truncate(file, len, cx);
+                }
+                cx.disk.take(op, what, cx.outside, cx.ready);
+            }
             Effect::Receive(conn, want) => connections.receive(conn, want, cx),
             Effect::Send(conn, parts) => connections.send(conn, parts, cx),
             Effect::Close(conn, how) => connections.close(conn, how, cx),

@@ -49,6 +49,7 @@ mod replies;
 mod responses;
 mod retention;
 mod security;
+pub mod sent_bytes;
 mod share;
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,7 @@ use crate::draw::Domain;
 use crate::history::{Death, Seen};
 use crate::net::IsrBasis;
 use crate::observer::{ClusterEvent, FollowerState, Guarantee, ReplicaState};
-use crate::oracle::{Verdict, Violation, step_budget};
+use crate::oracle::{Verdict, Violation, sent_bytes, step_budget};
 use crate::places::Partition;
 use crate::script::{Nanos, SECOND};
 use crate::topology::{index, node_of};
@@ -207,7 +207,8 @@ impl World {
             let what = format!("node {id} panicked: {what}");
             return self.fail(Violation::new("panic", what));
         }
-        if let Err(violation) = verdict {
+        let media = &self.around.nodes[index(id)].media;
+        if let Err(violation) = verdict.and_then(|()| sent_bytes::check(media)) {
             return self.fail(violation);
         }
         for note in &turned.notes {

@@ -5,7 +5,7 @@
 //! - Only a `Receive` reads. It completes once, with `least` to `most` bytes, its carry first.
 //! - `Sent` counts what the socket accepted, at most once per connection and turn.
 //! - `Close(Now)` discards the queued output.
-//! - A range must not change while it is queued or, once it is sent, while its file is open.
+//! - A truncation closes the connections that have any of its bytes queued.
 //!
 //! | State | Entered by | Behavior |
 //! |---|---|---|
@@ -332,13 +332,9 @@ impl State {
     /// Releases the ranges within the first `sent` bytes.
     fn unpin(&mut self, sent: u64, disk: &mut Disk, outside: &mut Outside<'_>) {
         while let Some(pinned) = self.pinned.pop_front_if(|pinned| pinned.until <= sent) {
-            let was_sent = pinned.until <= self.sent;
-            disk.files().unqueue(
-                pinned.slot,
-                (pinned.at, pinned.end),
-                was_sent,
-                outside.media,
-            );
+            let unsent = pinned.until.saturating_sub(self.sent);
+            disk.files()
+                .unqueue(pinned.slot, (pinned.at, pinned.end), unsent, outside.media);
         }
     }
 }
@@ -485,6 +481,29 @@ impl Connections {
                 state.queue.clear();
                 self.end(conn, CloseReason::Requested, cx);
             }
+        }
+    }
+
+    /// Closes the connections that have bytes of `file` beyond `len` queued, through any handle.
+    pub(super) fn on_truncate(&mut self, file: File, len: u64, cx: &mut Context<'_, '_>) {
+        let files = cx.disk.files();
+        let Some(node) = files.find(file).map(|slot| files.at(slot).node) else {
+            return;
+        };
+        let mut stale = Vec::new();
+        for (conn, state) in &mut self.states {
+            let files = cx.disk.files();
+            if state
+                .pinned
+                .iter()
+                .any(|it| len < it.end && files.at(it.slot).node == node)
+            {
+                state.unpin(u64::MAX, cx.disk, cx.outside);
+                stale.push(*conn);
+            }
+        }
+        for conn in stale {
+            self.end(conn, CloseReason::Disk(file, Fault::Gone), cx);
         }
     }
 

@@ -113,12 +113,8 @@ impl Disk {
         let mut begins = task.begins(outside.now);
         if let Some(slot) = task.slot {
             let open = self.files.at(slot);
-            match &task.what {
-                DiskOp::Write { at, bytes, .. } => {
-                    open.may_change(*at, *at + length(bytes));
-                }
-                DiskOp::Truncate { len, .. } => open.may_change(*len, u64::MAX),
-                _ => {}
+            if let DiskOp::Write { at, bytes, .. } = &task.what {
+                open.may_change(*at, *at + length(bytes));
             }
             match &task.what {
                 DiskOp::Write { .. } | DiskOp::Truncate { .. } => {
@@ -274,6 +270,7 @@ impl Files {
             DiskOp::Truncate { len, .. } => {
                 let fails = place.fails(Chance::WriteFails, &open.path, outside);
                 if !fails || place.bits(20, 1) == 0 {
+                    outside.media.evict(node, *len).expect("the file is open");
                     if let Err(error) = outside.media.truncate(node, *len) {
                         return ends_with(Err(fault(error)));
                     }

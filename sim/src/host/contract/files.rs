@@ -2,7 +2,7 @@
 //!
 //! - The changes (writes and truncations) of a file take effect and complete in the order issued.
 //! - A sync starts after every earlier change and allocation has taken effect.
-//! - The machine must not truncate or overwrite a range that is queued for sending or was sent.
+//! - The machine must not overwrite a range that is queued for sending. The disk guards sent ones.
 //! - An inode stays open while it has a handle, an operation in flight or a queued range.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -42,8 +42,6 @@ pub(super) struct OpenFile {
     line: Line,
     /// Queued ranges: end, start, and how often.
     queued: BTreeMap<(u64, u64), u32>,
-    /// The sent ranges, disjoint, as start and end.
-    sent: BTreeMap<u64, u64>,
 }
 
 impl OpenFile {
@@ -62,7 +60,6 @@ impl OpenFile {
             first: 0,
             line: Line::default(),
             queued: BTreeMap::new(),
-            sent: BTreeMap::new(),
         }
     }
 
@@ -120,7 +117,7 @@ impl OpenFile {
         }
     }
 
-    /// Panics if these bytes are queued for sending or were sent.
+    /// Panics if these bytes are queued for sending.
     pub(super) fn may_change(&self, from: u64, to: u64) {
         let beyond = self.queued.range((from + 1, 0)..);
         let touched = beyond.map(|((_, start), _)| *start).any(|start| start < to);
@@ -129,23 +126,6 @@ impl OpenFile {
             "bytes {from} to {to} of {} are queued for sending",
             self.path
         );
-        let last = self.sent.range(..to).next_back();
-        assert!(
-            last.is_none_or(|(_, end)| *end <= from),
-            "bytes {from} to {to} of {} overlap a sent range",
-            self.path
-        );
-    }
-
-    /// Records that these bytes were sent.
-    fn was_sent(&mut self, mut from: u64, mut to: u64) {
-        while let Some((&start, &end)) = self.sent.range(..=to).next_back()
-            && end >= from
-        {
-            self.sent.remove(&start);
-            (from, to) = (from.min(start), to.max(end));
-        }
-        self.sent.insert(from, to);
     }
 }
 
@@ -210,17 +190,16 @@ impl Files {
         *self.at(slot).queued.entry((to, from)).or_default() += 1;
     }
 
-    /// Unpins a range that was sent or discarded.
+    /// Unpins a range that was sent, except for its last `unsent` bytes.
     pub(super) fn unqueue(
         &mut self,
         slot: u32,
         (from, to): (u64, u64),
-        was_sent: bool,
+        unsent: u64,
         media: &mut Media,
     ) {
-        if was_sent {
-            self.at(slot).was_sent(from, to);
-        }
+        let marked = media.mark_sent(self.at(slot).node, from, to.saturating_sub(unsent));
+        marked.expect("the file is open");
         let queued = &mut self.at(slot).queued;
         let times = queued.get_mut(&(to, from)).expect("the range is queued");
         *times -= 1;

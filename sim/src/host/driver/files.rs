@@ -137,8 +137,8 @@ impl Files {
             FileCall::Fallocate { file, at, len } => {
                 CallDone::Plain(self.allocate(file, at + len, place, outside))
             }
-            FileCall::Ftruncate { file, len } => {
-                CallDone::Plain(self.truncate(file, len, place, outside))
+            FileCall::Ftruncate { file, len, evict } => {
+                CallDone::Plain(self.truncate(file, len, evict, place, outside))
             }
             FileCall::Warm { .. } => CallDone::Plain(Ok(())),
             FileCall::CloseFile { file } => {
@@ -304,8 +304,10 @@ impl Files {
         if place.fails(Chance::ReadFails, &open.path, outside) {
             return Err(EIO);
         }
-        let bytes = outside.media.read(open.node, at, len);
-        bytes.map(Some).map_err(errno)
+        let bytes = outside.media.read(open.node, at, len).map_err(errno)?;
+        let end = at + bytes.len() as u64;
+        outside.media.mark_sent(open.node, at, end).map_err(errno)?;
+        Ok(Some(bytes))
     }
 
     fn allocate(
@@ -329,12 +331,16 @@ impl Files {
         &mut self,
         file: Fd,
         len: u64,
+        evict: bool,
         place: Place,
         outside: &mut Outside<'_>,
     ) -> Result<(), Errno> {
         let open = self.at(file);
         open.begin_change(place, outside)?;
         let fails = place.fails(Chance::WriteFails, &open.path, outside);
+        if evict {
+            outside.media.evict(open.node, len).map_err(errno)?;
+        }
         if !fails || place.bits(20, 1) == 0 {
             outside.media.truncate(open.node, len).map_err(errno)?;
             open.room = open.room.min(len);

@@ -134,8 +134,8 @@ fn close_now_may_leave_a_range_partly_sent() {
     assert!(partly > 0, "no range was partly sent");
 }
 
-/// Issues an operation on a range that is queued or was `sent`.
-fn overwriting(what: DiskOp, sent: bool) {
+/// Issues an operation on a range that is queued or was `sent`. Returns whether sent bytes changed.
+fn overwriting(what: DiskOp, sent: bool) -> bool {
     let mut rig = with_file(1);
     let (_, conn) = rig.connect();
     rig.on_net(|net, air| net.reading(CLIENT, sent, air));
@@ -147,7 +147,9 @@ fn overwriting(what: DiskOp, sent: bool) {
     assert_eq!(rig.run(write(1, 41_000, &[1; 1000])), DONE);
     assert_eq!(rig.run(sync(1)), DONE);
     assert_eq!(bytes(&rig.run(read(1, 1000, 1))), [7]);
-    rig.issue(what);
+    assert_eq!(rig.around.nodes[0].media.changed_sent_bytes(), None);
+    assert_eq!(rig.run(what), DONE);
+    rig.around.nodes[0].media.changed_sent_bytes().is_some()
 }
 
 #[test]
@@ -157,16 +159,8 @@ fn a_queued_range_is_not_overwritten() {
 }
 
 #[test]
-#[should_panic(expected = "bytes 40999 to")]
-fn a_queued_range_is_not_truncated() {
-    let (file, len) = (File(1), 40_999);
-    overwriting(DiskOp::Truncate { file, len }, false);
-}
-
-#[test]
-#[should_panic(expected = "bytes 40999 to 41001 of a overlap a sent range")]
-fn a_sent_range_is_not_overwritten() {
-    overwriting(write(1, 40_999, b"xx"), true);
+fn overwrite_of_a_sent_range_is_detected() {
+    assert!(overwriting(write(1, 40_999, b"xx"), true));
 }
 
 #[test]
