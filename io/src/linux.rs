@@ -25,8 +25,8 @@ pub(crate) fn read_cached(file: impl AsFd, at: u64, into: &mut [u8]) -> Result<u
     rustix::io::preadv2(file, &mut slice, at, ReadWriteFlags::NOWAIT)
 }
 
-/// Sends a range of a file, or part of it. The socket references the file's pages until the peer has
-/// read them.
+/// Sends a range of a file, or part of it. The socket references the file's pages until the peer
+/// has read them.
 pub(crate) fn send_file(
     stream: impl AsFd,
     file: impl AsFd,
@@ -40,8 +40,8 @@ pub(crate) fn send_file(
 /// They keep the old folio, which no later change of the file reaches.
 ///
 /// `fadvise` skips referenced folios, but a direct write must invalidate them, whatever their size.
-/// This one stores the block's own contents, so it needs no space and a crash loses nothing. It pads
-/// the file's last block with zeros.
+/// This one stores the block's own contents, so it needs no space and a crash loses nothing. It
+/// pads the file's last block with zeros.
 pub(crate) fn evict(file: &OwnedFd, at: u64) -> Result<(), Os> {
     let size = fs::fstatvfs(file)?.f_bsize as usize;
     let start = at - at % size as u64;
@@ -60,7 +60,8 @@ pub(crate) fn evict(file: &OwnedFd, at: u64) -> Result<(), Os> {
 }
 
 /// Whether [`evict`] works in this directory. Some file systems buffer a direct write depending on
-/// the file, and are excluded. Others do so depending on their mount options, which a probe detects.
+/// the file, and are excluded. Others do so depending on their mount options, which a probe
+/// detects.
 pub(crate) fn can_evict(dir: &OwnedFd) -> io::Result<bool> {
     if !matches!(
         file_system(dir).as_deref(),

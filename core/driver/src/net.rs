@@ -288,7 +288,10 @@ impl Net {
         if pinned.is_empty() {
             return;
         }
-        let is_stale = |out: &Out| matches!(out, Out::Range { fd, end, .. } if len < *end && pinned.contains(fd));
+        let is_stale = |out: &Out| match out {
+            Out::Range { fd, end, .. } => len < *end && pinned.contains(fd),
+            Out::Bytes(_) => false,
+        };
         let stale = self
             .conns
             .iter()

@@ -1,6 +1,7 @@
 //! Removes a file, or a directory recursively, on the bulk lane.
 //!
-//! A file is only unlinked, never truncated. Open handles and socket buffers therefore keep its data.
+//! A file is only unlinked, never truncated. Open handles and socket buffers therefore keep its
+//! data.
 //!
 //! | Stage | Call | Next stage |
 //! |---|---|---|

@@ -53,8 +53,8 @@ impl Table {
         found.map(|(.., slot)| *slot).collect()
     }
 
-    /// Visits every open file with the same inode as `file`, including closed handles that still have
-    /// queued ranges.
+    /// Visits every open file with the same inode as `file`, including closed handles that still
+    /// have queued ranges.
     pub(crate) fn each_alias(&mut self, file: File, mut visit: impl FnMut(&mut OpenFile)) {
         let Some((root, node)) = self.known(file).map(|open| (open.root(), open.node)) else {
             return;

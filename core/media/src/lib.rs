@@ -224,7 +224,8 @@ impl Media {
         )
     }
 
-    /// Records that a socket references the bytes in `from..to`. The reference outlives the process.
+    /// Records that a socket references the bytes in `from..to`. The reference outlives the
+    /// process.
     pub fn mark_sent(&mut self, node: Node, from: u64, to: u64) -> Result<(), MediaError> {
         self.sent(node)?.add(from, to);
         Ok(())
@@ -235,8 +236,8 @@ impl Media {
         self.changed_sent_bytes.clone()
     }
 
-    /// Prepares a truncation to `len`: sockets keep their own pages of the bytes beyond it. Like the
-    /// direct write that does this on Linux, it pads the block at `len` with zeros.
+    /// Prepares a truncation to `len`: sockets keep their own pages of the bytes beyond it. Like
+    /// the direct write that does this on Linux, it pads the block at `len` with zeros.
     pub fn evict(&mut self, node: Node, len: u64) -> Result<(), MediaError> {
         self.sent(node)?.forget_from(len);
         let content = self.content(node)?;

@@ -57,8 +57,8 @@ impl SentRanges {
             })
     }
 
-    /// The same for a truncation. The kernel drops complete folios unchanged, but zeroes the rest of
-    /// a partial one.
+    /// The same for a truncation. The kernel drops complete folios unchanged, but zeroes the rest
+    /// of a partial one.
     pub(crate) fn changed_by_truncation(&self, len: u64) -> Option<Range<u64>> {
         let (&start, &end) = self.ranges.last_key_value()?;
         (0 < len && len < end).then(|| start.max(len)..end)
