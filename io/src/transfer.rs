@@ -104,6 +104,10 @@ impl Receiving {
             if is_full && self.buf.len() < KEEP_BYTES.most() {
                 // Copy a small remainder, so that it does not pin a chunk while it waits.
                 self.buf = BytesMut::from(&self.buf[..]);
+            } else if is_full {
+                // The same for a larger one, with capacity for the rest so that it is copied once.
+                let shared = std::mem::replace(&mut self.buf, BytesMut::with_capacity(self.least));
+                self.buf.extend_from_slice(&shared);
             }
         }
     }

@@ -13,6 +13,9 @@ pub const HELD_FILES: Limit = Limit::new("files that hold descriptors", 1 << 20,
 /// enough for a driver to keep the array on its stack.
 pub const SLICES: Limit = Limit::new("slices of a vectored call", 256, 1);
 
+/// The capacity that a connection's output queue retains when it drains.
+pub const IDLE_PARTS: usize = 32;
+
 /// The maximum number of bytes that a connection sends per turn, so that a fast reader with a long
 /// backlog cannot starve other connections.
 pub const SEND_BYTES: Limit = Limit::new("bytes sent in a turn", 1 << 20, 512);

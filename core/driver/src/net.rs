@@ -26,7 +26,7 @@ use ottla_machine::{
 use crate::Outcome;
 use crate::call::{CallDone, Errno, Fd, NetCall, SendError, SendPart};
 use crate::disk::Disk;
-use crate::limits::{CHUNK_BYTES, FRAME_PREALLOCATION, KEEP_BYTES, SEND_BYTES, SLICES};
+use crate::limits::{CHUNK_BYTES, FRAME_PREALLOCATION, IDLE_PARTS, KEEP_BYTES, SEND_BYTES, SLICES};
 
 /// The listener index reported for an outbound connection.
 pub const NO_LISTENER: u16 = u16::MAX;
@@ -147,6 +147,9 @@ impl Socket {
                 None => return,
             }
             self.queue.pop_front();
+        }
+        if self.queue.is_empty() {
+            self.queue.shrink_to(IDLE_PARTS);
         }
     }
 }
