@@ -166,7 +166,7 @@ impl Journal {
                 self.segments.release(file, false);
             }
         }
-        if self.sweep_at.is_none() && self.segments.has_retained() {
+        if self.sweep_at.is_none() && 0 < self.retained_bytes() {
             self.sweep_at = Some(now.after_ms(RETAINED_MS));
         }
     }
@@ -258,5 +258,10 @@ impl Journal {
     /// The number of syncs that the journal has completed.
     pub fn journaled_syncs(&self) -> u64 {
         self.journaled_syncs
+    }
+
+    /// The bytes of the writes that are retained for a sync.
+    pub fn retained_bytes(&self) -> usize {
+        self.segments.retained_bytes()
     }
 }

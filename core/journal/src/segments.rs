@@ -187,8 +187,8 @@ impl Segments {
         Some(segment)
     }
 
-    pub(crate) fn has_retained(&self) -> bool {
-        self.retained > 0
+    pub(crate) fn retained_bytes(&self) -> usize {
+        self.retained
     }
 
     /// The segments that have retained writes since `time` without a request for a sync.

@@ -162,6 +162,13 @@ impl Log {
         self.producers.views()
     }
 
+    /// The memory of the open segments' offset and time indexes, in bytes.
+    pub fn index_bytes(&self) -> usize {
+        let open = self.segments.values().filter_map(|it| it.opened.as_ref());
+        open.map(|it| 8 * it.index.len() + 16 * it.times.len())
+            .sum()
+    }
+
     /// The size of the cache of recent batches, in bytes.
     pub fn cached_bytes(&self) -> usize {
         self.cache.bytes()

@@ -184,6 +184,12 @@ impl Replica {
         self.fail_waiters(ErrorCode::NotLeaderOrFollower, out);
     }
 
+    /// The waiting producers whose batches have not been written.
+    pub fn unwritten(&self) -> impl Iterator<Item = Ticket> {
+        let written = self.log().written();
+        self.all.beyond(written).chain(self.written.beyond(written))
+    }
+
     /// Fails every waiting producer, after a disk failure or topic deletion.
     pub fn fail_waiters(&mut self, error: ErrorCode, out: &mut Vec<Released>) {
         self.fail_waiters_from(Offset(-1), error, out);

@@ -43,6 +43,11 @@ impl Waiters {
         removed.map(|(ticket, _)| ticket).collect()
     }
 
+    /// The waiters whose batch extends beyond `cursor`.
+    pub fn beyond(&self, cursor: Offset) -> impl Iterator<Item = Ticket> {
+        self.waiting[self.up_to(cursor)..].iter().map(|it| it.0)
+    }
+
     /// The end of the last batch that is waited for.
     pub fn furthest(&self) -> Option<Offset> {
         self.waiting.last().map(|(_, appended)| appended.next)

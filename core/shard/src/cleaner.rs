@@ -73,6 +73,14 @@ impl CleanerState {
         matches!(self.stage, CleanerStage::Scanning { .. })
     }
 
+    /// The bytes that are reserved for a compaction's key map, and their limit.
+    pub fn memory(&self) -> (usize, usize) {
+        (
+            self.compacting_slot().map_or(0, |_| self.map_bytes),
+            self.map_bytes,
+        )
+    }
+
     /// The slot whose log is being compacted.
     pub fn compacting_slot(&self) -> Option<u32> {
         match self.stage {

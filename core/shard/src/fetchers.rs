@@ -62,6 +62,8 @@ struct Fetcher {
     forgotten: BTreeSet<PartitionId>,
     /// Slots with fetched records that are not promised yet.
     unpromised: BTreeSet<u32>,
+    /// The size of the records in the last response.
+    fetched_bytes: usize,
     /// The number of the fetch in flight.
     in_flight: Option<u64>,
     /// The end of the backoff after the leader was unreachable.
@@ -164,6 +166,17 @@ impl Fetchers {
         }
     }
 
+    /// The bytes of fetched records that are being stored, and their limit for the current leaders.
+    pub fn memory(&self, config: &StaticConfig) -> (usize, usize) {
+        let active = self.by_leader.values().filter(|it| !it.slots.is_empty());
+        let storing = active.clone().filter(|it| !it.unpromised.is_empty());
+        let each = config.integer("replica.fetch.response.max.bytes") as usize;
+        (
+            storing.map(|it| it.fetched_bytes).sum(),
+            active.count() * each,
+        )
+    }
+
     pub fn has_work(&self) -> bool {
         self.by_leader.values().any(Fetcher::is_due)
     }
@@ -234,6 +247,11 @@ impl Fetchers {
             return false;
         };
         fetcher.in_flight = None;
+        fetcher.fetched_bytes = fetched
+            .into_iter()
+            .flatten()
+            .map(|it| it.records.len())
+            .sum();
         let retry_at = now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
         fetcher.retry_at = fetched.is_none().then_some(retry_at);
         let failed = fetched

@@ -1,6 +1,7 @@
 //! The journals of the log directories. Every disk operation of the shard passes through them, and
 //! they complete the syncs that they have taken; see `ottla_journal`.
 
+use ottla_journal::limits::RETAINED_BYTES;
 use ottla_journal::{Completion, Journal};
 use ottla_machine::{DiskOutput, Effect, Fault, Names, Now, Op, Time};
 
@@ -98,6 +99,12 @@ impl Journals {
 
     pub fn are_stopped(&self) -> bool {
         self.journals.iter().all(Journal::is_stopped)
+    }
+
+    /// The bytes of retained writes, and their limit.
+    pub fn memory(&self) -> (usize, usize) {
+        let retained = self.journals.iter().map(Journal::retained_bytes).sum();
+        (retained, self.journals.len() * RETAINED_BYTES.most())
     }
 
     pub fn journaled_syncs(&self) -> u64 {

@@ -51,6 +51,7 @@ mod isr;
 mod journals;
 pub mod limits;
 mod log_dir;
+mod memory;
 mod messages;
 mod metadata_cache;
 mod metrics;
@@ -92,6 +93,7 @@ use isr::IsrTracker;
 use journals::Journals;
 pub use log_dir::DirectoryName;
 use log_dir::LogDirs;
+pub use memory::report_pool;
 pub use messages::*;
 use metadata_cache::MetadataCache;
 pub use metrics::report_omitted;
@@ -455,6 +457,7 @@ impl Machine for Shard {
         let journaled = self.journals.journaled_syncs();
         out.counter("ottla_journaled_syncs_total", &[], journaled);
         metrics::inspect_replication(&self.partitions, out);
+        self.inspect_memory(out);
         self.isr.inspect(out);
         metrics::inspect_topics(&self.partitions, out);
     }

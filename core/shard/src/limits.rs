@@ -29,7 +29,7 @@ pub const APPENDS: usize = 4096;
 /// ends. Only a producer that gives up after a rejected batch leaves an entry behind.
 pub const FIRST_SEQUENCES: usize = 1024;
 
-/// The queries that wait in one partition.
+/// The queries that wait in one partition. As many places again are reserved for followers.
 pub const PARKED: usize = 4096;
 
 /// How often a query may wait for a block. Each block takes it further, so needing more is a scan.

@@ -1,25 +1,38 @@
 //! Bounds the memory that all logs use to cache recent batches. The least recently appended logs
 //! are trimmed first.
 //!
-//! After a settle, at most [`limits::TAIL_BYTES`] are cached, as counted when each partition last
+//! After a settle, at most `log.tail.cache.bytes` are cached, as counted when each partition last
 //! settled.
 
 use std::collections::BTreeSet;
 
-use ottla_machine::Emit;
+use ottla_machine::Switch;
+use ottla_metadata::config::StaticConfig;
 
+use crate::limits;
 use crate::partition::{Partition, Partitions};
-use crate::{ShardEffects, limits};
 
 /// The total size of the logs' tail caches.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TailBudget {
     bytes: usize,
+    /// `log.tail.cache.bytes`.
+    limit: usize,
     /// The slots that have cached batches, ordered by their last append.
     by_age: BTreeSet<(u64, u32)>,
 }
 
 impl TailBudget {
+    pub fn start(&mut self, config: &StaticConfig, switch: Switch) {
+        let limit = usize::try_from(config.integer("log.tail.cache.bytes")).unwrap_or(0);
+        self.limit = limit.min(limits::TAIL_BYTES.of(switch));
+    }
+
+    /// The cached bytes and their limit.
+    pub fn memory(&self) -> (usize, usize) {
+        (self.bytes, self.limit)
+    }
+
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -52,8 +65,8 @@ impl TailBudget {
     }
 
     /// Empties the oldest caches until the total is within the limit.
-    pub fn trim(&mut self, partitions: &mut Partitions, fx: &ShardEffects) {
-        let limit = limits::TAIL_BYTES.of(fx.switch());
+    pub fn trim(&mut self, partitions: &mut Partitions) {
+        let limit = self.limit;
         for _ in 0..self.by_age.len() {
             let Some(&(_, slot)) = self.by_age.first().filter(|_| self.bytes > limit) else {
                 return;

@@ -51,6 +51,11 @@ impl AppendQueue {
         self.waiting.is_empty()
     }
 
+    /// The tickets of all entries.
+    pub fn tickets(&self) -> impl Iterator<Item = Ticket> {
+        self.waiting.iter().map(|(ticket, _)| *ticket)
+    }
+
     /// The front, unless it waits for a job.
     pub fn front(&self) -> Option<&(Ticket, Append)> {
         self.waiting.front().filter(|_| self.validating.is_none())

@@ -212,6 +212,12 @@ impl Verifications {
         }
     }
 
+    /// The tickets of the waiting writes.
+    pub fn tickets(&self) -> impl Iterator<Item = Ticket> {
+        let waiting = self.producers.values().flat_map(|known| &known.waiting);
+        waiting.map(|(ticket, _)| *ticket)
+    }
+
     /// The number of waiting writes.
     pub fn len(&self) -> usize {
         self.producers

@@ -56,7 +56,7 @@ impl Shard {
         if self.metadata.is_caught_up() && self.opener.is_idle() {
             self.startup_report.log_once(fx);
         }
-        self.tail_budget.trim(&mut self.partitions, fx);
+        self.tail_budget.trim(&mut self.partitions);
     }
 
     /// Whether another settle has work to do immediately.

@@ -661,6 +661,18 @@ fn out_of_sync_follower_throttles_its_fetches() {
 }
 
 #[test]
+fn forgotten_batch_is_reported_until_it_is_written() {
+    let mut world = World::new(Setting::clean(7));
+    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+    let mut world = world.up();
+    let ticket = world.produce(1, 0, -1, "a");
+    world.ask(ShardCommand::Forget(ticket));
+    assert!(world.shard.unwritten_appends().eq([ticket]));
+    world.run();
+    assert_eq!(world.shard.unwritten_appends().count(), 0);
+}
+
+#[test]
 fn deletion_completes_when_every_isr_member_has_applied_it() {
     let mut world = World::new(Setting::clean(7));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);

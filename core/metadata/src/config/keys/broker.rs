@@ -316,6 +316,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "log.roll.ms" Long null any High cluster;
     "log.segment.bytes" Int "1073741824" [1048576..] High cluster;
     "log.segment.delete.delay.ms" Long "60000" [0..] High cluster;
+    "log.tail.cache.bytes" Int "67108864" [0..67108864] Low readonly
+        => "The memory for recently appended batches of all partitions. The default is lower in a \
+            small container. Kafka does not have this setting.";
     "max.connection.creation.rate" Int "2147483647" [0..] Medium cluster
         => "New connections per second, for the broker or with a listener prefix. Further \
             ones wait.";
@@ -397,8 +400,12 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
             long.";
     "producer.purgatory.purge.interval.requests" Int "1000" any Medium readonly;
     "queued.max.request.bytes" Long "-1" any Medium readonly
-        => "Limits the memory held by requests in progress. -1 selects a built-in limit.";
+        => "Limits the memory of Produce requests, and sizes the other request pools. -1 selects \
+            512 MiB, or less in a small container.";
     "queued.max.requests" Int "500" [1..] High readonly;
+    "queued.max.response.bytes" Long "134217728" [1..] Medium readonly
+        => "Limits the memory of responses that clients have not read yet. The default is lower in \
+            a small container. Kafka does not have this setting.";
     "quota.window.num" Int "11" [1..] Low readonly
         => "Client quotas and connection rates allow a burst of this many windows, less one.";
     "quota.window.size.seconds" Int "1" [1..] Low readonly
