@@ -31,6 +31,7 @@ pub struct BrokerConfig {
     pub other_controller_listeners: Vec<VoterEndpoint>,
     pub socket_request_max_bytes: i32,
     pub queued_max_request_bytes: usize,
+    pub queued_max_response_bytes: usize,
     pub connections_max_idle_ms: i64,
     pub fetch_max_bytes: usize,
     pub max_incremental_fetch_session_cache_slots: usize,
@@ -75,6 +76,7 @@ impl BrokerConfig {
             queued_max_request_bytes: size("queued.max.request.bytes")
                 .filter(|size| *size > 0)
                 .unwrap_or(limits::HELD_BYTES),
+            queued_max_response_bytes: size("queued.max.response.bytes").unwrap_or(usize::MAX),
             connections_max_idle_ms: statics.integer("connections.max.idle.ms"),
             fetch_max_bytes: size("fetch.max.bytes").unwrap_or(usize::MAX),
             max_incremental_fetch_session_cache_slots: size(

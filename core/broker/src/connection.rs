@@ -1,7 +1,7 @@
 //! One connection: splits incoming bytes into frames, and sends responses in request order.
 //!
 //! `Front` supplies driver events and API responses. Reads and writes are returned to the caller,
-//! never emitted here. This module knows frames, response slots and bytes, but no API.
+//! never emitted here.
 //!
 //! | state of a response slot | event | next |
 //! |---|---|---|
@@ -17,18 +17,24 @@
 //!   except under [`Connection::watch_for_close`].
 //! - Validated lengths: a length prefix is validated before buffer space is requested for its
 //!   frame.
+//! - Leased frames: only the start of a large frame is read until it has a lease.
 //! - Sent bytes: the kernel never accepts more bytes than were queued.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use ottla_machine::{NodeId, Parts, Switch, Time, Want, plant};
+use ottla_protocol::ApiKey;
 
 use crate::admission::Admission;
 use crate::caller::Caller;
 use crate::counters::Client;
 use crate::limits;
+use crate::request_class::{RequestClass, RequestHead};
+use crate::request_pool::Lease;
+use crate::unsent::Unsent;
 use crate::waiter::Waiter;
 
 /// The result of taking the next frame from the input.
@@ -38,8 +44,21 @@ pub(crate) enum NextFrame {
     Nothing,
     /// The length prefix is zero, negative or above the limit.
     BadLength(i32),
+    /// The connection exceeds a limit, and its first request shows whether it is a node's.
+    Identified,
     /// The assigned response slot, and the frame without its length prefix.
     Frame(u64, Bytes),
+}
+
+/// The memory for a connection's next frame.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum FrameMemory {
+    #[default]
+    None,
+    /// The connection is in the queue of this pool.
+    Awaited(RequestClass),
+    /// The frame has had its memory since this time.
+    Leased(Lease, Time),
 }
 
 /// The outcome of a request.
@@ -88,6 +107,10 @@ pub(crate) struct Connection {
     /// Whether it is another node's connection to the controller listener. Those are served before
     /// clients, and until this node has left the cluster.
     pub of_node: bool,
+    /// Whether its latest request comes from a node that has ClusterAction, on any listener.
+    pub is_node: bool,
+    /// Whether it counts against the connection limits.
+    pub is_counted: bool,
     /// The broker whose heartbeats or fetches arrive on it.
     pub broker: Option<NodeId>,
     /// The identity of the peer.
@@ -104,19 +127,24 @@ pub(crate) struct Connection {
     pub client_id: Box<str>,
     /// When data was last received, queued for sending or sent.
     pub active: Time,
-    /// When the outstanding `Receive` was issued.
-    pub receive_at: Time,
     /// Nothing more is read, started or sent.
     pub ended: bool,
+    /// Whether it was closed without waiting for its output.
+    pub is_aborted: bool,
     /// Whether it is in the queue of connections that may have a request to start.
     pub runnable: bool,
     /// Whether it is in the queue of connections with output to send.
     pub dirty: bool,
-    /// Whether it is in each of the two queues that wait for buffer space: within a frame, and
-    /// between frames.
-    pub starved: [bool; 2],
-    /// The size of the buffer that the input is part of.
-    pub buffer: usize,
+    /// The memory for its next frame.
+    pub memory: FrameMemory,
+    /// Whether its input is charged to the read-ahead pool.
+    pub reads_ahead: bool,
+    /// The size of the buffer that its latest frame keeps alive.
+    pub pins: usize,
+    /// The memory of its responses to a client.
+    pub unsent: Unsent,
+    /// Whether it is in the queue of the response pool.
+    pub awaits_response_memory: bool,
     /// Whether the node has started to serve its listener.
     pub is_served: bool,
     /// The end of its delay, while it is muted.
@@ -124,21 +152,23 @@ pub(crate) struct Connection {
     /// The input bytes that are charged to the budget of muted connections, until the next read.
     pub set_aside: usize,
     input: Bytes,
-    /// Whether the last frame was large. The next prefix is then read alone, so that another large
-    /// frame needs no copy.
+    /// The number of bytes that the last read returned.
+    received: usize,
+    /// Whether the input is part of a buffer that the driver shares between reads.
+    is_input_shared: bool,
+    /// Whether the last frame was large.
     large: bool,
-    receiving: Option<usize>,
+    /// The `least` of the outstanding `Receive`, and the length of its carry.
+    receiving: Option<(usize, usize)>,
     /// Whether to keep reading although a complete frame waits.
     watches_close: bool,
     /// How many bytes of the outstanding `Receive`'s carry have been taken as frames.
     carry_taken: usize,
-    pinned: usize,
-    charges: VecDeque<(u64, usize)>,
     slots: VecDeque<ResponseSlot>,
     first: u64,
     working: usize,
     /// The API key of the requests in progress, if they may run concurrently.
-    overlapping: Option<i16>,
+    pub overlapping: Option<i16>,
     output: Parts,
     queued: u64,
     sent: u64,
@@ -151,6 +181,8 @@ impl Connection {
         Connection {
             listener,
             of_node: false,
+            is_node: false,
+            is_counted: true,
             broker: None,
             caller: Caller::anonymous(&peer),
             admission: Admission::Granted,
@@ -159,22 +191,25 @@ impl Connection {
             client: None,
             client_id: Box::default(),
             active: now,
-            receive_at: now,
             ended: false,
+            is_aborted: false,
             runnable: false,
             dirty: false,
-            starved: [false; 2],
-            buffer: 0,
+            memory: FrameMemory::None,
+            reads_ahead: false,
+            pins: 0,
+            unsent: Unsent::default(),
+            awaits_response_memory: false,
             is_served: false,
             muted_until: None,
             set_aside: 0,
             input: Bytes::new(),
+            received: 0,
+            is_input_shared: false,
             large: false,
             receiving: None,
             watches_close: false,
             carry_taken: 0,
-            pinned: 0,
-            charges: VecDeque::new(),
             slots: VecDeque::new(),
             first: 0,
             working: 0,
@@ -186,41 +221,63 @@ impl Connection {
         }
     }
 
-    /// The next read, if any, and the bytes to charge for it. Frames have at most `most` bytes.
-    pub fn want(&self, most: i32) -> Option<(Want, usize)> {
+    /// The next read, if any. Frames have at most `most` bytes.
+    pub fn want(&self, most: i32, reads_ahead: bool) -> Option<Want> {
         if self.ended || self.receiving.is_some() {
             return None;
         }
         // A muted connection is read only to notice its close, and a delayed new one not at all.
-        if self.muted_until.is_some() && (!self.input.is_empty() || self.buffer == 0) {
+        if self.muted_until.is_some() && (!self.input.is_empty() || self.received == 0) {
             return None;
         }
-        let read_ahead = match self.admission {
+        let (small, buffered) = (limits::SMALL_FRAME.of(self.switch), self.input.len());
+        let ahead = match self.admission {
             Admission::Unauthenticated if self.is_busy() => return None,
             Admission::Unauthenticated => 0,
-            _ => limits::READ_AHEAD.of(self.switch),
+            _ if reads_ahead => limits::READ_AHEAD.of(self.switch),
+            _ => limits::READ_AHEAD.of(self.switch).min(small),
         };
-        let (least, ahead) = match self.frame_length() {
-            None if self.large => (4, 0),
-            None => (4, read_ahead),
+        let (least, most) = match self.frame_length() {
+            None => (4, ahead),
             Some(length) if length <= 0 || length > most => return None,
-            Some(length) if 4 + length as usize <= self.input.len() => {
-                let buffered = self.input.len();
-                if !self.watches_close || buffered >= limits::CLOSE_WATCH_BYTES {
+            Some(length) if 4 + length as usize <= buffered => {
+                let limit = if self.is_node {
+                    limits::CLOSE_WATCH_BYTES
+                } else {
+                    small
+                };
+                if !self.watches_close || limit <= buffered {
                     return None;
                 }
-                (buffered + 1, buffered + read_ahead)
+                (buffered + 1, buffered + ahead)
             }
-            Some(length) => (4 + length as usize, read_ahead),
+            Some(length) if self.has_memory() => (4 + length as usize, ahead),
+            Some(_) if small <= buffered => return None,
+            Some(length) => (small.min(4 + length as usize), ahead),
         };
-        let want = Want {
+        Some(Want {
             carry: self.input.clone(),
             least,
-            most: least.max(ahead),
-        };
-        // An idle connection is charged nothing, and one with a partial frame is charged the whole
-        // frame.
-        Some((want, if least > 4 { least } else { 0 }))
+            most: least.max(most),
+        })
+    }
+
+    /// Whether reading ahead is likely to save system calls.
+    pub fn is_streaming(&self) -> bool {
+        !self.large && limits::SMALL_FRAME.of(self.switch) <= self.received
+    }
+
+    /// Whether the next frame may be read in full. `admission` bounds the frames of a login.
+    pub fn has_memory(&self) -> bool {
+        matches!(self.memory, FrameMemory::Leased(..))
+            || self.admission == Admission::Unauthenticated
+    }
+
+    /// Copies input that has to wait, so that it does not pin a larger buffer.
+    pub fn detach_input(&mut self) {
+        if std::mem::take(&mut self.is_input_shared) {
+            self.input = Bytes::copy_from_slice(&self.input);
+        }
     }
 
     /// Keeps reading if the next request is one that must not run after its sender has closed the
@@ -232,105 +289,114 @@ impl Connection {
     }
 
     /// Records that a `Receive` was issued.
-    pub fn on_receive_issued(&mut self, charge: usize, now: Time) {
+    pub fn on_receive_issued(&mut self, want: &Want) {
         assert!(
             self.receiving.is_none(),
             "at most one Receive is outstanding"
         );
-        self.receiving = Some(charge);
-        self.receive_at = now;
+        self.receiving = Some((want.least, want.carry.len()));
         self.carry_taken = 0;
-        self.pinned = 0;
+        // The driver returns the carry, so only the start of an unfinished frame is needed here.
+        let length = self.frame_length().unwrap_or(0) as usize;
+        if self.input.len() < 4 + length {
+            self.input.truncate(limits::SMALL_FRAME.of(self.switch));
+        }
+        self.input = Bytes::copy_from_slice(&self.input);
+        self.is_input_shared = false;
     }
 
-    /// The charge of the outstanding `Receive`.
-    pub fn receive_charge(&self) -> usize {
-        self.receiving.unwrap_or(0)
-    }
-
-    /// Handles received bytes. Returns the charged bytes that are released and those that are newly
-    /// held.
-    pub fn on_received(&mut self, bytes: Bytes, now: Time) -> (usize, usize) {
-        let released = self.receiving.take().unwrap_or(0);
-        self.active = now;
-        if self.ended {
-            return (released, 0);
+    /// Handles received bytes, and returns how many are new.
+    pub fn on_received(&mut self, bytes: Bytes, now: Time) -> usize {
+        let (least, carried) = self.receiving.take().unwrap_or_default();
+        (self.active, self.received) = (now, bytes.len());
+        if !self.ended {
+            self.is_input_shared = least <= limits::LARGE_FRAME.most();
+            self.input = bytes;
+            self.input.advance(self.carry_taken);
         }
-        if self.admission != Admission::Unauthenticated {
-            self.pinned = bytes.len();
-        }
-        self.buffer = bytes.len();
-        self.input = bytes;
-        self.input.advance(self.carry_taken);
-        (released, self.pinned)
+        self.received - carried
     }
 
     /// Whether too much output is unsent to start another request.
-    pub fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         self.queued - self.sent > limits::UNSENT.of(self.switch) as u64
     }
 
-    /// Takes the next request and assigns it a response slot, if it may start. `overlaps` returns
-    /// the API key of a frame that may run concurrently with others of that key.
-    pub fn take(&mut self, most: i32, overlaps: impl Fn(&[u8]) -> Option<i16>) -> NextFrame {
+    /// The number of input bytes that no request has taken.
+    pub fn buffered(&self) -> usize {
+        self.input.len()
+    }
+
+    /// The size of the next frame with its length prefix, once its start has arrived.
+    pub fn next_size(&self, most: i32) -> Result<usize, NextFrame> {
         let is_muted = self.muted_until.is_some();
         plant!(self.switch, "muted-produces-run" => let is_muted = is_muted && self.input.get(4..6) != Some(&[0, 0]));
         if self.ended || is_muted || self.is_full() {
-            return NextFrame::Nothing;
+            return Err(NextFrame::Nothing);
         }
-        let Some(length) = self.frame_length() else {
-            return NextFrame::Nothing;
-        };
+        let length = self.frame_length().ok_or(NextFrame::Nothing)?;
         if length <= 0 || length > most {
-            return if self.working == 0 {
-                NextFrame::BadLength(length)
-            } else {
-                NextFrame::Nothing
-            };
+            return Err(match self.working {
+                0 => NextFrame::BadLength(length),
+                _ => NextFrame::Nothing,
+            });
         }
-        let whole = 4 + length as usize;
-        if self.input.len() < whole {
-            return NextFrame::Nothing;
+        let size = 4 + length as usize;
+        let has_start = size.min(limits::SMALL_FRAME.of(self.switch)) <= self.input.len();
+        has_start.then_some(size).ok_or(NextFrame::Nothing)
+    }
+
+    /// The buffered part of the next frame, whose size is `size`.
+    pub fn head(&self, size: usize) -> RequestHead<'_> {
+        RequestHead(&self.input[4..size.min(self.input.len())])
+    }
+
+    /// The class of the next frame.
+    pub fn class(&self, size: usize) -> RequestClass {
+        match self.head(size).key() {
+            Some(ApiKey::Produce) => RequestClass::Produce,
+            _ if self.is_node && size <= limits::NODE_FRAME_BYTES => RequestClass::Node,
+            _ => RequestClass::Client,
         }
-        let overlapping = overlaps(&self.input[4..whole]).filter(|_| self.admission.is_admitted());
+    }
+
+    /// Whether a frame of this size is read without a lease.
+    pub fn is_small(&self, size: usize) -> bool {
+        size <= limits::SMALL_FRAME.of(self.switch)
+    }
+
+    /// Whether the requests in progress let another start. `overlapping` is its API key if it may
+    /// run concurrently with others of that key.
+    pub fn may_start(&self, overlapping: Option<i16>) -> bool {
         let together = overlapping.is_some()
             && self.overlapping == overlapping
             && self.working < limits::OVERLAP.of(self.switch);
-        if self.working > 0 && !together {
-            return NextFrame::Nothing;
-        }
-        let frame = self.input.split_to(whole).slice(4..);
-        if self.receiving.is_some() {
-            self.carry_taken += whole;
-        }
-        self.overlapping = overlapping;
-        self.large = whole > limits::LARGE_FRAME.of(self.switch);
-        NextFrame::Frame(self.assign_slot(), frame)
+        self.working == 0 || together
     }
 
-    fn assign_slot(&mut self) -> u64 {
+    /// Takes the next frame, which is complete. Returns its response slot, its bytes without the
+    /// length prefix, and whether those pin a larger buffer.
+    pub fn take(&mut self, size: usize) -> (u64, Bytes, bool) {
+        let is_shared = self.is_input_shared || size < self.received;
+        let frame = self.input.split_to(size).slice(4..);
+        if self.receiving.is_some() {
+            self.carry_taken += size;
+        }
+        self.large = size > limits::LARGE_FRAME.of(self.switch);
         let slot = self.first + self.slots.len() as u64;
         self.slots.push_back(ResponseSlot::InProgress(None));
         self.working += 1;
-        // The buffer is charged until the last request that starts in it completes.
-        let next = self.frame_length();
-        let last = next.is_none_or(|length| 4 + i64::from(length) > self.input.len() as i64);
-        if last && self.pinned > 0 {
-            self.charges
-                .push_back((slot, std::mem::take(&mut self.pinned)));
+        (slot, frame, is_shared)
+    }
+
+    /// Whether the request in this slot keeps its frame when the connection closes.
+    pub fn outlives_close(&mut self, slot: u64, class: RequestClass) -> bool {
+        let is_admitted = self.admission.is_admitted();
+        match self.slot(slot) {
+            Some(ResponseSlot::InProgress(None)) => is_admitted,
+            Some(ResponseSlot::InProgress(Some(_))) => class == RequestClass::Produce,
+            Some(ResponseSlot::Completed(_)) | None => false,
         }
-        slot
-    }
-
-    /// The charge for input without a complete frame. The next `Receive` replaces it with its own.
-    pub fn unframed(&self) -> usize {
-        self.pinned
-    }
-
-    /// Moves the charge for waiting input to `set_aside`, and returns it.
-    pub fn set_input_aside(&mut self) -> usize {
-        self.set_aside += self.pinned;
-        std::mem::take(&mut self.pinned)
     }
 
     fn frame_length(&self) -> Option<i32> {
@@ -363,39 +429,32 @@ impl Connection {
         self.slots.get_mut(usize::try_from(index).ok()?)
     }
 
-    /// Moves the completed responses at the front of the queue to the output. Also returns the
-    /// charged bytes that this frees.
-    pub fn drain_completed(&mut self) -> (OutputState, usize) {
-        let (mut left, mut free) = (OutputState::Nothing, 0);
-        if self.ended {
-            return (left, free);
-        }
-        while let Some(ResponseSlot::Completed(_)) = self.slots.front() {
-            let Some(ResponseSlot::Completed(reply)) = self.slots.pop_front() else {
-                break;
-            };
-            while let Some(&(slot, bytes)) = self.charges.front() {
-                if slot > self.first {
-                    break;
-                }
-                free += bytes;
-                self.charges.pop_front();
-            }
+    /// Moves the completed responses at the front of the queue to the output. Also returns their
+    /// slots.
+    pub fn drain_completed(&mut self) -> (OutputState, Range<u64>) {
+        let (mut left, first) = (OutputState::Nothing, self.first);
+        let is_completed = |slot: &mut ResponseSlot| matches!(slot, ResponseSlot::Completed(_));
+        while !self.ended
+            && let Some(ResponseSlot::Completed(reply)) = self.slots.pop_front_if(is_completed)
+        {
             self.first += 1;
             match reply {
                 Reply::Parts(parts) => {
                     self.queued += parts.len() as u64;
+                    if !self.is_node {
+                        self.unsent.push(self.queued, &parts);
+                    }
                     self.output.0.extend(parts.0);
                     left = OutputState::Output;
                 }
                 Reply::Silent => {}
-                Reply::Close => {
-                    self.ended = true;
-                    return (OutputState::Ended, free);
-                }
+                Reply::Close => (self.ended, left) = (true, OutputState::Ended),
             }
         }
-        (left, free)
+        if self.slots.is_empty() {
+            self.slots.shrink_to(limits::IDLE_QUEUE_ENTRIES);
+        }
+        (left, first..self.first)
     }
 
     /// Takes the output to send.
@@ -432,12 +491,6 @@ impl Connection {
         })
     }
 
-    /// The total bytes charged to the connection.
-    pub fn charged(&self) -> usize {
-        let requests: usize = self.charges.iter().map(|(_, bytes)| *bytes).sum();
-        self.receiving.unwrap_or(0) + self.pinned + requests
-    }
-
     /// Panics if an invariant is violated.
     pub fn check(&self) {
         let working = |slot: &&ResponseSlot| matches!(slot, ResponseSlot::InProgress(_));
@@ -456,23 +509,21 @@ impl Connection {
             "responses are sent in slot order"
         );
         assert!(
+            !self.slots.is_empty() || self.slots.capacity() <= limits::IDLE_QUEUE_ENTRIES,
+            "a drained queue shrinks"
+        );
+        assert!(
             self.sent <= self.queued,
             "the kernel accepts only queued bytes"
         );
     }
 
-    /// Ends the connection. Returns its charged bytes and its waiting requests.
-    pub fn on_closed(&mut self) -> (usize, Vec<Waiter>) {
-        self.ended = true;
-        let charged = self.charged();
-        let waiting = self
-            .slots
-            .drain(..)
-            .filter_map(|slot| match slot {
-                ResponseSlot::InProgress(pending) => pending,
-                ResponseSlot::Completed(_) => None,
-            })
-            .collect();
-        (charged, waiting)
+    /// The waiting requests of a closed connection.
+    pub fn into_waiters(self) -> Vec<Waiter> {
+        let waiter = |slot| match slot {
+            ResponseSlot::InProgress(waiter) => waiter,
+            ResponseSlot::Completed(_) => None,
+        };
+        self.slots.into_iter().filter_map(waiter).collect()
     }
 }

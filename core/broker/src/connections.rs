@@ -3,10 +3,7 @@
 //! `Front` supplies the inputs. Only this module emits their socket effects (`Receive`, `Send`,
 //! `Close`).
 //!
-//! - Memory budget: all connections share one budget for request bytes. Beyond it reading stops,
-//!   except that one connection at a time may finish a partial frame; otherwise partial frames
-//!   could deadlock. Only a connection with a partial frame may exceed the budget, because
-//!   finishing the frame frees memory for the others.
+//! - Memory: `requests` and `responses` bound it. Neither makes a node wait for a client.
 //! - Login budget: connections that have not authenticated use a budget of their own; see
 //!   `admission`.
 //! - Limits and quotas: `accepting` applies the connection limits, and `muting` the delays.
@@ -16,6 +13,8 @@
 
 mod accepting;
 mod muting;
+mod requests;
+mod responses;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -25,20 +24,24 @@ use ottla_machine::{
     CloseMode, Conn, Effects, Emit, Inspect, Level, NodeId, Now, Switch, Time, Timers, plant,
     sometimes,
 };
+use ottla_shard::report_pool;
 
 use crate::Broker;
 use crate::admission::{Admission, LoginBudget};
 use crate::caller::Caller;
 use crate::config::BrokerConfig;
-use crate::connection::{Connection, NextFrame, OutputState, Reply};
+use crate::connection::{Connection, OutputState, Reply};
 use crate::counters::Client;
 use crate::limits;
 use crate::log_throttle::LogThrottle;
 use crate::quota::ConnectionLimits;
 use crate::waiter::Waiter;
+use accepting::Candidate;
 use muting::Mutes;
+use requests::RequestMemory;
+use responses::ResponsePool;
 
-/// The accepted connections and their shared budget.
+/// The accepted connections and their memory.
 #[derive(Clone, Debug)]
 pub(crate) struct Connections {
     all: BTreeMap<Conn, Connection>,
@@ -47,27 +50,28 @@ pub(crate) struct Connections {
     idle: Timers<Conn>,
     runnable: VecDeque<Conn>,
     dirty: VecDeque<Conn>,
-    /// The connections that wait for buffer space: within a frame, and between frames.
-    starved: [VecDeque<Conn>; 2],
-    exceeding: Option<Conn>,
+    requests: RequestMemory,
+    responses: ResponsePool,
     /// Whether the node is shutting down.
     stopping: bool,
     /// The connections whose responses the shutdown waits for.
     awaited: BTreeSet<Conn>,
+    /// When to reclaim memory next, while a pool is full.
     stall_check: Option<Time>,
-    held: usize,
-    most_held: usize,
     most_frame: i32,
     /// By listener.
     logins: Vec<LoginBudget>,
     limits: ConnectionLimits,
-    /// The connections over a limit whose close is delayed. They are not in `all`.
+    /// The connections over a limit whose close is delayed. Only candidates are in `all`.
     rejected: Timers<Conn>,
+    /// The connections over a limit that may be a node's, the oldest first.
+    candidates: BTreeMap<Conn, Candidate>,
     mutes: Mutes,
     idle_ms: i64,
     bytes_in: u64,
     bytes_out: u64,
     accepted: u64,
+    evicted: u64,
     repeated: LogThrottle,
     switch: Switch,
 }
@@ -92,20 +96,19 @@ impl Connections {
             idle: Timers::default(),
             runnable: VecDeque::new(),
             dirty: VecDeque::new(),
-            starved: Default::default(),
-            exceeding: None,
+            requests: RequestMemory::new(config.queued_max_request_bytes),
+            responses: ResponsePool::new(config.queued_max_response_bytes),
             stopping: false,
             awaited: BTreeSet::new(),
             stall_check: None,
-            held: 0,
-            most_held: config.queued_max_request_bytes,
             most_frame: config.socket_request_max_bytes,
             logins: (config.security.listeners.iter())
                 .map(|it| LoginBudget::new(it.max_receive_size))
                 .collect(),
             limits: ConnectionLimits::new(config),
             rejected: Timers::default(),
-            mutes: Mutes::default(),
+            candidates: BTreeMap::new(),
+            mutes: Mutes::new(config),
             idle_ms: match config.connections_max_idle_ms {
                 negative if negative < 0 => i64::MAX,
                 ms => ms,
@@ -113,6 +116,7 @@ impl Connections {
             bytes_in: 0,
             bytes_out: 0,
             accepted: 0,
+            evicted: 0,
             repeated: LogThrottle::default(),
             switch,
         }
@@ -174,25 +178,44 @@ impl Connections {
             .is_some()
     }
 
-    /// Closes a connection immediately.
+    /// Closes a connection immediately, unless it is sending its last responses.
     pub fn abort(&mut self, conn: Conn, fx: &mut Effects<Broker>) {
-        if let Some(connection) = self.all.get_mut(&conn).filter(|it| !it.ended) {
-            connection.ended = true;
-            // `settle` must neither send on the connection nor close it again.
-            if connection.dirty {
-                self.dirty.retain(|it| *it != conn);
-            }
-            fx.close(conn, CloseMode::Now);
+        if self.get(conn).is_some_and(|it| !it.ended) {
+            self.close_now(conn, fx);
         }
+    }
+
+    /// Closes a connection and discards its unsent responses.
+    fn close_now(&mut self, conn: Conn, fx: &mut Effects<Broker>) {
+        let Some(connection) = self.all.get_mut(&conn).filter(|it| !it.is_aborted) else {
+            return;
+        };
+        (connection.ended, connection.is_aborted) = (true, true);
+        self.requests.cancel(conn, connection);
+        let unsent = std::mem::take(&mut connection.unsent);
+        self.release_responses(unsent.bytes());
+        fx.close(conn, CloseMode::Now);
+    }
+
+    /// Closes a connection to free its memory, and logs the reason.
+    fn evict(&mut self, now: Now, conn: Conn, why: &'static str, fx: &mut Effects<Broker>) {
+        let peer = self.get(conn).map_or("", |it| &it.peer);
+        let text = format!("closed the connection from {peer}: {why}");
+        if let Some(text) = self.repeated.line(now.mono, why, text) {
+            fx.note(Level::Warn, text);
+        }
+        self.evicted += 1;
+        self.close_now(conn, fx);
     }
 
     /// Closes all connections with this client id immediately.
     pub fn disconnect(&mut self, client_id: &str, fx: &mut Effects<Broker>) {
-        let of_client = |connection: &&mut Connection| *connection.client_id == *client_id;
-        let all = self.all.iter_mut();
-        for (conn, connection) in all.filter(|(_, it)| of_client(it) && !it.ended) {
-            connection.ended = true;
-            fx.close(*conn, CloseMode::Now);
+        let of_client = self
+            .all
+            .iter()
+            .filter(|(_, it)| *it.client_id == *client_id);
+        for conn in of_client.map(|(conn, _)| *conn).collect::<Vec<_>>() {
+            self.abort(conn, fx);
         }
     }
 
@@ -201,9 +224,7 @@ impl Connections {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
         };
-        self.bytes_in += bytes.len() as u64;
-        let (released, held) = connection.on_received(bytes, now.mono);
-        self.held = self.held + held - released;
+        self.bytes_in += connection.on_received(bytes, now.mono) as u64;
         if connection.muted_until.is_some() {
             self.set_input_aside(conn);
         }
@@ -215,8 +236,10 @@ impl Connections {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
         };
-        let waits = connection.is_full();
+        let waits = 0 < connection.buffered();
         self.bytes_out += connection.on_sent(to, now.mono);
+        let released = connection.unsent.release(now.mono, to);
+        self.release_responses(released);
         if waits {
             self.run(conn);
         }
@@ -224,23 +247,22 @@ impl Connections {
 
     /// Handles a closed connection, and returns its waiting requests.
     pub fn on_closed(&mut self, conn: Conn) -> Vec<Waiter> {
+        self.rejected.set(conn, None);
         let Some(mut connection) = self.all.remove(&conn) else {
-            self.rejected.set(conn, None);
             return Vec::new();
         };
         self.idle.set(conn, None);
         self.awaited.remove(&conn);
         self.logins.iter_mut().for_each(|it| it.release(conn));
-        (self.limits).on_closed(connection.listener, connection.caller.address);
+        if connection.is_counted {
+            (self.limits).on_closed(connection.listener, connection.caller.address);
+        }
+        self.candidates.remove(&conn);
         self.mutes.forget(conn);
         self.mutes.held -= connection.set_aside;
-        if self.exceeding == Some(conn) {
-            self.exceeding = None;
-        }
-        let (charged, waiting) = connection.on_closed();
-        plant!(self.switch, "memory-budget-leak" => return waiting);
-        self.held -= charged;
-        waiting
+        self.release_requests(conn, &mut connection);
+        self.release_responses(connection.unsent.bytes());
+        connection.into_waiters()
     }
 
     fn run(&mut self, conn: Conn) {
@@ -266,19 +288,6 @@ impl Connections {
         self.run(conn);
     }
 
-    /// The next request of a connection, with its response slot.
-    pub fn take(
-        &mut self,
-        now: Now,
-        conn: Conn,
-        overlaps: impl Fn(&[u8]) -> Option<i16>,
-    ) -> NextFrame {
-        match self.all.get_mut(&conn) {
-            Some(it) => it.take(max_frame(it, now, &self.logins, self.most_frame), overlaps),
-            None => NextFrame::Nothing,
-        }
-    }
-
     /// See [`Connection::watch_for_close`].
     pub fn watch_for_close(&mut self, conn: Conn, is_unsafe_late: impl Fn(&[u8]) -> bool) {
         plant!(self.switch, "late-marker-applied" => return);
@@ -297,11 +306,17 @@ impl Connections {
     /// Completes a request. Its response is sent at the end of the turn, after the earlier ones.
     pub fn complete(&mut self, conn: Conn, slot: u64, reply: Reply) {
         let Some(connection) = self.all.get_mut(&conn) else {
-            return;
+            return self.requests.release((conn, slot));
         };
+        let (size, unsent) = (reply.size(), connection.unsent.bytes());
         connection.complete(slot, reply);
-        let (left, free) = connection.drain_completed();
-        self.held -= free;
+        let (left, drained) = connection.drain_completed();
+        self.responses.used += connection.unsent.bytes() - unsent;
+        if drained.is_empty() {
+            // The response takes the request's place until the earlier ones are complete.
+            self.requests.resize((conn, slot), size);
+        }
+        drained.for_each(|slot| self.requests.release((conn, slot)));
         if self.stopping && !connection.is_busy() {
             return self.end(conn);
         }
@@ -355,7 +370,7 @@ impl Connections {
         }
     }
 
-    /// Requests more input if the connection needs it and the budget allows it.
+    /// Requests more input if the connection needs it.
     pub fn read(&mut self, now: Now, conn: Conn, fx: &mut Effects<Broker>) {
         if self.stopping {
             return;
@@ -365,55 +380,23 @@ impl Connections {
         };
         connection.is_served = true;
         let max_frame = max_frame(connection, now, &self.logins, self.most_frame);
-        if connection.admission == Admission::Unauthenticated {
-            if let Some((want, charge)) = connection.want(max_frame) {
-                connection.on_receive_issued(0, now.mono);
-                fx.receive(conn, want);
-                let listener = usize::from(connection.listener);
-                self.logins[listener].charge(now.mono, conn, charge);
-                self.evict_logins(now, listener, fx);
-            }
-            return;
-        }
-        if self.exceeding == Some(conn) && connection.receive_charge() == 0 {
-            self.exceeding = None;
-        }
-        let Some((want, charge)) = connection.want(max_frame) else {
-            return;
+        let reads_ahead = self.requests.allows_read_ahead(connection);
+        let Some(want) = connection.want(max_frame, reads_ahead) else {
+            return connection.detach_input();
         };
-        let others = self.held - connection.unframed();
-        let fits = others + charge < self.most_held;
-        if !fits && (charge == 0 || self.exceeding.is_some()) {
-            let place = usize::from(charge == 0);
-            if !connection.starved[place] {
-                sometimes!(fx, "a connection waited for buffer space");
-                connection.starved[place] = true;
-                self.starved[place].push_back(conn);
-                self.stall_check
-                    .get_or_insert(now.mono.after_ms(limits::STALL_CHECK_MS));
-            }
-            return;
-        }
-        if !fits {
-            self.exceeding = Some(conn);
-        }
-        self.held = others + charge;
+        self.requests.set_read_ahead(connection, reads_ahead);
         self.mutes.held -= std::mem::take(&mut connection.set_aside);
-        connection.on_receive_issued(charge, now.mono);
+        connection.on_receive_issued(&want);
+        let announced = if want.least > 4 { want.least } else { 0 };
         fx.receive(conn, want);
-    }
-
-    fn evict_logins(&mut self, now: Now, listener: usize, fx: &mut Effects<Broker>) {
-        while let Some(conn) = self.logins[listener].evict(now.mono) {
-            let peer = self.all.get(&conn).map_or("", |it| &it.peer);
-            let text = format!(
-                "closed the connection from {peer}: it has not logged in, and its listener has too \
-                 many such connections or they hold too much memory"
-            );
-            if let Some(text) = self.repeated.line(now.mono, "login budget", text) {
-                fx.note(Level::Warn, text);
+        if connection.admission == Admission::Unauthenticated {
+            let listener = usize::from(connection.listener);
+            self.logins[listener].charge(now.mono, conn, announced);
+            while let Some(conn) = self.logins[listener].evict(now.mono) {
+                let why = "it has not logged in, and its listener has too many such connections or \
+                           they hold too much memory";
+                self.evict(now, conn, why, fx);
             }
-            self.abort(conn, fx);
         }
     }
 
@@ -425,49 +408,35 @@ impl Connections {
     /// Ends the turn: sends output, resumes reading, and closes idle or stalled connections.
     pub fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
         while let Some(conn) = self.dirty.pop_front() {
-            let Some(connection) = self.all.get_mut(&conn) else {
+            let Some(connection) = self.all.get_mut(&conn).filter(|it| !it.is_aborted) else {
                 continue;
             };
             connection.dirty = false;
             if let Some(parts) = connection.output() {
                 connection.active = now.mono;
+                connection.unsent.on_queued(now.mono);
                 fx.send(conn, parts);
             }
             if connection.ended {
                 fx.close(conn, CloseMode::Drained);
             }
         }
-        for place in 0..self.starved.len() {
-            self.read_starved(place, now, fx);
-        }
         self.settle_mutes(now, fx);
         self.close_rejected(now, fx);
         self.close_idle(now, fx);
-        self.close_stalled(now, fx);
+        if self.is_check_due(now) {
+            self.stall_check = None;
+            self.close_stalled_senders(now, fx);
+            self.close_stalled_readers(now, fx);
+        }
+        self.settle_requests(now, fx);
+        if self.requests.is_under_pressure() || self.responses.is_under_pressure() {
+            (self.stall_check).get_or_insert(now.mono.after_ms(limits::STALL_CHECK_MS));
+        }
     }
 
-    /// Resumes the connections that wait for buffer space, in arrival order.
-    fn read_starved(&mut self, place: usize, now: Now, fx: &mut Effects<Broker>) {
-        for _ in 0..self.starved[place].len() {
-            let Some(conn) = self.starved[place].pop_front() else {
-                break;
-            };
-            if let Some(connection) = self.all.get_mut(&conn) {
-                connection.starved[place] = false;
-            }
-            self.read(now, conn, fx);
-            if self.all.get(&conn).is_some_and(|c| c.starved[place]) {
-                self.starved[place].rotate_right(1);
-                break;
-            }
-            // The frame may have become too large during the wait.
-            if self
-                .get(conn)
-                .is_some_and(|it| it.admission.has_expired(now.mono))
-            {
-                self.run(conn);
-            }
-        }
+    fn is_check_due(&self, now: Now) -> bool {
+        self.stall_check.is_some_and(|at| at <= now.mono)
     }
 
     fn close_idle(&mut self, now: Now, fx: &mut Effects<Broker>) {
@@ -477,48 +446,19 @@ impl Connections {
             };
             let busy = connection.is_busy() || connection.muted_until.is_some();
             plant!(fx, "waiting-connection-closed-as-idle" => let busy = false);
-            let active = if busy { now.mono } else { connection.active };
+            let active = if busy && !connection.ended {
+                now.mono
+            } else {
+                connection.active
+            };
             let until = active.after_ms(self.idle_ms);
             if until > now.mono {
                 self.idle.set(conn, Some(until));
-            } else if !connection.ended {
+            } else {
                 sometimes!(fx, "an idle connection was closed");
-                connection.ended = true;
-                fx.close(conn, CloseMode::Now);
+                self.close_now(conn, fx);
             }
         }
-    }
-
-    /// Closes a connection that does not complete its frame while others wait for its buffer space.
-    fn close_stalled(&mut self, now: Now, fx: &mut Effects<Broker>) {
-        if self.stall_check.is_none_or(|at| at > now.mono) {
-            return;
-        }
-        self.stall_check = None;
-        if self.starved.iter().all(VecDeque::is_empty) {
-            return;
-        }
-        self.stall_check = Some(now.mono.after_ms(limits::STALL_CHECK_MS));
-        let stalled = self
-            .all
-            .iter()
-            .filter(|(_, c)| !c.ended && c.receive_charge() > 0)
-            .min_by_key(|(_, c)| c.receive_at)
-            .filter(|(_, c)| c.receive_at.after_ms(limits::FRAME_STALL_MS) <= now.mono)
-            .map(|(conn, _)| *conn);
-        let Some(conn) = stalled else { return };
-        let Some(connection) = self.all.get_mut(&conn) else {
-            return;
-        };
-        sometimes!(fx, "a connection with a stalled frame was closed");
-        connection.ended = true;
-        let why =
-            "it did not finish sending a request while other connections waited for buffer space";
-        fx.note(
-            Level::Warn,
-            format!("closed the connection from {}: {why}", connection.peer),
-        );
-        fx.close(conn, CloseMode::Now);
     }
 
     /// When `settle` is due.
@@ -531,28 +471,24 @@ impl Connections {
             self.stall_check,
             self.mutes.ends.next(),
             self.rejected.next(),
+            self.candidates.values().next().map(|it| it.until),
         ]
         .into_iter()
         .flatten()
         .min()
     }
 
-    /// Panics unless the held bytes equal the sum of the connections' charges.
+    /// Panics unless the totals equal the sums of the connections' charges.
     pub fn check(&self) {
-        let mut charged = 0;
-        for connection in self.all.values() {
-            connection.check();
-            charged += connection.charged();
-        }
-        assert_eq!(
-            self.held, charged,
-            "the held bytes equal the connections' charges"
-        );
+        self.all.values().for_each(Connection::check);
+        self.check_requests();
+        let unsent: usize = self.all.values().map(|it| it.unsent.bytes()).sum();
+        assert_eq!(self.responses.used, unsent, "unsent responses are counted");
         let set_aside: usize = self.all.values().map(|it| it.set_aside).sum();
         assert_eq!(self.mutes.held, set_aside, "the muted bytes are counted");
         assert_eq!(
             self.limits.open(),
-            self.all.len(),
+            self.all.values().filter(|it| it.is_counted).count(),
             "connections are counted"
         );
     }
@@ -561,7 +497,16 @@ impl Connections {
     pub fn inspect(&self, out: &mut dyn Inspect) {
         out.gauge("ottla_connections", &[], self.all.len() as i64);
         out.counter("ottla_connections_accepted_total", &[], self.accepted);
-        out.gauge("ottla_request_bytes_held", &[], self.held as i64);
+        self.requests.inspect(out);
+        report_pool(
+            "responses",
+            self.responses.used,
+            Some(self.responses.limit),
+            out,
+        );
+        let waiting = self.requests.waiting() + self.responses.waiting.len();
+        out.gauge("ottla_memory_waiting_connections", &[], waiting as i64);
+        out.counter("ottla_memory_closed_connections_total", &[], self.evicted);
         out.counter("ottla_bytes_in_total", &[], self.bytes_in);
         out.counter("ottla_bytes_out_total", &[], self.bytes_out);
         self.limits.inspect(out);

@@ -7,6 +7,7 @@
 //! - One reply: every started request gets exactly one reply: bytes, silence, or a closed
 //!   connection.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,7 +19,7 @@ use ottla_machine::{
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_quorum::PeerResponse;
-use ottla_shard::{ShardCommand, ShardReply};
+use ottla_shard::{Isolation, ShardCommand, ShardReply};
 
 use crate::Broker;
 use crate::api::{self, ApiOutcome};
@@ -51,6 +52,8 @@ pub(crate) struct Front {
     serves_nodes: bool,
     /// The injected faults. Allocated on first use.
     faults: Option<Box<RequestFaults>>,
+    /// The sessions whose fetches wait for response memory.
+    deferred_fetches: BTreeSet<u32>,
     /// The work budget of a step or settle, and what remains of it.
     budget: WorkBudget,
     left: WorkBudget,
@@ -95,6 +98,7 @@ impl Front {
             serving: false,
             serves_nodes: false,
             faults: None,
+            deferred_fetches: BTreeSet::new(),
             budget,
             left: budget,
         }
@@ -167,8 +171,7 @@ impl Front {
         if usize::from(listener) >= security.listeners.len() && security.is_secured() {
             return fx.close(conn, ottla_machine::CloseMode::Now);
         }
-        let quotas = self.context.image.quotas();
-        (self.context.connections).on_opened(now, conn, peer, quotas, fx);
+        (self.context.connections).on_opened(now, conn, peer, &self.context.image, fx);
         self.authenticator
             .on_opened(&mut self.context, conn, listener);
         let of_node = self.context.config.is_controller_listener(listener);
@@ -213,8 +216,8 @@ impl Front {
                 Waiter::Session(index) => self.context.sessions.on_closed(index),
                 Waiter::Share(_) => {}
                 Waiter::Request(index) => {
-                    if let Some((_, unanswered)) = self.context.pending.close(index) {
-                        self.context.forget(unanswered);
+                    if let Some((pending, unanswered)) = self.context.pending.close(index) {
+                        self.context.forget(&pending, unanswered);
                     }
                 }
             }
@@ -387,12 +390,15 @@ impl Front {
             .requests
             .min(limits::REQUESTS_IN_A_ROW.of(self.context.switch))
         {
-            match self.context.connections.take(now, conn, api::overlaps) {
+            let (connections, authorizer) =
+                (&mut self.context.connections, &self.context.authorizer);
+            match connections.take(now, conn, authorizer, api::overlaps) {
                 NextFrame::Nothing => {
                     let connections = &mut self.context.connections;
                     connections.watch_for_close(conn, api::late_requests::is_unsafe_late);
                     return connections.read(now, conn, fx);
                 }
+                NextFrame::Identified => self.context.connections.decide_candidate(now, conn, fx),
                 NextFrame::BadLength(length) if self.is_foreign(now, conn, length) => {
                     return self.context.connections.end(conn);
                 }
@@ -497,7 +503,12 @@ impl Front {
         };
         match api::start(&mut self.context, now, call) {
             Ok(ApiOutcome::Now(reply)) => self.context.reply(reply_to, reply),
-            Ok(ApiOutcome::Later(waiting)) => self.context.set_waiter(reply_to, Some(waiting)),
+            Ok(ApiOutcome::Later(waiting)) => {
+                if matches!(waiting, Waiter::Session(_) | Waiter::Share(_)) {
+                    self.context.connections.release_frame(reply_to);
+                }
+                self.context.set_waiter(reply_to, Some(waiting));
+            }
             Ok(ApiOutcome::Parked) => {
                 sometimes!(fx, "a producer waited for a block of producer ids", if name == ApiKey::InitProducerId);
             }
@@ -510,6 +521,13 @@ impl Front {
         }
     }
 
+    /// Whether a session's fetch must wait for response memory.
+    fn must_defer(&self, index: u32) -> bool {
+        let fetch = || self.context.sessions.fetch(index);
+        self.context.connections.are_responses_full()
+            && fetch().is_some_and(|it| !matches!(it.isolation, Isolation::Replica(_)))
+    }
+
     fn fetches(&mut self, now: Now) {
         for _ in 0..self.context.sessions.active() {
             if self.left.reads == 0 {
@@ -518,6 +536,10 @@ impl Front {
             let Some(index) = self.context.sessions.next_active() else {
                 return;
             };
+            if self.must_defer(index) {
+                self.deferred_fetches.insert(index);
+                continue;
+            }
             let before = self.context.shard_commands.len();
             let verdict = api::fetch::advance(&mut self.context, now, index, self.left.reads);
             self.left.reads -= self.context.shard_commands.len() - before;
@@ -564,15 +586,45 @@ impl Front {
             .sessions
             .cancel_watches(at_once, &mut self.context.shard_commands);
         while let Some((pending, unanswered)) = self.context.pending.due(now.mono) {
-            self.context.forget(unanswered);
+            self.context.forget(&pending, unanswered);
             self.finish(now, pending);
         }
+    }
+
+    /// Frees the memory of written batches, if it is needed. `unwritten` has the tickets of the
+    /// batches that the shard still holds. Call this before [`Front::settle`].
+    pub fn reclaim(&mut self, now: Now, unwritten: impl Iterator<Item = Ticket>) {
+        if !self.context.connections.needs_written_batches(now) {
+            return;
+        }
+        let queued = self
+            .context
+            .shard_commands
+            .iter()
+            .filter_map(|it| match it {
+                ShardCommand::Append(ticket, _) => Some(*ticket),
+                _ => None,
+            });
+        let mut generations = BTreeSet::new();
+        generations.extend(unwritten.chain(queued).map(|it| it.generation));
+        self.context.connections.release_abandoned(&generations);
+        api::produce::drop_written_records(&mut self.context, &generations);
     }
 
     /// Ends the turn by sending the completed responses.
     pub fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
         self.authenticator.settle(&mut self.context, now, fx);
         self.context.connections.settle(now, fx);
+        if !self.context.connections.are_responses_full() {
+            while let Some(index) = self.deferred_fetches.pop_first() {
+                self.context.sessions.requeue(index);
+            }
+        }
+        if self.context.shard_commands.is_empty() {
+            self.context
+                .shard_commands
+                .shrink_to(limits::IDLE_SHARED_ENTRIES);
+        }
         self.write_log(now, fx);
     }
 

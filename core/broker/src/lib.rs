@@ -44,14 +44,17 @@ mod quorum_contact;
 mod quorum_view;
 mod quota;
 mod reconfiguration;
+mod request_class;
 mod request_context;
 mod request_faults;
 mod request_header;
+mod request_pool;
 mod security_config;
 mod share;
 mod share_state_codec;
 #[cfg(test)]
 mod tests;
+mod unsent;
 mod waiter;
 
 pub use auth::AUDIT_PREFIX;

@@ -6,12 +6,19 @@ use ottla_machine::Limit;
 /// coordinator and one to its leader, even if the request only names its group.
 pub const SHARE_OFFSETS_DESCRIBED: usize = 100_000;
 
-/// The read-ahead per connection: a few batches, small enough to stay in the L2 cache. A larger
-/// frame gets exactly its announced size.
-pub const READ_AHEAD: Limit = Limit::new("bytes read ahead", 256 << 10, 4);
+/// The size of the buffers that the driver shares between reads. Any part of one pins all of it.
+pub const RECEIVE_BUFFER_BYTES: usize = 256 << 10;
 
-/// After a frame larger than this, only the next length prefix is read ahead. Copying the start of
-/// a large frame costs more than an extra system call.
+/// The input that a connection may buffer outside any pool. It fits heartbeats and most admin
+/// requests, and the header that classifies a larger request.
+pub const SMALL_FRAME: Limit = Limit::new("a small frame", 8 << 10, 128);
+
+/// The read-ahead of a busy connection: a few batches, small enough to stay in the L2 cache. A
+/// larger frame gets exactly its announced size.
+pub const READ_AHEAD: Limit = Limit::new("bytes read ahead", RECEIVE_BUFFER_BYTES, 4);
+
+/// The driver gives a larger frame its own buffer. After one, the connection does not read ahead,
+/// because copying much of the next large frame costs more than an extra system call.
 pub const LARGE_FRAME: Limit = Limit::new("a large frame", 64 << 10, 1);
 
 /// Concurrent Produce or OffsetCommit requests per connection. A client that sends or commits each
@@ -25,9 +32,39 @@ pub const UNSENT: Limit = Limit::new("bytes unsent", 1 << 20, 1);
 /// Requests started in one step or settle: a buffer full of tiny requests is long work.
 pub const REQUESTS_AT_ONCE: Limit = Limit::new("requests at once", 256, 1);
 
-/// Request bytes held by all connections when `queued.max.request.bytes` is -1. Kafka has no limit
-/// then.
+/// The pool of Produce requests when `queued.max.request.bytes` is -1. Kafka has no limit then.
 pub const HELD_BYTES: usize = 512 << 20;
+
+/// Other client requests and read-ahead each get `queued.max.request.bytes` divided by this.
+pub const REQUEST_POOL_SHARE: usize = 8;
+
+/// Other client requests get at least this much, unless Produce requests get less.
+pub const MIN_CLIENT_REQUEST_BYTES: usize = 8 << 20;
+
+/// The largest request that counts as a node's. It fits a fetch of as many partitions as a request
+/// can name.
+pub const NODE_FRAME_BYTES: usize = 12 << 20;
+
+/// The unfinished frames of all nodes. A full fetch takes about 40 bytes per partition.
+pub const NODE_REQUEST_BYTES: usize = 16 << 20;
+
+/// The charge for the state of a request besides its frame, including one batch.
+pub const REQUEST_OVERHEAD: usize = 1 << 10;
+
+/// The charge for each further batch of a Produce: its result, its ticket and its queue entries.
+pub const BATCH_OVERHEAD: usize = 512;
+
+/// The charge for a part of a response besides its bytes: its queue entry and its allocation.
+pub const PART_OVERHEAD: usize = 128;
+
+/// The entries that a connection's queues retain when they drain. Producers pipeline five requests.
+pub const IDLE_QUEUE_ENTRIES: usize = 16;
+
+/// The entries that the queues of all requests retain when they drain.
+pub const IDLE_SHARED_ENTRIES: usize = 4_096;
+
+/// The batches whose records are dropped from waiting requests per check, in about a millisecond.
+pub const DROPPED_BATCHES: usize = 16 << 10;
 
 /// Request bytes held by a listener's connections that have not authenticated. A login takes under
 /// 1 KiB, or a few KiB with an OAuth token.
@@ -52,11 +89,22 @@ pub const DERIVATIONS_PER_TURN: usize = 1;
 /// Cached SCRAM keys of delegation tokens, about 4 MiB.
 pub const TOKEN_KEYS: usize = 10_000;
 
-/// A connection is closed if its frame is incomplete after this long and blocks reads of others.
-pub const FRAME_STALL_MS: i64 = 30_000;
+/// How long a frame may take to arrive while others wait for its memory, in addition to its
+/// transfer time. The others then get the memory well within their `request.timeout.ms`.
+pub const FRAME_STALL_MS: i64 = 10_000;
 
-/// The interval of checks for stalled frames while other connections wait for buffer space.
-pub const STALL_CHECK_MS: i64 = 1_000;
+/// The rate of that transfer. The largest frame gets 30 seconds in total.
+pub const FRAME_BYTES_PER_MS: usize = 5 << 10;
+
+/// How long a client may read nothing while response memory is scarce. It covers a few
+/// retransmissions.
+pub const RESPONSE_STALL_MS: i64 = 2_000;
+
+/// How long a client may take to read one response while response memory is scarce.
+pub const SLOW_RESPONSE_MS: i64 = 10_000;
+
+/// The interval of the checks that reclaim memory while a pool is full.
+pub const STALL_CHECK_MS: i64 = 100;
 
 /// Fetch reads sent to the shard per step or settle, within the budget for partition visits.
 pub const READS_AT_ONCE: Limit =
@@ -356,8 +404,8 @@ pub const QUOTA_CLIENT_ID_BYTES: usize = 256;
 /// The longest delay for exceeding a quota, so that one burst does not lock a client out for days.
 pub const LONGEST_THROTTLE_S: f64 = 3_600.0;
 
-/// Request bytes that wait in muted connections: the read-ahead of 512 of them. The limit is raised
-/// to `socket.request.max.bytes` if that is larger.
+/// Request bytes that wait in muted connections: the read-ahead of 512 of them. The limit is lowered
+/// to a quarter of `queued.max.request.bytes`, but always fits `socket.request.max.bytes`.
 pub const MUTED_BYTES: usize = 128 << 20;
 
 /// The longest wait of a new connection for `max.connection.creation.rate`. Its client would have
@@ -366,3 +414,10 @@ pub const ACCEPT_DELAY_MS: i32 = 30_000;
 
 /// Connections over `connection_creation_rate` whose close is delayed. Each occupies a descriptor.
 pub const DELAYED_CLOSES: usize = 256;
+
+/// Connections over a limit that may still turn out to be a node's. A node shows that within a few
+/// round trips, so the oldest gives way.
+pub const CANDIDATES: usize = 128;
+
+/// How long such a connection may take (`socket.connection.setup.timeout.ms`).
+pub const CANDIDATE_MS: i64 = 10_000;

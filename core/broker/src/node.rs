@@ -491,6 +491,7 @@ impl Machine for Broker {
             peers.settle(now, fx);
         }
         if let Some(front) = &mut self.front {
+            front.reclaim(now, self.shard.unwritten_appends());
             front.settle(now, fx);
         }
         self.close_files(now, fx);

@@ -21,6 +21,7 @@ use ottla_protocol::ApiKey;
 use slab::Slab;
 
 use crate::caller::Caller;
+use crate::limits;
 
 /// Identifies a request that this node makes for one of its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,10 +45,15 @@ pub(crate) enum ReplyTarget {
 impl ReplyTarget {
     /// The connection on which the request arrived.
     pub fn conn(self) -> Option<Conn> {
+        self.slot().map(|(conn, _)| conn)
+    }
+
+    /// That connection, with the request's response slot.
+    pub fn slot(self) -> Option<(Conn, u64)> {
         match self {
-            ReplyTarget::Slot(conn, _)
-            | ReplyTarget::Enveloped(conn, ..)
-            | ReplyTarget::Dropped(conn, _) => Some(conn),
+            ReplyTarget::Slot(conn, slot)
+            | ReplyTarget::Enveloped(conn, slot, _)
+            | ReplyTarget::Dropped(conn, slot) => Some((conn, slot)),
             ReplyTarget::PartitionCall(_) | ReplyTarget::Internal => None,
         }
     }
@@ -96,7 +102,8 @@ pub(crate) struct PendingRequest<A> {
     /// The results, by slot.
     pub results: Vec<Option<A>>,
     missing: usize,
-    generation: u32,
+    /// The generation of its tickets, which no other pending request has.
+    pub generation: u32,
 }
 
 /// All pending requests.
@@ -211,6 +218,9 @@ impl<A> PendingRequests<A> {
             })
             .collect();
         self.deadlines.set(index, None);
+        if self.requests.is_empty() && limits::IDLE_SHARED_ENTRIES < self.requests.capacity() {
+            self.requests = Slab::new();
+        }
         Some((pending, unanswered))
     }
 
@@ -232,6 +242,11 @@ impl<A> PendingRequests<A> {
                 "the count of unfilled slots is right"
             );
         }
+    }
+
+    /// All pending requests.
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut PendingRequest<A>> {
+        self.requests.iter_mut().map(|(_, pending)| pending)
     }
 
     /// The number of pending requests.

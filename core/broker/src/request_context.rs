@@ -13,7 +13,7 @@ use ottla_channel::Versions;
 use ottla_controller::{Request, Response};
 use ottla_machine::{Conn, Dir, Level, NodeId, Note, Now, Rng, Switch, Ticket, quoted};
 use ottla_metadata::Image;
-use ottla_protocol::{EncodeError, ErrorCode, Reader, RequestHeader, Writer};
+use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Reader, RequestHeader, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse};
 use ottla_shard::ShardCommand;
 
@@ -31,7 +31,7 @@ use crate::forwarding::Forwarding;
 use crate::log_throttle::LogThrottle;
 use crate::partial_rejection::RejectedTopics;
 use crate::peers::end_offsets::EndOffsetsRequest;
-use crate::pending_request::{ApiCall, PendingRequests, ReplyTarget};
+use crate::pending_request::{ApiCall, PendingRequest, PendingRequests, ReplyTarget};
 use crate::producer_ids::ProducerIds;
 use crate::quorum_view::QuorumView;
 use crate::quota::{ClientQuotas, Mutations};
@@ -53,6 +53,8 @@ pub(crate) enum PartResult {
     Guard(Guard),
     /// The charges against the caller's mutation quota.
     Mutations(Box<Mutations>),
+    /// The sizes of the batches that were dropped from a waiting Produce.
+    BatchSizes(Vec<usize>),
 }
 
 /// The state that APIs may use.
@@ -205,10 +207,7 @@ impl RequestContext {
 
     /// Records what a request waits for.
     pub fn set_waiter(&mut self, reply_to: ReplyTarget, waiter: Option<Waiter>) {
-        if let ReplyTarget::Slot(conn, slot)
-        | ReplyTarget::Enveloped(conn, slot, _)
-        | ReplyTarget::Dropped(conn, slot) = reply_to
-        {
+        if let Some((conn, slot)) = reply_to.slot() {
             self.connections.set_waiter(conn, slot, waiter);
         }
     }
@@ -233,8 +232,12 @@ impl RequestContext {
         self.counters.count_response(client, call);
     }
 
-    /// Cancels these tickets.
-    pub fn forget(&mut self, unanswered: Vec<Ticket>) {
+    /// Cancels the remaining tickets of a request.
+    pub fn forget(&mut self, pending: &PendingRequest<PartResult>, unanswered: Vec<Ticket>) {
+        if pending.call.key == ApiKey::Produce {
+            self.connections
+                .abandon(pending.call.reply_to, pending.generation);
+        }
         self.shard_commands
             .extend(unanswered.into_iter().map(ShardCommand::Forget));
     }

@@ -20,7 +20,7 @@ pub(crate) fn read(
 ) -> Result<ApiCall, String> {
     let found = context.connections.get(conn);
     let connection = found.expect("a frame comes from an open connection");
-    let (listener, pins) = (connection.listener, connection.buffer);
+    let (listener, pins) = (connection.listener, connection.pins);
     let caller = Arc::clone(&connection.caller);
     let is_authenticated = connection.admission != Admission::Unauthenticated;
     let of_controller = context.config.is_controller_listener(listener);

@@ -8,6 +8,7 @@
 //! Version notes: 1: rebalance timeout. 4: a new member must rejoin with its assigned id. 5: static
 //! members. 7: protocol type, and no protocol on error. 9: the leader may skip the assignment.
 
+use bytes::Bytes;
 use ottla_coordinator::{JoinGroup, JoinGroupResult, Request, Response};
 use ottla_machine::Now;
 use ottla_protocol::messages::JoinGroupRequest;
@@ -62,6 +63,14 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         can_skip_assignment: version >= FIRST_WITH_SKIP_ASSIGNMENT,
     };
     let permit = authorize(context, &call, Operation::Read, &request.group_id);
+    // A join waits for the other members' joins, so it must not hold the memory that they need.
+    // `finish` needs only the member id.
+    context.connections.release_frame(call.reply_to);
+    let call = ApiCall {
+        head: Bytes::copy_from_slice(&call.head),
+        body: Bytes::copy_from_slice(request.member_id.as_bytes()),
+        ..call
+    };
     let pending = context.pending.open(call, None);
     submit(context, pending, permit, Request::Join(Box::new(join)));
     Ok(when_complete(context, now, pending))
@@ -81,11 +90,6 @@ pub(super) fn host(context: &RequestContext, call: &ApiCall) -> String {
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     let PendingRequest { call, results, .. } = pending;
-    let body = call.body.clone();
-    // `start` has decoded the same bytes, so this cannot fail.
-    let Ok(request) = JoinGroupRequest::decode(&mut Reader::of_request(&body), call.version) else {
-        return Reply::Close;
-    };
     let outcome = results.into_iter().next().flatten();
     let joined = match coordinator_response(outcome, ErrorCode::UnknownServerError) {
         Response::Joined(joined) => *joined,
@@ -93,7 +97,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
             error: Some(error),
             generation: -1,
             protocol: Some("".into()),
-            member: (*request.member_id).into(),
+            member: (*String::from_utf8_lossy(&call.body)).into(),
             ..JoinGroupResult::default()
         },
         _ => return Reply::Close,

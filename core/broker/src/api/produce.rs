@@ -14,10 +14,13 @@
 //! id.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use ottla_machine::{Level, Now, plant};
 use ottla_metadata::Topic;
 use ottla_protocol::messages::ProduceRequest;
+use ottla_protocol::messages::produce_request::PartitionProduceData;
 use ottla_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     ProduceResponse, TopicProduceResponse,
@@ -31,6 +34,7 @@ use super::{Access, Api, ApiOutcome, refused, when_complete};
 use crate::auth::{Guard, Operation, Resource};
 use crate::cluster::{self, BrokerAddress};
 use crate::connection::Reply;
+use crate::limits;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
 
@@ -65,6 +69,11 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let partitions = counts.sum();
     if context.has_quotas() {
         context.charge_produce(&call, request.acks, partitions);
+    }
+    if partitions > 1 {
+        context
+            .connections
+            .charge_batches(call.reply_to, pins, partitions);
     }
     let pending = context.pending.open(call, deadline);
     context.pending.reserve(pending, partitions);
@@ -158,8 +167,61 @@ fn validate_request(topic: Result<&Topic, ErrorCode>, partition: i32, acks: i16)
     Ok(id)
 }
 
+/// Frees the records of requests that only wait for a sync or for followers, so that a slow
+/// follower does not block other partitions. `unwritten` has the generations of the other requests.
+pub(crate) fn drop_written_records(context: &mut RequestContext, unwritten: &BTreeSet<u32>) {
+    let mut batches = 0;
+    for pending in context.pending.iter_mut() {
+        let call = &mut pending.call;
+        let has_records = call.key == ApiKey::Produce && limits::REQUEST_OVERHEAD < call.pins;
+        if !has_records || unwritten.contains(&pending.generation) {
+            continue;
+        }
+        let Some((body, sizes)) = without_records(call) else {
+            continue;
+        };
+        (call.head, call.body, call.pins) = (Bytes::copy_from_slice(&call.head), body, 0);
+        let bytes = call.head.len() + call.body.len();
+        context
+            .connections
+            .charge_batches(call.reply_to, bytes, sizes.len());
+        batches += sizes.len();
+        pending.results.reserve_exact(1);
+        pending.results.push(Some(PartResult::BatchSizes(sizes)));
+        if limits::DROPPED_BATCHES <= batches {
+            return;
+        }
+    }
+}
+
+/// The body of a started request without its batches, and their sizes. `None` if it has a name that
+/// cannot be encoded again.
+fn without_records(call: &ApiCall) -> Option<(Bytes, Vec<usize>)> {
+    let request = ProduceRequest::decode(&mut Reader::of_request(&call.body), call.version);
+    let mut request = request.expect("`start` has decoded the same bytes");
+    let mut sizes = Vec::new();
+    for topic in &mut request.topic_data {
+        let partitions = topic.partition_data.iter().map(|it| {
+            sizes.push(it.records.map_or(0, |records| records.len()));
+            PartitionProduceData {
+                index: it.index,
+                records: None,
+            }
+        });
+        topic.partition_data = partitions.collect();
+    }
+    let body = ottla_protocol::data(|w| request.encode(w, call.version));
+    Some((body.ok()?, sizes))
+}
+
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
-    let PendingRequest { call, results, .. } = pending;
+    let PendingRequest {
+        call, mut results, ..
+    } = pending;
+    let mut dropped = match results.last_mut() {
+        Some(Some(PartResult::BatchSizes(sizes))) => std::mem::take(sizes).into_iter(),
+        _ => Default::default(),
+    };
     let body = call.body.clone();
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = ProduceRequest::decode(&mut Reader::of_request(&body), call.version) else {
@@ -173,10 +235,10 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
         for partition in &topic.partition_data {
             let mut entry = build_response(call.version, partition.index, results.next().flatten());
+            let size = dropped.next().or(partition.records.map(|it| it.len()));
             match ErrorCode::from_code(entry.error_code) {
                 Some(ErrorCode::None) => {
-                    context.counters.produced_bytes +=
-                        partition.records.map_or(0, |records| records.len()) as u64;
+                    context.counters.produced_bytes += size.unwrap_or(0) as u64
                 }
                 Some(code) => {
                     context.counters.error(ApiKey::Produce, code);
@@ -212,18 +274,18 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     response.node_endpoints = leaders.into_iter().map(endpoint).collect();
     match (request.acks, worst) {
         (0, None) => Reply::Silent,
-        (0, Some(code)) => {
-            plant!(context.switch, "acks-0-error-does-not-close" => return Reply::Silent);
-            context.note(
-                Level::Info,
-                format!(
-                    "closed a connection because its produce request with acks=0 failed: {code}"
-                ),
-            );
-            Reply::Close
-        }
+        (0, Some(code)) => close_for(context, code),
         _ => context.encode(&call, |w, version| response.encode(w, version)),
     }
+}
+
+/// Reports an error to a producer that expects no response.
+fn close_for(context: &mut RequestContext, code: ErrorCode) -> Reply {
+    plant!(context.switch, "acks-0-error-does-not-close" => return Reply::Silent);
+    let text =
+        format!("closed a connection because its produce request with acks=0 failed: {code}");
+    context.note(Level::Info, text);
+    Reply::Close
 }
 
 /// Translates an error of the transaction coordinator, which verifies the first batch of a

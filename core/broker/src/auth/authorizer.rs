@@ -9,11 +9,12 @@ use std::sync::Arc;
 use ottla_machine::{Switch, plant, quoted};
 use ottla_metadata::acl::Acls;
 use ottla_metadata::config::StaticConfig;
+use ottla_protocol::ApiKey;
 
 use super::audit::{Action, Audit};
 use super::guard::{Guard, Policy, Subject};
 use super::resource::{Operation, Resource};
-use crate::caller::Proof;
+use crate::caller::{Caller, Proof};
 use crate::pending_request::ApiCall;
 
 const CLASS_NAME: &str = "authorizer.class.name";
@@ -103,7 +104,16 @@ impl Authorizer {
 
     /// The caller's permissions as they are now.
     pub fn guard(&self, call: &ApiCall) -> Guard {
-        let caller = &call.caller;
+        self.guard_of(&call.caller, call.key)
+    }
+
+    /// Whether a caller may act as a node.
+    pub fn allows_node(&self, caller: &Arc<Caller>, key: ApiKey) -> bool {
+        self.guard_of(caller, key)
+            .allows(Operation::ClusterAction, Resource::Cluster)
+    }
+
+    fn guard_of(&self, caller: &Arc<Caller>, key: ApiKey) -> Guard {
         if !self.is_enabled || caller.proof == Proof::ThisNode {
             return Guard::UNRESTRICTED;
         }
@@ -112,7 +122,7 @@ impl Authorizer {
         }
         Guard::restricted(Subject {
             caller: Arc::clone(caller),
-            key: call.key,
+            key,
             policy: self.policy.clone(),
         })
     }

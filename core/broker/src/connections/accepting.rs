@@ -1,13 +1,26 @@
 //! Accepts new connections, or delays or rejects them as the connection limits require.
+//!
+//! Clients must not lock followers out of a listener that they share. In a cluster, a connection to
+//! the inter-broker listener that exceeds a limit is therefore a candidate: its first request after
+//! any login is read, and the limit applies unless that request is a node's.
 
-use ottla_machine::{CloseMode, Conn, Effects, Emit, Level, Now, Peer, sometimes};
+use ottla_machine::{CloseMode, Conn, Effects, Emit, Level, Now, Peer, Time, sometimes};
+use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
-use ottla_metadata::quota::Quotas;
 
 use super::Connections;
 use crate::connection::Connection;
 use crate::quota::Verdict;
 use crate::{Broker, limits};
+
+/// A connection over a limit that may be a node's.
+#[derive(Clone, Debug)]
+pub(super) struct Candidate {
+    /// When it counts as a client's.
+    pub until: Time,
+    opened_at: Time,
+    verdict: Verdict,
+}
 
 impl Connections {
     /// Applies changed connection limits. Open connections are not closed.
@@ -21,7 +34,7 @@ impl Connections {
         now: Now,
         conn: Conn,
         peer: Peer,
-        quotas: &Quotas,
+        image: &Image,
         fx: &mut Effects<Broker>,
     ) {
         let listener = peer.listener;
@@ -33,17 +46,67 @@ impl Connections {
         let mut connection = Connection::new(listener, peer.address, now.mono, self.switch);
         connection.of_node = of_node;
         let address = connection.caller.address;
-        match self.limits.on_opened(now.mono, quotas, listener, address) {
+        let verdict = self
+            .limits
+            .on_opened(now.mono, image.quotas(), listener, address);
+        let is_candidate = !matches!(verdict, Verdict::Accept { delay_ms: 0 })
+            && image.brokers().nth(1).is_some()
+            && self.limits.expects_nodes(listener, address);
+        connection.is_counted = matches!(verdict, Verdict::Accept { .. });
+        if !connection.is_counted && !is_candidate {
+            return self.enforce(now, now.mono, (conn, &connection.peer), verdict, fx);
+        }
+        let (peer, is_counted) = (connection.peer.clone(), connection.is_counted);
+        self.accepted += u64::from(is_counted);
+        self.idle.set(conn, Some(now.mono.after_ms(self.idle_ms)));
+        self.all.insert(conn, connection);
+        if is_candidate {
+            let (opened_at, until) = (now.mono, now.mono.after_ms(limits::CANDIDATE_MS));
+            self.candidates.insert(
+                conn,
+                Candidate {
+                    until,
+                    opened_at,
+                    verdict,
+                },
+            );
+        } else {
+            self.enforce(now, now.mono, (conn, &peer), verdict, fx);
+        }
+        if is_counted && self.limits.displaces(listener) {
+            self.displace_client(now, fx);
+        }
+    }
+
+    /// Applies the limit that a candidate exceeds, unless it has turned out to be a node's.
+    pub fn decide_candidate(&mut self, now: Now, conn: Conn, fx: &mut Effects<Broker>) {
+        if let Some(candidate) = self.candidates.remove(&conn)
+            && let Some(client) = self.get(conn).filter(|it| !it.is_node)
+        {
+            let peer = client.peer.clone();
+            self.enforce(
+                now,
+                candidate.opened_at,
+                (conn, &peer),
+                candidate.verdict,
+                fx,
+            );
+        }
+    }
+
+    fn enforce(
+        &mut self,
+        now: Now,
+        opened_at: Time,
+        (conn, peer): (Conn, &str),
+        verdict: Verdict,
+        fx: &mut Effects<Broker>,
+    ) {
+        self.limits.count(&verdict);
+        match verdict {
+            Verdict::Accept { delay_ms: 0 } => {}
             Verdict::Accept { delay_ms } => {
-                self.accepted += 1;
-                self.idle.set(conn, Some(now.mono.after_ms(self.idle_ms)));
-                self.all.insert(conn, connection);
-                if delay_ms > 0 {
-                    self.mute(conn, now.mono.after_ms(delay_ms.into()), None);
-                }
-                if self.limits.displaces(listener) {
-                    self.displace_client(now, fx);
-                }
+                self.mute(conn, opened_at.after_ms(delay_ms.into()), None)
             }
             Verdict::Reject {
                 setting,
@@ -51,7 +114,6 @@ impl Connections {
                 delay_ms,
             } => {
                 sometimes!(fx, "a connection exceeded max.connections", if setting == "max.connections");
-                let peer = connection.peer;
                 let text =
                     format!("closed the connection from {peer}: the limit of {limit} is reached");
                 if let Some(text) = self.repeated.line(now.mono, setting, text) {
@@ -59,12 +121,20 @@ impl Connections {
                 }
                 // The delay slows down a client that reconnects in a loop.
                 if delay_ms > 0 && self.rejected.count() < limits::DELAYED_CLOSES {
-                    let at = now.mono.after_ms(delay_ms.into());
-                    self.rejected.set(conn, Some(at));
+                    self.rejected
+                        .set(conn, Some(opened_at.after_ms(delay_ms.into())));
+                    self.mute(conn, Time::NEVER, None);
                 } else {
-                    fx.close(conn, CloseMode::Now);
+                    self.reject(conn, fx);
                 }
             }
+        }
+    }
+
+    fn reject(&mut self, conn: Conn, fx: &mut Effects<Broker>) {
+        match self.all.contains_key(&conn) {
+            true => self.close_now(conn, fx),
+            false => fx.close(conn, CloseMode::Now),
         }
     }
 
@@ -86,14 +156,20 @@ impl Connections {
         self.abort(conn, fx);
     }
 
-    /// Closes the rejected connections whose delay has passed, or all of them during shutdown.
+    /// Ends overdue candidacies, and closes the rejected connections whose delay has passed, or all
+    /// of them during shutdown.
     pub(super) fn close_rejected(&mut self, now: Now, fx: &mut Effects<Broker>) {
+        while let Some((&conn, oldest)) = self.candidates.first_key_value()
+            && (oldest.until <= now.mono || limits::CANDIDATES < self.candidates.len())
+        {
+            self.decide_candidate(now, conn, fx);
+        }
         let until = match self.stopping {
             true => now.mono.after_ms(i32::MAX.into()),
             false => now.mono,
         };
         while let Some(conn) = self.rejected.due(until) {
-            fx.close(conn, CloseMode::Now);
+            self.reject(conn, fx);
         }
     }
 }

@@ -8,10 +8,12 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{Conn, Effects, Emit, Inspect, Level, Now, Time, Timers, sometimes};
+use ottla_machine::{Conn, Effects, Inspect, Now, Time, Timers, sometimes};
 use ottla_metadata::quota::{QuotaKey, Quotas};
+use ottla_shard::report_pool;
 
 use super::Connections;
+use crate::config::BrokerConfig;
 use crate::quota::Throttle;
 use crate::{Broker, limits};
 
@@ -30,11 +32,21 @@ pub(super) struct Mutes {
     causes: BTreeMap<Conn, Throttle>,
     /// The input bytes that were moved out of the shared budget.
     pub held: usize,
+    limit: usize,
     /// The throttled requests and the sum of their delays in milliseconds, by quota.
     totals: BTreeMap<QuotaKey, (u64, u64)>,
 }
 
 impl Mutes {
+    pub fn new(config: &BrokerConfig) -> Mutes {
+        let frame = config.socket_request_max_bytes.unsigned_abs() as usize + 4;
+        let share = limits::MUTED_BYTES.min(config.queued_max_request_bytes / 4);
+        Mutes {
+            limit: share.max(frame + limits::RECEIVE_BUFFER_BYTES),
+            ..Mutes::default()
+        }
+    }
+
     pub fn forget(&mut self, conn: Conn) {
         self.ends.set(conn, None);
         self.causes.remove(&conn);
@@ -50,6 +62,7 @@ impl Mutes {
         }
         out.gauge("ottla_muted_connections", &[], self.ends.count() as i64);
         out.gauge("ottla_muted_bytes_held", &[], self.held as i64);
+        report_pool("throttled_requests", self.held, Some(self.limit), out);
     }
 }
 
@@ -80,9 +93,15 @@ impl Connections {
 
     /// Moves a muted connection's waiting input to the budget of muted connections.
     pub(super) fn set_input_aside(&mut self, conn: Conn) {
-        let bytes = self.all.get_mut(&conn).map_or(0, |it| it.set_input_aside());
-        self.held -= bytes;
-        self.mutes.held += bytes;
+        if let Some(connection) = self.all.get_mut(&conn) {
+            let bytes = self
+                .requests
+                .cancel(conn, connection)
+                .max(connection.buffered());
+            let added = bytes.saturating_sub(connection.set_aside);
+            connection.set_aside += added;
+            self.mutes.held += added;
+        }
     }
 
     /// How long a connection remains muted, rounded up.
@@ -120,22 +139,15 @@ impl Connections {
             sometimes!(fx, "a throttled connection was resumed");
             self.unmute(now.mono, conn);
         }
-        let limit = limits::MUTED_BYTES.max(self.most_frame.unsigned_abs() as usize + 4);
-        while limit < self.mutes.held {
+        while self.mutes.limit < self.mutes.held {
             let largest = self.all.iter_mut().max_by_key(|(_, it)| it.set_aside);
             let Some((&conn, connection)) = largest else {
                 return;
             };
             self.mutes.held -= std::mem::take(&mut connection.set_aside);
-            let text = format!(
-                "closed the connection from {}: it keeps sending while it is throttled, and \
-                 throttled connections hold too much memory",
-                connection.peer
-            );
-            if let Some(text) = self.repeated.line(now.mono, "muted budget", text) {
-                fx.note(Level::Warn, text);
-            }
-            self.abort(conn, fx);
+            let why = "it keeps sending while it is throttled, and throttled connections hold too \
+                       much memory";
+            self.evict(now, conn, why, fx);
         }
     }
 }

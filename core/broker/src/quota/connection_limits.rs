@@ -17,7 +17,7 @@ use super::bucket::{Bucket, Buckets, Policy};
 use super::clients::windows;
 use crate::config::BrokerConfig;
 use crate::limits;
-use crate::security_config::Destination;
+use crate::security_config::{Destination, Route};
 
 const COUNT: &str = "max.connections";
 const RATE: &str = "max.connection.creation.rate";
@@ -29,7 +29,7 @@ const IP_RATE: &str = "connection_creation_rate";
 const UNLIMITED: usize = i32::MAX as usize;
 
 /// The decision about a new connection.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Verdict {
     /// The connection is served after this delay.
     Accept { delay_ms: i32 },
@@ -71,6 +71,8 @@ struct Listener {
 pub(crate) struct ConnectionLimits {
     broker: Scope,
     listeners: Vec<Listener>,
+    /// The index of the listener that other brokers connect to.
+    of_brokers: usize,
     max_per_address: usize,
     overrides: BTreeMap<IpAddr, usize>,
     open_by_address: BTreeMap<IpAddr, usize>,
@@ -122,9 +124,16 @@ impl ConnectionLimits {
             },
         });
         let (window_s, burst_s) = windows(&config.statics);
+        let named = |route: &Route| {
+            config
+                .listeners
+                .iter()
+                .position(|it| it.name == route.listener)
+        };
         let mut limits = ConnectionLimits {
             broker: Scope::default(),
             listeners: listeners.collect(),
+            of_brokers: route.and_then(named).unwrap_or(0),
             max_per_address: UNLIMITED,
             overrides: BTreeMap::new(),
             open_by_address: BTreeMap::new(),
@@ -178,18 +187,30 @@ impl ConnectionLimits {
             Some(rejection) => rejection,
             None => self.charge_rates(now, quotas, index, address),
         };
-        match verdict {
-            Verdict::Reject { setting, .. } => *self.rejected.entry(setting).or_default() += 1,
-            Verdict::Accept { delay_ms } => {
-                self.delayed += u64::from(delay_ms > 0);
-                self.listeners[index].scope.open += 1;
-                self.broker.open += usize::from(role != Role::Controller);
-                if let Some(address) = address {
-                    *self.open_by_address.entry(address).or_default() += 1;
-                }
+        if let Verdict::Accept { .. } = verdict {
+            self.listeners[index].scope.open += 1;
+            self.broker.open += usize::from(role != Role::Controller);
+            if let Some(address) = address {
+                *self.open_by_address.entry(address).or_default() += 1;
             }
         }
         verdict
+    }
+
+    /// Counts a verdict that is enforced.
+    pub fn count(&mut self, verdict: &Verdict) {
+        match *verdict {
+            Verdict::Reject { setting, .. } => *self.rejected.entry(setting).or_default() += 1,
+            Verdict::Accept { delay_ms } => self.delayed += u64::from(delay_ms > 0),
+        }
+    }
+
+    /// Whether a connection may be another broker's. An address with a limit of 0 is banned.
+    pub fn expects_nodes(&self, listener: u16, address: Option<IpAddr>) -> bool {
+        let own = address.and_then(|it| self.overrides.get(&it));
+        usize::from(listener) == self.of_brokers
+            && self.listeners[self.of_brokers].role != Role::Controller
+            && 0 < *own.unwrap_or(&self.max_per_address)
     }
 
     fn exceeded_count(&self, index: usize, address: Option<IpAddr>) -> Option<Verdict> {

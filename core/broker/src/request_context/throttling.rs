@@ -10,7 +10,7 @@
 //! - One delay: every response reports how long its connection remains muted.
 //! - Forwarding: the broker charges `request_percentage` and mutes the client. The controller
 //!   charges `controller_mutation_rate`, and never mutes the broker.
-//! - Exempt: logins, and authorized requests that only nodes send.
+//! - Exempt: logins, authorized requests that only nodes send, and a node's handshake and probes.
 
 use bytes::Bytes;
 use ottla_machine::Conn;
@@ -21,6 +21,7 @@ use super::RequestContext;
 use crate::auth::{Operation, Resource};
 use crate::pending_request::{ApiCall, ReplyTarget};
 use crate::quota::{Account, Payer, Throttle, cost, throttle_field};
+use crate::request_class::is_node_api;
 
 impl RequestContext {
     /// Whether any quota is configured. The other methods need to be called only if so.
@@ -41,11 +42,12 @@ impl RequestContext {
         let is_node_request = match call.key {
             ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return None,
             _ if self.config.is_controller_listener(call.listener) => true,
-            ApiKey::WriteTxnMarkers => true,
+            // Without logins, nodes and clients share the quota of the anonymous user.
+            ApiKey::ApiVersions | ApiKey::DescribeConfigs => self.connections.get(conn)?.is_node,
             ApiKey::AddPartitionsToTxn => call.version >= 4,
             ApiKey::ListOffsets => has_replica_id(),
             ApiKey::OffsetForLeaderEpoch => call.version >= 3 && has_replica_id(),
-            _ => false,
+            key => is_node_api(key),
         };
         let is_node = || (self.guard(call)).allows(Operation::ClusterAction, Resource::Cluster);
         if !self.connections.get(conn)?.admission.is_admitted() || (is_node_request && is_node()) {

@@ -65,10 +65,13 @@ fn frame_larger_than_the_read_ahead_is_read_in_full() {
     frame.extend_from_slice(&body);
     let length = (frame.len() - 4) as i32;
     frame[..4].copy_from_slice(&length.to_be_bytes());
-    harness.send(conn, &frame[..20]);
+    harness.send(conn, &frame[..20_000]);
     let want = harness.client(conn).want.clone().expect("it is read on");
-    assert_eq!((want.least, want.carry.len()), (frame.len(), 20));
-    harness.send(conn, &frame[20..]);
+    assert_eq!(
+        (want.least, want.carry.len()),
+        (frame.len(), limits::SMALL_FRAME.most())
+    );
+    harness.send(conn, &frame[20_000..]);
     assert_eq!(
         correlations(&mut harness, conn),
         [1],
@@ -291,32 +294,6 @@ fn late_response_restarts_the_idle_timeout() {
 }
 
 #[test]
-fn reading_stops_while_the_memory_budget_is_exceeded() {
-    let mut harness = Harness::with(&[("queued.max.request.bytes", "1000")]);
-    harness.topic("t", 1);
-    let (first, second) = (harness.connect(), harness.connect());
-    harness.held = Some(Default::default());
-    let bytes: Vec<u8> = (0..10).flat_map(|at| produce(at, "t", 0, -1)).collect();
-    assert!(bytes.len() > 1000);
-    harness.send(first, &bytes);
-    assert!(
-        harness.client(first).want.is_none(),
-        "its requests fill the budget"
-    );
-    // The second connection's Receive was already outstanding. Its bytes are accepted, and then its
-    // reads stop too.
-    harness.send(second, &versions(1));
-    assert_eq!(correlations(&mut harness, second), [1]);
-    assert!(harness.client(second).want.is_none());
-    harness.send(second, &versions(2));
-    assert!(harness.frames(second).is_empty());
-    harness.release(false);
-    assert_eq!(correlations(&mut harness, second), [2]);
-    assert_eq!(correlations(&mut harness, first).len(), 10);
-    assert!(harness.client(first).want.is_some());
-}
-
-#[test]
 fn partial_frames_do_not_deadlock() {
     let mut harness = Harness::with(&[
         ("queued.max.request.bytes", "2000"),
@@ -324,47 +301,18 @@ fn partial_frames_do_not_deadlock() {
     ]);
     let conns: Vec<_> = (0..4).map(|_| harness.connect()).collect();
     let mut frame = versions(1);
-    frame.extend_from_slice(&[0; 3000]);
+    frame.extend_from_slice(&[0; 30_000]);
     let length = (frame.len() - 4) as i32;
     frame[..4].copy_from_slice(&length.to_be_bytes());
     for conn in &conns {
-        harness.send(*conn, &frame[..1000]);
+        harness.send(*conn, &frame[..10_000]);
     }
     for conn in &conns {
-        harness.send(*conn, &frame[1000..]);
+        harness.send(*conn, &frame[10_000..]);
     }
     for conn in &conns {
         assert_eq!(correlations(&mut harness, *conn), [1]);
     }
-}
-
-#[test]
-fn partial_frame_is_read_before_connections_without_one() {
-    let mut harness = Harness::with(&[
-        ("queued.max.request.bytes", "1000"),
-        ("socket.request.max.bytes", "100000"),
-    ]);
-    harness.topic("t", 1);
-    harness.held = Some(Default::default());
-    let [filler, waiting, slow, begun] = [(); 4].map(|()| harness.connect());
-    let mut frame = versions(1);
-    frame.extend_from_slice(&[0; 3000]);
-    let length = (frame.len() - 4) as i32;
-    frame[..4].copy_from_slice(&length.to_be_bytes());
-    let produces: Vec<u8> = (0..10).flat_map(|at| produce(at, "t", 0, -1)).collect();
-    harness.send(filler, &produces);
-    harness.send(waiting, &versions(1));
-    assert_eq!(correlations(&mut harness, waiting), [1]);
-    harness.send(slow, &frame[..4]);
-    harness.send(begun, &frame[..1200]);
-    harness.send(waiting, &versions(2));
-    harness.send(begun, &frame[1200..]);
-    assert!(harness.frames(begun).is_empty(), "one at a time");
-    harness.send(slow, &frame[4..]);
-    assert_eq!(correlations(&mut harness, slow), [1]);
-    harness.release(false);
-    assert_eq!(correlations(&mut harness, begun), [1]);
-    assert_eq!(correlations(&mut harness, waiting), [2]);
 }
 
 #[test]
@@ -374,16 +322,13 @@ fn stalled_frame_is_closed_when_others_wait_for_memory() {
         ("socket.request.max.bytes", "100000"),
     ]);
     let (slow, other) = (harness.connect(), harness.connect());
-    harness.send(slow, &50_000i32.to_be_bytes());
-    harness.send(other, &versions(1));
-    assert_eq!(
-        correlations(&mut harness, other),
-        [1],
-        "its Receive was out before"
-    );
-    harness.send(other, &versions(2));
+    let mut frame = versions(2);
+    frame.resize(50_004, 0);
+    frame[..4].copy_from_slice(&50_000i32.to_be_bytes());
+    harness.send(slow, &frame[..10_000]);
+    harness.send(other, &frame);
     assert!(harness.frames(other).is_empty());
-    harness.pass_ms(limits::FRAME_STALL_MS - 1_000);
+    harness.pass_ms(limits::FRAME_STALL_MS - limits::STALL_CHECK_MS);
     assert!(!harness.closed(slow));
     harness.pass_ms(limits::STALL_CHECK_MS);
     harness.pass_ms(limits::STALL_CHECK_MS);
@@ -393,7 +338,7 @@ fn stalled_frame_is_closed_when_others_wait_for_memory() {
 
 #[test]
 fn closed_connection_releases_its_resources() {
-    let mut harness = Harness::with(&[("queued.max.request.bytes", "1000")]);
+    let mut harness = Harness::new();
     harness.topic("t", 1);
     harness.held = Some(Default::default());
     let conn = harness.connect();
@@ -406,14 +351,9 @@ fn closed_connection_releases_its_resources() {
     harness.hang_up(conn);
     assert_eq!(harness.forgotten.len(), 10);
     assert_eq!(harness.front.context.pending.len(), 0);
-    let next = harness.connect();
-    harness.send(next, &versions(1));
-    assert_eq!(
-        correlations(&mut harness, next),
-        [1],
-        "its room is free again"
-    );
     harness.release(false);
+    harness.pass_ms(limits::STALL_CHECK_MS);
+    assert_eq!(harness.sample("ottla_request_bytes_held"), 0);
 }
 
 #[test]

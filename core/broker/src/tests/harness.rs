@@ -71,6 +71,8 @@ pub struct Harness {
     pub clients: BTreeMap<Conn, Client>,
     /// The shard's results, while they are held back.
     pub held: Option<VecDeque<ShardReply>>,
+    /// Whether the batches of the held results have been written.
+    pub are_held_written: bool,
     /// If set, the error with which the shard rejects every append, read and offset query.
     pub refuses: Option<ErrorCode>,
     /// The number of commands that the shard has received.
@@ -140,6 +142,7 @@ impl Harness {
             logs: BTreeMap::new(),
             clients: BTreeMap::new(),
             held: None,
+            are_held_written: false,
             refuses: None,
             commands: 0,
             forgotten: Vec::new(),
@@ -302,6 +305,12 @@ impl Harness {
         self.front.begin(self.now);
         self.front.on_time(self.now);
         self.carry();
+        let held = self.held.iter().flatten();
+        let unwritten = held.filter_map(|reply| match reply {
+            ShardReply::Answer(ticket, _) if !self.are_held_written => Some(*ticket),
+            _ => None,
+        });
+        self.front.reclaim(self.now, unwritten);
         self.front.settle(self.now, &mut self.fx);
         quiet &= !self.perform();
         quiet
@@ -411,9 +420,12 @@ impl Harness {
                     let Some(client) = self.clients.get_mut(&conn) else {
                         continue;
                     };
-                    assert!(client.closed.is_none(), "closed once");
+                    let is_draining = |how| client.stuffed && how == CloseMode::Drained;
+                    assert!(client.closed.is_none_or(is_draining), "closed once");
+                    if !is_draining(how) {
+                        self.front.on_closed(conn);
+                    }
                     client.closed = Some(how);
-                    self.front.on_closed(conn);
                 }
                 Effect::Note(note) => self.notes.push(note.text),
                 _ => panic!("the front only talks to sockets"),

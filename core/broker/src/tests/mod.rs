@@ -47,6 +47,7 @@ mod harness;
 mod leaders;
 mod metadata;
 mod metrics;
+mod overload;
 mod produces;
 mod quotas;
 mod random_walks;

@@ -178,13 +178,19 @@ impl World {
         self.clients.get_mut(&conn).expect("a connection")
     }
 
-    /// Delivers bytes without running anything else.
-    pub(super) fn send(&mut self, conn: Conn, bytes: &[u8]) {
-        let want = self.client(conn).want.take().expect("it is read");
-        let mut input = want.carry.to_vec();
-        input.extend_from_slice(bytes);
-        assert!((want.least..=want.most).contains(&input.len()));
-        self.step(Event::Received(conn, Bytes::from(input)));
+    /// Delivers bytes, and runs nothing after the last read.
+    pub(super) fn send(&mut self, conn: Conn, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let want = self.client(conn).want.take().expect("it is read");
+            let (read, rest) = bytes.split_at(bytes.len().min(want.most - want.carry.len()));
+            let input = [&want.carry, read].concat();
+            assert!(want.least <= input.len());
+            self.step(Event::Received(conn, Bytes::from(input)));
+            bytes = rest;
+            if !bytes.is_empty() {
+                self.settle();
+            }
+        }
     }
 
     pub(super) fn answers(&mut self, conn: Conn, key: ApiKey, version: i16) -> Vec<Bytes> {

@@ -60,6 +60,7 @@ fn large_frame_needs_a_valid_session() {
         }
         harness.send(conn, &(90_i32 << 20).to_be_bytes());
         assert_eq!(harness.closed(conn), !is_read);
+        harness.send(conn, &[0; crate::limits::SMALL_FRAME.most()]);
         assert_eq!(harness.page()["ottla_request_bytes_held"] > 0, is_read);
     }
 }

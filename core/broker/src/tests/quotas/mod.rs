@@ -32,7 +32,7 @@ fn limited(entity: Entity<'_>, key: &str, value: f64) -> Harness {
     harness
 }
 
-fn frame(
+pub(super) fn frame(
     client_id: &str,
     key: ApiKey,
     version: i16,
@@ -77,7 +77,7 @@ impl Inspect for Page {
 }
 
 impl Harness {
-    fn set_quota(&mut self, entity: Entity<'_>, key: &str, value: Option<f64>) {
+    pub(super) fn set_quota(&mut self, entity: Entity<'_>, key: &str, value: Option<f64>) {
         let entity = entity.iter().map(|(kind, name)| EntityData {
             entity_type: (*kind).into(),
             entity_name: name.map(Into::into),
@@ -109,12 +109,12 @@ impl Harness {
             .throttle_time_ms)
     }
 
-    fn batches(&self) -> usize {
+    pub(super) fn batches(&self) -> usize {
         self.logs.values().map(|log| log.batches.len()).sum()
     }
 
     /// The sample with this name and these label values, separated by spaces.
-    fn sample(&self, series: &str) -> i64 {
+    pub(super) fn sample(&self, series: &str) -> i64 {
         let mut page = Page::default();
         self.front.inspect(&mut page);
         page.0[series]
