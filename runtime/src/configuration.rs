@@ -19,7 +19,7 @@ use crate::quorum::{self, Quorum};
 use crate::security::{self, Inputs, Security};
 use crate::settings::{Asker, Misuse, OWN, Setting, Settings, Source};
 use crate::threads::Threads;
-use crate::{paths, providers};
+use crate::{memory, paths, providers};
 
 /// The metadata log's directory within a data directory.
 const METADATA_DIR: &str = "__cluster_metadata-0";
@@ -173,6 +173,11 @@ impl Configuration {
         for (key, count) in self.threads.settings() {
             if self.statics.explicit(key).is_none() {
                 self.keep(key, &count.to_string());
+            }
+        }
+        if let Some(limit) = memory::cgroup_limit("/".as_ref()) {
+            for (key, bytes) in memory::defaults(&self.statics, limit) {
+                self.keep(key, &bytes.to_string());
             }
         }
         if let Data::Directories(dirs) = &self.data {

@@ -19,6 +19,7 @@ pub mod console;
 pub mod directory;
 pub mod host_acls;
 pub mod listeners;
+mod memory;
 pub mod node;
 pub mod paths;
 pub mod providers;
