@@ -270,10 +270,11 @@ pub(super) fn turns(scene: &Scene<'_>) -> Nanos {
     many * scene.script.weather.wake.most()
 }
 
-/// Whether `queued.max.request.bytes` is so low that a request may wait until others have arrived.
-pub(super) fn has_small_request_queue(scene: &Scene<'_>) -> bool {
+/// Whether a memory pool is so small that a request may wait for other clients.
+pub(super) fn has_small_memory_pool(scene: &Scene<'_>) -> bool {
     let room = scene.script.setting("queued.max.request.bytes");
     room.is_some_and(|room| room < AMPLE_QUEUE_BYTES || room < 2 * largest_request(scene))
+        || scene.script.setting("queued.max.response.bytes").is_some()
 }
 
 /// The size of the script's largest Produce request.

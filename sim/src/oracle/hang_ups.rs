@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::excuses::{has_small_request_queue, setting, turns};
+use super::excuses::{has_small_memory_pool, setting, turns};
 use super::{Oracle, Scene, Verdict, require};
 use crate::groups::{Commit, GroupRequest};
 use crate::history::{Ask, Named, Seen, SentRequest};
@@ -89,7 +89,7 @@ impl HangUps {
         let before = asked.at.saturating_sub(journey);
         let disturbed = scene.ledger.died_since(before)
             || scene.atlas.of(asked.node).connected_since(asked.client) > before;
-        let cramped = has_small_request_queue(scene);
+        let cramped = has_small_memory_pool(scene);
         let age = scene.at - asked.at;
         let crossed = age <= journey && scene.at - served + journey >= idle(scene);
         require!(

@@ -7,7 +7,7 @@
 //! - If the size limits allow it, the response has records of every partition that was readable
 //!   when the fetch was sent.
 
-use super::excuses::{Pipelines, has_small_request_queue, is_throttled, setting, shortly, turns};
+use super::excuses::{Pipelines, has_small_memory_pool, is_throttled, setting, shortly, turns};
 use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::{Ask, Fetched, Named, Reply, Seen, SentRequest};
 use crate::ledger::same;
@@ -64,7 +64,7 @@ impl Polls {
             return Ok(());
         };
         let other_life = asked.at < self.ready || scene.ledger.died_since(asked.at);
-        if !alone || other_life || has_small_request_queue(scene) {
+        if !alone || other_life || has_small_memory_pool(scene) {
             return Ok(());
         }
         let wait = u64::from(max_wait_ms.max(&0).unsigned_abs()) * MS;

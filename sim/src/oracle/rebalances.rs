@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::excuses::{Pipelines, has_small_request_queue, turns};
+use super::excuses::{Pipelines, has_small_memory_pool, turns};
 use super::{Oracle, Scene, Verdict, excuses, fired, require};
 use crate::groups::{GroupRequest, GroupResponse, MemberDescription};
 use crate::history::{Ask, Reply, Seen, SentRequest};
@@ -106,7 +106,7 @@ impl Rebalances {
             return Ok(());
         };
         let other_life = asked.at < self.ready || scene.ledger.died_since(asked.at);
-        if other_life || has_small_request_queue(scene) {
+        if other_life || has_small_memory_pool(scene) {
             return Ok(());
         }
         let quiet = scene.atlas.quiet_since();

@@ -177,10 +177,8 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
     let min_isr = *stream.pick(&[1, 2, 2, 2, replicas / 2 + 1]).min(&replicas);
     let session = *stream.pick(&[1_500, 3_000, 9_000]);
     let election = *stream.pick(&[150, 400, 1_000]);
-    // Other nodes must always get a connection, and room for a request.
-    script
-        .settings
-        .retain(|name, _| !["max.connections", "queued.max.request.bytes"].contains(&&**name));
+    // The nodes' own connections would leave none for clients.
+    script.settings.remove("max.connections");
     let keeps_chores = stream.one_in(6);
     script
         .settings

@@ -82,5 +82,9 @@ pub fn settings(stream: &mut Stream) -> BTreeMap<String, String> {
         let name = "log.cleaner.delete.retention.ms".to_owned();
         settings.insert(name, stream.size(1, 10_000).to_string());
     }
+    if stream.one_in(8) {
+        let name = "queued.max.response.bytes".to_owned();
+        settings.insert(name, stream.size(2_048, 1 << 20).to_string());
+    }
     settings
 }

@@ -22,7 +22,11 @@ const REQUEST_LIMIT: u64 = BUDGET + (1 << 20);
 const WIDE: (u32, i32, u32) = (90, 34, 90);
 
 pub(super) fn enlarge(stream: &mut Stream, focus: Focus, script: &mut Script) {
-    for name in ["message.max.bytes", "queued.max.request.bytes"] {
+    for name in [
+        "message.max.bytes",
+        "queued.max.request.bytes",
+        "queued.max.response.bytes",
+    ] {
         script.settings.remove(name);
     }
     script
