@@ -1,6 +1,7 @@
-"""The journal of a log directory: it restores segments after a power loss, and never outlives a run of Apache Kafka."""
+"""The journal of a log directory: it restores segments after a power loss, changes no other files, and never outlives a run of Apache Kafka."""
 
 import os
+import shutil
 import subprocess
 
 import pytest
@@ -27,18 +28,20 @@ def read_everywhere(node):
         return [[record.value for record in raw.records("wide", index)] for index in range(PARTITIONS)]
 
 
-def killed_with_journaled_records(ottla):
+def killed_with_journaled_records(ottla, prefix=b"value"):
     """Writes until the journal has the last record of every partition. Returns the values of a partition."""
     values = []
 
     def is_journaled():
-        values.append(b"value %06d" % len(values))
+        values.append(b"%s %06d" % (prefix, len(values)))
         produce_everywhere(raw, values[-1])
         return sum(file.read_bytes().count(values[-1]) for file in ottla.data.glob(JOURNAL)) == PARTITIONS
 
     ottla.start()
     with Connection(ottla.address) as raw:
-        raw.create("wide", PARTITIONS)
+        if not (ottla.data / "wide-0").exists():
+            raw.create("wide", PARTITIONS)
+        raw.await_topic("wide", PARTITIONS)
         brokers.wait_until(is_journaled, "records in the journal")
     end(ottla, "kill")
     return values
@@ -61,6 +64,34 @@ def test_journal_restores_torn_segments_and_a_clean_shutdown_removes_it(node):
         brokers.wait_until(lambda: produce_everywhere(raw, b"more") or any(ottla.data.glob(JOURNAL)), "a new journal")
     end(ottla, "stop")
     assert not any(ottla.data.glob("__ottla_journal*"))
+
+
+@pytest.mark.parametrize("how", ["stop", "kill"])
+def test_backup_copied_over_a_crashed_directory_is_served_unchanged(node, tmp_path, how):
+    ottla = node(brokers.Ottla)
+    values = killed_with_journaled_records(ottla)
+    assert read_everywhere(ottla.start()) == [values] * PARTITIONS
+    end(ottla, how)
+    shutil.copytree(ottla.data, tmp_path / "backup")
+    killed_with_journaled_records(ottla, b"later")
+    shutil.copytree(tmp_path / "backup", ottla.data, dirs_exist_ok=True)
+    advice = check(ottla)
+    assert f"the journal does not match {PARTITIONS} of the segments" in advice and "only the journal" not in advice
+    assert read_everywhere(ottla.start()) == [values] * PARTITIONS
+    assert "dropping the journal's records for wide-0" in ottla.log()
+
+
+def test_journal_is_dropped_after_a_clean_shutdown_of_a_broker_that_ignored_it(node, tmp_path):
+    ottla = node(brokers.Ottla)
+    values = killed_with_journaled_records(ottla)
+    [journal] = ottla.data.glob("__ottla_journal*")
+    shutil.move(journal, tmp_path / "journal")
+    for segment in ottla.data.glob("wide-*/*.log"):
+        os.truncate(segment, segment.stat().st_size - 20)
+    assert read_everywhere(ottla.start()) == [values[:-1]] * PARTITIONS
+    end(ottla, "stop")
+    shutil.move(tmp_path / "journal", journal)
+    assert read_everywhere(ottla.start()) == [values[:-1]] * PARTITIONS
 
 
 def test_kafka_serves_journaled_records_and_deletes_the_journal(node):

@@ -96,19 +96,30 @@ fn check_all(dirs: &[(&Path, Vec<String>)], out: &mut impl Write) -> io::Result<
     let parsed = dirs.iter().filter_map(read);
     let metas = parsed.filter_map(|bytes| MetaProperties::parse(&bytes).ok());
     let ids: Vec<Uuid> = metas.map(|meta| meta.directory_id).collect();
+    let are_all_clean = (dirs.iter()).all(|(dir, _)| dir.join(clean_shutdown::FILE).exists());
     let (mut image, mut is_intact) = (None, true);
     for (at, (dir, entries)) in dirs.iter().enumerate() {
-        is_intact &= check_dir((dir, entries), at == 0, &ids, &mut image, out)?;
+        is_intact &= check_dir(
+            (dir, entries),
+            at == 0,
+            are_all_clean,
+            &ids,
+            &mut image,
+            out,
+        )?;
     }
     Ok(is_intact)
 }
 
+const UNKNOWN_DIRECTORY: &str =
+    "not a partition directory, so Kafka cannot start with it; move it elsewhere";
 const FUTURE_REPLICA: &str = "future replica of an unfinished move between log directories; the next start restarts the move";
 
 /// Checks one log directory. The first one also holds the metadata log.
 fn check_dir(
     (dir, entries): (&Path, &[String]),
     first: bool,
+    are_all_clean: bool,
     ids: &[Uuid],
     image: &mut Option<Image>,
     out: &mut impl Write,
@@ -131,14 +142,10 @@ fn check_dir(
         }
         match DirectoryName::of(name) {
             DirectoryName::Metadata | DirectoryName::Deleted => {}
-            DirectoryName::Journal => journal::check(dir, &mut findings),
+            DirectoryName::Journal => journal::check(dir, are_all_clean, &mut findings),
             DirectoryName::Stray => findings.note(name, None, "stray partition; it is not served"),
             DirectoryName::Future => findings.note(name, None, FUTURE_REPLICA),
-            DirectoryName::Unknown => findings.error(
-                name,
-                None,
-                "not a partition directory, so Kafka cannot start with it; move it elsewhere",
-            ),
+            DirectoryName::Unknown => findings.error(name, None, UNKNOWN_DIRECTORY),
             DirectoryName::Partition(topic, index) => {
                 let key = (topic.to_owned(), index as i32);
                 let known = Expected {

@@ -125,7 +125,12 @@ impl Journal {
                     self.require_real_sync(file, fx);
                 }
             }
-            DiskOp::Truncate { .. } => self.require_real_sync(file, fx),
+            DiskOp::Truncate { .. } => {
+                if let Some(segment) = self.segments.get(file) {
+                    segment.last_write = None;
+                }
+                self.require_real_sync(file, fx);
+            }
             DiskOp::Sync(_) | DiskOp::SyncAside(_) => {
                 self.bypass(file, fx);
                 self.on_real_sync(op, file);

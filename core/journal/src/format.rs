@@ -22,6 +22,18 @@ const MAGIC: [u8; 4] = *b"OTJ1";
 /// The position in the header at which the checksummed bytes start.
 const CRC_END: usize = 8;
 
+/// The length of a batch's offset, length, leader epoch, magic byte and CRC, which identify it.
+pub(crate) const BATCH_ID_LEN: usize = 21;
+
+/// The first bytes of the write that precedes an entry. They tie the entry to its file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Anchor {
+    /// The position in the segment.
+    pub at: u64,
+    /// The bytes.
+    pub data: Vec<u8>,
+}
+
 /// Bytes that belong at a position of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -31,6 +43,8 @@ pub struct Entry {
     pub at: u64,
     /// The bytes.
     pub data: Bytes,
+    /// Absent if the entry continues the segment's previous one, or is from an earlier release.
+    pub anchor: Option<Anchor>,
 }
 
 /// A complete block with valid checksums.
@@ -95,11 +109,27 @@ pub fn entries(mut file: Bytes) -> Vec<Entry> {
 }
 
 fn parse_entry(table: &mut &[u8], data: &mut Bytes) -> Option<Entry> {
+    let (first, is_anchor) = parse_row(table, data)?;
+    if !is_anchor {
+        return Some(first);
+    }
+    let (mut entry, _) = parse_row(table, data)?;
+    entry.anchor = Some(Anchor {
+        at: first.at,
+        data: first.data.to_vec(),
+    });
+    Some(entry)
+}
+
+/// Parses one row of the table, and returns whether it is an anchor.
+fn parse_row(table: &mut &[u8], data: &mut Bytes) -> Option<(Entry, bool)> {
     let path_len = usize::from(table.try_get_u16().ok()?);
     let path = std::str::from_utf8(table.split_off(..path_len)?).ok()?;
     let at = table.try_get_u64().ok()?;
     let mut rest = &data[..];
-    for _ in 0..table.try_get_u16().ok()? {
+    let pieces = table.try_get_u16().ok()?;
+    let is_anchor = pieces == 2 && table.starts_with(&[0; 4]);
+    for _ in 0..pieces {
         let (len, crc) = (table.try_get_u32().ok()?, table.try_get_u32().ok()?);
         if crc32c(rest.split_off(..len as usize)?) != crc {
             return None;
@@ -107,11 +137,13 @@ fn parse_entry(table: &mut &[u8], data: &mut Bytes) -> Option<Entry> {
     }
     let len = data.len() - rest.len();
     at.checked_add(len as u64)?;
-    Some(Entry {
+    let entry = Entry {
         path: path.to_owned(),
         at,
         data: data.split_to(len),
-    })
+        anchor: None,
+    };
+    Some((entry, is_anchor))
 }
 
 /// Builds a block without copying its data. Each buffer has its own checksum in the table.
@@ -142,6 +174,13 @@ impl BlockBuilder {
         self.head.len() + self.data_len
     }
 
+    /// Adds the anchor of the next entry. A release without anchors replays it like an entry, which
+    /// changes nothing.
+    pub(crate) fn add_anchor(&mut self, path: &str, at: u64, data: &[u8]) {
+        let pieces = [Bytes::new(), Bytes::copy_from_slice(data)];
+        self.add(path, at, pieces.into_iter());
+    }
+
     /// Adds an entry. The journal's limits keep all lengths within their fields.
     pub(crate) fn add(
         &mut self,
@@ -157,7 +196,9 @@ impl BlockBuilder {
             self.head.put_u32(buffer.len() as u32);
             self.head.put_u32(crc32c(&buffer));
             self.data_len += buffer.len();
-            self.buffers.push(buffer);
+            if !buffer.is_empty() {
+                self.buffers.push(buffer);
+            }
         }
     }
 

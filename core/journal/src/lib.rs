@@ -15,6 +15,7 @@
 //! | `segments` | the names and unsynced bytes of the segments |
 //! | `store` | the journal's files and generations |
 //! | `replay` | restores the segments after a crash |
+//! | `comparison` | decides whether a segment is the file that the entries were written for |
 //! | `format` | the bytes on disk |
 //!
 //! Invariants
@@ -24,6 +25,7 @@
 //! - Only the tail: after a power loss, only the last segment of a log can need a replay.
 #![forbid(unsafe_code)]
 
+mod comparison;
 mod filter;
 pub mod format;
 pub mod limits;
@@ -38,6 +40,7 @@ use ottla_machine::{
     Dir, DiskOp, DiskOutput, Emit, Fault, File, Names, Op, Owner, Rng, Time, sometimes,
 };
 
+pub use comparison::{Comparison, Mismatch, Run, Runs};
 use filter::Observed;
 use format::BlockBuilder;
 use limits::{BLOCK_BYTES, CONCURRENT_SYNCS, RETAINED_MS};
@@ -191,7 +194,7 @@ impl Journal {
         while (waiters.is_empty() || block.size() < BLOCK_BYTES.of(fx.switch()))
             && let Some(file) = self.queue.pop_front()
         {
-            if let Some(segment) = self.segments.journal(file, &mut block) {
+            if let Some(segment) = self.segments.journal(file, generation, &mut block) {
                 waiters.extend(segment.waiters.drain(..).map(|op| (op, file)));
                 if std::mem::replace(&mut segment.generation, generation) != generation {
                     added.push(file);

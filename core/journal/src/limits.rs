@@ -21,7 +21,8 @@ pub const RETAINED_MS: i64 = 1000;
 /// A block ends with the entry that brings it to this size, which bounds the work of a settle.
 pub const BLOCK_BYTES: Limit = Limit::new("bytes of a journal block", 256 << 10, 1);
 
-/// A bound on the size of a block. The last term covers the header and the last entry's table.
+/// A bound on the size of a block. The last term covers the header, and the last entry's table and
+/// anchor.
 pub(crate) fn largest_block(switch: Switch) -> u64 {
     (BLOCK_BYTES.of(switch) + SEGMENT_BYTES.of(switch) + (4 << 10)) as u64
 }

@@ -4,26 +4,29 @@
 //! | stage | work | next |
 //! |---|---|---|
 //! | Entering | gets a handle for the journal's directory | Opening |
-//! | Opening | opens the next journal file | Reading, or Opening if it is missing; Removing after the last |
-//! | Reading | collects the entries of its generation | Applying |
+//! | Opening | opens the next journal file | Reading, or Opening if it is missing; Comparing after the last |
+//! | Reading | collects the entries of its generation | Opening |
+//! | Comparing | opens and reads each segment, and drops the entries of other files | Applying |
 //! | Applying | writes and syncs each segment | Erasing |
-//! | Erasing | durably truncates the journal file | Opening |
+//! | Erasing | durably truncates the journal files | Removing |
 //! | Removing | removes the directory | done |
 //!
 //! Invariants
+//! - Compared first: no file changes until every segment has been compared.
 //! - Any order: live generations never disagree about a byte, so a replay can apply them in any
 //!   order, and can be interrupted and repeated.
 //! - Erased even if empty: a killed process may have erased a generation without syncing that. A
 //!   power loss would bring it back.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use ottla_machine::{
     Dir, DiskOp, DiskOutput, Emit, Fault, File, Level, Mode, Name, Names, Owner, plant, sometimes,
 };
 
-use crate::format::{Block, DIRECTORY, Entry, FILES};
+use crate::comparison::{Comparison, Mismatch, Run, Runs};
+use crate::format::{Block, DIRECTORY, FILES};
 use crate::limits::{READ_BYTES, REPLAYED_SEGMENTS};
 use crate::operations::{Operations, fixed};
 
@@ -34,18 +37,39 @@ enum ReplayStep {
     Opening(File),
     /// Reading at this position, in the generation with this id if it is known.
     Reading(File, u64, Option<u64>),
-    /// Restoring the segment with this path. The listed operations follow, one at a time.
-    Applying(File, String, VecDeque<DiskOp>),
+    Segment(Target, SegmentStep),
     Erasing(VecDeque<DiskOp>),
     Removing,
 }
 
-/// Contiguous bytes of a segment.
+/// A segment that the journal names.
 #[derive(Clone, Debug)]
-struct Run {
-    at: u64,
-    end: u64,
-    bytes: Vec<Bytes>,
+struct Target {
+    path: String,
+    dir: Dir,
+    name: Name,
+}
+
+impl Target {
+    fn open(&self, file: File, mode: Mode) -> DiskOp {
+        let (dir, name) = (self.dir, self.name.clone());
+        DiskOp::Open {
+            dir,
+            name,
+            file,
+            mode,
+        }
+    }
+}
+
+/// The operation that one segment waits for.
+#[derive(Clone, Debug)]
+enum SegmentStep {
+    Entering(Vec<Run>),
+    Opening(File, Vec<Run>),
+    Comparing(File, Comparison),
+    /// The listed operations follow, one at a time.
+    Finishing(VecDeque<DiskOp>),
 }
 
 /// The progress of a [`Replay`].
@@ -70,18 +94,24 @@ pub struct Replay {
     existing: BTreeSet<Name>,
     /// The number of journal files that have been started.
     started: usize,
-    /// The data that remains to be applied, by segment path.
-    segments: BTreeMap<String, Vec<Run>>,
+    /// The journal files that are open.
+    files: Vec<File>,
+    was_clean: bool,
+    to_compare: Runs,
+    to_apply: Vec<(Target, Vec<Run>)>,
+    is_applying: bool,
     bytes: u64,
 }
 
 impl Replay {
     /// Starts the replay in the log directory `root`, which has the subdirectories `existing`.
+    /// `was_clean` tells whether it had a clean shutdown marker.
     pub fn begin(
         owner: Owner,
         mut names: Names,
         root: Dir,
         existing: BTreeSet<Name>,
+        was_clean: bool,
         fx: &mut impl Emit,
     ) -> Replay {
         let made = names.dir();
@@ -98,7 +128,11 @@ impl Replay {
             directory: made,
             existing,
             started: 0,
-            segments: BTreeMap::new(),
+            files: Vec::new(),
+            was_clean,
+            to_compare: Runs::default(),
+            to_apply: Vec::new(),
+            is_applying: false,
             bytes: 0,
         }
     }
@@ -114,23 +148,22 @@ impl Replay {
             (ReplayStep::Entering, Ok(_)) | (ReplayStep::Opening(_), Err(Fault::Gone)) => {
                 self.open_next(fx);
             }
-            (ReplayStep::Opening(journal), Ok(_)) => self.read(journal, 0, None, fx),
+            (ReplayStep::Opening(journal), Ok(_)) => {
+                self.files.push(journal);
+                self.read(journal, 0, None, fx);
+            }
             (ReplayStep::Reading(journal, at, id), Ok(DiskOutput::Read(bytes))) => {
                 self.on_read(journal, at, id, bytes, fx);
             }
             (ReplayStep::Reading(..), Ok(other)) => panic!("a read returned {other:?}"),
-            (ReplayStep::Applying(journal, path, mut rest), Ok(_)) => match rest.pop_front() {
-                Some(next) => {
-                    let step = ReplayStep::Applying(journal, path, rest);
-                    self.operations.issue(step, next, fx);
-                }
-                None => self.apply_some(journal, fx),
-            },
-            (ReplayStep::Applying(journal, path, _), Err(Fault::Gone)) => {
-                warn_of_missing(&path, fx);
-                self.apply_some(journal, fx);
+            (ReplayStep::Segment(target, step), Ok(output)) => {
+                self.on_segment_step(target, step, output, fx);
             }
-            (ReplayStep::Applying(_, path, _), Err(fault)) => {
+            (ReplayStep::Segment(target, SegmentStep::Opening(..)), Err(Fault::Gone)) => {
+                warn_of(Mismatch::Missing, &target.path, fx);
+                self.start_segments(fx);
+            }
+            (ReplayStep::Segment(Target { path, .. }, _), Err(fault)) => {
                 return ReplayProgress::Failed(format!(
                     "cannot restore {path} from the journal: {fault}"
                 ));
@@ -151,9 +184,7 @@ impl Replay {
 
     fn open_next(&mut self, fx: &mut impl Emit) {
         let Some(name) = FILES.get(self.started) else {
-            let (dir, name) = (self.root, fixed(DIRECTORY));
-            let remove = DiskOp::Remove { dir, name };
-            return self.operations.issue(ReplayStep::Removing, remove, fx);
+            return self.start_segments(fx);
         };
         self.started += 1;
         let file = self.operations.names.file();
@@ -185,102 +216,151 @@ impl Replay {
         let mut next = at;
         while let Some(block) = Block::next(&mut bytes, &mut id) {
             next += block.size as u64;
-            block.entries.into_iter().for_each(|entry| self.add(entry));
+            for entry in block.entries {
+                self.to_compare.add(self.started - 1, entry);
+            }
         }
         sometimes!(fx, "a journal was replayed", if next > at);
-        plant!(fx, "journal-not-replayed" => self.segments.clear());
+        plant!(fx, "journal-not-replayed" => self.to_compare = Runs::default());
         match next > at {
             true => self.read(journal, next, id, fx),
-            false => self.apply_some(journal, fx),
+            false => self.open_next(fx),
         }
     }
 
-    fn add(&mut self, Entry { path, at, data }: Entry) {
-        let end = at + data.len() as u64;
-        self.bytes += data.len() as u64;
-        let runs = self.segments.entry(path).or_default();
-        match runs.last_mut().filter(|run| run.end == at) {
-            Some(run) => {
-                run.end = end;
-                run.bytes.push(data);
-            }
-            None => runs.push(Run {
-                at,
-                end,
-                bytes: vec![data],
-            }),
-        }
-    }
-
-    /// Starts restoring more segments, or erases the journal file when all are durable.
-    fn apply_some(&mut self, journal: File, fx: &mut impl Emit) {
-        while self.operations.len() < REPLAYED_SEGMENTS.of(fx.switch())
-            && let Some((path, runs)) = self.segments.pop_first()
+    /// Starts comparing or restoring more segments, or erases the journal when all are durable.
+    fn start_segments(&mut self, fx: &mut impl Emit) {
+        let most = REPLAYED_SEGMENTS.of(fx.switch());
+        while self.operations.len() < most
+            && let Some((path, runs)) = self.to_compare.pop()
         {
-            if let Some(mut rest) = self.restoration(&path, runs, fx)
-                && let Some(first) = rest.pop_front()
-            {
-                let step = ReplayStep::Applying(journal, path, rest);
-                self.operations.issue(step, first, fx);
+            if self.was_clean {
+                warn_of(Mismatch::CleanShutdown, &path, fx);
+            } else if let Some((target, enter)) = self.locate(&path) {
+                let step = ReplayStep::Segment(target, SegmentStep::Entering(runs));
+                self.operations.issue(step, enter, fx);
             } else {
-                warn_of_missing(&path, fx);
+                warn_of(Mismatch::Missing, &path, fx);
             }
+        }
+        self.is_applying |= self.operations.len() == 0;
+        while self.is_applying
+            && self.operations.len() < most
+            && let Some((target, runs)) = self.to_apply.pop()
+        {
+            self.apply(target, runs, fx);
         }
         if self.operations.len() == 0 {
-            let (file, len) = (journal, 0);
-            let steps = [
-                DiskOp::Truncate { file, len },
-                DiskOp::Sync(file),
-                DiskOp::Close(file),
-            ];
-            self.erase(steps.into(), fx);
+            let erasure = |file| {
+                [
+                    DiskOp::Truncate { file, len: 0 },
+                    DiskOp::Sync(file),
+                    DiskOp::Close(file),
+                ]
+            };
+            let steps = self.files.drain(..).flat_map(erasure).collect();
+            self.erase(steps, fx);
         }
     }
 
-    /// The operations that restore one segment, unless its directory is missing.
-    fn restoration(
-        &mut self,
-        path: &str,
-        runs: Vec<Run>,
-        fx: &impl Emit,
-    ) -> Option<VecDeque<DiskOp>> {
+    /// A segment and the operation that enters its directory, unless that is missing.
+    fn locate(&mut self, path: &str) -> Option<(Target, DiskOp)> {
         let (directory, segment) = path.split_once('/')?;
-        let directory = self.existing.get(&Name::new(directory).ok()?)?;
-        let (made, file) = (self.operations.names.dir(), self.operations.names.file());
-        let mut steps = VecDeque::from([
-            DiskOp::MakeDir {
-                dir: self.root,
-                name: directory.clone(),
-                made,
+        let name = self.existing.get(&Name::new(directory).ok()?)?.clone();
+        let (dir, made) = (self.root, self.operations.names.dir());
+        let target = Target {
+            path: path.to_owned(),
+            dir: made,
+            name: Name::new(segment).ok()?,
+        };
+        Some((target, DiskOp::MakeDir { dir, name, made }))
+    }
+
+    fn on_segment_step(
+        &mut self,
+        target: Target,
+        step: SegmentStep,
+        output: DiskOutput,
+        fx: &mut impl Emit,
+    ) {
+        let (step, next) = match (step, output) {
+            (SegmentStep::Entering(runs), _) => {
+                let file = self.operations.names.file();
+                (
+                    SegmentStep::Opening(file, runs),
+                    target.open(file, Mode::Read),
+                )
+            }
+            (SegmentStep::Opening(file, runs), DiskOutput::Opened { len }) => {
+                self.compare(&target, file, Comparison::new(runs, len), fx)
+            }
+            (SegmentStep::Comparing(file, mut comparison), DiskOutput::Read(bytes)) => {
+                comparison.on_read(&bytes);
+                self.compare(&target, file, comparison, fx)
+            }
+            (SegmentStep::Finishing(mut rest), _) => match rest.pop_front() {
+                Some(next) => (SegmentStep::Finishing(rest), next),
+                None => return self.start_segments(fx),
             },
-            DiskOp::Open {
-                dir: made,
-                name: Name::new(segment).ok()?,
-                file,
-                mode: Mode::Write,
-            },
-        ]);
-        let write = |Run { at, bytes, .. }| DiskOp::Write { file, at, bytes };
-        steps.extend(runs.into_iter().map(write));
+            (_, other) => panic!("an open or a read returned {other:?}"),
+        };
+        self.operations
+            .issue(ReplayStep::Segment(target, step), next, fx);
+    }
+
+    /// Returns the next operation of a comparison, and records its result once it is complete.
+    fn compare(
+        &mut self,
+        target: &Target,
+        file: File,
+        comparison: Comparison,
+        fx: &mut impl Emit,
+    ) -> (SegmentStep, DiskOp) {
+        if let Some((at, len)) = comparison.next_read() {
+            let read = DiskOp::Read { file, at, len };
+            return (SegmentStep::Comparing(file, comparison), read);
+        }
+        let (runs, mismatch) = comparison.finish();
+        if let Some(mismatch) = mismatch {
+            warn_of(mismatch, &target.path, fx);
+        }
+        if !runs.is_empty() {
+            self.to_apply.push((target.clone(), runs));
+        }
+        (SegmentStep::Finishing(VecDeque::new()), DiskOp::Close(file))
+    }
+
+    /// Writes even the bytes that compared equal: after a failed sync, only the page cache has them.
+    fn apply(&mut self, target: Target, runs: Vec<Run>, fx: &mut impl Emit) {
+        let file = self.operations.names.file();
+        let mut steps = VecDeque::new();
+        for Run { at, data, .. } in runs {
+            self.bytes += data.len() as u64;
+            let bytes = vec![data.into()];
+            steps.push_back(DiskOp::Write { file, at, bytes });
+        }
         steps.push_back(DiskOp::Sync(file));
         plant!(fx.switch(), "replayed-segment-not-synced" => steps.pop_back());
         steps.push_back(DiskOp::Close(file));
-        Some(steps)
+        let open = target.open(file, Mode::Write);
+        let step = ReplayStep::Segment(target, SegmentStep::Finishing(steps));
+        self.operations.issue(step, open, fx);
     }
 
     fn erase(&mut self, mut steps: VecDeque<DiskOp>, fx: &mut impl Emit) {
-        match steps.pop_front() {
-            Some(next) => self.operations.issue(ReplayStep::Erasing(steps), next, fx),
-            None => self.open_next(fx),
-        }
+        let (dir, name) = (self.root, fixed(DIRECTORY));
+        let (step, next) = match steps.pop_front() {
+            Some(next) => (ReplayStep::Erasing(steps), next),
+            None => (ReplayStep::Removing, DiskOp::Remove { dir, name }),
+        };
+        self.operations.issue(step, next, fx);
     }
 }
 
-/// Reports a segment that an operator has removed. Recovery validates the rest of its log.
-fn warn_of_missing(path: &str, fx: &mut impl Emit) {
+fn warn_of(mismatch: Mismatch, path: &str, fx: &mut impl Emit) {
     let text = format!(
-        "dropping the journal's records for {path}, which no longer exists. If it was moved after \
-         a power loss, it may lack its last records"
+        "dropping the journal's records for {path}, because {mismatch}. That is expected if you \
+         restored a backup. If you moved the segment after a power loss, it may lack its last records"
     );
     fx.note(Level::Warn, text);
 }

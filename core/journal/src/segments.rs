@@ -3,14 +3,33 @@
 //!
 //! Complete history: a segment's sync can go through the journal only if every change since its
 //! last real sync is in the journal or retained here, and no real sync is in flight.
+//!
+//! Anchored: a write is retained only if it follows a known write, whose first bytes let a replay
+//! recognize the file. The first write after an open or a truncation therefore gets a real sync.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ottla_machine::{Dir, File, Name, Op, Switch, Time};
 
-use crate::format::BlockBuilder;
+use crate::format::{BATCH_ID_LEN, BlockBuilder};
 use crate::limits::{RETAINED_BYTES, SEGMENT_BUFFERS, SEGMENT_BYTES};
+
+/// The range and the first bytes of a write.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WriteHead {
+    at: u64,
+    len: usize,
+    bytes: [u8; BATCH_ID_LEN],
+}
+
+impl WriteHead {
+    fn of(at: u64, len: usize, buffers: &[Bytes]) -> WriteHead {
+        let mut written = buffers.iter().flatten().copied();
+        let bytes = std::array::from_fn(|_| written.next().unwrap_or(0));
+        WriteHead { at, len, bytes }
+    }
+}
 
 /// One segment file.
 #[derive(Clone, Debug)]
@@ -22,6 +41,12 @@ pub(crate) struct Segment {
     at: u64,
     len: usize,
     since: Time,
+    /// The write before the retained ones.
+    anchor: Option<WriteHead>,
+    /// The latest write, unless the file was truncated since.
+    pub(crate) last_write: Option<WriteHead>,
+    /// The generation and the end of its latest entry. An entry that continues it needs no anchor.
+    run_end: (u64, u64),
     /// Whether every other change is covered by the journal or by a real sync that was issued.
     /// This is false at first, because the file may have unsynced changes from before it opened.
     is_complete: bool,
@@ -102,6 +127,9 @@ impl Segments {
             at: 0,
             len: 0,
             since: Time::ZERO,
+            anchor: None,
+            last_write: None,
+            run_end: (0, 0),
             is_complete: false,
             syncing: 0,
             waiters: Vec::new(),
@@ -146,16 +174,20 @@ impl Segments {
         let Some(segment) = self.by_file.get_mut(&file) else {
             return false;
         };
-        if segment.len == 0 {
-            (segment.at, segment.since) = (at, now);
-        }
         let len: usize = bytes.iter().map(Bytes::len).sum();
+        let previous = segment.last_write.replace(WriteHead::of(at, len, bytes));
+        let appends = previous.is_some_and(|it| it.at + it.len as u64 == at);
+        if segment.len == 0 {
+            (segment.at, segment.since, segment.anchor) = (at, now, previous);
+        }
         let fits = segment.len + len <= SEGMENT_BYTES.of(switch).min(self.max_bytes)
             && segment.buffers.len() + bytes.len() <= SEGMENT_BUFFERS
             && self.retained + len <= RETAINED_BYTES.of(switch);
-        let is_retained = segment.is_complete && fits && at == segment.at + segment.len as u64;
+        let is_retained = segment.is_complete && fits && appends;
         if is_retained {
-            segment.buffers.extend_from_slice(bytes);
+            // An empty piece marks an anchor.
+            let pieces = bytes.iter().filter(|it| !it.is_empty());
+            segment.buffers.extend(pieces.cloned());
             segment.len += len;
             self.retained += len;
         }
@@ -172,7 +204,12 @@ impl Segments {
     }
 
     /// Moves a segment's retained writes into a block, if a sync waits for them.
-    pub(crate) fn journal(&mut self, file: File, block: &mut BlockBuilder) -> Option<&mut Segment> {
+    pub(crate) fn journal(
+        &mut self,
+        file: File,
+        generation: u64,
+        block: &mut BlockBuilder,
+    ) -> Option<&mut Segment> {
         let segment = self.by_file.get_mut(&file)?;
         if segment.waiters.is_empty() {
             return None;
@@ -180,8 +217,15 @@ impl Segments {
         assert!(segment.can_journal(), "complete history: {}", segment.path);
         // An earlier block may have taken the writes. The sync then only has to wait for it.
         if segment.len > 0 {
+            let end = segment.at + segment.len as u64;
+            if segment.run_end != (generation, segment.at) {
+                let WriteHead { at, len, bytes } =
+                    segment.anchor.expect("anchored: a write came first");
+                block.add_anchor(&segment.path, at, &bytes[..len.min(BATCH_ID_LEN)]);
+            }
+            segment.run_end = (generation, end);
             block.add(&segment.path, segment.at, segment.buffers.drain(..));
-            segment.journaled_to = segment.journaled_to.max(segment.at + segment.len as u64);
+            segment.journaled_to = segment.journaled_to.max(end);
         }
         self.retained -= std::mem::take(&mut segment.len);
         Some(segment)

@@ -417,7 +417,8 @@ impl LogDirs {
             }
             _ if listed.iter().any(is_journal) => {
                 let (owner, names) = (OpKind::DirectoryRead(at).owner(), operations.names.range());
-                let replay = Replay::begin(owner, names, self[at].dir, listed, fx);
+                let replay =
+                    Replay::begin(owner, names, self[at].dir, listed, self.was_clean(), fx);
                 self[at].reading = ReadStage::Replaying(replay);
             }
             _ => self.load_checkpoint(at, 0, operations, fx),

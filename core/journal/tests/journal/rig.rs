@@ -162,7 +162,7 @@ pub fn replay(disk: &mut Disk, rng: &mut Rng, steps: u64) -> bool {
     let listed = disk.media.list("", None, usize::MAX).unwrap();
     let existing = listed.iter().map(|(it, _)| name(it)).collect();
     let mut issued = Issued::default();
-    let mut replay = Replay::begin(JOURNAL, Names::new(3), ROOT, existing, &mut issued);
+    let mut replay = Replay::begin(JOURNAL, Names::new(3), ROOT, existing, false, &mut issued);
     for _ in 0..steps {
         if let Some((op, result)) = issued.0.happen(disk, Some(rng)) {
             match replay.on_done(op.seq, result, &mut issued) {
