@@ -40,10 +40,17 @@ pub struct Stream<'a> {
     batch: Batch<'a>,
     /// All the records, if they fit within the limit.
     whole: Option<Records<'a>>,
-    limit: usize,
+    /// The size limit of one record otherwise.
+    record_limit: usize,
 }
 
 impl Stream<'_> {
+    /// Also accepts records of up to `bytes`. The buffer grows only as far as a record requires.
+    pub fn allowing_records_of(mut self, bytes: usize) -> Self {
+        self.record_limit = self.record_limit.max(bytes);
+        self
+    }
+
     /// Calls `visit` for each record in order. If `visit` returns `Break`, stops and returns its
     /// value.
     ///
@@ -56,8 +63,7 @@ impl Stream<'_> {
         let Some(records) = &self.whole else {
             let header = &self.batch.header;
             let mut reader = decompressor(header.compression()?, self.batch.payload())?;
-            // Pass half of the limit, because the buffer doubles when it grows.
-            return stream(&mut *reader, header.records_count, self.limit / 2, visit);
+            return stream(&mut *reader, header.records_count, self.record_limit, visit);
         };
         for record in records {
             if let ControlFlow::Break(seen) = visit(&record?) {
@@ -119,7 +125,8 @@ impl<'a> Batch<'a> {
         Ok(Stream {
             batch: *self,
             whole: whole.map(|bytes| Records::new(bytes, count)).transpose()?,
-            limit,
+            // The buffer doubles when it grows.
+            record_limit: limit / 2,
         })
     }
 

@@ -72,6 +72,7 @@ pub enum Deletions {
 pub(crate) struct CleaningRules {
     pub(crate) now_ms: i64,
     pub(crate) delete_retention_ms: i64,
+    pub(crate) max_message_bytes: usize,
     pub(crate) deletions: Deletions,
     /// The first offset of each aborted transaction, by producer ID and marker offset.
     pub(crate) aborted: BTreeMap<(i64, i64), i64>,
@@ -83,6 +84,13 @@ pub(crate) struct CleaningRules {
 }
 
 impl CleaningRules {
+    /// Reads a batch. A compaction may have shrunk it, so its size no longer bounds its records.
+    fn records<'a>(&self, batch: &Batch<'a>) -> Result<Stream<'a>, String> {
+        let records = batch.stream(decompression_limit(batch.bytes().len()));
+        let records = records.map_err(|why| why.to_string())?;
+        Ok(records.allowing_records_of(decompression_limit(self.max_message_bytes)))
+    }
+
     pub(crate) fn aborts(aborted: impl Iterator<Item = Aborted>) -> BTreeMap<(i64, i64), i64> {
         aborted
             .map(|a| ((a.producer_id, a.last), a.first))
@@ -227,8 +235,7 @@ impl Mapping {
             if header.is_control() || aborted {
                 return Ok(true);
             }
-            let records = batch.stream(decompression_limit(header.size()));
-            let over = records.map_err(|why| why.to_string())?.each(|record| {
+            let over = rules.records(&batch)?.each(|record| {
                 let offset = header.offset_of(record);
                 let noted = record.key.filter(|_| offset >= from);
                 match noted.is_none_or(|key| map.put(key, offset)) {
@@ -371,7 +378,7 @@ impl Filtering {
             return Ok(BatchRetention::Unchanged);
         }
         let limit = decompression_limit(header.size());
-        let records = batch.stream(limit).map_err(|why| why.to_string())?;
+        let records = rules.records(batch)?;
         let mut tombstones = false;
         let capacity = noted(header, limit, 1).map_err(|why| why.to_string())?;
         let mut stay = Vec::with_capacity(capacity);
@@ -485,5 +492,10 @@ fn rebuild(
         NO_TIMESTAMP
     };
     builder.reach(header.last_offset(), newest);
-    Ok(builder.finish())
+    // A delete horizon or a weaker compression can grow a batch beyond what recovery accepts.
+    let rebuilt = builder.finish();
+    match rebuilt.len() <= BATCH_BYTES {
+        true => Ok(rebuilt),
+        false => Err(Malformed::TooLarge),
+    }
 }

@@ -99,6 +99,7 @@ impl Log {
         let rules = CleaningRules {
             now_ms: now.wall.0,
             delete_retention_ms: self.config.delete_retention_ms,
+            max_message_bytes: self.config.max_message_bytes,
             deletions,
             aborted: CleaningRules::aborts(self.aborted.iter()),
             newest: self.producers.newest_batches(Offset(upto)).collect(),

@@ -761,6 +761,33 @@ fn batch_too_large_to_decompress_at_once_is_compacted_and_searched() {
 }
 
 #[test]
+fn batch_that_a_compaction_has_shrunk_is_compacted_again() {
+    let mut world = World::new(LogConfig {
+        max_message_bytes: 2 << 20,
+        segment_bytes: 2 << 20,
+        ..config()
+    });
+    let noise: Vec<u8> = (0..1200 << 10)
+        .map(|_| world.rng.next_u64() as u8)
+        .collect();
+    // Each batch fills a segment. The noise lets the first one pass the decompression limit.
+    for round in 0..4 {
+        let mut builder = Builder::new(BuilderSettings {
+            compression: Compression::Zstd,
+            ..BuilderSettings::default()
+        });
+        builder.append(999_000, Some(b"noise"), Some(&noise), &[]);
+        if round == 0 {
+            builder.append(999_000, Some(b"zeros"), Some(&vec![0; 41 << 20]), &[]);
+        }
+        let base = world.append(builder.finish(), 0).expect("appended").base;
+        world.run();
+        world.log.set_high_watermark(world.log.written());
+        assert_eq!(clean(&mut world, 1 << 20), base.0, "{:?}", world.fx.notes);
+    }
+}
+
+#[test]
 fn deleted_transaction_does_not_block_compaction() {
     let log = [
         transactional(1, 0, 0, &["a"]),
