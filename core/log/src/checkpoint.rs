@@ -34,8 +34,9 @@ fn bad(what: impl Into<String>) -> BadCheckpoint {
 /// Offsets by topic name and partition index.
 pub type Offsets = BTreeMap<(String, i32), i64>;
 
-/// The maximum size of an offset checkpoint that is read; enough for a million partitions.
-pub const CHECKPOINT_BYTES: u32 = 64 << 20;
+/// The limit for loading an offset checkpoint. There is none, because nothing limits the number of
+/// partitions in a log directory.
+pub const CHECKPOINT_BYTES: u64 = u64::MAX;
 
 /// The name of the file that records the offset up to which each log is durable.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";

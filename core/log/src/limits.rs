@@ -73,11 +73,15 @@ pub const WARM_SEGMENTS: Limit = Limit::new("open segments of a log", 16, 1);
 /// The number of entries requested per directory listing.
 pub const LIST_ENTRIES: Limit = Limit::new("entries of a log's listing", 1000, 1);
 
-/// The maximum size of a text file in a partition directory. A larger file is treated as invalid.
-pub const TEXT_BYTES: u32 = 1 << 20;
+/// The size of one read of a file that is loaded in full. Most such files need only one.
+pub const LOAD_BYTES: u32 = 16 << 20;
 
-/// The maximum size of a producer snapshot: over a million producers, at 46 bytes each.
-pub const SNAPSHOT_BYTES: u32 = 64 << 20;
+/// An index, snapshot or epoch checkpoint of up to this size is loaded even if its log is too short
+/// to explain it. Kafka preallocates indexes, and a log may have lost segments.
+pub const PLAUSIBLE_FILE_BYTES: u64 = 64 << 20;
+
+/// The most that one offset adds to such a file: an entry of a producer snapshot.
+pub const FILE_BYTES_PER_OFFSET: u64 = 46;
 
 /// The number of producers checked for expiration per slice. Equals the per-step record limit.
 pub const EXPIRE_PRODUCERS: Limit = Limit::new("producers looked at", 1024, 1);

@@ -327,7 +327,7 @@ impl Boot {
         self.read_bootstrap(false, durable, fx)
     }
 
-    fn load(&mut self, file: &str, most: u32, fx: &mut impl Emit) -> Load {
+    fn load(&mut self, file: &str, most: impl Into<u64>, fx: &mut impl Emit) -> Load {
         let (seq, names) = (self.seqs(), &mut self.names);
         Load::begin(owner(), seq, self.root, name(file), most, names, fx)
     }

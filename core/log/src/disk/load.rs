@@ -1,4 +1,4 @@
-//! Reads a small file into memory: open, read, close.
+//! Reads a file into memory: open, read, close.
 //!
 //! ```text
 //! Opening -> Reading -> Closing -> (Done)
@@ -11,6 +11,8 @@
 
 use bytes::Bytes;
 use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, File, Mode, Name, Names, Owner};
+
+use crate::limits::LOAD_BYTES;
 
 /// The status of a [`Load`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +30,8 @@ pub enum Loading {
 #[derive(Clone, Debug)]
 enum LoadStage {
     Opening,
-    Reading,
+    /// Holds the bytes so far and the length of the file.
+    Reading(Vec<u8>, u64),
     Closing(Loading),
     Ended,
 }
@@ -39,7 +42,7 @@ pub struct Load {
     owner: Owner,
     first_seq: u64,
     file: File,
-    limit: u32,
+    limit: u64,
     stage: LoadStage,
 }
 
@@ -53,7 +56,7 @@ impl Load {
         first_seq: u64,
         dir: Dir,
         name: Name,
-        limit: u32,
+        limit: impl Into<u64>,
         names: &mut Names,
         fx: &mut impl Emit,
     ) -> Load {
@@ -71,7 +74,7 @@ impl Load {
             owner,
             first_seq,
             file,
-            limit,
+            limit: limit.into(),
             stage: LoadStage::Opening,
         }
     }
@@ -84,29 +87,29 @@ impl Load {
     /// Handles the completion of the outstanding operation.
     pub fn on_done(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> Loading {
         match (std::mem::replace(&mut self.stage, LoadStage::Ended), result) {
-            (LoadStage::Opening, Ok(DiskOutput::Opened { len })) => match u32::try_from(len) {
-                Ok(len) if len <= self.limit => {
-                    fx.disk(
-                        self.owner.op(self.first_seq + 1),
-                        DiskOp::Read {
-                            file: self.file,
-                            at: 0,
-                            len,
-                        },
-                    );
-                    self.stage = LoadStage::Reading;
-                    Loading::Pending
-                }
-                _ => self.close(Loading::TooLong(len), fx),
+            (LoadStage::Opening, Ok(DiskOutput::Opened { len })) => match len <= self.limit {
+                true => self.read(Vec::new(), len, fx),
+                false => self.close(Loading::TooLong(len), fx),
             },
             (LoadStage::Opening, Err(fault)) => Loading::Failed(fault),
-            (LoadStage::Reading, Ok(DiskOutput::Read(bytes))) => {
-                self.close(Loading::Done(bytes), fx)
+            (LoadStage::Reading(mut all, len), Ok(DiskOutput::Read(bytes))) => {
+                let is_last = bytes.len() < LOAD_BYTES as usize;
+                if is_last && all.is_empty() {
+                    return self.close(Loading::Done(bytes), fx);
+                }
+                if all.try_reserve_exact(len as usize - all.len()).is_err() {
+                    return self.close(Loading::Failed(Fault::Busy), fx);
+                }
+                all.extend_from_slice(&bytes);
+                match is_last {
+                    true => self.close(Loading::Done(all.into()), fx),
+                    false => self.read(all, len, fx),
+                }
             }
-            (LoadStage::Reading, Err(fault)) => self.close(Loading::Failed(fault), fx),
+            (LoadStage::Reading(..), Err(fault)) => self.close(Loading::Failed(fault), fx),
             (LoadStage::Closing(end), _) => end,
             // A result of the wrong kind is a bug in the driver; report it as a fault.
-            (LoadStage::Opening | LoadStage::Reading | LoadStage::Ended, _) => {
+            (LoadStage::Opening | LoadStage::Reading(..) | LoadStage::Ended, _) => {
                 Loading::Failed(Fault::Broken)
             }
         }
@@ -116,10 +119,21 @@ impl Load {
     /// which the caller must close if the open succeeds.
     #[must_use]
     pub fn abandon(self, fx: &mut impl Emit) -> Option<(u64, File)> {
-        if matches!(self.stage, LoadStage::Reading) {
+        if matches!(self.stage, LoadStage::Reading(..)) {
             fx.disk(self.owner.op(self.first_seq + 2), DiskOp::Close(self.file));
         }
         matches!(self.stage, LoadStage::Opening).then_some((self.first_seq, self.file))
+    }
+
+    fn read(&mut self, all: Vec<u8>, file_len: u64, fx: &mut impl Emit) -> Loading {
+        let (file, at) = (self.file, all.len() as u64);
+        let len = (file_len - at).min(LOAD_BYTES.into()) as u32;
+        fx.disk(
+            self.owner.op(self.first_seq + 1),
+            DiskOp::Read { file, at, len },
+        );
+        self.stage = LoadStage::Reading(all, file_len);
+        Loading::Pending
     }
 
     fn close(&mut self, end: Loading, fx: &mut impl Emit) -> Loading {

@@ -9,7 +9,6 @@ use crate::disk::file_names::{FileName, name};
 use crate::disk::ops::PendingOp;
 use crate::indexes::OffsetIndex;
 use crate::indexes::TimeIndex;
-use crate::limits::SNAPSHOT_BYTES;
 use crate::open::small_files::loaded;
 use crate::open::{Opening, OpeningStage};
 use crate::segments::{Certainty, Newest, newest_timestamp};
@@ -29,7 +28,7 @@ impl Opening {
                     && index.is_some_and(|len| *len > 0)
                     && times.is_some() =>
             {
-                let load = self.load(name(base, "index"), SNAPSHOT_BYTES, fx);
+                let load = self.load(name(base, "index"), self.largest_file(), fx);
                 self.stage = OpeningStage::TailIndex(load);
             }
             _ => self.begin_scanning(None, fx),
@@ -56,7 +55,7 @@ impl Opening {
                     if self.tail_index.last().is_none() {
                         self.begin_scanning(None, fx);
                     } else {
-                        let load = self.load(name(base, "timeindex"), SNAPSHOT_BYTES, fx);
+                        let load = self.load(name(base, "timeindex"), self.largest_file(), fx);
                         self.stage = OpeningStage::TailTimes(load);
                     }
                 }

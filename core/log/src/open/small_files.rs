@@ -7,13 +7,13 @@ use ottla_machine::{
 };
 
 use crate::Start;
-use crate::checkpoint::parse_epochs;
+use crate::checkpoint::{BadCheckpoint, parse_epochs};
 use crate::disk::DirectoryState;
 use crate::disk::file_names::{EPOCHS, FileName, fixed, name};
 use crate::disk::load::{Load, Loading};
 use crate::disk::ops::PendingOp;
 use crate::indexes::{TIME_ENTRY, TimeIndex};
-use crate::limits::{SNAPSHOT_BYTES, TEXT_BYTES};
+use crate::limits::{FILE_BYTES_PER_OFFSET, PLAUSIBLE_FILE_BYTES};
 use crate::open::{Opening, OpeningStage};
 use crate::producer_state::Producers;
 use crate::segments::{Certainty, Newest, Segment};
@@ -78,13 +78,25 @@ impl Opening {
             .get(&FileName::Epochs)
             .is_some_and(|len| *len > 0)
         {
-            self.stage = OpeningStage::Epochs(self.load(fixed(EPOCHS), TEXT_BYTES, fx));
+            self.stage = OpeningStage::Epochs(self.load(fixed(EPOCHS), self.largest_file(), fx));
         } else {
             self.load_next_file(fx);
         }
     }
 
-    pub(super) fn load(&mut self, name: Name, limit: u32, fx: &mut impl Emit) -> Load {
+    /// A bound on the indexes, snapshots and epoch checkpoints that this log can have written. Each
+    /// has at most one entry per batch, and an entry is smaller than a batch.
+    pub(super) fn largest_file(&self) -> u64 {
+        let last = self.log.segments.last_key_value();
+        let (base, size) = last.map_or((0, 0), |(base, segment)| (*base, segment.size));
+        let offsets = self.log.snapshots.last().map_or(base, |it| base.max(*it));
+        let earlier = (offsets as u64)
+            .saturating_add(1)
+            .saturating_mul(FILE_BYTES_PER_OFFSET);
+        earlier.saturating_add(size).max(PLAUSIBLE_FILE_BYTES)
+    }
+
+    pub(super) fn load(&mut self, name: Name, limit: u64, fx: &mut impl Emit) -> Load {
         let first = self.log.ops.reserve(Load::SEQS);
         let owner = self.log.ops.owner();
         Load::begin(
@@ -107,7 +119,12 @@ impl Opening {
         match loaded(load.on_done(result, fx))? {
             None => self.stage = OpeningStage::Epochs(load),
             Some(bytes) => {
-                match parse_epochs(&bytes) {
+                // Only a non-empty file is loaded, so no bytes means it could not be read.
+                let entries = match bytes.is_empty() {
+                    true => Err(BadCheckpoint("it is too large for this log".to_owned())),
+                    false => parse_epochs(&bytes),
+                };
+                match entries {
                     Ok(entries) => self.log.epochs.load(entries),
                     Err(why) => {
                         sometimes!(fx, "a leader epoch checkpoint was invalid");
@@ -175,7 +192,7 @@ impl Opening {
     /// Loads the next small file, or moves on to the producer snapshots.
     pub(super) fn load_next_file(&mut self, fx: &mut impl Emit) {
         if let Some(base) = self.aborted.pop_front() {
-            let max_bytes = SNAPSHOT_BYTES;
+            let max_bytes = self.largest_file();
             age!(fx => let max_bytes = 64);
             let load = self.load(name(base, "txnindex"), max_bytes, fx);
             self.stage = OpeningStage::Aborted(load, base);
@@ -277,7 +294,7 @@ impl Opening {
     pub(super) fn next_snapshot(&mut self, fx: &mut impl Emit) {
         match self.snapshots.pop() {
             Some(offset) => {
-                let load = self.load(name(offset, "snapshot"), SNAPSHOT_BYTES, fx);
+                let load = self.load(name(offset, "snapshot"), self.largest_file(), fx);
                 self.stage = OpeningStage::Snapshot(load, offset);
             }
             None => {

@@ -9,6 +9,7 @@ mod cursor;
 mod epochs;
 mod follower;
 mod golden;
+mod large_files;
 mod orphans;
 mod reading;
 mod removal;

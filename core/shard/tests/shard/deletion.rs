@@ -37,6 +37,22 @@ fn earliest(world: &mut World) -> i64 {
 }
 
 #[test]
+fn start_offset_is_loaded_from_a_checkpoint_of_very_many_partitions() {
+    let mut world = filled(1);
+    assert!(world.stop());
+    let others = (0..270_000).map(|index| (("x".repeat(249), index), 0));
+    let offsets = others.chain([(("t".to_owned(), 0), 4)]).collect();
+    let checkpoint = ottla_log::checkpoint::print_offsets(&offsets);
+    world
+        .disk
+        .put("", "log-start-offset-checkpoint", &checkpoint);
+    let (media, cluster) = world.killed();
+    let mut world = World::over(media, cluster, Setting::clean(1));
+    world.every = 1000;
+    assert_eq!(earliest(&mut world.up()), 4);
+}
+
+#[test]
 fn delete_records_raises_the_start_offset_and_segments_are_deleted() {
     let mut world = filled(1);
     for (before, start) in [(4, 4), (2, 4), (4, 4), (-1, 10)] {
