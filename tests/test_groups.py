@@ -216,3 +216,25 @@ def test_the_settings_of_these_tests_are_taken(raw):
                        protocol_type="consumer", protocols=[{"name": "range", "metadata": b""}]).error_code
     wait_until(lambda: raw.ask("FindCoordinator", 3, key="sessions", key_type=0).error_code == 0, "the coordinator", SECONDS)
     assert (join(999), join(SESSION_MS)) == (26, 0)
+
+
+@pytest.mark.ottla_only
+def test_commit_larger_than_the_decompression_limit_survives_a_restart(own):
+    settings = {"offsets.topic.compression.codec": "4", "message.max.bytes": "100000000", "offset.metadata.max.bytes": "30000"}
+    node = own(settings=settings).start()
+    commits = [{"partition_index": 0, "committed_offset": 7, "committed_metadata": "m" * 30_000}] * 2300
+
+    def committed():
+        raw.ask("FindCoordinator", 3, key="large", key_type=0)
+        response = raw.ask("OffsetFetch", 5, group_id="large", topics=[{"name": "large", "partition_indexes": [0]}])
+        return not response.error_code and [it.committed_offset for it in response.topics[0].partitions]
+
+    with Connection(node.address, seconds=60) as raw:
+        raw.create("large")
+        wait_until(committed, "the coordinator")
+        raw.ask("OffsetCommit", 8, group_id="large", generation_id_or_member_epoch=-1, topics=[{"name": "large", "partitions": commits}])
+        wait_until(lambda: committed() == [7], "the commit")
+    node.stop()
+    with Connection(node.start().address) as raw:
+        wait_until(committed, "the coordinator")
+        assert committed() == [7], node.log()

@@ -57,7 +57,8 @@ macro_rules! coordinator_records {
                         let value = value.as_ref().map(|value| {
                             crate::data(|w| {
                                 w.i16(version);
-                                value.encode(w, version)
+                                value.encode(w, version)?;
+                                w.check_arrays()
                             })
                         });
                         (key?, value.transpose()?)

@@ -85,6 +85,10 @@ pub const LOAD_RECORDS: Limit = Limit::new("records loaded", STEP_RECORDS / 2, 1
 /// The largest decompressed size of a batch in a coordinator's log.
 pub const DECOMPRESSED_BYTES: usize = 64 << 20;
 
+/// The largest decision of a coordinator that is compressed. The loader and the cleaner limit
+/// decompression, but read an uncompressed batch of any size.
+pub const COMPRESSED_DECISION_BYTES: usize = ottla_log::limits::MIN_DECOMPRESSION_LIMIT / 2;
+
 /// The backoff after a failed replica fetch, or after an ISR proposal that was not granted.
 pub const REPLICATION_BACKOFF_MS: i64 = 100;
 

@@ -30,7 +30,7 @@ pub const MOST_ELEMENTS: usize = 1 << 18;
 
 /// The maximum number of elements per array and of tagged fields per struct, in any message.
 /// Kafka's own decoders have the same limits.
-const LONGEST_ARRAY: usize = 1_000_000;
+pub(super) const LONGEST_ARRAY: usize = 1_000_000;
 const MOST_TAGS: usize = 10_000;
 
 /// A cursor over untrusted bytes. Decoded values borrow from the input.

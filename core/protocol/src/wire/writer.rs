@@ -6,6 +6,7 @@
 //! - Lengths include holes: the back-patched length of a frame or tagged field includes the holes
 //!   inside it.
 
+use super::reader::LONGEST_ARRAY;
 use super::{EncodeError, LONGEST_STRING, Records};
 use crate::Uuid;
 use bytes::{Bytes, BytesMut};
@@ -25,6 +26,7 @@ pub struct Writer {
     buffer: BytesMut,
     /// The holes that the caller must fill.
     pub holes: Vec<Hole>,
+    longest_array: usize,
 }
 
 /// The position of the tagged field count of the struct that is being written.
@@ -57,7 +59,7 @@ impl Writer {
     pub fn with_capacity(bytes: usize) -> Writer {
         Writer {
             buffer: BytesMut::with_capacity(bytes),
-            holes: Vec::new(),
+            ..Writer::default()
         }
     }
 
@@ -201,6 +203,14 @@ impl Writer {
         Ok(())
     }
 
+    /// Fails if a decoder would reject one of the written arrays as too long.
+    pub(crate) fn check_arrays(&self) -> Result<(), EncodeError> {
+        match self.longest_array {
+            0..=LONGEST_ARRAY => Ok(()),
+            length => Err(EncodeError::Length { length }),
+        }
+    }
+
     /// Writes an array.
     pub(crate) fn array<'a, T: super::Element<'a>>(
         &mut self,
@@ -208,6 +218,7 @@ impl Writer {
         flexible: bool,
         version: i16,
     ) -> Result<(), EncodeError> {
+        self.longest_array = self.longest_array.max(elements.len());
         self.length(Some(elements.len()), flexible)?;
         elements
             .iter()
@@ -221,6 +232,7 @@ impl Writer {
         flexible: bool,
         version: i16,
     ) -> Result<(), EncodeError> {
+        self.longest_array = self.longest_array.max(elements.len());
         self.length(Some(elements.len()), flexible)?;
         elements
             .iter()

@@ -6,7 +6,8 @@ use crate::recode::{Recoded, recode};
 use flate2::read::GzDecoder;
 use ottla_protocol::messages::{
     GroupRecord, KRaftVersionRecord, LeaderChangeMessage, MetadataRecord, ShareRecord,
-    SnapshotFooterRecord, SnapshotHeaderRecord, TransactionRecord, VotersRecord,
+    ShareSnapshotValue, SnapshotFooterRecord, SnapshotHeaderRecord, TransactionRecord,
+    VotersRecord,
 };
 use ottla_protocol::{Reader, Writer};
 use std::collections::BTreeMap;
@@ -292,4 +293,18 @@ fn coordinator_record_of_unknown_type_is_preserved() {
     assert!(GroupRecord::decode(&key, Some(&[0])).is_err());
     assert!(GroupRecord::decode(&key, Some(&[0, 9, 0, 0])).is_err());
     assert!(GroupRecord::decode(&[0], None).is_err());
+}
+
+#[test]
+fn coordinator_record_is_encoded_only_if_it_can_be_decoded() {
+    let encode = |count| {
+        let value = ShareSnapshotValue {
+            state_batches: vec![Default::default(); count],
+            ..Default::default()
+        };
+        ShareRecord::ShareSnapshot(Default::default(), Some(value)).encode(0)
+    };
+    let (key, value) = encode(1_000_000).expect("the longest array");
+    assert!(ShareRecord::decode(&key, value.as_deref()).is_ok());
+    assert!(encode(1_000_001).is_err());
 }

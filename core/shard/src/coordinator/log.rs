@@ -11,6 +11,7 @@ use ottla_replica::{Acks, Replica};
 use ottla_replicated::{AppendRejection, Tail};
 
 use super::kind::LogRecord;
+use crate::limits::COMPRESSED_DECISION_BYTES;
 
 /// The end of one coordinator's log, with the inputs of a decision.
 pub(crate) struct CoordinatorLog<'a> {
@@ -24,10 +25,14 @@ pub(crate) struct CoordinatorLog<'a> {
 }
 
 impl CoordinatorLog<'_> {
-    fn builder(&self, base: i64, producer: Option<(ProducerId, i16)>) -> Builder {
+    fn builder(
+        base: i64,
+        compression: Compression,
+        producer: Option<(ProducerId, i16)>,
+    ) -> Builder {
         let settings = BuilderSettings {
             base_offset: base,
-            compression: self.compression,
+            compression,
             ..BuilderSettings::default()
         };
         Builder::new(match producer {
@@ -63,17 +68,23 @@ impl<R: LogRecord> Tail<R> for CoordinatorLog<'_> {
         let mut encoded = Vec::with_capacity(records.len());
         for record in records {
             // Encoding fails only if a field exceeds its maximum length.
-            encoded.push(record.encode().map_err(|_| AppendRejection::TooLarge)?);
-        }
-        let mut batches = Vec::with_capacity(1);
-        let mut batch = self.builder(base.0, producer);
-        for (key, value) in &encoded {
+            let (key, value) = record.encode().map_err(|_| AppendRejection::TooLarge)?;
             let len = key.len() + value.as_ref().map_or(0, |value| value.len()) + RECORD_FRAME;
+            encoded.push((key, value, len));
+        }
+        let total: usize = encoded.iter().map(|(_, _, len)| len).sum();
+        let compression = match total <= COMPRESSED_DECISION_BYTES {
+            true => self.compression,
+            false => Compression::None,
+        };
+        let mut batches = Vec::with_capacity(1);
+        let mut batch = Self::builder(base.0, compression, producer);
+        for (key, value, len) in &encoded {
             if batch.count() > 0 && batch.size() + len > self.max_bytes {
                 if atomic {
                     return Err(AppendRejection::TooLarge);
                 }
-                let next = self.builder(batch.next_offset(), producer);
+                let next = Self::builder(batch.next_offset(), compression, producer);
                 batches.push(std::mem::replace(&mut batch, next));
             }
             if batch.size() + len > self.max_bytes {

@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_coordinator::share::StateCall;
 use ottla_coordinator::transaction::Markers;
+use ottla_log::limits::BATCH_BYTES;
 use ottla_machine::{Emit, Now, Offset, Rng, Spend, Ticket, plant, sometimes};
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::ErrorCode;
@@ -324,7 +325,7 @@ impl CoordinatorHost<'_> {
             CoordinatorRuntime::Transactions(_) => None,
             CoordinatorRuntime::ShareStates(_) => self.state.share_compression,
         };
-        let max_bytes = partition.settings.log.max_message_bytes;
+        let max_bytes = partition.settings.log.max_message_bytes.min(BATCH_BYTES);
         let replica = partition
             .replica_mut()
             .expect("an active coordinator has a log");
