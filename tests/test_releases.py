@@ -4,11 +4,13 @@ stop and after SIGKILL. A running Apache Kafka 4.4.0 takes a directory over and 
 `vectors/README.md` says how the directories were made. What a broker holds is printed by `vectors/read.py`, which needs no JVM.
 """
 
+import os
 import re
 import shutil
 import subprocess
 import sys
 import tarfile
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -21,6 +23,7 @@ from commands import Cli
 from directories import complains
 from jvm import NEWEST_JARS
 from raw_members import KINDS, PATIENT, RawMember
+from registries import WITH_REGISTRY, registry_url
 from test_cluster import Cluster, serving
 from wire import Connection
 
@@ -34,9 +37,9 @@ Nodes = Callable[..., Any]
 STORED = [("ottla-2f1afed", "clean"), ("ottla-2f1afed", "crashed"), ("kafka-4.4.0", "clean")]
 
 
-def unpacked(own: Nodes, release: str, which: str) -> brokers.Broker:
+def unpacked(own: Nodes, release: str, which: str, **options: Any) -> brokers.Broker:
     """A node of ours that has a copy of the directory, not yet started."""
-    ottla = own(name=f"{release}-{which}", kind=brokers.Ottla, settings=AGELESS)
+    ottla = own(name=f"{release}-{which}", kind=brokers.Ottla, settings=AGELESS, **options)
     with tarfile.open(VECTORS / release / f"datadir-{which}.tar.gz") as archive:
         archive.extractall(ottla.data, filter="tar")
     return ottla
@@ -57,6 +60,21 @@ def test_what_was_stored_is_served_whole(own: Nodes, release: str, which: str) -
     # Opened, written to and stopped by this release, it is the same.
     ottla.start()
     assert holds(ottla) == (VECTORS / release / f"expected-{which}.txt").read_text().splitlines()
+
+
+@pytest.mark.parametrize("is_torn", [False, True])
+def test_directory_with_a_journal_and_schemas_is_served_completely(own: Nodes, is_torn: bool) -> None:
+    sample = VECTORS / "ottla-c9680a23"
+    ottla = unpacked(own, sample.name, "crashed", arguments=WITH_REGISTRY)
+    if is_torn:
+        for segment in ottla.data.glob("spread-*/*.log"):
+            os.truncate(segment, segment.stat().st_size // 2)
+    ottla.start()
+    command = [sys.executable, str(sample / "read.py"), str(brokers.BINARY), ottla.address, registry_url(ottla)]
+    done = subprocess.run(command, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr + ottla.log()
+    # A later release may add fields to its JSON output.
+    assert not Counter((sample / "expected.txt").read_text().splitlines()) - Counter(done.stdout.splitlines())
 
 
 @pytest.mark.parametrize("release, how", [("kafka-4.4.0", "kill"), ("ottla-2f1afed", "stop")])
