@@ -37,7 +37,7 @@ impl LeaderEpochs {
             return false;
         }
         // As in Kafka, an epoch without records is dropped.
-        self.0.retain(|(_, old)| *old < start);
+        self.truncate_end(start);
         self.0.push((epoch, start));
         true
     }
@@ -64,7 +64,8 @@ impl LeaderEpochs {
     /// Removes the epochs that start at or after `end`, the new log end offset.
     pub(crate) fn truncate_end(&mut self, end: Offset) -> bool {
         let before = self.0.len();
-        self.0.retain(|(_, start)| *start < end);
+        let kept = self.0.partition_point(|(_, start)| *start < end);
+        self.0.truncate(kept);
         before != self.0.len()
     }
 
