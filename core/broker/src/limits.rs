@@ -404,7 +404,7 @@ pub const QUOTA_CLIENT_ID_BYTES: usize = 256;
 /// The longest delay for exceeding a quota, so that one burst does not lock a client out for days.
 pub const LONGEST_THROTTLE_S: f64 = 3_600.0;
 
-/// Request bytes that wait in muted connections: the read-ahead of 512 of them. The limit is lowered
+/// Request bytes that wait in muted connections: the read-ahead of 512 of them. This is lowered
 /// to a quarter of `queued.max.request.bytes`, but always fits `socket.request.max.bytes`.
 pub const MUTED_BYTES: usize = 128 << 20;
 

@@ -124,7 +124,7 @@ impl RequestMemory {
         connection.pins = size;
         if let FrameMemory::Leased(mut lease, _) = std::mem::take(&mut connection.memory) {
             let pool = self.pool(lease.class);
-            // While memory is plentiful, it is cheaper to pin the shared buffer than to copy records.
+            // While memory is plentiful, pinning the shared buffer is cheaper than a copy.
             let is_plentiful = pool.pooled() + limits::RECEIVE_BUFFER_BYTES < pool.limit() / 4;
             let has_records = lease.class == RequestClass::Produce && !connection.is_small(size);
             if is_shared && has_records && is_plentiful {
@@ -215,7 +215,7 @@ impl Connections {
         ) && connection.is_small(size)
             && !connection.is_busy()
         {
-            // The connection's own memory has become free, and a heartbeat may be behind this frame.
+            // The connection's own memory is free now, and a heartbeat may be behind this frame.
             self.requests.cancel(conn, connection);
         }
         if needs_memory && matches!(connection.memory, FrameMemory::None) {

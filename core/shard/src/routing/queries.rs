@@ -274,7 +274,8 @@ impl Shard {
     fn park(&mut self, slot: u32, wait: Wait, mut query: PendingQuery, fx: &mut ShardEffects) {
         let partition = &mut self.partitions[slot];
         // The parked queries may wait for this follower.
-        let of_follower = matches!(query.kind, QueryKind::Read(read) if matches!(read.isolation, Isolation::Replica(_)));
+        let of_follower = matches!(query.kind, QueryKind::Read(read)
+            if matches!(read.isolation, Isolation::Replica(_)));
         if partition.parked.len() >= limits::PARKED * (1 + usize::from(of_follower)) {
             let answer = Answer::error(ErrorCode::NotLeaderOrFollower, None);
             return self.respond(query.requester, answer, fx);
