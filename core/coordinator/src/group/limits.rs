@@ -40,12 +40,15 @@ pub const REWRITE_BACKOFF_MS: i64 = 2 * RETRY_MS;
 /// each visits. It bounds one assignment to tens of milliseconds.
 pub const BALANCING_STEPS: usize = 1 << 20;
 
-/// The length of a subscribed regular expression, in bytes. A record key holds twice as much.
-pub const REGEX_BYTES: usize = 16 << 10;
+/// The length of a subscribed regular expression, in bytes. A record key holds no more.
+pub const REGEX_BYTES: usize = i16::MAX as usize;
 
-/// The characters, classes and operators of a regular expression, with counted repetitions
-/// expanded. Matching the longest topic name then takes about one slice.
+/// The elements of a regular expression that a match can be at simultaneously, with counted
+/// repetitions expanded. Matching the longest topic name then takes about one slice.
 pub const REGEX_ELEMENTS: usize = 4_096;
+
+/// The memory of a compiled regular expression. It suffices for [`REGEX_BYTES`] of literal text.
+pub const REGEX_COMPILED_BYTES: usize = 3 << 20;
 
 /// The nested groups of a regular expression. The parser and the compiler are recursive.
 pub const REGEX_DEPTH: usize = 32;

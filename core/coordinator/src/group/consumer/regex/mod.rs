@@ -19,12 +19,13 @@ impl TopicRegex {
     /// Compiles an expression. Fails with the reason if it is invalid or exceeds a limit.
     pub fn new(re2: &str) -> Result<TopicRegex, &'static str> {
         if re2.len() > limits::REGEX_BYTES {
-            return Err("expression too long: it may have 16384 bytes");
+            return Err("expression too long: it may have 32767 bytes");
         }
         let (translated, elements) = syntax::translate(re2)?;
         let compiled = regex_lite::RegexBuilder::new(&format!("^(?:{translated})$"))
             // A group can nest a repetition, an alternation and a concatenation.
             .nest_limit(3 * limits::REGEX_DEPTH as u32 + 8)
+            .size_limit(limits::REGEX_COMPILED_BYTES)
             .build();
         let compiled = compiled.map_err(|_| syntax::TOO_COMPLEX)?;
         Ok(TopicRegex { compiled, elements })

@@ -3,6 +3,10 @@
 //! The dialects differ in `\Q…\E`, `\p` classes, octal escapes, literal braces, flags, and the
 //! operators inside a class. The output avoids all of those: it has only explicit classes, plain
 //! groups, repetitions and anchors. It is equivalent on topic names, not on arbitrary text.
+//!
+//! The *size* of an expression bounds the matcher's work per character. In a run of characters, two
+//! partial matches can overlap only where the run's first character occurs again. The others add
+//! nothing to the size, so a long list of topic names is small.
 
 use super::classes::{self, CharSet};
 use crate::group::limits;
@@ -19,12 +23,13 @@ const BAD_ESCAPE: &str = "invalid escape sequence";
 const BAD_RANGE: &str = "invalid character class range";
 const BAD_GROUP: &str = "invalid or unsupported Perl syntax";
 
-/// Returns the translation, and its number of elements with counted repetitions expanded.
+/// Returns the translation, and its size with counted repetitions expanded.
 pub(super) fn translate(re2: &str) -> Parsed<(String, usize)> {
     let mut parser = Parser {
         rest: re2,
         output: String::new(),
         ignores_case: false,
+        run_start: CharSet::MAX,
     };
     let size = parser.alternatives(0)?;
     match parser.rest.is_empty() {
@@ -37,6 +42,8 @@ struct Parser<'a> {
     rest: &'a str,
     output: String,
     ignores_case: bool,
+    /// The first class of the current run of characters. Any operator or parenthesis ends the run.
+    run_start: CharSet,
 }
 
 impl<'a> Parser<'a> {
@@ -65,6 +72,9 @@ impl<'a> Parser<'a> {
         // The size of the element that a repetition would apply to.
         let mut operand: Result<usize, &str> = Err("missing argument to repetition operator");
         while !self.rest.is_empty() && !self.rest.starts_with(')') {
+            if self.rest.starts_with(['|', '(', '*', '+', '?', '{']) {
+                self.run_start = CharSet::MAX;
+            }
             if let Some(copies) = self.repetition()? {
                 size += operand? * (copies.max(1) - 1) + 1;
                 operand = Err("invalid nested repetition operator");
@@ -78,13 +88,12 @@ impl<'a> Parser<'a> {
                     .unwrap_or_else(|| std::mem::take(&mut self.rest))
                     .chars()
                 {
-                    self.write(self.folded(classes::range(it.into(), it.into())));
-                    size += 1;
+                    size += self.write(self.folded(classes::range(it.into(), it.into())));
                     operand = Ok(1);
                 }
             } else if let Some(element) = self.element(depth)? {
                 size += element;
-                operand = Ok(element);
+                operand = Ok(element.max(1));
             }
             if size > limits::REGEX_ELEMENTS {
                 return Err(TOO_COMPLEX);
@@ -132,8 +141,7 @@ impl<'a> Parser<'a> {
             let code = self.character()?;
             self.folded(classes::range(code, code))
         };
-        self.write(set);
-        Ok(Some(1))
+        Ok(Some(self.write(set)))
     }
 
     fn group(&mut self, depth: usize) -> Parsed<Option<usize>> {
@@ -156,6 +164,7 @@ impl<'a> Parser<'a> {
         self.output.push_str("(?:");
         let size = self.alternatives(depth)?;
         self.output.push(')');
+        self.run_start = CharSet::MAX;
         self.ignores_case = ignored_case;
         match self.eat(")") {
             true => Ok(Some(size + 1)),
@@ -292,12 +301,18 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn write(&mut self, set: CharSet) {
+    /// Writes a class, and returns its size.
+    fn write(&mut self, set: CharSet) -> usize {
         // A class must not be empty, and no topic name contains a space. The hyphen sorts before
         // all other characters, and is a literal in the first position.
         self.output.push('[');
         self.output.extend(classes::topic_characters(set));
         self.output.push_str(" ]");
+        let overlap = set & self.run_start;
+        if overlap == set {
+            self.run_start = set;
+        }
+        usize::from(overlap != 0 || set == 0)
     }
 }
 

@@ -59,8 +59,20 @@ fn limits_are_exact_and_named_in_the_error() {
     assert_eq!(error(".".repeat(4_096)), "");
     assert!(error(".".repeat(4_097)).contains("4096 elements"));
     assert!(error("((a{1000}){1000}){1000}".into()).contains("4096 elements"));
+    assert!(error(".*".to_owned() + &"ab".repeat(4_096)).contains("4096 elements"));
+    assert!(error(format!("(a{}){{1000}}", "b".repeat(1_000))).contains("too large"));
     assert_eq!(error(nested(32)), "");
     assert!(error(nested(33)).contains("32 nested"));
-    assert_eq!(error("(?i)".repeat(4_096)), "");
-    assert!(error("(?i)".repeat(4_097)).contains("16384 bytes"));
+    assert_eq!(error("(?i)".repeat(8_191) + "abc"), "");
+    assert!(error("(?i)".repeat(8_192)).contains("32767 bytes"));
+}
+
+#[test]
+fn long_lists_of_topic_names_are_accepted() {
+    let name = |n| format!("company.orders-europe.events-{n}");
+    for (count, separator) in [(150, "|"), (900, "|"), (500, ".*|.*")] {
+        let names: Vec<String> = (0..count).map(name).collect();
+        let regex = TopicRegex::new(&names.join(separator)).expect("a valid expression");
+        assert!(regex.matches(&name(count - 1)) && !regex.matches(&name(-1)));
+    }
 }
