@@ -394,7 +394,23 @@ fn altering_creates_a_group_whose_members_keep_the_offset() {
     cluster.response(ticket).unwrap();
     cluster.join("a", &["u"]);
     cluster.settle();
-    assert_eq!(cluster.starts(), [7, 0]);
+    assert_eq!(cluster.starts(), [7, -1]);
+}
+
+#[test]
+fn altering_a_new_topic_fails_as_a_whole() {
+    let mut cluster = Cluster::new(&[]);
+    let ticket = cluster.alter("u", 0, 7);
+    let call = cluster.next_call(1).unwrap();
+    cluster.serve(call, Some(1));
+    let Ok(ShareGroupResponse::OffsetsAltered(failed)) = cluster.response(ticket) else {
+        panic!("no results");
+    };
+    assert!(failed.contains_key(&(topic_id("u"), 0)));
+    cluster.join("a", &["u"]);
+    cluster.world.pass(1_000);
+    cluster.settle();
+    assert_eq!(cluster.starts(), [-1, -1]);
 }
 
 #[test]

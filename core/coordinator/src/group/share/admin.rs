@@ -116,12 +116,21 @@ impl Change<'_> {
     fn alter_offsets<E: Emit>(
         mut self,
         turn: &mut Turn<'_, E>,
-        offsets: BTreeMap<(Uuid, i32), Offset>,
+        mut offsets: BTreeMap<(Uuid, i32), Offset>,
     ) {
         let (group, image) = (self.group, &turn.view.image);
         if offsets.is_empty() {
             let response = Response::Share(ShareGroupResponse::OffsetsAltered(BTreeMap::new()));
             return turn.respond_when_committed(group, self.ticket, response);
+        }
+        let mut new_topics: BTreeSet<Uuid> = offsets.keys().map(|it| it.0).collect();
+        new_topics.retain(|id| !self.state.initialized.contains_key(id));
+        for topic in new_topics.into_iter().filter_map(|id| image.topic(id)) {
+            for index in lookup::indexes(topic) {
+                offsets
+                    .entry((topic.id, index))
+                    .or_insert(partitions::UNDECIDED);
+            }
         }
         // The new state epoch fences leaders that still have the old state.
         let epoch = partitions::next_state_epoch(self.calls, turn, group, self.stored);

@@ -3,13 +3,15 @@
 //!
 //! | State of a partition | Event | Next |
 //! |---|---|---|
-//! | unknown | a member subscribes to its topic, or its offset is altered | initializing |
+//! | unknown | a member subscribes to its topic, or an offset of the topic is altered | initializing |
 //! | initializing | InitializeShareGroupState succeeds | initialized |
 //! | initializing, initialized | its offsets or its group are deleted | deleting |
 //! | deleting | DeleteShareGroupState succeeds | unknown |
 //! | any | its topic is deleted; the share coordinators notice that themselves | unknown |
 //!
 //! - No reset: only AlterShareGroupOffsets initializes a partition that is already initialized.
+//! - Whole topics: a topic that is new to the group is initialized with all of its partitions. Any
+//!   other partition was therefore added later.
 //! - Fenced retries: each repeated initialization has a higher state epoch, so a delayed earlier
 //!   attempt cannot undo what members have consumed since.
 
@@ -29,7 +31,7 @@ use crate::group::turn::Turn;
 use crate::share::{Operation, Request, SharePartitionKey};
 
 /// The start offset with which a leader applies `share.auto.offset.reset`.
-const UNDECIDED: Offset = Offset(-1);
+pub(super) const UNDECIDED: Offset = Offset(-1);
 
 /// Starts the initializations and deletions that are due. Returns whether there was any work.
 pub(super) fn synchronize<E: Emit>(

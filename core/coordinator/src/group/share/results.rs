@@ -37,7 +37,8 @@ pub(super) fn on_returned<E: Emit>(
         return admin::remove_group(calls, turn, *ticket, group);
     }
     let before = stored.partitions.clone().unwrap_or_default();
-    let state = apply(&before, call, &purpose, &failures);
+    let failures = fail_whole_topics(&before, call, failures);
+    let state = apply(&before, call, &failures);
     if state != *before {
         if partitions::has_unassigned(&turn.view.image, stored, &state) {
             lookup::advance_epoch(turn, group, stored, 1);
@@ -99,27 +100,33 @@ fn update_backoff<E: Emit>(
     }
 }
 
-/// The group's partitions after the call.
-fn apply(
+/// Extends the failures in a topic that is new or being deleted to all of its partitions. If only
+/// a part of a new topic counted, the rest would be retried as added partitions, and would ignore
+/// `share.auto.offset.reset`.
+fn fail_whole_topics(
     before: &StatePartitions,
     call: &StateCall,
-    purpose: &Purpose,
-    failures: &Failures,
-) -> StatePartitions {
+    mut failures: Failures,
+) -> Failures {
+    for request in &call.requests {
+        let (topic, index) = (request.key.topic_id, request.key.partition);
+        let mut of_topic = failures.range((topic, i32::MIN)..=(topic, i32::MAX));
+        if !before.initialized.contains_key(&topic)
+            && let Some(error) = of_topic.next().map(|it| it.1.clone())
+        {
+            failures.entry((topic, index)).or_insert(error);
+        }
+    }
+    failures
+}
+
+/// The group's partitions after the call.
+fn apply(before: &StatePartitions, call: &StateCall, failures: &Failures) -> StatePartitions {
     let mut state = before.clone();
     for request in &call.requests {
         let (topic, index) = (request.key.topic_id, request.key.partition);
-        let has_failed = match purpose {
-            Purpose::AlterOffsets(_) => failures.contains_key(&(topic, index)),
-            // If only a part of a new topic counted, the rest would be retried as added partitions,
-            // and would ignore `share.auto.offset.reset`.
-            _ => {
-                let mut of_topic = failures.range((topic, i32::MIN)..=(topic, i32::MAX));
-                of_topic.next().is_some()
-            }
-        };
         match request.operation {
-            _ if has_failed => {}
+            _ if failures.contains_key(&(topic, index)) => {}
             Operation::Delete => drop(state.deleting.remove(&topic)),
             _ => partitions::mark_initialized(&mut state, topic, index),
         }
