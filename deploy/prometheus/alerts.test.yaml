@@ -124,6 +124,17 @@ tests:
           - {labels: '{alertname="OttlaGroupLagging", consumergroup="large"}', value: 1}
           - {labels: '{alertname="OttlaGroupLagUnknown", consumergroup="small"}', value: 1}
 
+  - name: failing dead letters are reported
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_dead_letter_failing_partitions{job="ottla", instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaDeadLettersFailing"}', value: 1}
+
   - name: certificates are reported two weeks before they expire
     interval: 1m
     input_series:

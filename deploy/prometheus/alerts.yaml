@@ -120,3 +120,10 @@ groups:
         annotations:
           summary: "The lag of group {{ $labels.consumergroup }} in {{ $labels.topic }} may be too low."
           description: The coordinator cannot reach the leaders of some partitions. Run `ottla doctor`.
+      - alert: OttlaDeadLettersFailing
+        expr: ottla_dead_letter_failing_partitions > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write dead letters, so queues will pause."
+          description: The node's log names the share group and the reason.

@@ -482,6 +482,14 @@ impl Connection {
         self.working > 0
     }
 
+    /// Whether it is not being read, or has a response that is not sent yet.
+    pub fn is_delayed(&self) -> bool {
+        self.muted_until.is_some()
+            || matches!(self.memory, FrameMemory::Awaited(_))
+            || self.awaits_response_memory
+            || self.sent < self.queued
+    }
+
     /// Whether a request other than a fetch is in progress.
     pub fn has_pending_response(&self) -> bool {
         self.slots.iter().any(|slot| match slot {

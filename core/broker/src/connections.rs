@@ -127,6 +127,11 @@ impl Connections {
         self.all.get(&conn)
     }
 
+    /// Whether a connection's requests or responses are held up in this node.
+    pub fn is_delayed(&self, conn: Conn) -> bool {
+        self.stopping || self.get(conn).is_some_and(Connection::is_delayed)
+    }
+
     /// The connections that have not ended.
     pub fn open(&self) -> impl Iterator<Item = &Connection> {
         self.all.values().filter(|connection| !connection.ended)

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_controller::Response;
 use ottla_machine::{
-    Conn, Effects, Emit, Inspect, Note, Now, Peer, Rng, Spend, Switch, Ticket, Time, TlsFailure,
-    sometimes,
+    CloseReason, Conn, Effects, Emit, Inspect, Note, Now, Peer, Rng, Spend, Switch, Ticket, Time,
+    TlsFailure, sometimes,
 };
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, ErrorCode};
@@ -36,6 +36,7 @@ use crate::reconfiguration;
 use crate::request_context::{PartResult, RequestContext};
 use crate::request_faults::{FaultOutcome, RequestFault, RequestFaults};
 use crate::request_header;
+use crate::share::ClosedBy;
 use crate::waiter::Waiter;
 
 /// The client-facing side of the broker.
@@ -143,8 +144,9 @@ impl Front {
         }
     }
 
-    /// Closes the connections with this client id.
+    /// Injects a fault that closes the connections with this client id.
     pub fn disconnect(&mut self, client_id: &str, fx: &mut Effects<Broker>) {
+        self.faults.get_or_insert_default();
         self.context.connections.disconnect(client_id, fx);
     }
 
@@ -203,14 +205,21 @@ impl Front {
     }
 
     /// Handles a closed connection and cancels its requests.
-    pub fn on_closed(&mut self, conn: Conn) {
+    pub fn on_closed(&mut self, conn: Conn, why: CloseReason) {
         let connection = self.context.connections.get(conn);
         if let Some(broker) = connection.and_then(|it| it.broker) {
             let now = self.context.counters.now;
             self.context.departures.miss(now, broker);
         }
         self.authenticator.forget(conn);
-        self.context.shares.on_closed(conn);
+        let by = match why {
+            _ if !self.serving => ClosedBy::Broker,
+            // An injected fault stands for a failure of the network.
+            CloseReason::Requested if self.faults.is_some() => ClosedBy::Member,
+            CloseReason::Requested | CloseReason::Disk(..) => ClosedBy::Broker,
+            _ => ClosedBy::Member,
+        };
+        self.context.shares.on_closed(conn, by);
         for waiting in self.context.connections.on_closed(conn) {
             match waiting {
                 Waiter::Session(index) => self.context.sessions.on_closed(index),
@@ -580,7 +589,7 @@ impl Front {
     pub fn on_time(&mut self, now: Now) {
         api::partition_calls::markers::retry(&mut self.context, now);
         self.context.sessions.on_time(now.mono);
-        self.context.shares.on_time(now.mono);
+        (self.context.shares).on_time(now.mono, &self.context.connections);
         let at_once = limits::UNWATCHES_AT_ONCE.of(self.context.switch);
         self.context
             .sessions
@@ -669,6 +678,7 @@ impl Front {
         self.context.connections.inspect(out);
         self.authenticator.inspect(&self.context, out);
         self.context.audit.inspect(out);
+        api::dead_letters::inspect(&self.context, out);
         let buckets = self.context.usage.buckets();
         out.gauge("ottla_quota_buckets", &[], buckets as i64);
         let (sessions, partitions, evicted) = self.context.sessions.counts();

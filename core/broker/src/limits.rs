@@ -176,6 +176,13 @@ pub const ACKNOWLEDGED_RANGES: usize = 1 << 18;
 /// How long a ShareFetch waits for reads of the log after its `MaxWaitMs`, which may be 0.
 pub const SHARE_READ_GRACE_MS: i64 = 500;
 
+/// How long a ShareFetch waits while its member holds a last attempt. It gets no records, and the
+/// acknowledgement may be queued behind it. Without any wait, the member would fetch in a loop.
+pub const SHARE_LAST_ATTEMPT_WAIT_MS: i64 = 20;
+
+/// How often a share partition with records in flight checks whether they have been deleted.
+pub const SHARE_LOG_START_MS: i64 = 1_000;
+
 /// The backoff after a share partition has failed to load.
 pub const SHARE_LOAD_BACKOFF_MS: i64 = 250;
 
@@ -357,9 +364,8 @@ pub const DEAD_LETTER_TIMEOUT_MS: i64 = 15_000;
 /// The first and the longest backoff of dead letters.
 pub const DEAD_LETTER_BACKOFF_MS: (i64, i64) = (10, 1_000);
 
-/// How long dead letters are retried without progress, like a producer's `delivery.timeout.ms`.
-/// Their records hold back the share partition's start offset meanwhile.
-pub const DEAD_LETTER_RETRY_MS: i64 = 120_000;
+/// How long dead letters may fail without a warning. It covers a topic's creation or a fast failover.
+pub const DEAD_LETTER_WARNING_MS: i64 = 2_000;
 
 /// How long a failing read of the source records is retried, before only headers are produced.
 pub const DEAD_LETTER_READ_RETRY_MS: i64 = 60_000;

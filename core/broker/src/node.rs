@@ -148,8 +148,8 @@ impl Broker {
             BrokerCommand::Stop { by } => self.on_stop(now, by, fx),
             BrokerCommand::Upkeep => self.command_shard(now, ShardCommand::Upkeep),
             BrokerCommand::ExpireRecordLocks { within_ms } => {
-                let shares = &mut self.front_mut().context.shares;
-                shares.expire_locks(now.mono.after_ms(within_ms));
+                let context = &mut self.front_mut().context;
+                (context.shares).expire_locks(now.mono.after_ms(within_ms), &context.connections);
             }
             BrokerCommand::RefreshEndOffsets => self.refresh_end_offsets(now),
             BrokerCommand::Fail(fault) => self.front_mut().fail(*fault),
@@ -288,7 +288,7 @@ impl Broker {
                 if let CloseReason::Tls(failure) = why {
                     front.on_tls_failed(conn, failure);
                 }
-                front.on_closed(conn);
+                front.on_closed(conn, why);
                 self.detector.on_closed(now.mono, conn);
             }
             Event::Command(_) | Event::Done(..) => {}

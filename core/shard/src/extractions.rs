@@ -43,8 +43,10 @@ impl Extractions {
         let from = selection.offsets.first().map_or(Offset(0), |it| it.start);
         let log_start = partition.replica().map(|it| it.log().start_offset());
         if let Some(next) = log_start.filter(|start| from < *start) {
-            let records = Vec::new();
-            let deleted = Extracted { records, next };
+            let deleted = Extracted {
+                next,
+                ..Extracted::default()
+            };
             fx.reply(ShardReply::Extracted(number, Ok(deleted)));
             return None;
         }

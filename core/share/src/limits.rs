@@ -10,6 +10,6 @@ pub const PASSED_OFFSETS: i64 = 64;
 /// The highest offset that stored state may name. It leaves room for sums of offsets and counts.
 pub const MAX_OFFSET: i64 = i64::MAX - (1 << 40);
 
-/// How far beyond the start offset a delivery may reach, even to finish a batch. Each offset can
-/// become a range of its own, and the share coordinator stores at most 32,768 ranges.
+/// How far beyond the start offset a delivery may reach, even to finish a batch. Each offset that
+/// is not archived can become a range, and the share coordinator stores at most 32,768 ranges.
 pub const IN_FLIGHT: i64 = 30_000;

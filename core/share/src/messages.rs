@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_machine::Offset;
+use ottla_machine::{Offset, Time};
 
 /// The settings of a share group. The owner passes the current ones with each call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +13,7 @@ pub struct Settings {
     /// `share.delivery.count.limit`.
     pub delivery_limit: i16,
     /// `share.partition.max.record.locks`: how far acquisition may run ahead of the start offset.
+    /// Archived offsets do not count.
     pub max_in_flight: u32,
     /// `share.renew.acknowledge.enable`.
     pub allows_renewal: bool,
@@ -47,6 +48,17 @@ pub struct Acquired {
     pub offsets: Range<Offset>,
     /// The number of their deliveries, including this one.
     pub delivery_count: i16,
+}
+
+/// A member's lock on a range of records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lock {
+    /// The member id.
+    pub owner: Arc<str>,
+    /// When it expires.
+    pub until: Time,
+    /// Whether the record is exhausted if this delivery fails.
+    pub is_last_attempt: bool,
 }
 
 /// The outcome that a member reports for a record.

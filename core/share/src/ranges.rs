@@ -7,20 +7,16 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
-use ottla_machine::{Offset, Time};
+use ottla_machine::Offset;
 
-use crate::Cause;
+use crate::{Cause, Lock};
 
 /// The state of a record in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     Available,
-    Acquired {
-        owner: Arc<str>,
-        until: Time,
-    },
+    Acquired(Lock),
     Acknowledged,
     /// Its dead letter has not been requested.
     Archiving(Cause),
@@ -64,6 +60,12 @@ impl Delivery {
         matches!(self.state, State::Acknowledged | State::Archived)
     }
 
+    /// Ends a lock as if the record had not been acquired, which is what the stored state says.
+    pub fn recall(&mut self) {
+        self.state = State::Available;
+        self.count -= 1;
+    }
+
     /// Makes a transition that must be persisted.
     pub fn change(&mut self, state: State) {
         self.state = state;
@@ -81,17 +83,19 @@ pub(crate) struct Counts {
     pub acquired: i64,
     pub archiving: i64,
     pub dead_lettering: i64,
-    pub complete: i64,
+    pub acknowledged: i64,
+    pub archived: i64,
 }
 
 impl Counts {
     fn of(&mut self, state: &State) -> &mut i64 {
         match state {
             State::Available => &mut self.available,
-            State::Acquired { .. } => &mut self.acquired,
+            State::Acquired(_) => &mut self.acquired,
             State::Archiving(_) => &mut self.archiving,
             State::DeadLettering => &mut self.dead_lettering,
-            State::Acknowledged | State::Archived => &mut self.complete,
+            State::Acknowledged => &mut self.acknowledged,
+            State::Archived => &mut self.archived,
         }
     }
 }
@@ -131,6 +135,10 @@ impl Ranges {
 
     pub fn counts(&self) -> Counts {
         self.counts
+    }
+
+    pub fn range_count(&self) -> i64 {
+        self.map.len() as i64
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (Range<Offset>, &Delivery)> {

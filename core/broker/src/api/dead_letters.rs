@@ -1,46 +1,55 @@
 //! Produces the dead letters of share partitions (KIP-1191). Not an API.
 //!
-//! A round validates the group's topic (`target`), reads the source records if the group asks for
-//! copies, builds one batch (`batch`), and produces it with `acks=all` as this node.
-//! [`crate::calls::dead_letters`] holds the state.
+//! A round validates the group's topic (`target`), reads the source records, builds one batch
+//! (`batch`), and produces it with `acks=all` as this node. [`crate::calls::dead_letters`] holds the
+//! state. Even dead letters without copies need the read, because an offset may have no record.
 //!
-//! Delivery is at least once while the topic is available. As in Kafka, dead letters are dropped if
-//! its configuration is invalid or producing keeps failing, so that the queue does not stop. Each
-//! such loss is logged.
+//! Delivery is at least once. Unlike Kafka, the leader retries every failure for as long as the
+//! share partition waits and the group has a dead-letter topic.
 
 mod batch;
 mod target;
 
 use std::sync::Arc;
 
-use ottla_machine::{Now, Offset, plant, quoted};
+use ottla_machine::{Inspect, Now, Offset, plant, quoted};
 use ottla_protocol::messages::ProduceResponse;
 use ottla_protocol::{ErrorCode, Reader};
 use ottla_shard::{Extracted, Selection, ShardCommand};
 
-use self::target::{NoTarget, Target};
+use self::target::Target;
 use crate::calls::CallPurpose;
 use crate::calls::dead_letters::Source;
 use crate::limits;
 use crate::peers::partition_requests::PartitionRequest;
 use crate::request_context::RequestContext;
+use crate::share::Handle;
 
 /// An offset beyond all dead letters.
 const ALL: Offset = Offset(i64::MAX);
 
 /// Starts the next round, and returns whether one was due.
 pub(crate) fn send(context: &mut RequestContext, now: Now) -> bool {
-    let source = context.calls.dead_letters.start_round(now.mono);
-    source.map(|it| start_round(context, now, it)).is_some()
+    let queue = &mut context.calls.dead_letters;
+    let Some(source) = queue.start_round(now.mono) else {
+        return false;
+    };
+    queue.end_requests(&source, |id, offsets| {
+        !(context.shares).awaits_dead_letters(Handle::from_id(id), offsets)
+    });
+    if queue.letters(&source).next().is_none() {
+        queue.advance(source, ALL);
+    } else {
+        read(context, now, source);
+    }
+    true
 }
 
-fn start_round(context: &mut RequestContext, now: Now, source: Source) {
+/// Requests the source records of a round that has started.
+pub(crate) fn read(context: &mut RequestContext, now: Now, source: Source) {
     let Some(target) = resolve(context, now, &source) else {
         return;
     };
-    if !target.copies_records {
-        return produce(context, now, source, &target, None);
-    }
     let queue = &mut context.calls.dead_letters;
     let selection = Selection {
         offsets: queue.ranges(&source, limits::DEAD_LETTERS.of(context.switch)),
@@ -62,19 +71,21 @@ pub(crate) fn on_extracted(
     let Some(target) = resolve(context, now, &source) else {
         return;
     };
-    let queue = &context.calls.dead_letters;
+    let queue = &mut context.calls.dead_letters;
     let first = queue.letters(&source).next().map_or(ALL, |it| it.0);
     let result = result.and_then(|it| match first < it.next {
         true => Ok(it),
         false => Err(ErrorCode::CorruptMessage),
     });
-    let since = queue.waiting_since(&source).unwrap_or(now.mono);
-    let is_late = since.after_ms(limits::DEAD_LETTER_READ_RETRY_MS) <= now.mono;
-    let copies = match result {
-        Ok(copies) => copies,
+    let since = queue.on_read(now.mono, &source, result.is_err());
+    let is_late =
+        since.is_some_and(|it| it.after_ms(limits::DEAD_LETTER_READ_RETRY_MS) <= now.mono);
+    let read = match result {
+        Ok(read) => read,
         // The headers still identify the records.
-        Err(_) if is_late && leads(context, &source) => Extracted {
+        Err(_) if is_late => Extracted {
             records: Vec::new(),
+            omitted: vec![first..ALL],
             next: ALL,
         },
         Err(error) => {
@@ -82,7 +93,8 @@ pub(crate) fn on_extracted(
             return retry(context, now, source, &why);
         }
     };
-    produce(context, now, source, &target, Some(&copies));
+    plant!(context.switch, "dead-letter-without-record" => let read = Extracted { omitted: vec![first..ALL], ..read });
+    produce(context, now, source, &target, &read);
 }
 
 /// Handles the response to a round's batch, which ends before `next`, or the request's failure.
@@ -93,22 +105,18 @@ pub(super) fn on_response(
     response: Option<(i16, &[u8])>,
 ) {
     let (error, message) = produce_result(response).unwrap_or((ErrorCode::NetworkException, None));
-    let why = || match &message {
+    plant!(context.switch, "dead-letter-not-retried" => let error = ErrorCode::None);
+    match error {
+        ErrorCode::None => return context.calls.dead_letters.advance(source, next),
+        // This node's clock may be far from the leader's. A record without a timestamp is valid.
+        ErrorCode::InvalidTimestamp => context.calls.dead_letters.omit_timestamps(&source),
+        _ => {}
+    }
+    let why = match &message {
         Some(message) => format!("producing failed with {error}: {}", quoted(message)),
         None => format!("producing failed with {error}"),
     };
-    // This node's clock may be far from the leader's. A record without a timestamp is always valid.
-    let is_retriable = error.is_retriable()
-        || error == ErrorCode::InvalidTimestamp
-            && context.calls.dead_letters.omit_timestamps(&source);
-    plant!(context.switch, "dead-letter-not-retried" => let is_retriable = false);
-    if is_retriable {
-        return retry(context, now, source, &why());
-    }
-    if error != ErrorCode::None {
-        warn_of_loss(context, now, &source, &why());
-    }
-    context.calls.dead_letters.advance(now.mono, source, next);
+    retry(context, now, source, &why);
 }
 
 fn produce_result(response: Option<(i16, &[u8])>) -> Option<(ErrorCode, Option<String>)> {
@@ -121,18 +129,11 @@ fn produce_result(response: Option<(i16, &[u8])>) -> Option<(ErrorCode, Option<S
 
 /// Resolves a round's target. Without one, this ends the round.
 fn resolve(context: &mut RequestContext, now: Now, source: &Source) -> Option<Target> {
-    if context.image.topic(source.1.topic_id).is_some() {
-        match target::resolve(context, now, source) {
-            Ok(target) => return Some(target),
-            Err(NoTarget::Invalid(why)) => warn_of_loss(context, now, source, &why),
-            Err(NoTarget::Unavailable(why)) => {
-                retry(context, now, source.clone(), why);
-                return None;
-            }
-        }
+    match target::resolve(context, now, source) {
+        Ok(Some(target)) => return Some(target),
+        Ok(None) => context.calls.dead_letters.advance(source.clone(), ALL),
+        Err(why) => retry(context, now, source.clone(), &why),
     }
-    let queue = &mut context.calls.dead_letters;
-    queue.advance(now.mono, source.clone(), ALL);
     None
 }
 
@@ -141,7 +142,7 @@ fn produce(
     now: Now,
     source: Source,
     target: &Target,
-    copies: Option<&Extracted>,
+    read: &Extracted,
 ) {
     let topic = topic_name(context, &source);
     let origin = batch::Origin {
@@ -152,21 +153,33 @@ fn produce(
     let letters = context.calls.dead_letters.letters(&source);
     let letters = letters.take(limits::DEAD_LETTERS.of(context.switch));
     let timestamp = context.calls.dead_letters.timestamp(now.wall, &source);
-    let batch = batch::build(timestamp, &origin, letters, copies, target.max_bytes);
+    let batch = batch::build(timestamp, &origin, letters, read, target);
     if let Some(offset) = batch.first_without_copy {
         let text = format!(
             "the dead letter of share group {} for offset {offset} of {topic}-{} has no key and \
-             value: the record is deleted, unreadable, or larger than max.message.bytes of {}",
+             value: the record is unreadable, or larger than max.message.bytes of {}",
             quoted(&source.0),
             source.1.index,
             target.topic,
         );
         context.warn_throttled(now, "dead letter without a copy", text);
     }
+    if let Some(offset) = batch.first_without_record {
+        let text = format!(
+            "share group {} produces no dead letter for offset {offset} of {topic}-{}: the log has \
+             no record there",
+            quoted(&source.0),
+            source.1.index,
+        );
+        context.warn_throttled(now, "dead letter without a record", text);
+    }
     let next = batch.next;
     plant!(context.switch, "dead-letters-end-after-first-batch" => let next = ALL);
+    let Some(bytes) = batch.bytes else {
+        return context.calls.dead_letters.advance(source, next);
+    };
     let purpose = CallPurpose::DeadLetters(source, next);
-    let request = PartitionRequest::Produce(target.topic.clone(), target.partition, batch.bytes);
+    let request = PartitionRequest::Produce(target.topic.clone(), target.partition, bytes);
     match target.leader == context.config.node_id {
         true => context.calls.submit(now.mono, purpose, &request),
         false => context.calls.send(target.leader, purpose, request),
@@ -174,31 +187,26 @@ fn produce(
 }
 
 fn retry(context: &mut RequestContext, now: Now, source: Source, why: &str) {
-    let has_dropped = context
-        .calls
-        .dead_letters
-        .back_off(now.mono, source.clone());
-    // After a leader change, the new leader produces them.
-    if has_dropped && leads(context, &source) {
-        let seconds = limits::DEAD_LETTER_RETRY_MS / 1_000;
-        let why = format!("{why}, after {seconds} s of retries");
-        warn_of_loss(context, now, &source, &why);
+    let since = (context.calls.dead_letters).back_off(now.mono, source.clone());
+    if since.after_ms(limits::DEAD_LETTER_WARNING_MS) <= now.mono {
+        let text = format!(
+            "share group {} cannot produce the dead letters of {}-{}: {why}; the records wait and \
+             hold up the partition until that is fixed, or the group's \
+             errors.deadletterqueue.topic.name is removed",
+            quoted(&source.0),
+            topic_name(context, &source),
+            source.1.index,
+        );
+        context.warn_throttled(now, "dead letters", text);
     }
 }
 
-fn warn_of_loss(context: &mut RequestContext, now: Now, source: &Source, why: &str) {
-    let text = format!(
-        "share group {} archives records of {}-{} without dead letters: {why}",
-        quoted(&source.0),
-        topic_name(context, source),
-        source.1.index,
-    );
-    context.warn_throttled(now, "dead letters", text);
-}
-
-fn leads(context: &RequestContext, (_, id): &Source) -> bool {
-    let partition = context.image.partition(id.topic_id, id.index);
-    partition.is_some_and(|it| it.leader == context.config.node_id)
+/// Reports metrics.
+pub(crate) fn inspect(context: &RequestContext, out: &mut dyn Inspect) {
+    let waiting = context.shares.archiving_count();
+    out.gauge("ottla_dead_letters_waiting", &[], waiting);
+    let failing = context.calls.dead_letters.failing_count();
+    out.gauge("ottla_dead_letter_failing_partitions", &[], failing as i64);
 }
 
 fn topic_name(context: &RequestContext, (_, id): &Source) -> Arc<str> {

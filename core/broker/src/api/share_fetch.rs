@@ -32,7 +32,7 @@ use crate::connection::Reply;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 use crate::share::{
-    Delivery, FINAL_EPOCH, Failure, Fetch, FetchLimits, INITIAL_EPOCH, Member, SessionId,
+    ClosedBy, Delivery, FINAL_EPOCH, Failure, Fetch, FetchLimits, INITIAL_EPOCH, Member, SessionId,
     ShareRequest,
 };
 
@@ -166,7 +166,7 @@ fn update_session(
     let shares = &mut context.shares;
     let conn = call.reply_to.conn().ok_or(ErrorCode::InvalidRequest)?;
     let (session, forgotten) = match request.share_session_epoch {
-        INITIAL_EPOCH => (shares.sessions.open(member, conn)?, &[][..]),
+        INITIAL_EPOCH => (shares.open_session(member, conn)?, &[][..]),
         FINAL_EPOCH => return shares.sessions.resume(member, FINAL_EPOCH),
         epoch => (
             shares.sessions.resume(member, epoch)?,
@@ -180,7 +180,7 @@ fn update_session(
     let added = shares
         .sessions
         .update(member, named.keys().copied(), forgotten);
-    for id in added.inspect_err(|_| shares.close_session(member))? {
+    for id in added.inspect_err(|_| shares.close_session(member, ClosedBy::Broker))? {
         shares.revalidate(&member.group, id);
     }
     Ok(session)

@@ -25,7 +25,7 @@ pub(crate) fn work(context: &mut RequestContext, now: Now, budget: &mut usize) -
         share_state::submit(context, now, Origin::SharePartition(handle.id()), request);
     }
     while let Some((handle, group, id, letter)) = context.shares.outbox.dead_letters.pop_front() {
-        (context.calls.dead_letters).add(now.mono, handle.id(), (group, id), letter);
+        (context.calls.dead_letters).add(handle.id(), (group, id), letter);
     }
     while let Some(text) = context.shares.outbox.warnings.pop() {
         context.warn_throttled(now, "share partition state", text);

@@ -4,14 +4,14 @@
 //!
 //! | stage | event | next |
 //! |---|---|---|
-//! | ready | few enough rounds are in progress | reading the source records, or producing |
+//! | ready | few enough rounds are in progress | reading the source records |
 //! | reading | the records | producing |
 //! | producing | the leader's acknowledgement | ready, or (gone) if nothing is left |
-//! | any | a retriable error | backing off |
+//! | any | an error | backing off |
 //! | backing off | the backoff ends | ready |
 //!
 //! - Bounded memory: only a round in progress holds record data. A retry reads it again.
-//! - One result: every request is reported once, after its last record is acknowledged or dropped.
+//! - One result: every request is reported once, when it is complete or no longer needed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -34,8 +34,6 @@ struct Unsent {
     id: (u64, Range<Offset>),
     /// Lists only the offsets that remain.
     letter: DeadLetter,
-    /// When it was submitted, or its backlog last made progress.
-    since: Time,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -46,6 +44,10 @@ struct Backlog {
     arrived: Vec<Unsent>,
     /// The backoff after the last round, if that has failed.
     backoff_ms: Option<i64>,
+    /// Since when all rounds have failed.
+    failing_since: Option<Time>,
+    /// Since when all reads of the source records have failed.
+    unreadable_since: Option<Time>,
     /// Whether the leader has rejected the timestamps of the current batch.
     omits_timestamps: bool,
 }
@@ -66,7 +68,7 @@ pub(crate) struct DeadLetterQueue {
 
 impl DeadLetterQueue {
     /// Registers a request of the share partition with this number.
-    pub fn add(&mut self, now: Time, id: u64, source: Source, letter: DeadLetter) {
+    pub fn add(&mut self, id: u64, source: Source, letter: DeadLetter) {
         let id = (id, letter.offsets.clone());
         if letter.offsets.is_empty() {
             return self.ended.push_back(id);
@@ -75,8 +77,7 @@ impl DeadLetterQueue {
             self.ready.push_back(source.clone());
             Backlog::default()
         });
-        let since = now;
-        backlog.arrived.push(Unsent { id, letter, since });
+        backlog.arrived.push(Unsent { id, letter });
     }
 
     /// Starts the next round, if one is due and allowed. It must be ended with
@@ -121,14 +122,22 @@ impl DeadLetterQueue {
         ranges
     }
 
-    /// When the round's oldest request started to wait.
-    pub fn waiting_since(&self, source: &Source) -> Option<Time> {
-        self.backlogs[source].sorted.iter().map(|it| it.since).min()
+    /// Ends the requests of a round for which `has_ended` holds, given their share partition's
+    /// number and their remaining offsets.
+    pub fn end_requests(
+        &mut self,
+        source: &Source,
+        has_ended: impl Fn(u64, &Range<Offset>) -> bool,
+    ) {
+        let all = std::mem::take(&mut self.backlog(source).sorted).into_iter();
+        let (ended, left) = all.partition(|it| has_ended(it.id.0, &it.letter.offsets));
+        self.backlog(source).sorted = left;
+        self.ended.extend(ended.into_iter().map(|it| it.id));
     }
 
-    /// Makes the retries of a round omit their timestamps. Returns false if they already do.
-    pub fn omit_timestamps(&mut self, source: &Source) -> bool {
-        !std::mem::replace(&mut self.backlog(source).omits_timestamps, true)
+    /// Makes the retries of a round omit their timestamps.
+    pub fn omit_timestamps(&mut self, source: &Source) {
+        self.backlog(source).omits_timestamps = true;
     }
 
     /// The timestamp for the records of a round.
@@ -152,51 +161,48 @@ impl DeadLetterQueue {
         source.expect("the shard completes an extraction once")
     }
 
-    /// Ends a round whose offsets below `next` are produced or dropped.
-    pub fn advance(&mut self, now: Time, source: Source, next: Offset) {
+    /// Records the outcome of a round's read, and returns since when reads have failed.
+    pub fn on_read(&mut self, now: Time, source: &Source, has_failed: bool) -> Option<Time> {
+        let since = &mut self.backlog(source).unreadable_since;
+        *since = since.or(Some(now)).filter(|_| has_failed);
+        *since
+    }
+
+    /// Ends a round whose offsets below `next` have their dead letters, or need none.
+    pub fn advance(&mut self, source: Source, next: Offset) {
+        self.rounds -= 1;
+        self.end_requests(&source, |_, offsets| offsets.end <= next);
         let backlog = self.backlog(&source);
-        backlog.backoff_ms = None;
+        (backlog.backoff_ms, backlog.failing_since) = (None, None);
         backlog.omits_timestamps = false;
         for unsent in &mut backlog.sorted {
             unsent.letter.offsets.start = unsent.letter.offsets.start.max(next);
-            unsent.since = now;
         }
-        if self.end_round(&source, |it| it.letter.offsets.is_empty()) {
+        if backlog.sorted.is_empty() && backlog.arrived.is_empty() {
+            self.backlogs.remove(&source);
+        } else {
             self.ready.push_back(source);
         }
     }
 
-    /// Ends a round that has failed, and drops the requests that have waited for too long. Returns
-    /// whether there were any.
-    pub fn back_off(&mut self, now: Time, source: Source) -> bool {
+    /// Ends a round that has failed, and returns since when rounds have failed.
+    pub fn back_off(&mut self, now: Time, source: Source) -> Time {
+        self.rounds -= 1;
         let (first_ms, longest_ms) = limits::DEAD_LETTER_BACKOFF_MS;
         let backlog = self.backlog(&source);
         let backoff_ms = backlog
             .backoff_ms
             .map_or(first_ms, |it| longest_ms.min(2 * it));
         backlog.backoff_ms = Some(backoff_ms);
-        let ended = self.ended.len();
-        let is_overdue = |it: &Unsent| it.since.after_ms(limits::DEAD_LETTER_RETRY_MS) <= now;
-        if self.end_round(&source, is_overdue) {
-            self.retries.set(source, Some(now.after_ms(backoff_ms)));
-        }
-        ended < self.ended.len()
+        let since = *backlog.failing_since.get_or_insert(now);
+        self.retries.set(source, Some(now.after_ms(backoff_ms)));
+        since
     }
 
-    /// Reports and removes the requests that have ended. Returns whether others remain.
-    fn end_round(&mut self, source: &Source, has_ended: impl Fn(&Unsent) -> bool) -> bool {
-        self.rounds -= 1;
-        let Some(backlog) = self.backlogs.get_mut(source) else {
-            return false;
-        };
-        let ended = backlog.sorted.iter().filter(|it| has_ended(it));
-        self.ended.extend(ended.map(|it| it.id.clone()));
-        backlog.sorted.retain(|it| !has_ended(it));
-        let remains = !backlog.sorted.is_empty() || !backlog.arrived.is_empty();
-        if !remains {
-            self.backlogs.remove(source);
-        }
-        remains
+    /// The number of share partitions whose last round has failed.
+    pub fn failing_count(&self) -> usize {
+        let backlogs = self.backlogs.values();
+        backlogs.filter(|it| it.failing_since.is_some()).count()
     }
 
     /// When the next round can start, or an end has to be reported.

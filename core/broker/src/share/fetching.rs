@@ -6,7 +6,7 @@
 //! two fetches never read the same records. A fetch responds in time even if its read waits for the
 //! disk, and leaves that read to a later fetch.
 
-use ottla_machine::Time;
+use ottla_machine::{Time, plant};
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 use ottla_shard::{Answer, BatchRange, PartitionId, Query, RangeRead, ShardCommand};
@@ -16,6 +16,7 @@ use super::failure::{Failure, shard_failure};
 use super::hosted::{Hosted, Reading};
 use super::outbox::Outbox;
 use super::request::{Delivery, Fetch, ShareRequest, ShortRead};
+use super::sessions::Member;
 use super::settings::GroupSettings;
 use super::{Shares, leader_epoch};
 use crate::limits;
@@ -169,6 +170,9 @@ impl Shares {
         };
         fetch.is_reading = false;
         self.runnable.push_back(read.request);
+        if read.leader_epoch != hosted.leader_epoch() {
+            return fetch.candidates.push_back(index);
+        }
         let Answer::Batches { range, visible_end } = answer else {
             return fetch.fail(hosted.id, shard_failure(answer));
         };
@@ -199,14 +203,8 @@ impl Shares {
             }
         }
         let has_skipped = !range.skipped.is_empty();
-        let demand = Demand {
-            member: member.id.clone(),
-            max_records: fetch.limits.max_records,
-            mode: fetch.limits.mode,
-        };
-        if let Some(delivery) = acquire(now, hosted, demand, &read, range) {
-            fetch.deliver(now, hosted.id, delivery);
-            self.sessions.on_served(member, hosted.id);
+        if let Some(is_last_attempt) = acquire(now, hosted, (member, fetch), &read, range) {
+            self.sessions.on_served(member, hosted.id, is_last_attempt);
         } else if has_skipped && fetch.skips < limits::SHARE_REREADS {
             // Beyond that limit, only a fetch that still waits is offered the partition again.
             fetch.skips += 1;
@@ -241,6 +239,7 @@ fn try_read(hosted: &mut Hosted, number: u64, fetch: &mut Fetch, outbox: &mut Ou
     outbox.commands.push_back(command);
     hosted.reading = Some(Reading {
         request: number,
+        leader_epoch: hosted.leader_epoch(),
         offsets,
         skips_aborted: hosted.settings.is_read_committed,
     });
@@ -248,13 +247,27 @@ fn try_read(hosted: &mut Hosted, number: u64, fetch: &mut Fetch, outbox: &mut Ou
     true
 }
 
+/// Adds the records of a read to a fetch. If there are any, returns whether it is a last attempt.
 fn acquire(
     now: Time,
     hosted: &mut Hosted,
-    mut demand: Demand,
+    (member, fetch): (&Member, &mut Fetch),
     read: &Reading,
     range: BatchRange,
-) -> Option<Delivery> {
+) -> Option<bool> {
+    if range
+        .skipped
+        .first()
+        .is_some_and(|it| it.start == read.offsets.start)
+    {
+        hosted.check_log_start(now);
+    }
+    let mut demand = Demand {
+        member: member.id.clone(),
+        max_records: fetch.limits.max_records,
+        mode: fetch.limits.mode,
+    };
+    let switch = hosted.switch;
     let settings = hosted.settings.partition;
     let partition = hosted.partition_mut()?;
     // Records that were released during the read must not add to the excess over the limit.
@@ -265,9 +278,22 @@ fn acquire(
     for offsets in range.skipped {
         partition.skip(offsets);
     }
+    let is_last_attempt = partition.is_last_attempt_next(range.offsets.clone(), &settings);
+    plant!(switch, "share-last-attempt-not-alone" => let is_last_attempt = false);
+    if is_last_attempt {
+        fetch.acquire_no_more();
+        if fetch.has_records() {
+            // The session's next fetch continues with this partition.
+            return None;
+        }
+    }
     let acquired = partition.acquire(now, &demand, range.offsets, &settings);
+    if acquired.is_empty() {
+        return None;
+    }
     let records = range.records;
-    (!acquired.is_empty()).then_some(Delivery { acquired, records })
+    fetch.deliver(now, hosted.id, Delivery { acquired, records });
+    Some(is_last_attempt)
 }
 
 fn too_many_partitions() -> Failure {

@@ -7,23 +7,24 @@
 //! | Loading | it has none | Resetting |
 //! | Resetting | the shard has found the offset | Active; it serves once that has committed |
 //! | Active | revalidation finds other state | Unloaded |
-//! | any | a load or a write fails, or the leader epoch ends | Unloaded |
+//! | any | a load or a write fails, or another broker may have led | Unloaded |
 //!
 //! Nothing notifies the leader when an administrator alters or deletes offsets. It therefore
 //! revalidates its state before it serves a new member, and when it has not written for a while.
+//! Likewise, it looks up the log start offset periodically while records are in flight.
 //!
 //! Unloading drops all locks, and fails the acknowledgements that have not committed. At most one
-//! call to the share coordinator and one shard query are in flight.
+//! call to the share coordinator and one read are in flight.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_coordinator::share::{Operation, Request, Response, SharePartitionKey};
-use ottla_machine::{LeaderEpoch, Now, Offset, Switch, Time, plant, quoted};
+use ottla_machine::{LeaderEpoch, Now, Offset, Switch, Ticket, Time, plant, quoted};
 use ottla_protocol::ErrorCode;
 use ottla_shard::{Answer, Isolation, PartitionId, Query, ShardCommand, Source};
-use ottla_share::{Acknowledgement, SharePartition, WriteNumber};
+use ottla_share::{Acknowledgement, Lock, SharePartition, WriteNumber};
 
 use super::failure::{Failure, not_acquired, rejection, shard_failure};
 use super::outbox::{Handle, Outbox};
@@ -58,6 +59,16 @@ struct Active {
     /// Whether a start offset has committed.
     is_initialized: bool,
     call: Option<Call>,
+    /// When to look up the log start offset, or `None` during that lookup.
+    next_lookup: Option<Time>,
+}
+
+impl Active {
+    /// Without records in flight, the next read finds the log start offset.
+    fn lookup_at(&self) -> Option<Time> {
+        let has_records = self.partition.start_offset() < self.partition.end_offset();
+        self.next_lookup.filter(|_| has_records)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +82,7 @@ enum Call {
 pub(super) struct Reading {
     /// The request that it is for.
     pub request: u64,
+    pub leader_epoch: LeaderEpoch,
     pub offsets: Range<Offset>,
     pub skips_aborted: bool,
 }
@@ -104,7 +116,7 @@ pub(super) struct Hosted {
     validated_at: Time,
     /// The end of the backoff after a failed load or revalidation.
     retry_at: Option<Time>,
-    switch: Switch,
+    pub switch: Switch,
 }
 
 impl Hosted {
@@ -135,6 +147,17 @@ impl Hosted {
             retry_at: None,
             switch,
         }
+    }
+
+    pub fn partition(&self) -> Option<&SharePartition> {
+        match &self.stage {
+            Stage::Active(active) => Some(&active.partition),
+            _ => None,
+        }
+    }
+
+    pub fn locks(&self) -> impl Iterator<Item = &Lock> {
+        self.partition().into_iter().flat_map(SharePartition::locks)
     }
 
     pub fn partition_mut(&mut self) -> Option<&mut SharePartition> {
@@ -180,13 +203,6 @@ impl Hosted {
         Ok(must_wait)
     }
 
-    pub fn release_member(&mut self, member: &str) {
-        let settings = self.settings.partition;
-        if let Some(partition) = self.partition_mut() {
-            partition.release_member(member, &settings);
-        }
-    }
-
     pub fn on_dead_lettered(&mut self, offsets: Range<Offset>) {
         if let Some(partition) = self.partition_mut() {
             partition.on_dead_lettered(offsets);
@@ -198,11 +214,15 @@ impl Hosted {
         self.fetches.insert(request);
         self.last_fetch = now;
         // A member can rejoin its group after a reset without changing its session.
+        self.revalidate_if_due(now);
+        self.needs_revalidation || self.is_unloaded()
+    }
+
+    fn revalidate_if_due(&mut self, now: Time) {
         let is_due = self.validated_at.after_ms(limits::SHARE_REVALIDATION_MS) <= now;
         if is_due && matches!(&self.stage, Stage::Active(it) if it.call.is_none()) {
             self.revalidate();
         }
-        self.needs_revalidation || self.is_unloaded()
     }
 
     pub fn revalidate(&mut self) {
@@ -218,7 +238,12 @@ impl Hosted {
     ) {
         // The isolation level may have changed.
         (self.settings, self.visible_end) = (settings, None);
-        if self.epoch != epoch {
+        // A change of replicas starts the next epoch with the same leader.
+        let has_stayed = matches!((&self.epoch, &epoch), (Ok(old), Ok(new))
+            if old.0.checked_add(1) == Some(new.0));
+        if has_stayed && self.partition().is_some() {
+            self.epoch = epoch;
+        } else if self.epoch != epoch {
             // Even if this broker leads again, another one may have led in between.
             self.failure = epoch.clone().err();
             self.epoch = epoch;
@@ -248,19 +273,28 @@ impl Hosted {
         }
     }
 
-    /// Expires locks, and issues the next call and the dead letters that are due.
+    /// Issues the next call, and the lookup and the dead letters that are due.
     pub fn settle(&mut self, now: Time, outbox: &mut Outbox) {
         self.retry_at.take_if(|at| *at <= now);
         let Ok(leader_epoch) = self.epoch else {
             return;
         };
+        if let Stage::Active(active) = &mut self.stage
+            && active.lookup_at().is_some_and(|at| at <= now)
+        {
+            active.next_lookup = None;
+            // Dead letters are retried without any fetch, and their group may have been deleted.
+            if 0 < active.partition.archiving_count() {
+                self.revalidate_if_due(now);
+            }
+            self.list_offset(self.handle.log_start_ticket(), EARLIEST, outbox);
+        }
         let operation = match &mut self.stage {
             Stage::Unloaded if self.retry_at.is_none() && !self.fetches.is_empty() => {
                 self.stage = Stage::Loading;
                 Operation::Read { leader_epoch }
             }
             Stage::Active(active) => {
-                active.partition.on_time(now, &self.settings.partition);
                 for letter in active.partition.take_dead_letters() {
                     let letter = (self.handle, self.group.clone(), self.id, letter);
                     outbox.dead_letters.push_back(letter);
@@ -315,7 +349,8 @@ impl Hosted {
                     latest,
                 };
                 let is_earliest = self.settings.reset == OffsetReset::Earliest;
-                self.list_offset(if is_earliest { EARLIEST } else { LATEST }, outbox);
+                let timestamp = if is_earliest { EARLIEST } else { LATEST };
+                self.list_offset(self.handle.ticket(), timestamp, outbox);
             }
             Err(failure) => {
                 self.warn("load", &failure, outbox);
@@ -380,15 +415,32 @@ impl Hosted {
         ));
     }
 
-    fn list_offset(&self, timestamp: i64, outbox: &mut Outbox) {
+    fn list_offset(&self, ticket: Ticket, timestamp: i64, outbox: &mut Outbox) {
         let query = Query::ListOffset {
             current_leader_epoch: self.leader_epoch(),
             timestamp,
             isolation: Isolation::ReadUncommitted,
             source: Source::Leader,
         };
-        let command = ShardCommand::Query(self.handle.ticket(), self.id, query);
+        let command = ShardCommand::Query(ticket, self.id, query);
         outbox.commands.push_back(command);
+    }
+
+    /// Brings the next lookup of the log start offset forward.
+    pub fn check_log_start(&mut self, now: Time) {
+        if let Stage::Active(active) = &mut self.stage {
+            active.next_lookup = active.next_lookup.min(Some(now));
+        }
+    }
+
+    /// Handles a lookup of the log start offset. If the log is unavailable, reads report that.
+    pub fn on_log_start(&mut self, now: Time, answer: &Answer) {
+        if let Stage::Active(active) = &mut self.stage {
+            active.next_lookup = Some(now.after_ms(limits::SHARE_LOG_START_MS));
+            if let Answer::Offset { offset, .. } = answer {
+                active.partition.on_log_start(*offset);
+            }
+        }
     }
 
     /// Handles an offset lookup for `share.auto.offset.reset`.
@@ -409,7 +461,8 @@ impl Hosted {
             // The end is looked up first, so that no record can fall between the two lookups.
             (OffsetReset::ByDuration(age_ms), None) => {
                 *latest = Some(offset);
-                return self.list_offset(now.wall.0.saturating_sub(age_ms).max(0), outbox);
+                let timestamp = now.wall.0.saturating_sub(age_ms).max(0);
+                return self.list_offset(self.handle.ticket(), timestamp, outbox);
             }
             (_, Some(latest)) if offset < Offset(0) => latest,
             _ => offset,
@@ -430,6 +483,7 @@ impl Hosted {
             stored_count: -1,
             is_initialized: Offset(0) <= stored_start,
             call: None,
+            next_lookup: Some(Time::ZERO),
         }));
     }
 
@@ -444,11 +498,11 @@ impl Hosted {
     }
 
     pub fn deadline(&self) -> Option<Time> {
-        let expiry = match &self.stage {
-            Stage::Active(active) if self.epoch.is_ok() => active.partition.deadline(),
-            _ => None,
+        let timers = match &self.stage {
+            Stage::Active(it) if self.epoch.is_ok() => [it.partition.deadline(), it.lookup_at()],
+            _ => [None, None],
         };
-        expiry.into_iter().chain(self.retry_at).min()
+        timers.into_iter().flatten().chain(self.retry_at).min()
     }
 
     pub fn check(&self) {

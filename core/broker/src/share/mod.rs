@@ -10,6 +10,7 @@
 //! | `table` | All share partitions, with their timers. |
 //! | `request` | A request in progress. |
 //! | `fetching` | Matches waiting fetches with share partitions. |
+//! | `attempts` | Decides whether an unacknowledged delivery counts. |
 //!
 //! The inputs are validated requests, shard replies, results of the share coordinator, and images.
 //! The outputs are queued in the [`Outbox`], and `api/share_progress.rs` delivers them.
@@ -22,6 +23,7 @@
 //! - Fairness: the fetch that has waited longest gets a partition's next records, and a session's
 //!   next fetch starts after the partition that last had records.
 
+mod attempts;
 mod failure;
 mod fetching;
 mod hosted;
@@ -44,6 +46,7 @@ use ottla_protocol::ErrorCode;
 use ottla_shard::{Answer, PartitionId, WatchKey};
 use ottla_share::Acknowledgement;
 
+pub(crate) use self::attempts::ClosedBy;
 pub(crate) use self::failure::Failure;
 pub(crate) use self::outbox::{Handle, Outbox};
 pub(crate) use self::request::{Delivery, Fetch, FetchLimits, ShareRequest};
@@ -52,6 +55,7 @@ pub(crate) use self::sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member, SessionId};
 use self::settings::GroupSettings;
 use self::table::Table;
 use crate::config::BrokerConfig;
+use crate::connections::Connections;
 use crate::limits;
 
 /// The share groups' state on a partition leader.
@@ -121,6 +125,13 @@ impl Shares {
             request.uncommitted += usize::from(result == Ok(true));
             request.acknowledged.insert(id, result.map(drop));
         }
+        if let Some(fetch) = &mut request.fetch
+            && self.last_attempt(&request.member).is_some()
+        {
+            fetch.acquire_no_more();
+            let soon = now.after_ms(limits::SHARE_LAST_ATTEMPT_WAIT_MS);
+            request.until = request.until.min(Some(soon));
+        }
         if let Some(conn) = request.call.reply_to.conn() {
             self.by_connection.insert((conn, number));
         }
@@ -137,26 +148,6 @@ impl Shares {
         }
     }
 
-    /// Ends a member's session, and releases its records.
-    pub fn close_session(&mut self, member: &Member) {
-        self.sessions.remove(member);
-        for index in self.table.of_group(&member.group) {
-            self.table.touch(index).release_member(&member.id);
-        }
-    }
-
-    /// Cancels the requests of a closed connection, and ends the sessions that it opened.
-    pub fn on_closed(&mut self, conn: Conn) {
-        while let Some(&(_, number)) =
-            (self.by_connection.range((conn, 0)..=(conn, u64::MAX))).next()
-        {
-            self.remove(number);
-        }
-        for member in self.sessions.opened_on(conn) {
-            self.close_session(&member);
-        }
-    }
-
     /// Ends all waits for records, so that shutdown waits only for acknowledgements.
     pub fn stop(&mut self) {
         for (number, request) in &mut self.requests {
@@ -165,7 +156,7 @@ impl Shares {
         }
     }
 
-    /// Applies changed group configs, and unloads the share partitions whose leader epoch is over.
+    /// Applies changed group configs, and unloads the share partitions whose leader has changed.
     pub fn on_image(&mut self, image: &Image) {
         for group in self.table.groups() {
             let settings = GroupSettings::of(&self.statics, image, &group);
@@ -185,6 +176,9 @@ impl Shares {
         let Some(hosted) = self.table.current(Handle { index, generation }) else {
             return;
         };
+        if ticket == hosted.handle.log_start_ticket() {
+            return hosted.on_log_start(now.mono, &answer);
+        }
         match hosted.reading.take() {
             Some(read) => self.on_read(now.mono, index, read, answer),
             None => hosted.on_offset(now, answer, &mut self.outbox),
@@ -213,18 +207,27 @@ impl Shares {
         }
     }
 
-    /// Expires the locks that are due by `time`, which may be in the future.
-    pub fn expire_locks(&mut self, time: Time) {
-        for group in self.table.groups() {
-            for index in self.table.of_group(&group) {
-                self.table.touch(index).expire_locks(time);
-            }
-        }
+    /// Whether a share partition still waits for the dead letters that it has requested.
+    pub fn awaits_dead_letters(&self, handle: Handle, offsets: &Range<Offset>) -> bool {
+        let hosted = self
+            .table
+            .is_current(handle)
+            .then(|| self.table.get(handle.index));
+        let partition = hosted.and_then(|it| it.partition());
+        partition.is_some_and(|it| it.start_offset() < offsets.end)
     }
 
-    /// Handles expired locks, backoffs and fetches.
-    pub fn on_time(&mut self, now: Time) {
-        self.table.on_time(now);
+    /// The number of records that wait for their dead letters.
+    pub fn archiving_count(&self) -> i64 {
+        let partitions = self.table.iter().filter_map(|it| it.partition());
+        partitions.map(|it| it.archiving_count()).sum()
+    }
+
+    /// Handles expired locks, backoffs and fetches. Locks expire only here, after a turn's input, so
+    /// that a broker that was paused first reads the acknowledgements in its sockets.
+    pub fn on_time(&mut self, now: Time, connections: &Connections) {
+        let due = self.table.on_time(now);
+        self.expire_locks_of(&due, now, connections);
         while let Some(number) = self.deadlines.due(now) {
             let Some(request) = self.requests.get_mut(&number) else {
                 continue;

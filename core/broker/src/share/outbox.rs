@@ -29,12 +29,20 @@ impl Handle {
         Handle { index, generation }
     }
 
-    /// The ticket of its shard queries, of which one is in flight at a time.
+    /// The ticket of its reads and offset resets, of which one is in flight at a time.
     pub fn ticket(self) -> Ticket {
         Ticket {
             request: Waiter::Share(self.index).request(),
             generation: self.generation,
             slot: 0,
+        }
+    }
+
+    /// The ticket of its lookups of the log start offset.
+    pub fn log_start_ticket(self) -> Ticket {
+        Ticket {
+            slot: 1,
+            ..self.ticket()
         }
     }
 

@@ -149,6 +149,10 @@ impl Fetch {
         self.waive_min_bytes();
     }
 
+    pub(super) fn acquire_no_more(&mut self) {
+        self.limits.max_records = 0;
+    }
+
     /// Records the error of a registered partition, unless that has a result.
     pub(super) fn fail(&mut self, id: PartitionId, failure: Failure) {
         self.results.entry(id).or_insert_with(|| {

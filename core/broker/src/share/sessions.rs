@@ -45,6 +45,8 @@ struct Session {
     partitions: BTreeSet<PartitionId>,
     /// The partition that most recently had records for the member.
     last_served: Option<PartitionId>,
+    /// Whether that delivery was a last attempt.
+    was_last_attempt: bool,
 }
 
 /// All share sessions.
@@ -70,7 +72,7 @@ impl ShareSessions {
     }
 
     /// Opens a session without partitions, in place of the member's previous one.
-    pub fn open(&mut self, member: &Member, conn: Conn) -> Result<SessionId, Failure> {
+    pub(super) fn open(&mut self, member: &Member, conn: Conn) -> Result<SessionId, Failure> {
         self.remove(member);
         if self.max_sessions <= self.sessions.len() {
             let message = format!(
@@ -88,6 +90,7 @@ impl ShareSessions {
             epoch: 1,
             partitions: BTreeSet::new(),
             last_served: None,
+            was_last_attempt: false,
         };
         self.sessions.insert(member.clone(), session);
         self.by_connection.insert((conn, id), member.clone());
@@ -149,10 +152,21 @@ impl ShareSessions {
         later.chain(all.range(..=last)).copied().collect()
     }
 
-    pub(super) fn on_served(&mut self, member: &Member, id: PartitionId) {
+    pub(super) fn on_served(&mut self, member: &Member, id: PartitionId, is_last_attempt: bool) {
         if let Some(session) = self.sessions.get_mut(member) {
             session.last_served = Some(id);
+            session.was_last_attempt = is_last_attempt;
         }
+    }
+
+    /// The partition of a member's latest delivery, if that was a last attempt.
+    pub(super) fn last_attempt(&self, member: &Member) -> Option<PartitionId> {
+        let session = self.sessions.get(member)?;
+        session.last_served.filter(|_| session.was_last_attempt)
+    }
+
+    pub(super) fn connection(&self, member: &Member) -> Option<Conn> {
+        self.sessions.get(member).map(|it| it.conn)
     }
 
     pub(super) fn is_open(&self, member: &Member, id: SessionId) -> bool {

@@ -89,8 +89,12 @@ impl Table {
 
     /// Like [`Table::touch`], unless the share partition has been unloaded since.
     pub fn current(&mut self, handle: Handle) -> Option<&mut Hosted> {
-        let entry = self.entries.get(handle.index as usize)?;
-        (entry.hosted.handle == handle).then(|| self.touch(handle.index))
+        self.is_current(handle).then(|| self.touch(handle.index))
+    }
+
+    pub fn is_current(&self, handle: Handle) -> bool {
+        let entry = self.entries.get(handle.index as usize);
+        entry.is_some_and(|it| it.hosted.handle == handle)
     }
 
     pub fn take_dirty(&mut self) -> Option<u32> {
@@ -132,11 +136,15 @@ impl Table {
         }
     }
 
-    pub fn on_time(&mut self, now: Time) {
+    /// Marks the share partitions whose timers are due as dirty, and returns them.
+    pub fn on_time(&mut self, now: Time) -> Vec<u32> {
+        let mut due = Vec::new();
         while let Some(index) = self.timers.due(now) {
             self.entries[index as usize].timer = None;
             self.touch(index);
+            due.push(index);
         }
+        due
     }
 
     pub fn deadline(&self) -> Option<Time> {

@@ -62,12 +62,14 @@ impl Harness {
             delivery_count: 2,
             cause,
         };
-        (context.calls.dead_letters).add(self.now.mono, 0, source, letter);
+        (context.calls.dead_letters).add(0, source, letter);
     }
 
     fn start_round(&mut self, after_ms: i64) {
         self.now.mono = self.now.mono.after_ms(after_ms);
-        dead_letters::send(&mut self.front.context, self.now);
+        let context = &mut self.front.context;
+        let source = context.calls.dead_letters.start_round(self.now.mono);
+        dead_letters::read(context, self.now, source.expect("a round is due"));
     }
 
     /// Responds to the extraction in progress with values of these lengths.
@@ -84,11 +86,18 @@ impl Harness {
         let (records, next) = (records.collect(), Offset(next));
         self.tell(vec![ShardReply::Extracted(
             number,
-            Ok(Extracted { records, next }),
+            Ok(Extracted {
+                records,
+                omitted: Vec::new(),
+                next,
+            }),
         )]);
     }
 
     fn produced(&mut self) -> Option<(RequestId, Vec<Shown>)> {
+        if !self.front.context.shard_commands.is_empty() {
+            self.extracted(&Vec::from_iter((0..600).map(|offset| (offset, 1))), 600);
+        }
         let (to, id, request) = self.front.context.calls.others.pop_front()?;
         let PartitionRequest::Produce(_, partition, batch) = request else {
             panic!("{request:?}");
@@ -178,7 +187,7 @@ fn large_range_takes_several_batches() {
 }
 
 #[test]
-fn copies_fit_the_topics_size_limit_and_missing_records_get_headers() {
+fn copies_fit_the_topics_size_limit_and_offsets_without_records_are_skipped() {
     let mut harness = Harness::with_dead_letters();
     harness.set_dlq(GROUP, "g", "copy.record.enable", "true");
     harness.set_config(TOPIC, "dlq.t", "max.message.bytes", "1000");
@@ -186,7 +195,7 @@ fn copies_fit_the_topics_size_limit_and_missing_records_get_headers() {
     for (values, next, expected) in [
         (&[(0, 600), (1, 400)][..], 2, &[Some(600)][..]),
         (&[(1, 400)], 2, &[Some(400)]),
-        (&[(2, 990), (4, 1)], 7, &[None, None, Some(1)]),
+        (&[(2, 990), (4, 1)], 7, &[None, Some(1)]),
     ] {
         harness.start_round(0);
         harness.extracted(values, next);
@@ -198,7 +207,7 @@ fn copies_fit_the_topics_size_limit_and_missing_records_get_headers() {
 }
 
 #[test]
-fn invalid_target_drops_the_dead_letters_with_a_warning() {
+fn invalid_target_is_retried_with_a_warning() {
     for (name, why) in [
         ("__consumer_offsets", "is not a valid"),
         ("t", "does not start with"),
@@ -210,7 +219,8 @@ fn invalid_target_drops_the_dead_letters_with_a_warning() {
         harness.set_dlq(GROUP, "g", "topic.name", name);
         harness.reject(0..1, Cause::Rejected);
         harness.start_round(0);
-        assert_eq!(harness.ended_letters().len(), 1);
+        harness.start_round(limits::DEAD_LETTER_WARNING_MS);
+        assert_eq!(harness.ended_letters(), []);
         assert!(
             harness.has_warned(why) && harness.produced().is_none(),
             "{name}"
@@ -231,15 +241,37 @@ fn missing_topic_is_created_if_the_cluster_allows_it() {
 }
 
 #[test]
-fn failing_topic_is_retried_until_the_time_limit() {
+fn failing_topic_is_retried_until_it_accepts_the_dead_letters() {
     let mut harness = Harness::with_dead_letters();
     harness.reject(0..1, Cause::Rejected);
-    for _ in 0..limits::DEAD_LETTER_RETRY_MS / 1_000 {
+    for error in [
+        ErrorCode::NotEnoughReplicas,
+        ErrorCode::InvalidRecord,
+        ErrorCode::None,
+    ] {
         assert_eq!(harness.ended_letters(), []);
-        harness.start_round(1_000);
-        let (id, _) = harness.produced().expect("another attempt");
-        harness.front.on_called(harness.now, id, None);
+        harness.start_round(3_600_000);
+        assert_eq!(harness.acknowledge_letters(error).len(), 1);
     }
     assert_eq!(harness.ended_letters().len(), 1);
-    assert!(harness.has_warned("without dead letters: producing failed"));
+    assert!(harness.has_warned("the dead letters of t-3: producing failed"));
+}
+
+#[test]
+fn offsets_without_records_get_no_dead_letters_even_without_copies() {
+    let mut harness = Harness::with_dead_letters();
+    harness.reject(0..3, Cause::Rejected);
+    harness.start_round(0);
+    harness.extracted(&[], 3);
+    assert!(harness.produced().is_none());
+    assert_eq!(harness.ended_letters().len(), 1);
+}
+
+#[test]
+fn request_of_an_unloaded_share_partition_is_not_retried() {
+    let mut harness = Harness::with_dead_letters();
+    harness.reject(0..1, Cause::Rejected);
+    dead_letters::send(&mut harness.front.context, harness.now);
+    assert!(harness.produced().is_none());
+    assert_eq!(harness.ended_letters().len(), 1);
 }

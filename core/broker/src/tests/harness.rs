@@ -8,8 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_controller::{Request, Response};
 use ottla_machine::{
-    CloseMode, Conn, Dir, Effect, Effects, LeaderEpoch, Now, Offset, Part, Parts, Peer, Rng,
-    Switch, Ticket, Time, WallMs, Want,
+    CloseMode, CloseReason, Conn, Dir, Effect, Effects, LeaderEpoch, Now, Offset, Part, Parts,
+    Peer, Rng, Switch, Ticket, Time, WallMs, Want,
 };
 use ottla_metadata::ImageBuilder;
 use ottla_metadata::config::StaticConfig;
@@ -285,7 +285,7 @@ impl Harness {
 
     /// Closes a connection from the client side.
     pub fn hang_up(&mut self, conn: Conn) {
-        self.front.on_closed(conn);
+        self.front.on_closed(conn, CloseReason::Eof);
         self.clients.remove(&conn);
         self.turn();
     }
@@ -423,7 +423,7 @@ impl Harness {
                     let is_draining = |how| client.stuffed && how == CloseMode::Drained;
                     assert!(client.closed.is_none_or(is_draining), "closed once");
                     if !is_draining(how) {
-                        self.front.on_closed(conn);
+                        self.front.on_closed(conn, CloseReason::Requested);
                     }
                     client.closed = Some(how);
                 }

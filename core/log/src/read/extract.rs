@@ -34,8 +34,9 @@ pub struct ExtractedRecord {
 pub struct Extracted {
     /// The records, in offset order.
     pub records: Vec<ExtractedRecord>,
-    /// The offset from which to continue. A selected record below it that is not in `records` was
-    /// deleted, or is too large or corrupt.
+    /// The offsets of records that are too large, and of corrupt batches.
+    pub omitted: Vec<Range<Offset>>,
+    /// The offset from which to continue. All other selected offsets below it have no record.
     pub next: Offset,
 }
 
@@ -60,7 +61,12 @@ pub(crate) fn extract(batches: &[u8], selection: &Selection) -> Extracted {
     for batch in Batches::new(batches).map_while(Result::ok) {
         let header = *batch.header();
         extracted.next = Offset(header.next_offset());
-        if header.is_control() || !selection.overlaps(&batch) || !batch.crc_is_right() {
+        if header.is_control() || !selection.overlaps(&batch) {
+            continue;
+        }
+        let offsets = Offset(header.base_offset)..extracted.next;
+        if !batch.crc_is_right() {
+            extracted.omitted.push(offsets);
             continue;
         }
         let stream = batch.stream(decompression_limit(header.size()));
@@ -68,7 +74,11 @@ pub(crate) fn extract(batches: &[u8], selection: &Selection) -> Extracted {
             records.each(|record| {
                 let offset = Offset(header.offset_of(record));
                 let size = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
-                if !selection.contains(offset) || size > selection.max_bytes {
+                if !selection.contains(offset) {
+                    return ControlFlow::Continue(());
+                }
+                if size > selection.max_bytes {
+                    extracted.omitted.push(offset..offset.plus(1));
                     return ControlFlow::Continue(());
                 }
                 if size > left {
@@ -83,6 +93,9 @@ pub(crate) fn extract(batches: &[u8], selection: &Selection) -> Extracted {
                 ControlFlow::Continue(())
             })
         });
+        extracted
+            .omitted
+            .extend(stopped.is_err().then_some(offsets));
         if let Ok(Some(offset)) = stopped {
             extracted.next = offset;
             break;

@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::world::{Setting, World, batch, partition};
 
 impl World {
-    /// The offsets and values of the extracted records, and the next offset.
+    /// The offsets and values of the extracted records, the omitted ones, and the next offset.
     fn extract(&mut self, ranges: &[(i64, i64)], max_bytes: usize) -> (String, i64) {
         let offsets = ranges.iter().map(|it| Offset(it.0)..Offset(it.1)).collect();
         let selection = Selection { offsets, max_bytes };
@@ -22,6 +22,8 @@ impl World {
             let value = String::from_utf8_lossy(it.value.as_ref().expect("a value"));
             format!("{}={value}", it.offset)
         });
+        let omitted = extracted.omitted.iter().map(|it| format!("({})", it.start));
+        let records = records.chain(omitted);
         (records.collect::<Vec<_>>().join(" "), extracted.next.0)
     }
 }
@@ -44,7 +46,7 @@ fn selected_records_are_extracted_within_the_size_limit() {
     for _from in ["memory", "disk"] {
         let all = world.extract(&[(1, 3), (4, 5)], 100);
         assert_eq!(all, ("1=b 2=too large 4=e".into(), 6));
-        assert_eq!(world.extract(&[(1, 6)], 8), ("1=b 3=d".into(), 4));
+        assert_eq!(world.extract(&[(1, 6)], 8), ("1=b 3=d (2)".into(), 4));
         let (media, cluster) = world.killed();
         world = World::over(media, cluster, Setting::seed(3)).up();
     }

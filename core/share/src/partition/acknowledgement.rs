@@ -1,10 +1,12 @@
-//! Ends locks: by acknowledgement, when a member leaves, and by expiry.
+//! Ends locks: by acknowledgement, when a member leaves, by recall and by expiry.
 
 use ottla_machine::{Offset, Time, plant};
 
 use super::SharePartition;
 use crate::ranges::{Delivery, State};
-use crate::{AcknowledgeError, AcknowledgeType, Acknowledgement, Cause, Settings, WriteNumber};
+use crate::{
+    AcknowledgeError, AcknowledgeType, Acknowledgement, Cause, Lock, Settings, WriteNumber,
+};
 
 impl SharePartition {
     /// Applies all of a member's acknowledgements, or none. They must be in offset order. Offsets
@@ -26,10 +28,10 @@ impl SharePartition {
             self.ranges.update(offsets.clone(), |it| match kind {
                 AcknowledgeType::Gap => it.change(State::Archived),
                 AcknowledgeType::Accept => it.change(State::Acknowledged),
-                AcknowledgeType::Release => it.change(released(it, settings)),
+                AcknowledgeType::Release => release(it, settings),
                 AcknowledgeType::Reject => it.change(failed(Cause::Rejected, settings)),
                 AcknowledgeType::Renew => {
-                    if let State::Acquired { until, .. } = &mut it.state {
+                    if let State::Acquired(Lock { until, .. }) = &mut it.state {
                         *until = renewed_until;
                     }
                 }
@@ -74,7 +76,7 @@ impl SharePartition {
                 return Err(AcknowledgeError::NeverDelivered(first.max(end)));
             }
             for (part, delivery) in self.ranges.within(first..offsets.end) {
-                let State::Acquired { owner, .. } = &delivery.state else {
+                let State::Acquired(Lock { owner, .. }) = &delivery.state else {
                     return Err(AcknowledgeError::NotAcquired(part.start));
                 };
                 if **owner != *member {
@@ -98,6 +100,25 @@ impl SharePartition {
         });
     }
 
+    /// Takes back all records of a member that the broker has cut off. Their deliveries do not
+    /// count.
+    pub fn recall(&mut self, member: &str) {
+        self.ranges.update_all(|it| {
+            if matches!(&it.state, State::Acquired(lock) if *lock.owner == *member) {
+                it.recall();
+            }
+        });
+    }
+
+    /// Makes sure that a member's last attempt is repeated if it fails. The member keeps its lock.
+    pub fn excuse(&mut self, member: &str) {
+        self.ranges.update_all(|it| {
+            if let State::Acquired(lock) = &mut it.state {
+                lock.is_last_attempt &= *lock.owner != *member;
+            }
+        });
+    }
+
     /// Releases the records whose locks have expired.
     pub fn on_time(&mut self, now: Time, settings: &Settings) {
         if self.next_expiry.is_some_and(|next| next <= now) {
@@ -110,12 +131,12 @@ impl SharePartition {
     fn release(&mut self, settings: &Settings, mut ends: impl FnMut(&str, Time) -> bool) {
         let (mut has_changed, mut next_expiry) = (false, None::<Time>);
         self.ranges.update_all(|it| {
-            let State::Acquired { owner, until } = &it.state else {
+            let State::Acquired(Lock { owner, until, .. }) = &it.state else {
                 return;
             };
             if ends(owner, *until) {
-                it.change(released(it, settings));
-                has_changed = true;
+                release(it, settings);
+                has_changed |= !it.is_acquirable();
             } else {
                 next_expiry = Some(next_expiry.map_or(*until, |next| next.min(*until)));
             }
@@ -127,11 +148,15 @@ impl SharePartition {
     }
 }
 
-/// The state of a record whose delivery has failed.
-fn released(delivery: &Delivery, settings: &Settings) -> State {
-    match delivery.count < settings.delivery_limit {
-        true => State::Available,
-        false => failed(Cause::DeliveryLimit, settings),
+/// Ends a delivery that has failed.
+fn release(delivery: &mut Delivery, settings: &Settings) {
+    if delivery.count < settings.delivery_limit {
+        delivery.change(State::Available);
+    } else if matches!(&delivery.state, State::Acquired(lock) if lock.is_last_attempt) {
+        delivery.change(failed(Cause::DeliveryLimit, settings));
+    } else {
+        // The attempt is excused, or the limit was lowered during the delivery.
+        delivery.recall();
     }
 }
 

@@ -3,6 +3,9 @@
 //! A record that keeps failing may be crashing its consumers, and would take the other records of
 //! its deliveries to the limit with it. From half the delivery limit on, such records are therefore
 //! not mixed with others and each delivery is half as large. The last one has a single record.
+//!
+//! Archived offsets do not count as in flight, because most have no record, and one range of them
+//! can exceed any limit.
 
 use std::ops::Range;
 
@@ -10,7 +13,7 @@ use ottla_machine::{Offset, Time, plant};
 
 use super::SharePartition;
 use crate::ranges::{Delivery, State, len};
-use crate::{AcquireMode, Acquired, Demand, Settings, limits};
+use crate::{AcquireMode, Acquired, Demand, Lock, Settings, limits};
 
 impl SharePartition {
     /// The offsets to read for a member that wants `max_records`, or `None` if the in-flight limit
@@ -47,6 +50,22 @@ impl SharePartition {
         }
     }
 
+    /// Moves the start offset to the log start offset. Locks on deleted records end, and their
+    /// owners' acknowledgements are ignored.
+    pub fn on_log_start(&mut self, log_start: Offset) {
+        let deleted = self.ranges.start()..log_start;
+        if !deleted.is_empty() {
+            self.ranges.update(deleted, |it| it.change(State::Archived));
+            self.on_changed();
+        }
+    }
+
+    /// Whether [`SharePartition::acquire`] would start a record's last attempt.
+    pub fn is_last_attempt_next(&self, read: Range<Offset>, settings: &Settings) -> bool {
+        let first = self.ranges.within(read).find(|(_, it)| it.is_acquirable());
+        first.is_some_and(|(_, it)| has_one_attempt_left(it, settings))
+    }
+
     /// Locks records for a member. `read` has the offsets of the complete batches that were read
     /// for [`SharePartition::next_read`], and that the member will receive.
     pub fn acquire(
@@ -61,8 +80,11 @@ impl SharePartition {
         let total: i64 = chosen.iter().map(|it| len(&it.offsets)).sum();
         for acquired in &chosen {
             self.ranges.update(acquired.offsets.clone(), |it| {
-                let owner = demand.member.clone();
-                it.state = State::Acquired { owner, until };
+                it.state = State::Acquired(Lock {
+                    owner: demand.member.clone(),
+                    until,
+                    is_last_attempt: has_one_attempt_left(it, settings),
+                });
                 it.count = acquired.delivery_count;
                 if it.first_size == 0 {
                     it.first_size = u32::try_from(total).unwrap_or(u32::MAX);
@@ -81,7 +103,9 @@ impl SharePartition {
         mode: AcquireMode,
         settings: &Settings,
     ) -> Vec<Acquired> {
-        let offsets = offsets.start..offsets.end.min(self.ranges.start().plus(limits::IN_FLIGHT));
+        let archived = self.ranges.counts().archived;
+        let reach = limits::IN_FLIGHT + (archived - self.ranges.range_count()).max(0);
+        let offsets = offsets.start..offsets.end.min(self.ranges.start().plus(reach));
         let mut chosen = Vec::new();
         let mut left = i64::from(max_records);
         let finishes_batch = mode == AcquireMode::BatchOptimized;
@@ -90,7 +114,7 @@ impl SharePartition {
             (0 < self.ranges.counts().available).then(|| self.ranges.within(offsets.clone()));
         for (part, delivery) in known.into_iter().flatten() {
             let is_acquirable = delivery.is_acquirable();
-            plant!(self.switch, "share-locked-records-acquired-again" => let is_acquirable = is_acquirable || matches!(delivery.state, State::Acquired { .. }));
+            plant!(self.switch, "share-locked-records-acquired-again" => let is_acquirable = is_acquirable || matches!(delivery.state, State::Acquired(_)));
             if !is_acquirable {
                 continue;
             }
@@ -110,7 +134,7 @@ impl SharePartition {
             push(&mut chosen, part.start, size, delivery.count);
         }
         let first = self.ranges.end().max(offsets.start);
-        let in_flight = len(&(self.ranges.start()..first));
+        let in_flight = len(&(self.ranges.start()..first)) - archived;
         let capacity = i64::from(settings.max_in_flight) - in_flight;
         if suspects.is_none() && 0 < capacity && 0 < max_records {
             let most = if finishes_batch {
@@ -139,18 +163,22 @@ fn push(chosen: &mut Vec<Acquired>, first: Offset, size: i64, count: i16) {
     }
 }
 
+fn has_one_attempt_left(delivery: &Delivery, settings: &Settings) -> bool {
+    settings.delivery_limit <= delivery.count.saturating_add(1)
+}
+
 /// The size limit of a delivery with this record, if it has failed often enough to have one.
 fn shrunk_delivery(delivery: &Delivery, settings: &Settings) -> Option<i64> {
     let (count, limit) = (
         i64::from(delivery.count),
         i64::from(settings.delivery_limit),
     );
-    let threshold = ((limit + 1) / 2).max(2);
+    let threshold = (limit + 1) / 2;
     if count < threshold {
         return None;
     }
     let halvings = (count - threshold + 1).min(32);
-    let is_last = limit <= count + 1;
+    let is_last = has_one_attempt_left(delivery, settings);
     let size = i64::from(delivery.first_size) >> halvings;
     Some(if is_last { 1 } else { size.max(1) })
 }

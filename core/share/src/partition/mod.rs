@@ -6,8 +6,8 @@ mod persistence;
 
 use ottla_machine::{Offset, Switch, Time, plant};
 
-use crate::WriteNumber;
 use crate::ranges::{Delivery, Persistence, Ranges, State};
+use crate::{Lock, WriteNumber};
 
 /// The delivery state of one partition for one share group.
 #[derive(Clone, Debug)]
@@ -39,7 +39,8 @@ impl SharePartition {
 
     /// The number of Acknowledged and Archived records at or above the start offset.
     pub fn delivery_complete_count(&self) -> i32 {
-        i32::try_from(self.ranges.counts().complete).unwrap_or(i32::MAX)
+        let counts = self.ranges.counts();
+        i32::try_from(counts.acknowledged + counts.archived).unwrap_or(i32::MAX)
     }
 
     /// The number of records that members have locked.
@@ -47,10 +48,23 @@ impl SharePartition {
         self.ranges.counts().acquired
     }
 
+    /// The number of records that wait for their dead letters.
+    pub fn archiving_count(&self) -> i64 {
+        let counts = self.ranges.counts();
+        counts.archiving + counts.dead_lettering
+    }
+
+    /// The lock of each acquired range.
+    pub fn locks(&self) -> impl Iterator<Item = &Lock> {
+        self.ranges.iter().filter_map(|(_, it)| match &it.state {
+            State::Acquired(lock) => Some(lock),
+            _ => None,
+        })
+    }
+
     /// Whether the share coordinator has everything, so that discarding this loses nothing.
     pub fn is_idle(&self) -> bool {
-        let counts = self.ranges.counts();
-        let in_progress = counts.acquired + counts.archiving + counts.dead_lettering;
+        let in_progress = self.acquired_count() + self.archiving_count();
         in_progress == 0 && self.last_change() == self.committed
     }
 
@@ -84,7 +98,7 @@ impl SharePartition {
                 Persistence::Committed => true,
             };
             assert!(is_tracked, "a write carries the change of {offsets:?}");
-            if let State::Acquired { until, .. } = delivery.state {
+            if let State::Acquired(Lock { until, .. }) = delivery.state {
                 let has_timer = self.next_expiry.is_some_and(|next| next <= until);
                 assert!(has_timer, "the lock of {offsets:?} expires on time");
             }

@@ -157,7 +157,7 @@ impl SharePartition {
         letters
     }
 
-    /// Archives the records of a dead-letter request, whether or not it has succeeded.
+    /// Archives the records of a dead-letter request that has ended.
     pub fn on_dead_lettered(&mut self, offsets: Range<Offset>) {
         self.dead_letters_in_flight -= 1;
         self.ranges.update(offsets, |it| it.change(State::Archived));
@@ -167,7 +167,7 @@ impl SharePartition {
 
 fn stored_state(state: &State) -> RecordState {
     match state {
-        State::Available | State::Acquired { .. } => RecordState::Available,
+        State::Available | State::Acquired(_) => RecordState::Available,
         State::Acknowledged => RecordState::Acknowledged,
         State::Archiving(_) | State::DeadLettering => RecordState::Archiving,
         State::Archived => RecordState::Archived,

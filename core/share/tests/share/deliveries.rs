@@ -131,6 +131,19 @@ fn huge_gap_is_skipped_as_one_range() {
 }
 
 #[test]
+fn offsets_without_records_do_not_count_as_in_flight() {
+    const END: i64 = 1 << 20;
+    let (mut partition, demand) = (empty(), (500, AcquireMode::RecordLimit));
+    acquire(&mut partition, demand, 50);
+    acknowledge(&mut partition, 1, 50, AcknowledgeType::Gap);
+    partition.skip(offsets(50..END));
+    assert_eq!(
+        acquire(&mut partition, demand, 2 * END),
+        [(END, END + 99, 1)]
+    );
+}
+
+#[test]
 fn extreme_stored_state_is_rejected_or_served() {
     let load = |start, end, settings: &Settings| {
         let stored = StateRange {

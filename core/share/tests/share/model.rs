@@ -135,7 +135,9 @@ impl World {
     fn fetch(&mut self, member: &'static str) {
         let max_records = 1 + self.below(20);
         let mode = [AcquireMode::BatchOptimized, AcquireMode::RecordLimit][self.below(2) as usize];
-        let window_end = start(&self.records) + i64::from(self.settings.max_in_flight);
+        let in_flight = self.records.iter().skip_while(|it| it.is_complete());
+        let archived = in_flight.filter(|it| it.state == Archived).count() as i64;
+        let window_end = start(&self.records) + i64::from(self.settings.max_in_flight) + archived;
         let window_end = window_end.max(self.partition.end_offset().0);
         let first = (0..window_end).find(|it| END <= *it || self.is_acquirable(*it));
         let read = self.partition.next_read(max_records as u32, &self.settings);
@@ -172,10 +174,7 @@ impl World {
         assert!(total <= max_records + excess);
         let limit = self.settings.delivery_limit;
         let is_last = acquired.iter().any(|it| it.delivery_count == limit);
-        assert!(
-            !is_last || limit == 2 || total == 1,
-            "a last delivery has one record"
-        );
+        assert!(!is_last || total == 1, "a last delivery has one record");
     }
 
     fn acknowledge(&mut self, member: &'static str) {

@@ -6,6 +6,7 @@ use ottla_record::{Builder, BuilderSettings, RecordHeader};
 use ottla_shard::{Extracted, ExtractedRecord};
 use ottla_share::{Cause, DeadLetter};
 
+use super::target::Target;
 use crate::limits;
 
 /// An upper bound of a record's framing: the lengths of its fields and headers, and its deltas.
@@ -18,29 +19,38 @@ pub(super) struct Origin<'a> {
     pub partition: i32,
 }
 
-/// A batch with at least one dead letter.
+/// The dead letters of one round.
 pub(super) struct DeadLetterBatch {
-    pub bytes: Bytes,
-    /// The source offset after the last one in the batch.
+    /// The record batch, unless none of the offsets has a record.
+    pub bytes: Option<Bytes>,
+    /// The source offset after the last one that it covers.
     pub next: Offset,
     /// The first source offset whose key and value should have been copied, but were not.
     pub first_without_copy: Option<Offset>,
+    /// The first source offset that has no record, and so no dead letter.
+    pub first_without_record: Option<Offset>,
 }
 
-/// Builds a batch from the first of `letters`, of which there must be one. `copies` has their
-/// records if the group asks for those. A record that is missing or too large for `max_bytes` gets
-/// only the headers.
+/// Builds a batch from the first of `letters`, of which there must be one. A record that is
+/// unreadable or too large for the topic gets only the headers.
 pub(super) fn build<'a>(
     timestamp: i64,
     origin: &Origin<'_>,
     letters: impl Iterator<Item = (Offset, &'a DeadLetter)>,
-    copies: Option<&Extracted>,
-    max_bytes: usize,
+    read: &Extracted,
+    target: &Target,
 ) -> DeadLetterBatch {
     let mut builder = Builder::new(BuilderSettings::default());
     let empty_size = builder.size();
-    let (mut next, mut first_without_copy) = (Offset(0), None);
-    for (offset, letter) in letters.take_while(|it| copies.is_none_or(|all| it.0 < all.next)) {
+    let max_bytes = target.max_bytes;
+    let (mut next, mut first_without_copy, mut first_without_record) = (Offset(0), None, None);
+    for (offset, letter) in letters.take_while(|it| it.0 < read.next) {
+        let record = find(read, offset);
+        if record.is_none() && !read.omitted.iter().any(|it| it.contains(&offset)) {
+            first_without_record.get_or_insert(offset);
+            next = offset.plus(1);
+            continue;
+        }
         let values = header_values(origin, offset, letter);
         let headers = values.each_ref().map(|(key, value)| RecordHeader {
             key: key.as_bytes(),
@@ -51,13 +61,13 @@ pub(super) fn build<'a>(
                 .iter()
                 .map(|it| it.0.len() + it.1.len())
                 .sum::<usize>();
-        let copy = copies.and_then(|all| find(all, offset));
+        let copy = record.filter(|_| target.copies_records);
         let copy = copy.filter(|it| empty_size + frame + size_of(it) <= max_bytes);
         let size = builder.size() + frame + copy.map_or(0, size_of);
         if builder.count() > 0 && size > max_bytes.min(limits::DEAD_LETTER_BYTES) {
             break;
         }
-        if copies.is_some() && copy.is_none() {
+        if target.copies_records && copy.is_none() {
             first_without_copy.get_or_insert(offset);
         }
         let key = copy.and_then(|it| it.key.as_deref());
@@ -66,9 +76,10 @@ pub(super) fn build<'a>(
         next = offset.plus(1);
     }
     DeadLetterBatch {
-        bytes: builder.finish(),
+        bytes: (0 < builder.count()).then(|| builder.finish()),
         next,
         first_without_copy,
+        first_without_record,
     }
 }
 

@@ -32,24 +32,21 @@ pub(super) struct Target {
     pub copies_records: bool,
 }
 
-/// The reason why there is no target.
-pub(super) enum NoTarget {
-    /// The configuration forbids producing, for this reason.
-    Invalid(String),
-    /// The topic is being created, or the partition has no leader.
-    Unavailable(&'static str),
-}
-
 /// Resolves the target with Kafka's checks, and starts creating the topic if that is enabled.
+/// Returns `None` if the group no longer has a dead-letter topic, and fails with the reason why
+/// the topic is unavailable.
 pub(super) fn resolve(
     context: &mut RequestContext,
     now: Now,
     (group, source): &Source,
-) -> Result<Target, NoTarget> {
+) -> Result<Option<Target>, String> {
     let (image, config) = (Arc::clone(&context.image), Arc::clone(&context.config));
     let of_group = image.group_config(group, &config.statics);
     let name = of_group.text(TOPIC_NAME).unwrap_or_default();
-    let invalid = |why: &str| NoTarget::Invalid(format!("topic {} {why}", quoted(name)));
+    if name.is_empty() {
+        return Ok(None);
+    }
+    let invalid = |why: &str| format!("topic {} {why}", quoted(name));
     if name.starts_with("__") || !cluster::is_topic_name(name) {
         return Err(invalid(&format!("is not a valid {TOPIC_NAME}")));
     }
@@ -65,7 +62,7 @@ pub(super) fn resolve(
             return Err(invalid(&why));
         }
         create(context, now, name);
-        return Err(NoTarget::Unavailable("the topic could not be created"));
+        return Err(invalid("could not be created"));
     };
     let of_topic = cluster::layers(context, Some(name));
     if !of_topic.is(TOPIC_OPTS_IN) {
@@ -75,8 +72,9 @@ pub(super) fn resolve(
     let partition = image
         .partition(topic.id, index)
         .filter(|it| it.has_leader());
-    let partition = partition.ok_or(NoTarget::Unavailable("the partition has no leader"))?;
-    Ok(Target {
+    let partition =
+        partition.ok_or_else(|| invalid(&format!("has no leader for partition {index}")))?;
+    Ok(Some(Target {
         topic: Arc::clone(&topic.name),
         partition: PartitionId {
             topic_id: topic.id,
@@ -85,7 +83,7 @@ pub(super) fn resolve(
         leader: partition.leader,
         max_bytes: usize::try_from(of_topic.integer("max.message.bytes")).unwrap_or(0),
         copies_records: of_group.is(COPIES_RECORDS),
-    })
+    }))
 }
 
 fn create(context: &mut RequestContext, now: Now, name: &str) {

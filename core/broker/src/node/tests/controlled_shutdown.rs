@@ -26,7 +26,23 @@ impl Two {
     /// Both brokers have a replica of the topic `t`.
     pub fn begin() -> Two {
         let settings = [("broker.session.timeout.ms", "600000")];
-        let mut world = World::with(empty(), 1, starting(&settings, 1)).up();
+        let world = World::with(empty(), 1, starting(&settings, 1)).up();
+        let mut two = Two::join(world);
+        two.world.create(CreatableTopic {
+            name: "t".into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: vec![CreatableReplicaAssignment {
+                partition_index: 0,
+                broker_ids: vec![1, 2],
+            }],
+            ..CreatableTopic::default()
+        });
+        two
+    }
+
+    /// Registers broker 2.
+    pub fn join(mut world: World) -> Two {
         let conn = world.connect_to(CONTROLLER);
         let cluster_id = world.broker.front_mut().context.cluster_id.to_string();
         let request = BrokerRegistrationRequest {
@@ -50,16 +66,6 @@ impl Two {
         let epoch = answer.expect("a response").broker_epoch;
         let mut two = Two { world, epoch };
         two.beat();
-        two.world.create(CreatableTopic {
-            name: "t".into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: vec![CreatableReplicaAssignment {
-                partition_index: 0,
-                broker_ids: vec![1, 2],
-            }],
-            ..CreatableTopic::default()
-        });
         two
     }
 

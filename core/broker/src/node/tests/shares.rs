@@ -1,6 +1,8 @@
 //! ShareFetch and ShareAcknowledge on a whole node, with its log and its share coordinator. The
 //! tests initialize the state of group `g` themselves, so they need no group coordinator.
 
+mod attempts;
+mod dead_letters;
 mod deliveries;
 mod sessions;
 
@@ -232,6 +234,41 @@ impl Queue {
             ..ProduceRequest::default()
         };
         self.call(ApiKey::Produce, |w, v| request.encode(w, v));
+    }
+
+    fn delete_records(&mut self, offset: i64) {
+        use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+        let partitions = vec![DeleteRecordsPartition {
+            partition_index: 0,
+            offset,
+        }];
+        let request = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic {
+                name: "t".into(),
+                partitions,
+            }],
+            timeout_ms: WAIT_MS,
+        };
+        self.call(ApiKey::DeleteRecords, |w, v| request.encode(w, v));
+    }
+
+    fn limit_bytes_per_second(&mut self, value: f64) {
+        use alter_client_quotas_request::{EntityData, EntryData, OpData};
+        let request = AlterClientQuotasRequest {
+            entries: vec![EntryData {
+                entity: vec![EntityData {
+                    entity_type: "client-id".into(),
+                    entity_name: None,
+                }],
+                ops: vec![OpData {
+                    key: "consumer_byte_rate".into(),
+                    value,
+                    remove: false,
+                }],
+            }],
+            validate_only: false,
+        };
+        self.call(ApiKey::AlterClientQuotas, |w, v| request.encode(w, v));
     }
 
     fn join(&mut self, id: &'static str) -> Consumer {

@@ -169,30 +169,63 @@ fn offset_reset_is_applied_once_and_stored_before_any_delivery() {
 
 #[test]
 fn deleted_records_do_not_block_the_start_offset() {
-    use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
     let mut queue = Queue::new(1, &[]);
     let mut a = queue.join("a");
     queue.produce(0, 2);
     queue.fetch(&mut a, &[]);
     queue.produce(0, 8);
-    let partitions = vec![DeleteRecordsPartition {
-        partition_index: 0,
-        offset: 7,
-    }];
-    let request = DeleteRecordsRequest {
-        topics: vec![DeleteRecordsTopic {
-            name: "t".into(),
-            partitions,
-        }],
-        timeout_ms: WAIT_MS,
-    };
-    queue.call(ApiKey::DeleteRecords, |w, v| request.encode(w, v));
+    queue.delete_records(7);
     assert_eq!(
         queue.fetch(&mut a, &[(0, 0, 1, &[RELEASE, ACCEPT])]),
         [(0, 7, 9, 1)]
     );
     assert_eq!(queue.acknowledge(&mut a, &[(0, 8, 8, &[ACCEPT])]), None);
     assert_eq!(queue.stored(), (7, 1));
+}
+
+#[test]
+fn deleting_locked_records_frees_a_full_window() {
+    let mut queue = Queue::new(1, &[]);
+    queue.configure("share.partition.max.record.locks", "100");
+    let (mut a, mut b) = (queue.join("a"), queue.join("b"));
+    (0..3).for_each(|_| queue.produce(0, 100));
+    assert_eq!(queue.fetch(&mut a, &[]), [(0, 0, 99, 1)]);
+    queue.start_fetch(&mut b, &[]);
+    queue.delete_records(290);
+    assert_eq!(queue.finish_fetch(&b).acquired, [(0, 290, 299, 1)]);
+    assert_eq!(queue.stored(), (290, 0));
+    assert_eq!(queue.acknowledge(&mut a, &[(0, 0, 99, &[ACCEPT])]), None);
+}
+
+#[test]
+fn locks_survive_a_reassignment_that_keeps_the_leader() {
+    use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+    let mut queue = Queue::new(1, &[]);
+    queue.world = controlled_shutdown::Two::join(queue.world).world;
+    let (mut a, mut b) = (queue.join("a"), queue.join("b"));
+    queue.produce(0, 2);
+    queue.fetch(&mut a, &[]);
+    for replicas in [Some(vec![1, 2]), None] {
+        let partitions = vec![ReassignablePartition {
+            partition_index: 0,
+            replicas,
+        }];
+        let request = AlterPartitionReassignmentsRequest {
+            topics: vec![ReassignableTopic {
+                name: "t".into(),
+                partitions,
+            }],
+            ..AlterPartitionReassignmentsRequest::default()
+        };
+        queue.call(ApiKey::AlterPartitionReassignments, |w, v| {
+            request.encode(w, v)
+        });
+    }
+    let partition = queue.world.broker.image().partition(queue.topic_id, 0);
+    assert_eq!(partition.expect("it exists").leader_epoch.0, 1);
+    queue.produce(0, 1);
+    assert_eq!(queue.fetch(&mut b, &[]), [(0, 2, 2, 1)]);
+    assert_eq!(queue.acknowledge(&mut a, &[(0, 0, 1, &[ACCEPT])]), None);
 }
 
 #[test]
@@ -220,44 +253,6 @@ fn existing_session_sees_a_reset_that_repeats_the_state_epoch() {
     queue.initialize(1, 2);
     queue.pass_ms(crate::limits::SHARE_REVALIDATION_MS);
     assert_eq!(queue.fetch(&mut a, &[]), [(0, 2, 3, 1)]);
-}
-
-#[test]
-fn rejected_and_exhausted_records_are_archived_after_their_dead_letters() {
-    use create_topics_request::{CreatableTopic, CreatableTopicConfig};
-    let mut queue = Queue::new(1, &[]);
-    let upgrade = UpdateFeaturesRequest {
-        feature_updates: vec![update_features_request::FeatureUpdateKey {
-            feature: "share.version".into(),
-            max_version_level: 2,
-            ..Default::default()
-        }],
-        ..UpdateFeaturesRequest::default()
-    };
-    queue.call(ApiKey::UpdateFeatures, |w, v| upgrade.encode(w, v));
-    let (name, value) = (
-        "errors.deadletterqueue.group.enable".into(),
-        Some("true".into()),
-    );
-    queue.world.create(CreatableTopic {
-        name: "dlq.t".into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        configs: vec![CreatableTopicConfig { name, value }],
-        ..CreatableTopic::default()
-    });
-    queue.configure("errors.deadletterqueue.topic.name", "dlq.t");
-    queue.configure("share.delivery.count.limit", "2");
-    let mut a = queue.join("a");
-    queue.produce(0, 3);
-    queue.fetch(&mut a, &[]);
-    queue.fetch(&mut a, &[(0, 0, 2, &[REJECT, RELEASE, ACCEPT])]);
-    assert_eq!(queue.fetch(&mut a, &[(0, 1, 1, &[RELEASE])]), []);
-    assert_eq!(queue.stored(), (3, 0));
-    queue.topic_id = topic_id(&queue.world, "dlq.t");
-    queue.initialize(1, 0);
-    let mut b = queue.join("b");
-    assert_eq!(queue.fetch(&mut b, &[]), [(0, 0, 1, 1)]);
 }
 
 #[test]

@@ -209,23 +209,8 @@ fn deleting_the_topic_ends_a_waiting_fetch() {
 
 #[test]
 fn throttled_member_acknowledges_but_acquires_nothing() {
-    use alter_client_quotas_request::{EntityData, EntryData, OpData};
     let mut queue = Queue::new(1, &[]);
-    let request = AlterClientQuotasRequest {
-        entries: vec![EntryData {
-            entity: vec![EntityData {
-                entity_type: "client-id".into(),
-                entity_name: None,
-            }],
-            ops: vec![OpData {
-                key: "consumer_byte_rate".into(),
-                value: 100.0,
-                remove: false,
-            }],
-        }],
-        validate_only: false,
-    };
-    queue.call(ApiKey::AlterClientQuotas, |w, v| request.encode(w, v));
+    queue.limit_bytes_per_second(100.0);
     let mut a = queue.join("a");
     (0..2).for_each(|_| queue.produce(0, 50));
     assert_eq!(queue.fetch(&mut a, &[]), [(0, 0, 49, 1)]);
