@@ -120,12 +120,13 @@ impl ShareConsumer {
             });
             let is_poison = mix(offset as u64).is_multiple_of(script.poison.into());
             let (after, kind) = match outcome {
+                // A client may reject a whole range, including its gaps.
+                RecordOutcome::Reject => (after, Acknowledge::Reject),
                 _ if delivery.record(offset).is_none() => (after, Acknowledge::Gap),
                 RecordOutcome::Ignore => continue,
                 _ if is_poison => (after, Acknowledge::Release),
                 RecordOutcome::Accept => (after, Acknowledge::Accept),
                 RecordOutcome::Release => (after, Acknowledge::Release),
-                RecordOutcome::Reject => (after, Acknowledge::Reject),
                 RecordOutcome::Renew => (lock / 2, Acknowledge::Renew),
                 RecordOutcome::AcceptLate => (lock - 20 * MS + after, Acknowledge::Accept),
             };

@@ -4,6 +4,7 @@
 //!
 //! They skip the records of a partition after its deletion or an unclean election.
 
+mod attempts;
 mod dead_letters;
 mod deliveries;
 mod groups;
@@ -27,6 +28,7 @@ use crate::script::share::ShareOperation;
 use crate::script::{MS, Operation, Place, Script};
 use crate::share::{Delivery, SessionRequest, ShareRequest, ShareResponse};
 use crate::share_log::{self, Key};
+use attempts::Attempts;
 use dead_letters::DeadLetters;
 use groups::Groups;
 use locks::Locks;
@@ -36,6 +38,7 @@ use sources::Source;
 
 const STATE: &str = "share-state";
 const DELIVERIES: &str = "share-deliveries";
+const ATTEMPTS: &str = "share-attempts";
 const LOCKS: &str = "share-locks";
 const GROUPS: &str = "share-groups";
 const REPLAY: &str = "share-replay";
@@ -57,6 +60,7 @@ pub struct ShareGroups {
     may_start_late: BTreeSet<Arc<str>>,
     /// The fetches in flight whose broker knew that the group has `read_committed`.
     reads_committed: BTreeSet<u64>,
+    attempts: Attempts,
     locks: Locks,
     groups: Groups,
     replay: Replay,
@@ -74,8 +78,21 @@ fn judged(
 
 impl Oracle for ShareGroups {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        if self.topics.is_empty() {
+            return Ok(());
+        }
+        self.attempts.see(scene, seen);
         match seen {
-            _ if self.topics.is_empty() => {}
+            Seen::Over if sources::is_observed(scene, share_log::TOPIC) => {
+                if let Some((at, (key, offset, count))) = self.attempts.unexplained(scene) {
+                    let name = self.describe(key);
+                    return fired!(
+                        ATTEMPTS,
+                        "{name}: delivery {count} of offset {offset} is stored as failed at {at} ns, \
+                         but no consumer has failed on it"
+                    );
+                }
+            }
             Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
                 return batches
                     .iter()
@@ -90,6 +107,13 @@ impl Oracle for ShareGroups {
                     let source = self.source(*partition);
                     (source.topic, source.created_at) = (Arc::clone(&truth.topic), scene.at);
                 }
+            }
+            Seen::Cluster(ClusterEvent::PartitionChanged {
+                partition,
+                before: Some(before),
+                after,
+            }) if before.leader != after.leader => {
+                self.source(*partition).elected_in = after.leader_epoch.0;
             }
             Seen::Cluster(ClusterEvent::LeaderEstablished(partition))
                 if *self.source(*partition).topic == *share_log::TOPIC =>
@@ -225,8 +249,8 @@ impl ShareGroups {
                 let record = source.records.get(&origin.offset);
                 (&key.0, &source.topic, key.1.index) == (&origin.group, &origin.topic, origin.index)
                     && partition.archiving.contains(&origin.offset)
-                    && (id.is_none()
-                        || record.is_none_or(|it| it.id == id)
+                    && (record.is_some_and(|it| id.is_none() || it.id == id)
+                        || record.is_none() && !sources::is_observed(scene, &source.topic)
                         || sources::truth(scene, key.1).is_none())
             };
             if !self.partitions.iter().any(is_origin)
@@ -277,6 +301,9 @@ impl ShareGroups {
             ),
             Err(what) => (STATE, Err(what)),
         };
+        let failed = partition.unacknowledged.drain(..);
+        let failed = failed.map(|(offset, count)| (scene.at, (key.clone(), offset, count)));
+        self.attempts.failed.extend(failed);
         judged(oracle, || self.describe(&key), result)
     }
 
@@ -376,6 +403,8 @@ impl ShareGroups {
         {
             return fired!(DELIVERIES, "{fetch:?} acquires {records} records");
         }
+        let is_alone = attempts::check_alone(scene, group, parts);
+        judged(ATTEMPTS, || group.to_string(), is_alone)?;
         for delivery in parts {
             let key = (Arc::clone(group), delivery.partition);
             let acks = request
@@ -402,7 +431,7 @@ impl ShareGroups {
                     deliveries::check_confirmed(partition, asked, confirmed).and_then(|()| {
                         deliveries::check_counts(
                             scene,
-                            (group, partition),
+                            (group, partition, &self.sources[&key.1]),
                             (asked, opened_at),
                             delivery,
                         )

@@ -127,12 +127,11 @@ fn configure(stream: &mut Stream, script: &mut Script) {
             stream.within(1, 4).to_string(),
         );
     }
-    if stream.one_in(4) {
-        set(
-            "errors.deadletterqueue.auto.create.topics.enable",
-            true.to_string(),
-        );
-    }
+    // A fault may keep the operator from creating the topic, and its group would then never finish.
+    set(
+        "errors.deadletterqueue.auto.create.topics.enable",
+        true.to_string(),
+    );
     for name in ["max.connections", "message.max.bytes"] {
         script.settings.remove(name);
     }
@@ -337,8 +336,7 @@ impl Generator<'_> {
                 self.stream.coin(),
             ),
         ];
-        let creates = "errors.deadletterqueue.auto.create.topics.enable";
-        if has_dead_letters && !script.settings.contains_key(creates) {
+        if has_dead_letters && !self.stream.one_in(4) {
             let settings = [
                 ("errors.deadletterqueue.group.enable", true.to_string()),
                 ("max.message.bytes", (2 << 20).to_string()),

@@ -1,8 +1,9 @@
 //! The rules for dead letters (`dead-letters`, KIP-1191):
 //!
-//! - A rejected or exhausted record is archived only after its dead letter is committed. As in
-//!   Kafka, the leader may give up on a dead-letter topic that a fault keeps unavailable.
-//! - Only a record that was stored as Archiving gets a dead letter, and a copy has its value.
+//! - A rejected or exhausted record is archived only after its dead letter is committed. The
+//!   exception is a record that the log may no longer have.
+//! - Only a record that was stored as Archiving gets a dead letter, and a copy has its value. An
+//!   offset that never had a record gets none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,12 +15,9 @@ use super::partition::Failed;
 use super::sources::{self, Source};
 use crate::history::RecordId;
 use crate::oracle::Scene;
-use crate::script::{Nanos, SECOND};
+use crate::script::Nanos;
 use crate::share_log::Key;
 use crate::{batch, on_disk};
-
-/// How long a leader tries at least to produce a dead letter.
-const RETRIES_FOR: Nanos = 100 * SECOND;
 
 /// The origin of a dead letter, as its headers state it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,8 +98,6 @@ impl DeadLetters {
             .enabled_at
             .get(&key.0)
             .is_some_and(|at| Some(*at) < failed_after);
-        let may_give_up =
-            |since| since + RETRIES_FOR < scene.at && since < scene.atlas.quiet_since();
         let topic = sources::config(
             scene.observer.image(),
             &key.0,
@@ -109,7 +105,6 @@ impl DeadLetters {
         );
         if !is_due
             || self.committed.contains(&origin)
-            || failed.archiving_since.is_some_and(may_give_up)
             || !topic.is_some_and(|it| sources::is_observed(scene, it))
         {
             return Ok(());

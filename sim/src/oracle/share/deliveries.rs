@@ -2,7 +2,7 @@
 //!
 //! - An acquired offset is committed, and comes with its record unless compaction has removed it.
 //! - Under `read_committed`, no record of an open or aborted transaction is acquired.
-//! - A leader delivers only after it has stored its epoch, which fences its predecessors.
+//! - A leader delivers only after it has stored an epoch that fences its predecessors.
 //! - A delivery count is one more than the stored one, and within the limit.
 //! - A finished record is not delivered again, and a confirmed accept or reject is committed.
 //!
@@ -53,7 +53,7 @@ pub(super) fn check_records(
 /// Compares a delivery with the committed state.
 pub(super) fn check_counts(
     scene: &Scene<'_>,
-    (group, partition): (&str, &SharePartition),
+    (group, partition, source): (&str, &SharePartition, &Source),
     (asked, session_opened_at): (&SentRequest, Nanos),
     delivery: &Delivery,
 ) -> Result<(), String> {
@@ -70,8 +70,7 @@ pub(super) fn check_counts(
     let is_leader = scene
         .observer
         .has_led_since(asked.node, delivery.partition, asked.at);
-    let current = scene.assignment(delivery.partition);
-    let is_unfenced = current.is_some_and(|it| partition.leader_epoch < it.leader_epoch.0);
+    let is_unfenced = partition.leader_epoch < source.elected_in;
     if is_leader && is_unfenced && !delivery.acquired.is_empty() {
         return Err("the leader delivers before it has stored its epoch".to_owned());
     }

@@ -15,6 +15,7 @@ use ottla_machine::NodeId;
 use ottla_protocol::ErrorCode;
 
 use super::partition::SharePartition;
+use super::sources;
 use crate::history::SentRequest;
 use crate::oracle::Scene;
 use crate::script::Nanos;
@@ -155,8 +156,13 @@ impl Locks {
                     .closed_at
                     .is_some_and(|at| at < asked.at)
             };
+            // A last attempt that is repeated leaves no trace in the stored state.
+            let limit = sources::delivery_limits(scene, &key.0).0;
             let closed = locks.extract_if(.., |_, lock| is_closed(lock));
-            check_released(partition, closed.filter(|it| is_current(&it.1, sessions)))?;
+            check_released(
+                partition,
+                closed.filter(|it| is_current(&it.1, sessions) && it.1.delivery_count < limit),
+            )?;
         }
         for (offset, delivery_count) in delivery.offsets() {
             let lock = Lock {

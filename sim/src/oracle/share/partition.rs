@@ -42,6 +42,9 @@ pub(super) struct SharePartition {
     pub history: Vec<(Nanos, i64, i64)>,
     /// When each offset's mark last changed.
     pub marked_at: BTreeMap<i64, Nanos>,
+    /// The offset and number of each delivery that the last change has counted as failed, although
+    /// no consumer has acknowledged its record.
+    pub unacknowledged: Vec<(i64, i16)>,
     /// The offsets that have ever been Archiving.
     pub archiving: BTreeSet<i64>,
     /// When the state was last replaced or deleted.
@@ -179,9 +182,9 @@ impl SharePartition {
     }
 
     fn check_progress(
-        &self,
+        &mut self,
         scene: &Scene<'_>,
-        ((group, partition), source): (&Key, &Source),
+        (key @ (group, partition), source): (&Key, &Source),
         before: &State,
         after: &State,
     ) -> Result<Vec<Failed>, String> {
@@ -197,7 +200,6 @@ impl SharePartition {
             return Err(format!("{after:?} passes the high watermark"));
         }
         let (least, most) = sources::delivery_limits(scene, group);
-        let hides_aborted = sources::reads_committed(scene.observer.image(), group);
         let chooses_start = before.start < 0 && self.may_start_late;
         let first = if chooses_start {
             after.start
@@ -211,11 +213,7 @@ impl SharePartition {
         for (offset, mark) in passed.chain(marked.map(|(offset, mark)| (*offset, Some(*mark)))) {
             let (count, was) = before.mark(offset);
             let is_sent = |kind| self.sent.contains(&(offset, kind));
-            let is_void = source.records.get(&offset).is_none_or(|record| {
-                offset < truth.highest_start
-                    || hides_aborted && record.is_visible == Some(false)
-                    || source.may_be_compacted(scene, offset, record)
-            });
+            let is_void = source.may_be_void(scene, key, offset);
             let has_failed = is_sent(Acknowledge::Reject) || least <= count + 1;
             let is_justified = match (was, mark.map(|it| it.1)) {
                 (ACKNOWLEDGED | ARCHIVED, state) => state.is_none(),
@@ -235,9 +233,17 @@ impl SharePartition {
                     (count, was)
                 ));
             }
+            let ends = [
+                Acknowledge::Accept,
+                Acknowledge::Release,
+                Acknowledge::Reject,
+            ];
+            if was == AVAILABLE && !is_void && !ends.into_iter().any(is_sent) {
+                self.unacknowledged.push((offset, count + 1));
+            }
             let is_accepted = mark.is_none() && is_sent(Acknowledge::Accept);
             let is_archived = mark.is_none_or(|it| it.1 == ARCHIVED);
-            if is_archived && (was == ARCHIVING || was == AVAILABLE && !is_void && !is_accepted) {
+            if is_archived && !is_void && (was == ARCHIVING || was == AVAILABLE && !is_accepted) {
                 let since = self.marked_at.get(&offset).filter(|_| was == ARCHIVING);
                 let archiving_since = since.copied();
                 failed.push(Failed {

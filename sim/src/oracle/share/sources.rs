@@ -10,6 +10,7 @@ use crate::history::{Partition, RecordId};
 use crate::observer::PartitionTruth;
 use crate::oracle::Scene;
 use crate::script::Nanos;
+use crate::share_log::Key;
 
 /// A committed record that is not a control record.
 #[derive(Clone, Debug)]
@@ -27,6 +28,8 @@ pub(super) struct Record {
 pub(super) struct Source {
     pub topic: Arc<str>,
     pub created_at: Nanos,
+    /// The leader epoch in which its leader last changed.
+    pub elected_in: i32,
     pub records: BTreeMap<i64, Record>,
     /// The offsets of each producer's open transaction.
     open: BTreeMap<i64, Vec<i64>>,
@@ -56,6 +59,18 @@ impl Source {
                 self.records.insert(offset, record);
             }
         }
+    }
+
+    /// Whether an offset may have no record that a group could process.
+    pub fn may_be_void(&self, scene: &Scene<'_>, (group, partition): &Key, offset: i64) -> bool {
+        self.records.get(&offset).is_none_or(|record| {
+            scene
+                .truth(*partition)
+                .is_none_or(|it| offset < it.highest_start)
+                || record.is_visible == Some(false)
+                    && reads_committed(scene.observer.image(), group)
+                || self.may_be_compacted(scene, offset, record)
+        })
     }
 
     /// Whether compaction may have removed a record.
