@@ -156,13 +156,9 @@ impl Locks {
                     .closed_at
                     .is_some_and(|at| at < asked.at)
             };
-            // A last attempt that is repeated leaves no trace in the stored state.
-            let limit = sources::delivery_limits(scene, &key.0).0;
             let closed = locks.extract_if(.., |_, lock| is_closed(lock));
-            check_released(
-                partition,
-                closed.filter(|it| is_current(&it.1, sessions) && it.1.delivery_count < limit),
-            )?;
+            let closed = closed.filter(|it| is_current(&it.1, sessions));
+            check_released(partition, sources::delivery_limits(scene, &key.0).0, closed)?;
         }
         for (offset, delivery_count) in delivery.offsets() {
             let lock = Lock {
@@ -185,13 +181,15 @@ impl Locks {
     }
 }
 
-/// Checks that the ends of these locks are committed.
+/// Checks that the ends of these locks are committed. A last attempt that is repeated leaves no
+/// trace in the stored state.
 fn check_released(
     partition: &SharePartition,
+    delivery_limit: i16,
     mut locks: impl Iterator<Item = (i64, Lock)>,
 ) -> Result<(), String> {
     let is_kept = |(offset, lock): &(i64, Lock)| {
-        let state = partition.state.as_ref();
+        let state = (partition.state.as_ref()).filter(|_| lock.delivery_count < delivery_limit);
         state.is_some_and(|it| !it.is_final(*offset) && it.mark(*offset).0 < lock.delivery_count)
     };
     match locks.find(is_kept) {
