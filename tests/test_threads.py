@@ -1,4 +1,4 @@
-"""Network and write threads of the server: they start under load, and their limits are reported."""
+"""Threads of the server: network threads start under load, and the limits are reported."""
 
 import os
 from pathlib import Path
@@ -23,7 +23,7 @@ def test_threads_start_under_load_and_records_stay_intact(broker: Broker, raw: C
     raw.create(name)
     values = [b"small"]
     assert raw.produce(name, values).error_code == 0
-    assert not {"ottla-net0", "ottla-io0"} & threads(broker)
+    assert "ottla-net0" not in threads(broker)
 
     def produce() -> None:
         for _ in range(10):
@@ -34,7 +34,6 @@ def test_threads_start_under_load_and_records_stay_intact(broker: Broker, raw: C
         raw.fetch(name)
         return "ottla-net0" in threads(broker)
     produce()
-    assert "ottla-io0" in threads(broker)
     wait_until(fetch_has_moved, "a network thread")
     produce()
     assert [record.value for record in raw.records(name)] == values

@@ -184,6 +184,10 @@ impl Files for FaultyFiles {
         None
     }
 
+    fn promote(&mut self, root: Dir, file: Fd) {
+        self.files.promote(root, file);
+    }
+
     fn dispatch(&mut self, into: &mut Vec<Finished>) {
         self.files.dispatch(into);
     }

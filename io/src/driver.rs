@@ -430,6 +430,9 @@ impl<M: Machine> Running<M> {
                     self.core.back(id, done);
                 }
             }
+            while let Some((root, file)) = self.core.next_promotion() {
+                self.files.promote(root, file);
+            }
             self.files.dispatch(&mut self.finished);
             if self.finished.is_empty() {
                 return;

@@ -40,6 +40,10 @@ pub trait Files {
     /// Each [`Lane`] defines the order of its calls.
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone>;
 
+    /// Lets the flush lane make the sync of `file` that is queued on the bulk lane, if it gets there
+    /// first.
+    fn promote(&mut self, _root: Dir, _file: Fd) {}
+
     /// Starts the submitted calls that the backend has collected, and appends those that complete
     /// immediately to `into`. The driver calls this after each series of submissions.
     fn dispatch(&mut self, _into: &mut Vec<Finished>) {}

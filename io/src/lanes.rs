@@ -34,6 +34,29 @@ pub(crate) struct Submission {
     pub(crate) id: CallId,
     pub(crate) call: FileCall,
     pub(crate) file: Option<Arc<OwnedFd>>,
+    /// Set for a sync that may be queued on two lanes.
+    pub(crate) claim: Option<Claim>,
+}
+
+/// Whether a lane has taken a sync.
+pub(crate) type Claim = Arc<AtomicBool>;
+
+impl Submission {
+    pub(crate) fn new(id: CallId, call: FileCall, file: Option<Arc<OwnedFd>>) -> Submission {
+        Submission {
+            id,
+            call,
+            file,
+            claim: None,
+        }
+    }
+
+    /// Takes the call for this lane. Returns `false` if the other lane has taken it.
+    fn claim(&self) -> bool {
+        self.claim
+            .as_ref()
+            .is_none_or(|it| !it.swap(true, Ordering::AcqRel))
+    }
 }
 
 /// The result of a call. A newly opened descriptor still has to be stored in its slot.
@@ -59,6 +82,12 @@ impl Completions {
 
     pub(crate) fn take(&self, into: &mut Vec<Completion>) {
         into.append(&mut locked(&self.made));
+    }
+
+    /// Blocks [`Completions::put`] while the result lives.
+    #[cfg(test)]
+    pub(crate) fn block(&self) -> impl Sized {
+        locked(&self.made)
     }
 
     pub(crate) fn put(&self, made: impl IntoIterator<Item = Completion>) {
@@ -143,6 +172,15 @@ fn start(name: &str, root: Arc<LogDir>, completions: Arc<Completions>) -> io::Re
     })
 }
 
+/// Gives a network thread time to drop a canceled send. The last user of a removed file waits for
+/// the disk to free its space, and that must be the lane.
+fn wait_for_other_users(file: &Arc<OwnedFd>) {
+    const MAX_PAUSES: usize = 20;
+    for _ in (0..MAX_PAUSES).take_while(|_| Arc::strong_count(file) > 1) {
+        thread::sleep(PAUSE);
+    }
+}
+
 pub(crate) fn is_open(call: &FileCall) -> bool {
     matches!(call, FileCall::Openat { .. })
 }
@@ -219,7 +257,7 @@ impl Lane {
     }
 
     fn make(&mut self, order: Submission) {
-        let Submission { id, call, file } = order;
+        let Submission { id, call, file, .. } = order;
         let place = CallTarget {
             file: file.as_deref(),
             root: &self.root,
@@ -231,7 +269,11 @@ impl Lane {
                 thread::sleep(PAUSE);
             }
         }
+        let is_close = matches!(call, FileCall::CloseFile { .. });
         let (done, opened, call_error) = perform(call, place);
+        if let Some(file) = file.as_ref().filter(|_| is_close) {
+            wait_for_other_users(file);
+        }
         // Drop the descriptor before reporting completion, since this may be what closes it.
         drop(file);
         let made = Completion {
@@ -253,13 +295,15 @@ impl Lane {
         if self.sync_combiner.whole(orders.len()) {
             let all = orders
                 .into_iter()
+                .filter(Submission::claim)
                 .map(|order| made(order.id, CallDone::Plain(Ok(())), None));
-            self.completions.put(all);
+            // Descriptors must not be closed under the lock of the completions.
+            self.completions.put(all.collect::<Vec<_>>());
             return;
         }
-        for Submission { id, call, file } in orders {
+        for Submission { id, call, file, .. } in orders.into_iter().filter(Submission::claim) {
             let Some(file) = file else {
-                self.make(Submission { id, call, file });
+                self.make(Submission::new(id, call, file));
                 continue;
             };
             let done = plain(self.sync_combiner.one(&file));
@@ -300,6 +344,7 @@ mod tests {
                         id: CallId(n),
                         call: FileCall::FsyncDir { path: here() },
                         file: None,
+                        claim: None,
                     };
                 }
                 let path = directory.path().join(n.to_string());
@@ -309,6 +354,7 @@ mod tests {
                     id: CallId(n),
                     call: FileCall::Fdatasync { file: Fd(n as u32) },
                     file: Some(Arc::new(OwnedFd::from(file))),
+                    claim: None,
                 }
             });
             lane.sync(orders.collect());

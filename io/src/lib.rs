@@ -7,8 +7,9 @@
 //! listeners and files, and is controlled through a [`Handle`]. The [`Files`] and [`Sockets`]
 //! traits abstract the I/O: calls own their buffers, and completions are matched to calls by ID.
 //!
-//! A machine always runs on its host's thread. Under load, network threads ([`threaded_tcp`]) and
-//! write threads ([`RealFiles::with_write_threads`]) can take over the copying of bytes.
+//! A machine always runs on its host's thread. Under load, network threads ([`threaded_tcp`]) can
+//! take over the copying of bytes. With I/O threads ([`RealFiles::with_write_threads`]), the host's
+//! thread never waits for a disk.
 //!
 //! [`tcp_with_tls`] and [`tls_client`] encrypt connections. The machine still sees plaintext.
 //!
@@ -38,6 +39,7 @@ mod event_thread;
 mod files;
 mod handle;
 mod host;
+mod io_threads;
 mod lanes;
 mod linger;
 mod listen;
@@ -68,7 +70,6 @@ mod system;
 mod tcp;
 mod tls;
 mod transfer;
-mod writes;
 
 pub use disk_faults::DiskFaults;
 pub use files::{Files, Finished, NoFiles, Range, Threads};

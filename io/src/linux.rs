@@ -18,11 +18,63 @@ use rustix::fs::{self, FallocateFlags, Mode, OFlags, major, minor};
 use rustix::io::{Errno as Os, ReadWriteFlags};
 use rustix::net::{SendFlags, sockopt};
 
+/// Every page size is a multiple of this.
+const SMALLEST_PAGE: u64 = 4096;
+
 /// Reads from the page cache. Fails with `AGAIN` if the read needs the disk; any other error means
 /// that this is unknown.
 pub(crate) fn read_cached(file: impl AsFd, at: u64, into: &mut [u8]) -> Result<usize, Os> {
     let mut slice = [io::IoSliceMut::new(into)];
     rustix::io::preadv2(file, &mut slice, at, ReadWriteFlags::NOWAIT)
+}
+
+/// Whether all of a range can be read without waiting for the disk.
+pub(crate) fn is_cached(file: impl AsFd, at: u64, len: usize) -> bool {
+    match read_cached(&file, at, &mut [0]) {
+        // On XFS, this also detects a write that holds the file's lock.
+        Err(Os::AGAIN) => false,
+        Ok(_) if at % SMALLEST_PAGE + len as u64 <= SMALLEST_PAGE => true,
+        // Some file systems, such as overlayfs, reject `RWF_NOWAIT`.
+        _ => is_resident(file, at, len),
+    }
+}
+
+/// Whether mincore(2) reports every page of a range in the page cache.
+#[allow(unsafe_code, reason = "no safe crate offers mincore for a file")]
+fn is_resident(file: impl AsFd, at: u64, len: usize) -> bool {
+    // SAFETY: the call has no preconditions.
+    let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as u64;
+    let Ok(start) = libc::off_t::try_from(at - at % page) else {
+        return false;
+    };
+    let (file, len) = (file.as_fd().as_raw_fd(), len + (at % page) as usize);
+    let mut pages = vec![0u8; len.div_ceil(page as usize)];
+    // SAFETY: the kernel chooses a free address, and the mapping is never accessed. `pages` has one
+    // byte for each of its pages.
+    let is_known = unsafe {
+        let map = libc::mmap(
+            std::ptr::null_mut(),
+            len,
+            libc::PROT_NONE,
+            libc::MAP_SHARED,
+            file,
+            start,
+        );
+        if map == libc::MAP_FAILED {
+            return false;
+        }
+        let result = libc::mincore(map, len, pages.as_mut_ptr());
+        libc::munmap(map, len);
+        result == 0
+    };
+    is_known && pages.iter().all(|page| page & 1 == 1)
+}
+
+/// Stops reads from updating the file's access time, which can wait for the file system's journal
+/// even if the data is cached.
+pub(crate) fn skip_access_times(file: impl AsFd) {
+    // This fails for a file of another user, which is still usable.
+    let _ = fs::fcntl_setfl(file, OFlags::NOATIME | OFlags::NONBLOCK);
 }
 
 /// Sends a range of a file, or part of it. The socket references the file's pages until the peer
@@ -235,7 +287,21 @@ fn mounted<'a>(mounts: &'a str, device: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use super::{mounted, syncfs_reports_errors};
+    use super::{is_cached, mounted, syncfs_reports_errors};
+
+    #[test]
+    fn range_is_cached_only_if_all_of_its_pages_are() {
+        // Like overlayfs, tmpfs rejects `RWF_NOWAIT`.
+        for dir in [std::env::temp_dir(), "/dev/shm".into()] {
+            let file = tempfile::tempfile_in(dir).expect("a file");
+            // The hole between the writes has no pages.
+            for at in [0, 64 << 20] {
+                rustix::io::pwrite(&file, &[7; 10_000], at).expect("written");
+                assert!(is_cached(&file, at + 5, 9_995));
+            }
+            assert!(!is_cached(&file, 5, 64 << 20));
+        }
+    }
 
     #[test]
     fn only_releases_whose_syncfs_reports_errors_are_trusted() {

@@ -1,5 +1,5 @@
 //! Decides when work leaves the machine's thread. Waking another thread costs as much as copying
-//! tens of kilobytes, so a lightly loaded machine does its own socket calls and writes.
+//! tens of kilobytes, so a lightly loaded machine does its own socket calls.
 
 use std::time::Duration;
 

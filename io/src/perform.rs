@@ -160,6 +160,7 @@ fn open(root: &LogDir, path: &Path, mode: Mode) -> Result<(Opened, OwnedFd), Os>
     if FileType::from_raw_mode(stat.st_mode) != FileType::RegularFile {
         return Err(Os::ISDIR);
     }
+    system::skip_access_times(&file);
     let opened = Opened {
         len: length(&stat),
         node: stat.st_ino,

@@ -1,5 +1,5 @@
 //! A pool of threads that share one queue of tasks. The host has one for jobs, and the real file
-//! backend has another for writes, so that a write never waits for a job.
+//! backend has one per log directory, so that a write never waits for a job.
 //!
 //! - Few wakeups: a submission wakes at most one thread, which wakes the next if tasks remain. The
 //!   thread that ran last is woken first, and a new thread starts only if all others are busy.

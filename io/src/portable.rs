@@ -24,6 +24,14 @@ pub(crate) fn read_cached(_file: impl AsFd, _at: u64, _into: &mut [u8]) -> Resul
     Err(Os::OPNOTSUPP)
 }
 
+/// Always `true`, so a send from a file may wait for the disk.
+pub(crate) fn is_cached(_file: impl AsFd, _at: u64, _len: usize) -> bool {
+    true
+}
+
+/// Does nothing, because only Linux can do this for a single file.
+pub(crate) fn skip_access_times(_file: impl AsFd) {}
+
 /// Always fails; see [`can_evict`].
 pub(crate) fn send_file(
     _stream: impl AsFd,

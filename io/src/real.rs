@@ -1,5 +1,6 @@
-//! The file backend for the real file system. Short calls run on the machine's thread, and the rest
-//! run on the flush and bulk lanes of their log directory, or on the write threads.
+//! The file backend for the real file system. Each log directory has its own threads, so that a
+//! stalled disk delays no other: the flush and bulk lanes, and optionally I/O threads for short
+//! calls. Without those, the machine's thread makes the short calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,12 +15,12 @@ use rustix::fs::{self, OFlags};
 use crate::descriptors::{Want, are_scarce, may_have};
 use crate::error_log::ErrorLog;
 use crate::files::{Files, Finished, Range, Threads};
-use crate::lanes::{Completion, Completions, LaneThread, Submission, is_open};
+use crate::io_threads::{IoThreads, ShortCall};
+use crate::lanes::{Claim, Completion, Completions, LaneThread, Submission, is_open};
 use crate::load::Offload;
 use crate::log_dir::LogDir;
 use crate::notifier::Notifier;
-use crate::perform::{CallTarget, perform, read_now};
-use crate::writes::{Write, Writes};
+use crate::perform::read_now;
 
 /// A read up to this size runs inline if the data is cached, which is cheaper than waking a lane.
 const SHORT_READ: usize = 64 << 10;
@@ -31,8 +32,7 @@ struct Root {
     bulk: LaneThread,
     /// A separate lane for opens that wait for a descriptor, so that they block no other calls.
     wait: LaneThread,
-    /// Each directory has its own write threads, so that a stalled disk delays no other.
-    writes: Option<Writes>,
+    io: Option<IoThreads>,
 }
 
 /// A file backend that stores its files in real directories.
@@ -47,6 +47,10 @@ pub struct RealFiles {
     are_scarce: bool,
     /// The calls that are waiting for a descriptor.
     waiting: BTreeSet<CallId>,
+    /// A descriptor that belongs to no disk, which is duplicated to find the next free number.
+    probe: io::PipeReader,
+    /// The syncs on the bulk lanes.
+    background_syncs: BTreeMap<CallId, (Fd, Claim)>,
 }
 
 impl RealFiles {
@@ -73,7 +77,7 @@ impl RealFiles {
                 flush: lane("flush"),
                 bulk: lane("bulk"),
                 wait: lane("wait"),
-                writes: None,
+                io: None,
             };
             roots.insert(dir, root);
         }
@@ -85,30 +89,64 @@ impl RealFiles {
             error_log: ErrorLog::default(),
             are_scarce: false,
             waiting: BTreeSet::new(),
+            probe: io::pipe()?.0,
+            background_syncs: BTreeMap::new(),
         })
     }
 
-    /// Lets threads named `<name>-io<n>` make the writes.
+    /// Lets up to `offload.threads` threads per log directory, named `<name>-io<n>`, make the
+    /// writes and all other short calls, under any load.
     pub fn with_write_threads(mut self, name: &str, offload: Offload) -> RealFiles {
-        let writes = || Writes::new(format!("{name}-io"), offload, self.completions.clone());
+        let threads = || {
+            IoThreads::new(
+                format!("{name}-io"),
+                offload.threads,
+                self.completions.clone(),
+            )
+        };
         for root in self.roots.values_mut() {
-            root.writes = (offload.threads > 0).then(writes);
+            root.io = (offload.threads > 0).then(threads);
         }
         self
     }
 
-    /// Moves the results in `made` to `into`.
-    fn finish(&mut self, into: &mut Vec<Finished>) {
-        let mut made = std::mem::take(&mut self.made);
-        for made in made.drain(..) {
-            self.error_log.add(made.call_error);
-            if let Some((file, descriptor)) = made.opened {
-                self.put(file, descriptor);
-            }
-            self.waiting.remove(&made.id);
-            into.push((made.id, made.done));
+    fn submit_short(
+        &mut self,
+        id: CallId,
+        root: Dir,
+        call: FileCall,
+        file: Option<Arc<OwnedFd>>,
+    ) -> Option<CallDone> {
+        let other = self.roots[&call.path().map_or(root, |path| path.root)]
+            .dir
+            .clone();
+        let at = self
+            .roots
+            .get_mut(&root)
+            .expect("the driver core knows its roots");
+        let root = at.dir.clone();
+        let call = ShortCall {
+            id,
+            call,
+            file,
+            root,
+            other,
+        };
+        let Some(threads) = &mut at.io else {
+            return Some(self.finish(call.make()));
+        };
+        threads.submit(call);
+        None
+    }
+
+    fn finish(&mut self, made: Completion) -> CallDone {
+        self.error_log.add(made.call_error);
+        if let Some((file, descriptor)) = made.opened {
+            self.put(file, descriptor);
         }
-        self.made = made;
+        self.waiting.remove(&made.id);
+        self.background_syncs.remove(&made.id);
+        made.done
     }
 
     fn put(&mut self, file: Fd, descriptor: OwnedFd) {
@@ -144,42 +182,18 @@ impl Files for RealFiles {
             .roots
             .get_mut(&root)
             .expect("the driver core knows its roots");
-        if is_open(&call) && are_scarce(&at.dir) {
+        if is_open(&call) && are_scarce(&self.probe) {
             self.are_scarce = true;
-            if !may_have(Want::File, &at.dir) {
-                let refused = at.wait.submit(Submission { id, call, file });
+            if !may_have(Want::File, &self.probe) {
+                let refused = at.wait.submit(Submission::new(id, call, file));
                 if refused.is_none() {
                     self.waiting.insert(id);
                 }
                 return refused;
             }
         }
-        if let (Lane::Write, Some(writes), Some(file)) = (lane, &mut at.writes, &file) {
-            let (file, root) = (file.clone(), at.dir.clone());
-            writes.submit(Write {
-                id,
-                call,
-                file,
-                root,
-            });
-            return None;
-        }
         if matches!(lane, Lane::Inline | Lane::Write) {
-            let other = match &call {
-                FileCall::Renameat { to, .. } => to.root,
-                _ => root,
-            };
-            let place = CallTarget {
-                file: file.as_deref(),
-                root: &self.roots[&root].dir,
-                other: &self.roots[&other].dir,
-            };
-            let (done, opened, call_error) = perform(call, place);
-            self.error_log.add(call_error);
-            if let Some((file, descriptor)) = opened {
-                self.put(file, descriptor);
-            }
-            return Some(done);
+            return self.submit_short(id, root, call, file);
         }
         let mut call = call;
         if let (FileCall::Pread { at, len, buf, .. }, Some(file)) = (&mut call, &file)
@@ -192,23 +206,45 @@ impl Files for RealFiles {
             .roots
             .get_mut(&root)
             .expect("the driver core knows its roots");
-        let order = Submission { id, call, file };
+        let mut order = Submission::new(id, call, file);
+        if let (Lane::Bulk, FileCall::Fdatasync { file }) = (lane, &order.call) {
+            let claim = order.claim.insert(Claim::default());
+            self.background_syncs.insert(id, (*file, claim.clone()));
+        }
         match lane {
-            Lane::Bulk => root.bulk.submit(order),
+            Lane::Bulk => root.bulk.submit(order).inspect(|_| {
+                self.background_syncs.remove(&id);
+            }),
             _ => root.flush.submit(order),
         }
     }
 
-    fn dispatch(&mut self, into: &mut Vec<Finished>) {
-        for writes in self.roots.values_mut().flat_map(|root| &mut root.writes) {
-            writes.dispatch(&mut self.made);
+    fn promote(&mut self, root: Dir, file: Fd) {
+        let syncs = self.background_syncs.iter();
+        for (id, (_, claim)) in syncs.filter(|(_, (of, _))| *of == file) {
+            let descriptor = self.slots[file.0 as usize].clone();
+            let mut order = Submission::new(*id, FileCall::Fdatasync { file }, descriptor);
+            order.claim = Some(claim.clone());
+            let root = self
+                .roots
+                .get_mut(&root)
+                .expect("the driver core knows its roots");
+            // If the flush lane cannot start, the bulk lane still makes the call.
+            root.flush.submit(order);
         }
-        self.finish(into);
+    }
+
+    fn dispatch(&mut self, _: &mut Vec<Finished>) {
+        for threads in self.roots.values_mut().flat_map(|root| &mut root.io) {
+            threads.dispatch();
+        }
     }
 
     fn reap(&mut self, into: &mut Vec<Finished>) {
-        self.completions.take(&mut self.made);
-        self.finish(into);
+        let mut made = std::mem::take(&mut self.made);
+        self.completions.take(&mut made);
+        into.extend(made.drain(..).map(|made| (made.id, self.finish(made))));
+        self.made = made;
     }
 
     fn note(&mut self) -> Option<Note> {
@@ -246,7 +282,38 @@ mod tests {
     use ottla_driver::{CallDone, CallId, Errno, FileCall, Lane, Path};
     use ottla_machine::{Dir, Level};
 
-    use super::{Files, RealFiles};
+    use super::{Arc, Completions, Fd, Files, LaneThread, RealFiles};
+
+    #[test]
+    fn sync_does_not_wait_for_a_background_sync_behind_a_blocked_bulk_lane() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let files = RealFiles::open("test", vec![(Dir(0), dir.path().into())]);
+        let mut files = files.expect("files");
+        files.put(Fd(0), tempfile::tempfile().expect("a file").into());
+        // The bulk lane blocks when it reports its first result.
+        let blocked = Arc::new(Completions::default());
+        let root = files.roots.get_mut(&Dir(0)).expect("a root");
+        root.bulk = LaneThread::new("test".into(), root.dir.clone(), blocked.clone());
+        let guard = blocked.block();
+        let close = || FileCall::CloseFile { file: Fd(9) };
+        let calls = [close(), FileCall::Fdatasync { file: Fd(0) }, close()];
+        for (id, call) in (0..).zip(calls) {
+            files.submit(CallId(id), Lane::Bulk, Dir(0), call);
+        }
+        files.promote(Dir(0), Fd(0));
+        assert_eq!(wait_for(&files.completions, 1), [CallId(1)]);
+        drop(guard);
+        assert_eq!(wait_for(&blocked, 2), [CallId(0), CallId(2)]);
+    }
+
+    fn wait_for(completions: &Completions, count: usize) -> Vec<CallId> {
+        let (mut made, start) = (Vec::new(), std::time::Instant::now());
+        while made.len() < count && start.elapsed().as_secs() < 30 {
+            completions.take(&mut made);
+            std::thread::yield_now();
+        }
+        made.iter().map(|it| it.id).collect()
+    }
 
     #[test]
     fn os_error_is_logged_once_with_its_path() {

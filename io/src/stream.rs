@@ -127,7 +127,7 @@ pub(crate) fn send_range(
     warm: bool,
     zero_copy: bool,
 ) -> Option<Result<usize, SendError>> {
-    if !warm && is_cold(descriptor, at, len) {
+    if !warm && !system::is_cached(descriptor, at, len as usize) {
         return Some(Err(SendError::Cold));
     }
     let result = stream.try_io(Interest::WRITABLE, || {
@@ -166,13 +166,6 @@ fn copy_range(stream: &TcpStream, file: BorrowedFd<'_>, at: u64, len: usize) -> 
         }
     }
     Ok(total)
-}
-
-/// Whether the range's first or last byte would have to be read from the disk.
-fn is_cold(file: BorrowedFd<'_>, at: u64, len: u32) -> bool {
-    let last = at + u64::from(len.saturating_sub(1));
-    let probe = |at: u64| system::read_cached(file, at, &mut [0]) == Err(Os::AGAIN);
-    probe(at) || (last - at >= 4096 && probe(last))
 }
 
 #[cfg(all(test, target_os = "linux"))]

@@ -18,18 +18,20 @@ const DEFAULT_IO_THREADS: usize = 8;
 pub struct Threads {
     /// The threads that read and write sockets.
     pub network: usize,
-    /// The threads that write files. Jobs get as many threads again, and at least one.
+    /// The I/O threads of each log directory. Jobs get as many threads again, and at least one.
     pub io: usize,
 }
 
 impl Threads {
     /// Reads the settings, whose values have been validated against the catalog.
     pub(crate) fn read(settings: &Settings) -> Result<Threads, Misuse> {
-        let defaults = Threads::for_cpus(match settings.asker {
-            Asker::CommandLine => available_parallelism().map_or(1, NonZero::get),
+        let defaults = match settings.asker {
+            Asker::CommandLine => {
+                Threads::for_cpus(available_parallelism().map_or(1, NonZero::get))
+            }
             // An embedded broker leaves the other CPUs to its host program.
-            Asker::Program => 1,
-        });
+            Asker::Program => Threads { network: 0, io: 0 },
+        };
         Ok(Threads {
             network: count(settings, "num.network.threads")?.unwrap_or(defaults.network),
             io: count(settings, "num.io.threads")?.unwrap_or(defaults.io),
@@ -39,7 +41,8 @@ impl Threads {
     fn for_cpus(cpus: usize) -> Threads {
         Threads {
             network: (cpus / 2).min(DEFAULT_NETWORK_THREADS),
-            io: (cpus / 2).min(DEFAULT_IO_THREADS),
+            // Even with one CPU, the broker thread must not wait for a disk.
+            io: (cpus / 2).clamp(1, DEFAULT_IO_THREADS),
         }
     }
 
@@ -76,7 +79,7 @@ mod tests {
 
     #[test]
     fn defaults_follow_the_cpu_count() {
-        for (cpus, network, io) in [(1, 0, 0), (2, 1, 1), (8, 4, 4), (96, 4, 8)] {
+        for (cpus, network, io) in [(1, 0, 1), (2, 1, 1), (8, 4, 4), (96, 4, 8)] {
             assert_eq!(Threads::for_cpus(cpus), Threads { network, io });
         }
     }

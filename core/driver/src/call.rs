@@ -45,9 +45,10 @@ impl Path {
 /// The execution context of a file call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// The machine's own thread, for calls that are short or must be ordered with later calls.
+    /// Any thread, for calls that are short on a healthy disk. Calls run in any order, and possibly
+    /// concurrently. A driver without I/O threads makes them on the machine's thread.
     Inline,
-    /// Any thread, for writes to the page cache. Calls run in any order, and possibly concurrently.
+    /// Like [`Lane::Inline`], for writes to the page cache.
     Write,
     /// The log directory's flush lane, for calls on the path to durability. Calls run in order,
     /// except that a sync may pass a `Fallocate`.

@@ -10,7 +10,7 @@
 //!
 //! The `dirs`, `file` and `removal` modules list their own invariants.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Op, Switch};
 
@@ -48,6 +48,8 @@ pub(crate) struct Disk {
     held: VecDeque<(Op, DiskOp)>,
     /// The directories held by the renames in `held`.
     holding: Vec<Dir>,
+    /// Files whose background sync delays a `Sync`.
+    pub(crate) promotions: BTreeSet<(Dir, Fd)>,
 }
 
 impl Disk {
@@ -62,6 +64,7 @@ impl Disk {
             runnable: VecDeque::new(),
             held: VecDeque::new(),
             holding: Vec::new(),
+            promotions: BTreeSet::new(),
         }
     }
 
@@ -85,7 +88,12 @@ impl Disk {
         match what {
             DiskOp::Allocate { to, .. } => open.allocate(op, to),
             DiskOp::Write { at, bytes, .. } => open.write(op, at, bytes),
-            DiskOp::Sync(_) => open.sync(op, Lane::Flush),
+            DiskOp::Sync(_) => {
+                if open.promote_sync() {
+                    self.promotions.insert((open.root(), open.fd()));
+                }
+                open.sync(op, Lane::Flush);
+            }
             DiskOp::SyncAside(_) => open.sync(op, Lane::Bulk),
             DiskOp::Truncate { len, .. } => open.truncate(op, len),
             DiskOp::Read { at, len, .. } => {

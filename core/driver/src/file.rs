@@ -97,6 +97,8 @@ pub(crate) struct OpenFile {
     /// sync without an `Op` was issued in order to release the descriptor.
     syncs: VecDeque<(Option<Op>, u64, Lane)>,
     syncing: Vec<Option<Op>>,
+    /// The lane of the outstanding sync.
+    sync_lane: Lane,
     /// Whether a sync without an `Op` failed. The failure is reported to the next sync that has
     /// one.
     sync_failed: bool,
@@ -148,6 +150,7 @@ impl OpenFile {
             unfinished: Vec::new(),
             syncs: VecDeque::new(),
             syncing: Vec::new(),
+            sync_lane: Lane::Flush,
             sync_failed: false,
             changed: 0,
             covered: 0,
@@ -263,6 +266,12 @@ impl OpenFile {
         self.syncs.push_back((Some(op), self.issued, lane));
     }
 
+    /// Assigns the outstanding sync to the flush lane. Returns whether it was on the bulk lane.
+    pub(crate) fn promote_sync(&mut self) -> bool {
+        !self.syncing.is_empty()
+            && std::mem::replace(&mut self.sync_lane, Lane::Flush) == Lane::Bulk
+    }
+
     pub(crate) fn read(&mut self, op: Op, at: u64, len: u32) -> (Waiting, FileCall) {
         // Allocate only for the file's known length. The buffer grows if there is more data.
         let known = self.len.saturating_sub(at).min(u64::from(len)) as usize;
@@ -355,22 +364,20 @@ impl OpenFile {
         self.next_of_shut(out)
     }
 
-    /// Takes the syncs that are ready and returns their lane, which is the bulk lane only if all of
-    /// them are background syncs.
+    /// Takes the syncs that are ready and returns their lane, which is the bulk lane only if all
+    /// queued syncs are background syncs: those that are not ready wait for this call too.
     fn take_ready_syncs(&mut self) -> Lane {
         let oldest = self.unfinished.iter().min().copied();
-        let mut all = Lane::Bulk;
+        let is_awaited = self.syncs.iter().any(|(.., lane)| *lane == Lane::Flush);
+        self.sync_lane = if is_awaited { Lane::Flush } else { Lane::Bulk };
         self.covered = self.changed;
-        while let Some(&(op, seq, lane)) = self.syncs.front()
+        while let Some(&(op, seq, _)) = self.syncs.front()
             && oldest.is_none_or(|oldest| oldest > seq)
         {
             self.syncing.push(op);
-            if lane == Lane::Flush {
-                all = lane;
-            }
             self.syncs.pop_front();
         }
-        all
+        self.sync_lane
     }
 
     fn begin(&mut self, change: Change) -> (Waiting, Lane, FileCall) {

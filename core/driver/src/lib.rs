@@ -233,6 +233,13 @@ impl DriverCore {
         Some((CallId(key), call))
     }
 
+    /// The next file whose sync on the bulk lane delays a `Sync`, with its log directory. A driver
+    /// should move that call to the flush lane. Two concurrent syncs would be unsafe, because the
+    /// kernel reports a writeback error to only one of them.
+    pub fn next_promotion(&mut self) -> Option<(Dir, Fd)> {
+        self.disk.promotions.pop_first()
+    }
+
     fn next_of_all(&mut self) -> Option<(Waiting, Syscall)> {
         if let Some((waiting, call)) = self.net.next_close() {
             return Some((Waiting::Net(waiting), Syscall::Net(call)));

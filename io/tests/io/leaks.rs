@@ -110,8 +110,8 @@ fn has_thread(name: &str) -> bool {
 }
 
 #[test]
-fn threads_start_only_under_load() {
-    if !alone("io::leaks::threads_start_only_under_load") {
+fn network_threads_start_only_under_load() {
+    if !alone("io::leaks::network_threads_start_only_under_load") {
         return;
     }
     let dir = TempDir::new().expect("a directory");
@@ -125,10 +125,10 @@ fn threads_start_only_under_load() {
     let mut threads_after = |len| {
         stream.write_all(&frame(&vec![b'W'; len])).expect("sent");
         assert_eq!(answer(&mut stream).len(), len);
-        ["test-net0", "m0-io0", "test-net1", "m0-io1"].map(has_thread)
+        ["test-net0", "m0-io0", "test-net1"].map(has_thread)
     };
-    assert_eq!(threads_after(10_000), [false; 4]);
-    assert_eq!(threads_after(1 << 20), [true, true, false, false]);
+    assert_eq!(threads_after(10_000), [false, true, false]);
+    assert_eq!(threads_after(1 << 20), [true, true, false]);
 }
 
 /// Sets the descriptor limit so that this process can open this many more files.

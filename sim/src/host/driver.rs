@@ -103,7 +103,7 @@ impl DriverHost {
         self.may_have_calls = false;
         while let Some((id, call)) = self.core.next_call() {
             let made = match call {
-                Syscall::File(LaneOf::Write, _, call) if self.has_writers => {
+                Syscall::File(LaneOf::Inline | LaneOf::Write, _, call) if self.has_writers => {
                     let writer = crate::draw::mix(id.0) % self.writers.len() as u64;
                     self.writers[writer as usize].push(id, call, &mut self.files, outside);
                     None

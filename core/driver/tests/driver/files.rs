@@ -117,13 +117,14 @@ fn sync_waits_for_earlier_writes_and_does_not_delay_later_ones() {
 }
 
 #[test]
-fn background_sync_runs_on_the_bulk_lane() {
+fn background_sync_runs_on_the_bulk_lane_until_a_sync_waits_for_it() {
     play_opened(
         "
         > sync-aside f1 #2
         < 2 bulk fdatasync p0
         > sync-aside f1 #3
         > sync f1 #4
+        < promote p0
         -- A foreground sync also covers the background one.
         = 2 ok
         < 3 flush fdatasync p0

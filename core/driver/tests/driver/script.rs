@@ -98,6 +98,9 @@ impl Player {
             self.calls.insert(self.next, (id, call));
             self.next += 1;
         }
+        while let Some((_, file)) = self.core.next_promotion() {
+            self.out.push(format!("< promote p{}", file.0));
+        }
         while let Some(event) = self.core.event() {
             self.out.push(format!("! {}", event_text(&event)));
         }
