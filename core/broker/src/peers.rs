@@ -221,8 +221,8 @@ pub(crate) struct Peers {
     client_id: Arc<str>,
     fetches: FetchSettings,
     security: PeerSecurity,
-    /// The fetch session with each leader.
-    sessions: BTreeMap<NodeId, ReplicaSession>,
+    /// The fetch session for each leader and log directory.
+    sessions: BTreeMap<(NodeId, usize), ReplicaSession>,
     /// The broker epoch and address of each leader at its last fetch.
     leaders: BTreeMap<NodeId, (i64, Endpoint)>,
     /// The addresses of leaders that have restarted since their last fetch.
@@ -338,11 +338,11 @@ impl Peers {
     /// Builds the fetch for a round in the session with its leader. No round may be skipped,
     /// because each lists only changes.
     pub fn fetch_for(&mut self, round: FetchRound) -> ReplicaFetch {
-        self.session(round.leader).next(round)
+        self.session(round.leader, round.dir).next(round)
     }
 
-    fn session(&mut self, leader: NodeId) -> &mut ReplicaSession {
-        let session = self.sessions.entry(leader);
+    fn session(&mut self, leader: NodeId, dir: usize) -> &mut ReplicaSession {
+        let session = self.sessions.entry((leader, dir));
         session.or_insert_with(|| ReplicaSession::new(self.switch))
     }
 
@@ -357,7 +357,8 @@ impl Peers {
     /// brokers that have restarted. After a power loss nothing closes that connection, and the
     /// fetch in flight would block replication from the new incarnation until it timed out.
     pub fn on_image(&mut self, image: &Image) {
-        self.sessions.retain(|id, _| image.broker(*id).is_some());
+        self.sessions
+            .retain(|(id, _), _| image.broker(*id).is_some());
         let ended = self.leaders.extract_if(.., |id, (epoch, _)| {
             image.broker(*id).is_none_or(|it| it.epoch != *epoch)
         });
@@ -456,7 +457,7 @@ impl Peers {
             }
             (PeerCall::Called(id, _), result) => PeerResult::Called(id, result.ok()),
             (PeerCall::Replicate(fetch, _), result) => {
-                let session = self.session(fetch.leader);
+                let session = self.session(fetch.leader, fetch.dir);
                 let read = result.ok();
                 let read = read.and_then(|(version, body)| {
                     replicas::read_response(&fetch, session, version, &body)
@@ -538,8 +539,12 @@ impl Peers {
         }
         self.has_input = false;
         for at in self.restarted.drain(..) {
-            let channel = self.channels.get_mut(&(at, Lane::Replicas));
-            if let Some(channel) = channel.filter(|it| !it.is_empty()) {
+            let lanes = (at.clone(), Lane::Replicas(0))..=(at, Lane::Bounds);
+            for (_, channel) in self
+                .channels
+                .range_mut(lanes)
+                .filter(|(_, it)| !it.is_empty())
+            {
                 channel.fail(now, Failure::Disconnected, fx, &mut self.ended);
             }
         }

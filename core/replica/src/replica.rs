@@ -147,7 +147,8 @@ impl Replica {
     /// Records a follower fetch at `from`, which promises all lower offsets. [`Replica::advance`]
     /// releases the producers that this satisfies.
     pub fn on_fetch(&mut self, now: Now, by: Follower, from: Offset) {
-        let end = self.log.assigned();
+        // A follower cannot fetch unwritten records, so a slow disk here must not count as its lag.
+        let end = self.log.written();
         if let Some(leader) = &mut self.leader
             && leader.on_fetch(now.mono, by, from, end)
         {

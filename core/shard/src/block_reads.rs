@@ -119,6 +119,11 @@ impl BlockReads {
         }
     }
 
+    /// A query that waits for the read with this number.
+    pub fn waiter_of(&self, number: u64) -> Option<&BlockWaiter> {
+        self.waiters.get(self.in_flight.get(&number)?)?.first()
+    }
+
     /// The number of blocks that are being read or inspected.
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()

@@ -10,7 +10,8 @@
 //! | Compacting | compaction ends | Scanning; Idle if it was aborted |
 //!
 //! Invariants
-//! - One log is compacted at a time, with one map and one chunk in memory.
+//! - One log is compacted at a time, with one map and one chunk in memory. A compaction in a
+//!   stalled directory does not count, and finishes by itself when the disk recovers.
 //! - Tombstones and transaction markers are removed only while every assigned replica is in sync.
 
 use ottla_log::{Deletions, Log, LogProduct};
@@ -75,17 +76,9 @@ impl CleanerState {
 
     /// The bytes that are reserved for a compaction's key map, and their limit.
     pub fn memory(&self) -> (usize, usize) {
-        (
-            self.compacting_slot().map_or(0, |_| self.map_bytes),
-            self.map_bytes,
-        )
-    }
-
-    /// The slot whose log is being compacted.
-    pub fn compacting_slot(&self) -> Option<u32> {
         match self.stage {
-            CleanerStage::Compacting { slot, .. } => Some(slot),
-            _ => None,
+            CleanerStage::Compacting { .. } => (self.map_bytes, self.map_bytes),
+            _ => (0, self.map_bytes),
         }
     }
 
@@ -206,7 +199,8 @@ impl LogCleaner<'_> {
     /// The log in a slot, if its topic is compacted and it can be cleaned now.
     fn cleanable_log(&mut self, slot: u32) -> Option<&mut Log> {
         let partition = self.partitions.get_mut(slot)?;
-        let in_service = partition.is_open() && !self.dirs[partition.dir].offline;
+        let dir = &self.dirs[partition.dir];
+        let in_service = partition.is_open() && !dir.offline && !dir.stalled;
         let cleanable = in_service && partition.settings.log.compact && self.moving != Some(slot);
         partition
             .replica_mut()

@@ -1,8 +1,8 @@
-//! Replica fetchers. Each leader has at most one fetch in flight, which covers all local replicas
-//! that follow it. Fetched records are written and synced before the next fetch, because a fetch
-//! offset promises all records below it.
+//! Replica fetchers. Each has at most one fetch in flight, which covers the replicas in one log
+//! directory that follow one leader. Fetched records are written and synced before the next fetch,
+//! because a fetch offset promises all records below it. A slow disk delays only its own fetchers.
 //!
-//! | a leader's fetcher | event | next |
+//! | a fetcher | event | next |
 //! |---|---|---|
 //! | idle | a partition follows, all fetched records are promised | fetching |
 //! | fetching | a response | idle (records are written); partitions with errors back off |
@@ -28,7 +28,7 @@ use ottla_protocol::ErrorCode;
 use ottla_replica::Replica;
 
 use crate::checkpoints::Checkpoints;
-use crate::log_dir::LogDirs;
+use crate::log_dir::{LogDir, LogDirs};
 use crate::operations::Operations;
 use crate::partition::truncation::TruncationTarget;
 use crate::partition::{Partition, Partitions};
@@ -36,12 +36,15 @@ use crate::throttle::Throttle;
 use crate::timers::{ShardTimer, ShardTimers};
 use crate::{FetchPosition, FetchRound, Fetched, PartitionId, ShardEffects, ShardReply, limits};
 
-/// The fetchers of this node's followers, one per leader.
+/// A leader, and the index of a log directory.
+type FetcherKey = (NodeId, usize);
+
+/// The fetchers of this node's followers, one per leader and log directory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fetchers {
-    by_leader: BTreeMap<NodeId, Fetcher>,
-    /// The leader that each slot follows, if any.
-    following: Vec<Option<NodeId>>,
+    by_key: BTreeMap<FetcherKey, Fetcher>,
+    /// The fetcher of each slot, if any.
+    following: Vec<Option<FetcherKey>>,
     /// `follower.replication.throttled.rate`.
     quota: Throttle,
 }
@@ -73,10 +76,11 @@ struct Fetcher {
 }
 
 impl Fetcher {
-    fn is_due(&self) -> bool {
+    /// Replicas in a stalled directory do not fetch, or the idle ones would rejoin their ISRs.
+    fn is_due(&self, dir: &LogDir) -> bool {
         let idle =
             self.in_flight.is_none() && self.unpromised.is_empty() && self.retry_at.is_none();
-        idle && self.delayed.count() < self.slots.len()
+        idle && !dir.stalled && self.delayed.count() < self.slots.len()
     }
 
     fn delay(&mut self, slot: u32, until: Time) {
@@ -107,7 +111,7 @@ impl Fetchers {
             .quota
             .configure(now.mono, config, "follower.replication.throttled.rate")
         {
-            self.by_leader
+            self.by_key
                 .values_mut()
                 .for_each(|it| it.end_delays(Time::NEVER));
             self.on_timer(now, timers);
@@ -121,13 +125,14 @@ impl Fetchers {
         if !partition.is_open() || leader == partition.node || leader.0 < 0 {
             return self.unfollow(slot);
         }
-        if self.leader_of(slot) != Some(leader) {
+        let key = (leader, partition.dir);
+        if self.key_of(slot) != Some(key) {
             self.unfollow(slot);
             let at = slot as usize;
             self.following
                 .resize(self.following.len().max(at + 1), None);
-            self.following[at] = Some(leader);
-            let fetcher = self.by_leader.entry(leader).or_default();
+            self.following[at] = Some(key);
+            let fetcher = self.by_key.entry(key).or_default();
             fetcher.slots.insert(slot, partition.id);
         }
         if partition.metadata.isr.contains(&partition.node)
@@ -168,7 +173,7 @@ impl Fetchers {
 
     /// The bytes of fetched records that are being stored, and their limit for the current leaders.
     pub fn memory(&self, config: &StaticConfig) -> (usize, usize) {
-        let active = self.by_leader.values().filter(|it| !it.slots.is_empty());
+        let active = self.by_key.values().filter(|it| !it.slots.is_empty());
         let storing = active.clone().filter(|it| !it.unpromised.is_empty());
         let each = config.integer("replica.fetch.response.max.bytes") as usize;
         (
@@ -177,8 +182,10 @@ impl Fetchers {
         )
     }
 
-    pub fn has_work(&self) -> bool {
-        self.by_leader.values().any(Fetcher::is_due)
+    pub fn has_work(&self, dirs: &LogDirs) -> bool {
+        self.by_key
+            .iter()
+            .any(|((_, dir), it)| it.is_due(&dirs[*dir]))
     }
 
     /// Leaves a partition out of fetches for `backoff_ms`, if it is a follower.
@@ -191,7 +198,7 @@ impl Fetchers {
 
     /// Ends the backoffs that have expired, and sets the timer for the next one.
     pub fn on_timer(&mut self, now: Now, timers: &mut ShardTimers) {
-        let fetchers = self.by_leader.values_mut();
+        let fetchers = self.by_key.values_mut();
         timers.set(
             ShardTimer::Fetch,
             fetchers.filter_map(|it| it.on_timer(now.mono)).min(),
@@ -206,12 +213,12 @@ impl Fetchers {
         operations: &mut Operations,
         fx: &mut ShardEffects,
     ) {
-        if !self.has_work() {
+        if !self.has_work(dirs) {
             return;
         }
-        for (&leader, fetcher) in &mut self.by_leader {
+        for (&(leader, dir), fetcher) in &mut self.by_key {
             let number = operations.next_number();
-            if !fetcher.is_due() {
+            if !fetcher.is_due(&dirs[dir]) {
                 continue;
             }
             let wanted: Vec<FetchPosition> = std::mem::take(&mut fetcher.changed)
@@ -225,6 +232,7 @@ impl Fetchers {
             let forgotten = std::mem::take(&mut fetcher.forgotten);
             fx.reply(ShardReply::Fetch(FetchRound {
                 leader,
+                dir,
                 number,
                 wanted,
                 forgotten,
@@ -232,7 +240,8 @@ impl Fetchers {
         }
     }
 
-    /// Completes a fetch, and backs off after errors. Returns `false` if the response is stale.
+    /// Completes a fetch, and backs off after errors. Returns its fetcher, unless the response is
+    /// stale.
     pub fn on_response(
         &mut self,
         now: Now,
@@ -241,11 +250,9 @@ impl Fetchers {
         fetched: Option<&[Fetched]>,
         partitions: &Partitions,
         timers: &mut ShardTimers,
-    ) -> bool {
-        let fetcher = self.by_leader.get_mut(&leader);
-        let Some(fetcher) = fetcher.filter(|it| it.in_flight == Some(number)) else {
-            return false;
-        };
+    ) -> Option<FetcherKey> {
+        let mut fetchers = self.by_key.range_mut((leader, 0)..=(leader, usize::MAX));
+        let (&key, fetcher) = fetchers.find(|(_, it)| it.in_flight == Some(number))?;
         fetcher.in_flight = None;
         fetcher.fetched_bytes = fetched
             .into_iter()
@@ -262,14 +269,14 @@ impl Fetchers {
             fetcher.delay(slot, retry_at);
         }
         self.on_timer(now, timers);
-        true
+        Some(key)
     }
 
     /// Handles one partition of a fetch response. Returns its slot and its next step.
     pub fn on_partition(
         &mut self,
         now: Now,
-        leader: NodeId,
+        key: FetcherKey,
         part: Fetched,
         partitions: &mut Partitions,
         timers: &mut ShardTimers,
@@ -277,7 +284,7 @@ impl Fetchers {
     ) -> Option<(u32, FetchAction)> {
         let still_follows = |slot: &u32| {
             let partition = &partitions[*slot];
-            self.leader_of(*slot) == Some(leader)
+            self.key_of(*slot) == Some(key)
                 && partition.is_open()
                 && partition.metadata.leader_epoch == part.leader_epoch
         };
@@ -327,13 +334,13 @@ impl Fetchers {
         self.on_timer(now, timers);
     }
 
-    fn leader_of(&self, slot: u32) -> Option<NodeId> {
+    fn key_of(&self, slot: u32) -> Option<FetcherKey> {
         *self.following.get(slot as usize)?
     }
 
     fn fetcher_of(&mut self, slot: u32) -> Option<&mut Fetcher> {
-        let leader = self.leader_of(slot)?;
-        self.by_leader.get_mut(&leader)
+        let key = self.key_of(slot)?;
+        self.by_key.get_mut(&key)
     }
 }
 

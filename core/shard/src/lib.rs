@@ -256,6 +256,7 @@ impl Shard {
                 self.retention.restart();
                 self.coordinator_host().expire_all(now, fx);
             }
+            ShardCommand::Stalled(dir, stalled) => self.dirs.set_stalled(dir, stalled),
             ShardCommand::AbortRebalances => self.coordinator_host().abort_rebalances(fx),
             ShardCommand::Unwatch(key, id) => {
                 if let Some(slot) = self.partitions.slot_of(id) {

@@ -9,9 +9,9 @@ pub const LIST_ENTRIES: Limit = Limit::new("entries of a log directory's listing
 /// The largest `partition.metadata` that is read. A valid one has 43 bytes.
 pub const PARTITION_METADATA_BYTES: u32 = 4 << 10;
 
-/// The logs that are opened concurrently: enough to keep a disk busy. After a crash they share the
-/// work slices and wait for each other's syncs, so more of them delay the first response. With 32,
-/// it takes four times as long.
+/// The logs that are opened concurrently in a log directory: enough to keep a disk busy. After a
+/// crash they share the work slices and wait for each other's syncs, so more of them delay the
+/// first response. With 32, it takes four times as long.
 pub const OPENING: Limit = Limit::new("logs opened at once", 8, 1);
 
 /// The logs that are closed concurrently. Each writes a few small files, and their syncs overlap.

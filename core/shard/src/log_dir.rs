@@ -65,6 +65,8 @@ pub(crate) struct LogDir {
     pub name: Arc<str>,
     /// Whether it has failed. No further operation is emitted for it.
     pub offline: bool,
+    /// Whether its disk has stopped completing operations. It may recover.
+    pub stalled: bool,
     /// `cordoned.log.dirs`: it gets no new partitions while another directory is available.
     pub cordoned: bool,
     /// Whether its checkpoints could not be written at shutdown.
@@ -91,6 +93,7 @@ impl LogDir {
             id,
             name,
             offline: false,
+            stalled: false,
             cordoned: false,
             final_save_failed: false,
             is_final_save: false,
@@ -269,6 +272,12 @@ impl LogDirs {
         self.has_missing || self.iter().any(|dir| dir.offline)
     }
 
+    pub fn set_stalled(&mut self, handle: Dir, stalled: bool) {
+        if let Some(at) = self.index_of(handle) {
+            self[at].stalled = stalled;
+        }
+    }
+
     pub fn has_full(&self) -> bool {
         self.iter().any(|dir| dir.full.is_some())
     }
@@ -289,10 +298,10 @@ impl LogDirs {
         self.iter().position(|dir| dir.id == id)
     }
 
-    /// The log directory for a new replica. Offline and then cordoned ones are the last choice.
+    /// The log directory for a new replica. Stalled, cordoned and offline ones come last.
     pub fn least_loaded(&self) -> Option<usize> {
         let online = self.iter().enumerate().filter(|(_, dir)| !dir.offline);
-        let best = online.min_by_key(|(_, dir)| (dir.cordoned, dir.replicas));
+        let best = online.min_by_key(|(_, dir)| (dir.cordoned, dir.stalled, dir.replicas));
         best.map(|(at, _)| at).or((!self.is_empty()).then_some(0))
     }
 

@@ -76,6 +76,8 @@ pub enum ShardCommand {
     ReadsSince(Time),
     /// Runs retention and offset expiration now.
     Upkeep,
+    /// A log directory has stalled (`true`), or makes progress again.
+    Stalled(Dir, bool),
     /// Fails requests that wait for other group members, because the node is shutting down.
     AbortRebalances,
     /// Flushes, writes the state for a clean start, and replies `Stopped`.
@@ -211,6 +213,8 @@ impl Isolation {
 pub struct FetchRound {
     /// The leader.
     pub leader: NodeId,
+    /// The index of the log directory. Each needs its own fetch session and connection.
+    pub dir: usize,
     /// Identifies the response.
     pub number: u64,
     /// Partitions that are new or may have changed since the previous round. The others are fetched

@@ -163,6 +163,11 @@ impl Operations {
             .expect("an operation completes once")
     }
 
+    /// The log directory of a registered operation.
+    pub fn dir_of(&self, number: u64) -> Option<usize> {
+        self.for_partitions.get(&number).map(|op| op.dir)
+    }
+
     /// The number of registered operations of this kind.
     pub fn in_flight(&self, kind: OpKind) -> usize {
         self.for_partitions

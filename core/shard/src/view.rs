@@ -5,12 +5,13 @@ use ottla_coordinator::Groups;
 use ottla_coordinator::share::ShareStates;
 use ottla_coordinator::transaction::Transactions;
 use ottla_log::{Log, LogPhase, ProducerView};
-use ottla_machine::{LeaderEpoch, Offset};
+use ottla_machine::{Dir, LeaderEpoch, Offset, Op};
 
 use crate::coordinator::CoordinatorRuntime;
 use crate::log_dir::LogDir;
+use crate::operations::OpKind;
 use crate::partition::{Partition, PartitionStage};
-use crate::{PartitionId, Shard};
+use crate::{OWN, PartitionId, Shard};
 
 /// One replica of this node.
 #[derive(Clone, Copy, Debug)]
@@ -132,6 +133,36 @@ impl Shard {
     /// Whether files wait for a [`ShardCommand::ReadsSince`](crate::ShardCommand::ReadsSince).
     pub fn holds_files(&self) -> bool {
         self.files_to_close.len() > 0
+    }
+
+    /// The log directory of one of the shard's disk operations in flight, if it is known.
+    pub fn dir_of(&self, op: Op) -> Option<Dir> {
+        let of_slot = |slot, generation| {
+            let is_current = self.partitions.is_current(slot, generation);
+            is_current.then(|| self.partitions[slot].dir)
+        };
+        let at = match (op.owner.part == OWN).then(|| OpKind::of(op.owner)) {
+            None => of_slot(op.owner.slot, op.owner.generation)?,
+            Some(
+                OpKind::DirectoryRead(at)
+                | OpKind::Checkpoint(at)
+                | OpKind::DiskSpace(at)
+                | OpKind::Journal(at),
+            ) => at,
+            Some(OpKind::BlockRead) => {
+                let waiter = self.block_reads.waiter_of(op.seq)?;
+                of_slot(waiter.slot, waiter.generation)?
+            }
+            Some(_) => self.operations.dir_of(op.seq)?,
+        };
+        Some(self.dirs[at].dir)
+    }
+
+    /// The partitions that have a replica in a log directory, whether or not its log is open.
+    pub fn partitions_in(&self, dir: Dir) -> impl Iterator<Item = PartitionId> {
+        let (all, at) = (self.partitions.iter(), self.dirs.index_of(dir));
+        all.filter(move |(_, it)| Some(it.dir) == at && !it.leaving)
+            .map(|(_, it)| it.id)
     }
 
     /// Panics if an invariant is violated.

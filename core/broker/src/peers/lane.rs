@@ -28,8 +28,10 @@ pub(super) enum Lane {
     Controller,
     /// Clients' admin requests.
     Forwarded,
-    /// Replica fetches, which wait for new records, and the offset lookups between them.
-    Replicas,
+    /// The replica fetches of one log directory, which wait for new records.
+    Replicas(usize),
+    /// The offset lookups after an out-of-range replica fetch.
+    Bounds,
     /// WriteTxnMarkers, which waits for the followers of every partition it names.
     Markers,
     /// AddPartitionsToTxn.
@@ -69,7 +71,8 @@ impl Lane {
                 _ => Lane::Controller,
             },
             PeerCall::Forwarded(_) | PeerCall::AuthorizerCheck(_) => Lane::Forwarded,
-            PeerCall::Replicate(..) | PeerCall::Bounds(_) => Lane::Replicas,
+            PeerCall::Replicate(fetch, _) => Lane::Replicas(fetch.dir),
+            PeerCall::Bounds(_) => Lane::Bounds,
             PeerCall::Called(_, PartitionRequest::WriteMarkers(_)) => Lane::Markers,
             PeerCall::Called(_, PartitionRequest::AddPartition(_)) => Lane::Verifications,
             PeerCall::Called(_, PartitionRequest::ShareState(_)) => Lane::ShareState,
@@ -90,7 +93,8 @@ impl Lane {
             | Lane::Isr
             | Lane::Controller
             | Lane::Forwarded => Some(Destination::Controller),
-            Lane::Replicas
+            Lane::Replicas(_)
+            | Lane::Bounds
             | Lane::Markers
             | Lane::Verifications
             | Lane::ShareState

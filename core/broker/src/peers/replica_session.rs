@@ -24,6 +24,8 @@ const FULL: i32 = 0;
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicaFetch {
     pub leader: NodeId,
+    /// The index of the local log directory.
+    pub dir: usize,
     /// The shard's number for it.
     pub number: u64,
     pub session_id: i32,
@@ -84,6 +86,7 @@ impl ReplicaSession {
         }
         ReplicaFetch {
             leader: round.leader,
+            dir: round.dir,
             number: round.number,
             session_id: self.id,
             session_epoch: epoch,
@@ -134,6 +137,7 @@ mod tests {
         });
         FetchRound {
             leader: NodeId(2),
+            dir: 0,
             number: 0,
             wanted: wanted.collect(),
             forgotten: forgotten.iter().copied().map(partition).collect(),

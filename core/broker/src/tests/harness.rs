@@ -526,6 +526,7 @@ impl Harness {
             // There are no groups in this harness, and no other nodes.
             ShardCommand::AbortRebalances
             | ShardCommand::Upkeep
+            | ShardCommand::Stalled(..)
             | ShardCommand::Fetched(..)
             | ShardCommand::Altered(..) => Vec::new(),
             ShardCommand::Coordinate(ticket, ..) => {

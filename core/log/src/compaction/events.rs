@@ -121,6 +121,11 @@ impl Log {
         });
     }
 
+    /// Whether a compaction is in progress.
+    pub fn is_compacting(&self) -> bool {
+        self.compaction.running.is_some()
+    }
+
     /// Drops the compaction because the directory is being removed, and returns its open files.
     pub(crate) fn abandon_compaction(&mut self) -> Vec<File> {
         let Some(compaction) = self.compaction.running.take() else {

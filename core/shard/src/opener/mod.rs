@@ -5,7 +5,7 @@
 //! `names` assigns directory names, `open` opens a log, and `lost` replaces an unusable replica.
 //!
 //! Invariants
-//! - At most [`limits::OPENING`] replicas are opening.
+//! - At most [`limits::OPENING`] replicas are opening in each log directory.
 //! - A log opens only a directory that belongs to its partition (`partition::directory`).
 //! - A log without a directory opens only if no checkpoint lists an earlier topic of that name.
 
@@ -51,7 +51,21 @@ pub(crate) struct Opener {
     /// Slots whose disk was full, each with the end of its backoff.
     disk_full: BTreeMap<u32, Time>,
     reported_disk_full: bool,
-    opening: usize,
+    by_dir: Vec<DirOpenings>,
+}
+
+/// The replicas that are being opened in one log directory.
+#[derive(Clone, Debug, Default)]
+struct DirOpenings {
+    count: usize,
+    /// Slots whose turn came while the directory was at its limit.
+    waiting: VecDeque<u32>,
+}
+
+impl DirOpenings {
+    fn has_capacity(&self, switch: Switch) -> bool {
+        self.count < limits::OPENING.of(switch)
+    }
 }
 
 /// The reason why a replica's log is not being opened.
@@ -86,7 +100,7 @@ impl Default for Opener {
             paused_until: None,
             disk_full: BTreeMap::new(),
             reported_disk_full: false,
-            opening: 0,
+            by_dir: Vec::new(),
         }
     }
 }
@@ -94,6 +108,7 @@ impl Default for Opener {
 impl Opener {
     pub fn start(&mut self, now: Now, start: &Start, timers: &mut ShardTimers, switch: Switch) {
         self.switch = switch;
+        self.by_dir = vec![DirOpenings::default(); start.dirs.len()];
         if start.flush_on_ack {
             self.promise = Promise::Flushed;
         }
@@ -110,12 +125,14 @@ impl Opener {
 
     /// The number of replicas that are being opened.
     pub fn opening(&self) -> usize {
-        self.opening
+        self.by_dir.iter().map(|dir| dir.count).sum()
     }
 
     /// Whether no replica is opening or waiting to open.
     pub fn is_idle(&self) -> bool {
-        self.opening == 0
+        self.by_dir
+            .iter()
+            .all(|dir| dir.count == 0 && dir.waiting.is_empty())
             && self.urgent.is_empty()
             && self.queued.is_empty()
             && self.deferred.is_empty()
@@ -125,9 +142,22 @@ impl Opener {
 
     /// Whether another replica can be opened immediately.
     pub fn has_work(&self) -> bool {
-        (!self.urgent.is_empty() || !self.queued.is_empty())
-            && self.paused_until.is_none()
-            && self.opening < limits::OPENING.of(self.switch)
+        let has_queued = !self.urgent.is_empty() || !self.queued.is_empty();
+        let mut free = self
+            .by_dir
+            .iter()
+            .filter(|dir| dir.has_capacity(self.switch));
+        self.paused_until.is_none() && free.any(|dir| has_queued || !dir.waiting.is_empty())
+    }
+
+    /// Takes the next slot that no request waits for.
+    fn next_in_background(&mut self) -> Option<u32> {
+        let mut free = self
+            .by_dir
+            .iter_mut()
+            .filter(|dir| dir.has_capacity(self.switch));
+        free.find_map(|dir| dir.waiting.pop_front())
+            .or_else(|| self.queued.pop_front())
     }
 
     /// Moves a replica that a request waits for ahead of the others.
@@ -143,7 +173,7 @@ impl Opener {
     /// Stops counting a replica as opening, whether or not its log has opened.
     pub fn finish_opening(&mut self, partition: &mut Partition) {
         if std::mem::take(&mut partition.opening) {
-            self.opening -= 1;
+            self.by_dir[partition.dir].count -= 1;
         }
     }
 

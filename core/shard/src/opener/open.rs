@@ -22,7 +22,8 @@ impl Opener {
         dirs: &LogDirs,
         fx: &mut ShardEffects,
     ) -> Result<(), (u32, OpenFailure)> {
-        let Some(slot) = self.urgent.pop_front().or_else(|| self.queued.pop_front()) else {
+        let urgent = self.urgent.pop_front();
+        let Some(slot) = urgent.or_else(|| self.next_in_background()) else {
             return Ok(());
         };
         let (owner, partition) = (partitions.log_owner(slot), partitions.get_mut(slot));
@@ -37,8 +38,16 @@ impl Opener {
             partitions.mark_dirty(slot);
             return Ok(());
         }
+        let openings = &mut self.by_dir[partition.dir];
+        if !openings.has_capacity(self.switch) {
+            match urgent {
+                Some(_) => openings.waiting.push_front(slot),
+                None => openings.waiting.push_back(slot),
+            }
+            return Ok(());
+        }
         partition.opening = true;
-        self.opening += 1;
+        openings.count += 1;
         if partition.is_replacement {
             self.open_log(now, slot, Start::Absent, partitions, dirs, fx);
         } else if self.found.contains_key(&name) && partition.may_be_outdated_copy(dirs) {

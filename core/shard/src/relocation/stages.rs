@@ -56,13 +56,8 @@ impl Relocator<'_> {
         self.abandon(it, None, fx)
     }
 
-    /// Resumes the current move or starts the next. The log in slot `compacting` has to wait.
-    pub fn relocate_some(
-        &mut self,
-        now: Now,
-        compacting: Option<u32>,
-        fx: &mut ShardEffects,
-    ) -> Option<RelocationAction> {
+    /// Resumes the current move or starts the next. A log that is being compacted has to wait.
+    pub fn relocate_some(&mut self, now: Now, fx: &mut ShardEffects) -> Option<RelocationAction> {
         if let Some(mut it) = self.state.current.take() {
             match (it.stage, it.next.take()) {
                 (RelocationStage::Draining(_), _) if it.cancelled => {
@@ -75,14 +70,20 @@ impl Relocator<'_> {
             }
             return None;
         }
-        self.start_next(now, compacting, fx);
+        self.start_next(now, fx);
         None
     }
 
     /// Takes the first request whose log is ready. A request for the current log directory waits
     /// too, because it overrides the move of an earlier run.
-    fn start_next(&mut self, now: Now, compacting: Option<u32>, fx: &mut ShardEffects) {
-        let is_ready = |slot: u32| self.partitions[slot].is_open() && compacting != Some(slot);
+    fn start_next(&mut self, now: Now, fx: &mut ShardEffects) {
+        let is_ready = |slot: u32| {
+            let partition = &self.partitions[slot];
+            partition.is_open()
+                && partition
+                    .replica()
+                    .is_some_and(|it| !it.log().is_compacting())
+        };
         let requested = self.state.requested.iter();
         let mut requests = requested.map(|(id, to)| (*id, self.partitions.slot_of(*id), *to));
         match requests.find(|(_, slot, _)| slot.is_none_or(is_ready)) {

@@ -20,17 +20,17 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         let (partitions, timers) = (&self.partitions, &mut self.timers);
-        if !self
-            .fetchers
-            .on_response(now, leader, number, fetched.as_deref(), partitions, timers)
-        {
+        let Some(key) =
+            self.fetchers
+                .on_response(now, leader, number, fetched.as_deref(), partitions, timers)
+        else {
             return;
-        }
+        };
         for part in fetched.into_iter().flatten() {
             let (partitions, timers) = (&mut self.partitions, &mut self.timers);
             match self
                 .fetchers
-                .on_partition(now, leader, part, partitions, timers, fx)
+                .on_partition(now, key, part, partitions, timers, fx)
             {
                 Some((slot, FetchAction::Advance { log_start })) => {
                     // A session sends the leader's log start offset once, and it applies only up to

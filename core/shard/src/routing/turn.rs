@@ -69,7 +69,7 @@ impl Shard {
                     || self.retention.has_work()
                     || self.cleaner.has_work()
                     || self.coordinators.has_work()
-                    || self.fetchers.has_work()
+                    || self.fetchers.has_work(&self.dirs)
                     || self.relocations.has_work()
             }
             ShardStage::Stopping => {
@@ -143,8 +143,7 @@ impl Shard {
         if !self.relocations.is_paused() {
             let action = self.relocator().abandon_if_stuck(fx);
             self.on_relocation_action(now, action, fx);
-            let compacting = self.cleaner.compacting_slot();
-            let action = self.relocator().relocate_some(now, compacting, fx);
+            let action = self.relocator().relocate_some(now, fx);
             self.on_relocation_action(now, action, fx);
         }
     }

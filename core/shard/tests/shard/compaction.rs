@@ -30,7 +30,7 @@ fn settings(base_offset: i64, producer_epoch: Option<i16>) -> BuilderSettings {
     })
 }
 
-fn record(settings: BuilderSettings, key: &str, value: Option<&[u8]>) -> Bytes {
+pub fn record(settings: BuilderSettings, key: &str, value: Option<&[u8]>) -> Bytes {
     let mut builder = Builder::new(settings);
     builder.append(1_000, Some(key.as_bytes()), value, &[]);
     builder.finish()

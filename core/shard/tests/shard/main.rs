@@ -27,4 +27,5 @@ mod reopening;
 mod replication;
 mod scale;
 mod share_state;
+mod stalls;
 mod transactions;

@@ -98,6 +98,8 @@ pub struct World {
     setting: Setting,
     fx: Effects<Shard>,
     pending: VecDeque<Pending>,
+    /// A log directory whose new operations never complete.
+    pub stalled: Option<Dir>,
     next_ticket: u32,
     pub answers: BTreeMap<Ticket, Answer>,
     pub sent: BTreeMap<Ticket, Sent>,
@@ -139,6 +141,7 @@ impl World {
             setting,
             fx: Effects::new(),
             pending: VecDeque::new(),
+            stalled: None,
             next_ticket: 0,
             answers: BTreeMap::new(),
             sent: BTreeMap::new(),
@@ -247,6 +250,8 @@ impl World {
         for effect in effects {
             match effect {
                 Effect::Reply(tell) => self.on_reply(tell),
+                Effect::Disk(op, _)
+                    if self.stalled.is_some() && self.shard.dir_of(op) == self.stalled => {}
                 Effect::Disk(op, what) => self.pending.push_back(Pending::Issued(op, what)),
                 Effect::Work(op, job) => self.pending.push_back(Pending::Job(op, job)),
                 // Tests do not check debug messages.

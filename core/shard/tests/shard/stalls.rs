@@ -1,0 +1,88 @@
+//! A log directory whose operations do not complete delays no other.
+
+use ottla_machine::Offset;
+use ottla_record::BuilderSettings;
+use ottla_shard::ShardCommand;
+
+use crate::cluster::topic_id;
+use crate::compaction::record;
+use crate::disk::ROOT;
+use crate::replication::{give, led, replicating};
+use crate::world::{Setting, World, partition};
+
+fn with_two_directories() -> World {
+    World::new(Setting {
+        second: true,
+        ..Setting::default()
+    })
+    .up()
+}
+
+#[test]
+fn logs_open_while_another_directory_is_stalled() {
+    let mut world = with_two_directories();
+    world.stalled = Some(ROOT);
+    world.cluster.topic("stalled", 1, 20);
+    let mut world = world.up();
+    world.cluster.topic("healthy", 2, 1);
+    world.cluster.place(2, 0, topic_id(0xd2));
+    let mut world = world.up();
+    let ticket = world.produce(2, 0, 1, "record");
+    world.run();
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
+}
+
+#[test]
+fn follower_keeps_fetching_for_its_other_directory() {
+    let mut world = with_two_directories();
+    world.cluster.topic_on("t", 1, 2, &[1, 2], &[1, 2]);
+    world.cluster.place_first(1, 1, topic_id(0xd2));
+    (0..2).for_each(|index| world.cluster.elect(1, index, 2));
+    let mut world = world.up();
+    world.stalled = Some(ROOT);
+    for round in std::mem::take(&mut world.rounds) {
+        let is_healthy = round.wanted[0].partition == partition(1, 1);
+        world.rounds = vec![round];
+        give(&mut world, 0, |it| it.records = led(0, 1, &["record"]));
+        let next = world.rounds.pop().map(|it| it.wanted[0].from);
+        assert_eq!(next, is_healthy.then_some(Offset(1)));
+    }
+}
+
+#[test]
+fn leader_does_not_blame_its_followers_for_its_own_disk() {
+    let mut world = with_two_directories();
+    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+    let mut world = world.up();
+    world.stalled = Some(ROOT);
+    world.produce(1, 0, -1, "never written");
+    for _ in 0..10 {
+        world.pass(10_000);
+        world.answer_read(replicating(2, 0)).expect("a response");
+    }
+    assert_eq!(world.wishes, []);
+}
+
+#[test]
+fn cleaner_moves_on_from_a_stalled_directory() {
+    let mut world = with_two_directories();
+    world.cluster.topic("t", 1, 2);
+    world.cluster.place(1, 1, topic_id(0xd2));
+    world.cluster.config("t", "cleanup.policy", "compact");
+    world.cluster.config("t", "internal.segment.bytes", "100");
+    let mut world = world.up();
+    for index in [0, 1] {
+        for _ in 0..5 {
+            let batch = record(BuilderSettings::default(), "key", Some(b"value"));
+            world.send(1, index, 1, "value", batch);
+            world.run();
+        }
+        // A read makes the records durable, and so cleanable.
+        assert_eq!(world.all(1, index).len(), 5);
+        world.stalled = Some(ROOT);
+        world.pass(15_000);
+    }
+    world.ask(ShardCommand::Stalled(ROOT, true));
+    world.pass(15_000);
+    assert_eq!(world.all(1, 1).len(), 2);
+}
