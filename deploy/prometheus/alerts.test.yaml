@@ -60,6 +60,7 @@ tests:
       - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="ottla", instance="a"}', values: '4x30'}
       - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="ottla", instance="a"}', values: '4x30'}
       - {series: 'ottla_log_dirs_full{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_log_dirs_stalled{job="ottla", instance="a"}', values: '1x30'}
       - {series: 'ottla_log_dirs_offline{job="ottla", instance="a"}', values: '1x30'}
     promql_expr_test:
       - eval_time: 2m
@@ -69,10 +70,11 @@ tests:
           - {labels: '{alertname="OttlaPartitionsUnderMinIsr"}', value: 1}
           - {labels: '{alertname="OttlaDiskFull"}', value: 1}
           - {labels: '{alertname="OttlaDiskFailed"}', value: 1}
+          - {labels: '{alertname="OttlaDiskStalled"}', value: 1}
       - eval_time: 2m
         expr: count by (severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - {labels: '{severity="critical"}', value: 4}
+          - {labels: '{severity="critical"}', value: 5}
 
   - name: the controller of one cluster does not hide the loss in another
     interval: 1m

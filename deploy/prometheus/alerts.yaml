@@ -47,6 +47,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects writes because a disk is full."
           description: Add disk space, or lower the retention of large topics.
+      - alert: OttlaDiskStalled
+        expr: ottla_log_dirs_stalled > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} has stopped making progress."
+          description: The node's log names the directory. Check the disk and the kernel log.
       - alert: OttlaDiskFailed
         expr: ottla_log_dirs_offline > 0
         for: 1m

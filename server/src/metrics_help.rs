@@ -108,6 +108,8 @@ pub const HELP: &[(&str, &str)] = &[
         "Log directories that reject writes because the disk is full"),
     ("ottla_log_dirs_offline",
         "Log directories that have failed"),
+    ("ottla_log_dirs_stalled",
+        "Log directories whose disk has stopped making progress"),
     ("ottla_replicas",
         "Replicas on this node"),
     ("ottla_replicas_opening",

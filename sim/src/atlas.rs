@@ -148,10 +148,22 @@ impl Atlas {
 
     /// Since when the only faults are nodes that are away entirely, and which nodes those are.
     pub fn stable_since(&self, now: Nanos) -> (Nanos, Vec<NodeId>) {
+        self.stable_without(now, &[])
+    }
+
+    /// As [`Atlas::stable_since`], but the `stalled` nodes are away while their disk faults last.
+    pub fn stable_without(&self, now: Nanos, stalled: &[NodeId]) -> (Nanos, Vec<NodeId>) {
         let (mut since, mut away) = (0, Vec::new());
         for ((at, entry), node) in self.entries().zip(&self.nodes) {
             since = since.max(match entry {
                 Entry::Away { until } if *until > now => {
+                    away.extend(*node);
+                    at
+                }
+                Entry::Late {
+                    what: Slow::Disk,
+                    until,
+                } if *until > now && node.is_some_and(|it| stalled.contains(&it)) => {
                     away.extend(*node);
                     at
                 }
@@ -250,14 +262,24 @@ impl Atlas {
 
     /// When the last disk stall ends.
     pub fn stalled_until(&self) -> Nanos {
-        let stalls = self.entries().filter_map(|(_, entry)| match entry {
+        self.stalls().map(|(_, until)| until).max().unwrap_or(0)
+    }
+
+    /// The total duration of the disk stalls.
+    pub fn stalled_for(&self) -> Nanos {
+        self.stalls()
+            .map(|(at, until)| until.saturating_sub(at))
+            .sum()
+    }
+
+    fn stalls(&self) -> impl Iterator<Item = (Nanos, Nanos)> {
+        self.entries().filter_map(|(at, entry)| match entry {
             Entry::Late {
                 what: Slow::Disk,
                 until,
-            } => Some(*until),
+            } => Some((at, *until)),
             _ => None,
-        });
-        stalls.max().unwrap_or(0)
+        })
     }
 
     fn quiet(&self, counts: impl Fn(Slow) -> bool) -> Nanos {

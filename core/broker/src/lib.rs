@@ -52,6 +52,7 @@ mod request_pool;
 mod security_config;
 mod share;
 mod share_state_codec;
+mod stall_detector;
 #[cfg(test)]
 mod tests;
 mod unsent;

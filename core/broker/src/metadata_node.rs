@@ -111,6 +111,8 @@ pub(crate) struct MetadataNode {
     /// Whether the metadata has changed since the last image was published.
     stale: bool,
     membership: Membership,
+    /// Whether the directory of the metadata log is stalled.
+    is_stalled: bool,
     /// The registration waits for `may_register`.
     join_deferred: bool,
     /// The controller has unfenced this node, and `report_serving` waits for that record.
@@ -182,6 +184,7 @@ impl MetadataNode {
         let incarnation = Uuid::from_random(rng.next_16());
         MetadataNode {
             membership: Membership::new(meta.node_id, incarnation, !settings.listeners.is_empty()),
+            is_stalled: false,
             join_deferred: false,
             serving_deferred: false,
             remote_controller: None,

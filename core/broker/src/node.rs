@@ -34,8 +34,8 @@ use ottla_channel::ConnectionIds;
 use ottla_controller::{Response, refusal};
 use ottla_log::{LogJob, Rewrite};
 use ottla_machine::{
-    CloseReason, Dir, Effect, Effects, Emit, Event, Fault, Inspect, Level, Machine, Names, Now, Op,
-    Output, Time, plant, sometimes,
+    CloseMode, CloseReason, Dir, Effect, Effects, Emit, Event, Fault, Inspect, Level, Machine,
+    Names, Now, Op, Output, Time, plant, sometimes,
 };
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
@@ -53,6 +53,7 @@ use crate::metrics::end_offsets::EndOffsets;
 use crate::peers::Peers;
 use crate::peers::replicas::FetchSettings;
 use crate::quorum_contact::QuorumContact;
+use crate::stall_detector::StallDetector;
 use durable_epoch::DurableEpoch;
 use status_log::StatusLog;
 
@@ -88,6 +89,7 @@ pub struct Broker {
     metadata_node: Option<MetadataNode>,
     peers: Option<Peers>,
     detector: FailureDetector,
+    stalls: StallDetector,
     /// The queries that determine this node's cluster.
     discovery: Option<ClusterDiscovery>,
     image: Arc<Image>,
@@ -119,6 +121,7 @@ impl Default for Broker {
             metadata_node: None,
             peers: None,
             detector: FailureDetector::default(),
+            stalls: StallDetector::default(),
             discovery: None,
             image: Arc::new(Image::new()),
             dirs: Vec::new(),
@@ -275,11 +278,18 @@ impl Broker {
     }
 
     fn on_connection(&mut self, now: Now, event: Event<Broker>, fx: &mut Effects<Broker>) {
+        let rejects_clients = self.rejects_clients();
         let Some(front) = &mut self.front else {
             self.early.push_back(event);
             return;
         };
         match event {
+            Event::Opened(conn, peer)
+                if rejects_clients
+                    && !front.context.config.is_controller_listener(peer.listener) =>
+            {
+                fx.close(conn, CloseMode::Now)
+            }
             Event::Opened(conn, peer) => front.on_opened(now, conn, peer, fx),
             Event::Received(conn, bytes) => front.on_received(now, conn, bytes),
             Event::Secured(conn, user) => front.on_secured(conn, user.as_deref()),
@@ -312,6 +322,7 @@ impl Broker {
             Ok(Output::Disk(output)) => Ok(output),
             Err(fault) => Err(fault),
         };
+        self.stalls.on_done(op);
         match (op.owner.part, &mut self.metadata_node) {
             (BOOT, _) => self.on_boot_done(now, op, disk, fx),
             (QUORUM | QUORUM_LOG, Some(metadata_node)) => metadata_node.on_done(now, op, disk, fx),
@@ -447,6 +458,7 @@ impl Machine for Broker {
         if let Some(front) = &mut self.front {
             front.begin(now);
         }
+        let known = fx.list().len();
         match event {
             Event::Command(command) => self.on_command(now, command, fx),
             Event::Done(op, result) => {
@@ -458,6 +470,7 @@ impl Machine for Broker {
             event => self.on_connection(now, event, fx),
         }
         self.deliver(now, fx);
+        self.track_disk_operations(known, fx);
     }
 
     fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
@@ -472,6 +485,8 @@ impl Machine for Broker {
             front.begin(now);
             front.on_time(now);
         }
+        let known = fx.list().len();
+        self.check_stalls(now, fx);
         self.poll_discovery(now);
         self.deliver(now, fx);
         self.shard.settle(now, &mut self.shard_fx);
@@ -497,6 +512,7 @@ impl Machine for Broker {
         self.close_files(now, fx);
         self.write_durable_epoch(fx);
         self.log_waiting(now, fx);
+        self.track_disk_operations(known, fx);
     }
 
     fn deadline(&self) -> Option<Time> {
@@ -509,6 +525,7 @@ impl Machine for Broker {
             self.metadata_node.as_ref().and_then(MetadataNode::deadline),
             self.peers.as_ref().and_then(Peers::deadline),
             self.detector.deadline(),
+            self.stalls.deadline(),
             self.discovery.as_ref().and_then(ClusterDiscovery::deadline),
             self.quorum_contact.deadline(),
             self.stop_by,
@@ -567,6 +584,7 @@ mod peer_routing;
 mod replication;
 mod security;
 mod shutdown;
+mod stalls;
 mod startup;
 mod status_log;
 #[cfg(test)]

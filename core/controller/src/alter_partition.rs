@@ -7,6 +7,8 @@
 //!   up leadership.
 //! - Unlike in Kafka, that rejection advances the partition epoch if the proposal could become valid
 //!   again. The leader now commits without the replica, so a delayed copy must fail too.
+//! - Unlike in Kafka, a leader may propose the current ISR without itself, if that is not empty.
+//!   Another member then becomes the leader. A broker does this when its disk stalls.
 
 use ottla_machine::{LeaderEpoch, NodeId, Switch, plant};
 use ottla_metadata::{Image, Partition, RecoveryState};
@@ -76,8 +78,8 @@ fn alter(
         record.leader_recovery_state = RecoveryState::Recovered.code();
     }
     if let Some(record) = record {
-        // The change may complete a reassignment that removes the leader. It is applied, but the
-        // ISR then belongs to the new leader.
+        // The leader may resign, or complete a reassignment that removes it. The change is applied,
+        // but the ISR then belongs to the new leader.
         let has_new_leader =
             ![broker.0, PartitionChangeRecord::default().leader].contains(&record.leader);
         draft.push(MetadataRecord::PartitionChange(PartitionChangeRecord {
@@ -119,7 +121,11 @@ fn validate(
     let assigned = partition.replicas.iter();
     // The counts differ if a member is not a replica, or is listed twice.
     let replicas = assigned.filter(|replica| members().any(|node| node == *replica));
-    if !members().any(|node| *node == broker) || replicas.count() != requested.isr.len() {
+    let others = partition.isr.iter().filter(|node| **node != broker);
+    let resigns = !requested.isr.is_empty() && members().eq(others);
+    if !(resigns || members().any(|node| *node == broker))
+        || replicas.count() != requested.isr.len()
+    {
         return Err(ErrorCode::InvalidRequest);
     }
     Ok(())

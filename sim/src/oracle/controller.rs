@@ -231,6 +231,13 @@ impl Controller {
         if is_fast && was_refused || atlas.stops_since(self.ready_since[index(broker)]) {
             return Ok(());
         }
+        // A broker with a stalled disk asks to be fenced.
+        let timeout = setting(scene, "log.dir.stall.timeout.ms", 15_000) * MS;
+        if atlas.stalled_until() >= self.ready_since[index(broker)]
+            && atlas.stalled_for() >= timeout / 2
+        {
+            return Ok(());
+        }
         let age = (scene.at - renewed) / MS;
         fired!("running broker {broker} was fenced {age} ms after its session was renewed")
     }

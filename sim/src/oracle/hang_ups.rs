@@ -89,11 +89,18 @@ impl HangUps {
         let before = asked.at.saturating_sub(journey);
         let disturbed = scene.ledger.died_since(before)
             || scene.atlas.of(asked.node).connected_since(asked.client) > before;
+        // A broker that is fenced for a stalled disk sends its clients away. It notices the end of
+        // the stall within the timeout.
+        let atlas = scene.atlas.of(asked.node);
+        let timeout = setting(scene, "log.dir.stall.timeout.ms", 15_000) * MS;
+        let was_fenced = scene.script.is_cluster()
+            && atlas.stalled_for() >= timeout / 2
+            && atlas.stalled_until() + timeout > before;
         let cramped = has_small_memory_pool(scene);
         let age = scene.at - asked.at;
         let crossed = age <= journey && scene.at - served + journey >= idle(scene);
         require!(
-            may_end || disturbed || cramped || stuck(scene, age) || crossed,
+            may_end || disturbed || was_fenced || cramped || stuck(scene, age) || crossed,
             "the connection of request #{} was closed by the node {} ms after it was sent, with no response",
             asked.number,
             age / MS

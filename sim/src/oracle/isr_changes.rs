@@ -39,6 +39,8 @@ impl Oracle for IsrChanges {
         let node = scene.node;
         match seen {
             Seen::Rpc(rpc) => match &rpc.event {
+                // A leader's resignation retries no proposal, and must admit no replica.
+                RpcEvent::IsrProposed(_, members) if members.iter().all(|it| it.0 != node) => {}
                 RpcEvent::IsrProposed(basis, members) => {
                     self.proposed.entry(*basis).or_default().extend(members);
                     let earlier = self.unanswered.insert((node, *basis), members.clone());

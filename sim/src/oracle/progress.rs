@@ -1,4 +1,4 @@
-//! A healthy majority makes progress while the other nodes are down, paused or isolated.
+//! A healthy majority makes progress while the other nodes are down, paused, isolated or stalled.
 //!
 //! Once the faults have not changed for the cluster's recovery time:
 //!
@@ -90,7 +90,13 @@ const NO_PARTITION: Partition = Partition {
 /// The healthy nodes, if they include a majority of the voters and no other fault is active.
 fn healthy_majority(scene: &Scene<'_>) -> Option<Vec<NodeId>> {
     let (script, observer) = (scene.script, scene.observer);
-    let (since, away) = scene.atlas.stable_since(scene.at);
+    // A node cannot notice that an idle disk has stalled.
+    let stalled = scene
+        .nodes
+        .iter()
+        .filter(|node| node.broker.is_some_and(|it| it.is_metadata_dir_stalled()));
+    let stalled: Vec<NodeId> = stalled.map(|node| node.id).collect();
+    let (since, away) = scene.atlas.stable_without(scene.at, &stalled);
     let is_unrecorded = UNRECORDED
         .iter()
         .any(|it| script.chances.rates.contains_key(it));

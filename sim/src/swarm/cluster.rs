@@ -190,6 +190,7 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
         ("share.coordinator.state.topic.min.isr", min_isr),
         ("broker.session.timeout.ms", session),
         ("broker.heartbeat.interval.ms", session / 5),
+        ("log.dir.stall.timeout.ms", session.min(3_000)),
         (
             "replica.lag.time.max.ms",
             *stream.pick(&[2_000, 5_000, 30_000]),

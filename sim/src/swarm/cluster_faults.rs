@@ -534,10 +534,11 @@ impl Generator<'_> {
         let at = script.horizon + self.stream.size(MS, self.longest);
         let lasts = node_config::recovery_time(script) + self.longest + 4 * SECOND;
         for _ in 0..self.stream.within(1, (self.nodes - 1).div_euclid(2).max(1)) {
-            let what = match self.stream.below(4) {
+            let what = match self.stream.below(5) {
                 0 => Fault::Kill { effects: None },
                 1 => Fault::PowerCut { effects: None },
                 2 => Fault::Pause { lasts },
+                3 => Fault::DiskStall { lasts },
                 _ => Fault::Isolate {
                     peers: u8::MAX,
                     direction: Direction::Both,

@@ -138,6 +138,14 @@ impl Connections {
         }
     }
 
+    /// Closes all connections except those of the controller listeners.
+    pub fn close_clients(&mut self, fx: &mut Effects<Broker>) {
+        let clients = self.all.iter().filter(|(_, it)| !it.ended && !it.of_node);
+        for conn in clients.map(|(conn, _)| *conn).collect::<Vec<_>>() {
+            self.abort(conn, fx);
+        }
+    }
+
     /// Closes the least recently used client connection, to keep the total at `max.connections`.
     fn displace_client(&mut self, now: Now, fx: &mut Effects<Broker>) {
         let open = self.all.iter().filter(|(_, it)| !it.ended);

@@ -12,7 +12,7 @@ use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Time};
 use ottla_protocol::ErrorCode;
 use ottla_shard::{IsrOutcome, IsrProposal, PartitionId};
 
-use super::controller_channel::ALTER_PARTITION;
+use super::controller_channel::{ALTER_PARTITION, IGNORED};
 use super::{MetadataNode, MetadataNodeEvent};
 
 /// The outcome of an ISR proposal.
@@ -94,6 +94,23 @@ impl MetadataNode {
         proposals.latest.push(proposal.clone());
         proposals.propose(proposal);
         self.send_alter_partition(now, fx);
+    }
+
+    /// Asks the controller to elect other leaders. No outcome is needed: the replicas keep waiting
+    /// for their complete ISRs until the image shows a change.
+    pub(crate) fn hand_over(&mut self, now: Now, changes: &[IsrChange], fx: &mut impl Emit) {
+        if self.remote_controller.is_none() && !self.leads() {
+            return;
+        }
+        for some in changes.chunks(MAX_PARTITIONS) {
+            self.due = Some(Time::ZERO);
+            let request = Request::AlterPartition {
+                broker: self.settings.booted.meta.node_id,
+                epoch: self.broker_epoch(),
+                partitions: some.to_vec(),
+            };
+            self.call_controller_for(now, IGNORED, request, fx);
+        }
     }
 
     /// The proposals that this node has made at this time, which is that of its latest turn.

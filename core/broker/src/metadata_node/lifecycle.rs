@@ -62,8 +62,26 @@ impl MetadataNode {
         if !self.membership.has_served() && !self.may_serve() {
             return;
         }
-        let heartbeat = self.membership.heartbeat(self.quorum.high_watermark());
+        // This node's own controller could commit the fencing only after the stall.
+        let want_fence = self.is_stalled && self.remote_controller.is_some();
+        let heartbeat = self
+            .membership
+            .heartbeat(self.quorum.high_watermark(), want_fence);
         self.call_controller(now, heartbeat, fx);
+    }
+
+    /// Records whether the directory of the metadata log is stalled. A quorum leader then commits
+    /// nothing, so it resigns if there is another voter.
+    pub(crate) fn set_stalled(&mut self, now: Now, is_stalled: bool, fx: &mut impl Emit) {
+        self.is_stalled = is_stalled;
+        if is_stalled && !self.quorum.votes_alone() {
+            self.resign(now, fx);
+        }
+    }
+
+    /// Whether that directory is stalled, and the controller has fenced this broker.
+    pub(crate) fn is_fenced_for_stall(&self) -> bool {
+        self.is_stalled && self.membership.is_fenced()
     }
 
     /// Starts the controlled shutdown.

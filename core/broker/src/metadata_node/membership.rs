@@ -77,6 +77,7 @@ pub(super) struct Membership {
     reported_offset: Offset,
     /// How often the controller has reported a duplicate registration, up to two.
     duplicates: u8,
+    is_fenced: bool,
 }
 
 impl Membership {
@@ -93,6 +94,7 @@ impl Membership {
             alone_since: None,
             reported_offset: Offset(-1),
             duplicates: 0,
+            is_fenced: false,
         }
     }
 
@@ -107,6 +109,11 @@ impl Membership {
             self.state,
             MemberState::Loading | MemberState::Registering | MemberState::Unfencing
         )
+    }
+
+    /// Whether the last heartbeat response reported it as fenced.
+    pub(super) fn is_fenced(&self) -> bool {
+        self.is_fenced
     }
 
     /// Whether it has left the cluster.
@@ -199,14 +206,14 @@ impl Membership {
     }
 
     /// Builds a heartbeat that reports this high watermark.
-    pub(super) fn heartbeat(&mut self, high_watermark: Offset) -> Request {
+    pub(super) fn heartbeat(&mut self, high_watermark: Offset, want_fence: bool) -> Request {
         self.heartbeat_at = None;
         self.reported_offset = high_watermark;
         Request::BrokerHeartbeat(Heartbeat {
             broker: self.node,
             epoch: self.broker_epoch,
             metadata_offset: high_watermark.plus(-1),
-            want_fence: false,
+            want_fence,
             want_shutdown: self.state == MemberState::Leaving,
         })
     }
@@ -251,6 +258,7 @@ impl Membership {
         high_watermark: Offset,
     ) -> Transition {
         self.alone_since = None;
+        self.is_fenced = answer.fenced;
         match self.state {
             MemberState::Unfencing if !answer.fenced => {
                 self.state = MemberState::Serving;

@@ -31,7 +31,9 @@ impl Broker {
         let is_broker = !config.listeners.is_empty();
         let is_connected = self.quorum_contact.is_connected();
         plant!(front.context.switch, "ready-without-quorum" => let is_connected = true);
-        if !is_connected {
+        if self.is_metadata_dir_stalled() {
+            Some("the directory of the metadata log is stalled; check its disk")
+        } else if !is_connected {
             Some(
                 "the node has lost contact with the controller quorum; check that a majority of \
                  the controllers is running and reachable",
@@ -90,6 +92,11 @@ impl Broker {
         // This includes directories that failed at startup, which the shard never sees.
         let offline = front.context.log_dirs.len().saturating_sub(self.dirs.len());
         out.gauge("ottla_log_dirs_offline", &[], offline as i64);
+        out.gauge(
+            "ottla_log_dirs_stalled",
+            &[],
+            self.stalls.stalled().count() as i64,
+        );
         // A starting node replays old metadata, in which it may still be a leader.
         if !matches!(self.state, NodeState::Serving | NodeState::HandingOver(_)) {
             return;

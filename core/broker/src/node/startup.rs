@@ -19,6 +19,7 @@ use crate::front::Front;
 use crate::messages::{BrokerReply, StartBroker, StopReason};
 use crate::metadata_node::{MetadataNode, MetadataNodeSettings};
 use crate::quorum_contact::QuorumContact;
+use crate::stall_detector::StallDetector;
 
 /// The placeholder for a log directory that could not be opened.
 const UNOPENED: Dir = Dir(u64::MAX);
@@ -30,6 +31,7 @@ impl Broker {
         self.spare_fx = fx.inner();
         self.quorum_contact = QuorumContact::new(&start.quorum);
         self.detector = FailureDetector::new(&start.security, fx.switch());
+        self.stalls = StallDetector::new(start.settings.integer("log.dir.stall.timeout.ms"));
         for warning in start.security.warnings() {
             fx.note(Level::Warn, warning.clone());
         }

@@ -52,6 +52,21 @@ fn lagging_follower_leaves_and_rejoins_isr() {
 }
 
 #[test]
+fn leader_resigns_only_to_the_rest_of_its_isr() {
+    let mut world = World::one_broker(&[]);
+    let two = world.join(TWO, 1, -1);
+    let id = world.topic("t", &[&[1, 2]]);
+    let mut propose = |isr: &[(NodeId, i64)]| alter(&mut world, id, isr, &|_| {}).error;
+    assert_eq!(propose(&[(ONE, -1)]), None);
+    assert_eq!(propose(&[]), Some(ErrorCode::InvalidRequest));
+    assert_eq!(propose(&[(TWO, two)]), Some(ErrorCode::InvalidRequest));
+    assert_eq!(propose(&[(ONE, -1), (TWO, two)]), None);
+    assert_eq!(propose(&[(TWO, -1)]), Some(ErrorCode::NewLeaderElected));
+    assert_eq!(world.partition(id, 0).leader, TWO);
+    assert_eq!(world.partition(id, 0).isr, [TWO]);
+}
+
+#[test]
 fn invalid_isr_proposals_are_rejected() {
     let mut world = World::one_broker(&[]);
     let two = world.join(TWO, 1, -1);
@@ -74,10 +89,7 @@ fn invalid_isr_proposals_are_rejected() {
     for (change, code) in cases {
         assert_eq!(validate(&members, change), Some(code));
     }
-    assert_eq!(
-        validate(&[(TWO, two)], &|_| {}),
-        Some(ErrorCode::InvalidRequest)
-    );
+    assert_eq!(validate(&[], &|_| {}), Some(ErrorCode::InvalidRequest));
     let stranger = [(ONE, -1), (NodeId(9), -1)];
     assert_eq!(
         validate(&stranger, &|_| {}),

@@ -285,7 +285,7 @@ impl Quorum {
     }
 
     /// Whether this node is the only voter.
-    pub(crate) fn votes_alone(&self) -> bool {
+    pub fn votes_alone(&self) -> bool {
         self.is_voter() && self.current_voters().len() == 1
     }
 

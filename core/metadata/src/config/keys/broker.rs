@@ -278,6 +278,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "log.dir" List "/tmp/kafka-logs" any High readonly
         => "The data directories. Used only if `log.dirs` is not set.";
     "log.dir.failure.timeout.ms" Long "30000" [1..] Low readonly;
+    "log.dir.stall.timeout.ms" Long "15000" [100..] Medium readonly
+        => "How long a disk may make no progress before the node gives up the leaderships that \
+            depend on it. Kafka does not have this setting.";
     "log.dirs" List null any High readonly
         => "The data directories, typically one per disk.";
     "log.flush.interval.messages" Long "9223372036854775807" [1..] High cluster;
