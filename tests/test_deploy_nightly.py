@@ -132,8 +132,10 @@ def test_unit_is_valid_and_hardened(tmp_path):
 
 
 def system_calls(group):
+    if not group.startswith("@"):
+        return {group}
     names = [line.strip() for line in run("systemd-analyze", "syscall-filter", group).splitlines()[1:] if "#" not in line]
-    return {call for name in names if name for call in (system_calls(name) if name.startswith("@") else [name])}
+    return {call for name in names if name for call in system_calls(name)}
 
 
 def test_node_uses_only_the_system_calls_that_the_unit_allows(own, tmp_path):

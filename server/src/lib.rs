@@ -21,6 +21,8 @@ pub mod command_line;
 pub mod console;
 pub mod dump;
 pub mod environment;
+mod health;
+mod log_writer;
 pub mod logging;
 pub mod metrics;
 pub mod metrics_endpoint;

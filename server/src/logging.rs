@@ -8,8 +8,11 @@ use ottla_machine::{Level, Note};
 use ottla_runtime::settings::{Misuse, Setting};
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+
+use crate::log_writer::LogWriter;
 
 /// The target of audit lines.
 const AUDIT: &str = "audit";
@@ -17,7 +20,10 @@ const AUDIT: &str = "audit";
 /// Installs the process's logger. Call it once.
 pub fn init(targets: Targets) {
     let lines = tracing_subscriber::fmt::layer()
-        .with_writer(std::io::stderr)
+        .with_writer(
+            LogWriter::start(std::io::stderr())
+                .map_or_else(|_| BoxMakeWriter::new(std::io::stderr), BoxMakeWriter::new),
+        )
         .with_target(false)
         .with_ansi(std::io::stderr().is_terminal())
         // Internal errors would go to standard error too, which is what has just failed.

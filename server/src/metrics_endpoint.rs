@@ -1,8 +1,8 @@
 //! The HTTP endpoints of `--metrics`: `/metrics`, `/healthz` and `/readyz`.
 //!
-//! `/healthz` does not query the node; it only shows that the process runs. `/readyz` reports
-//! whether clients should use the node, and why not. At most [`CONNECTIONS`] connections are open,
-//! each for at most [`CONNECTION_TIMEOUT`].
+//! `/healthz` reports whether the broker thread responds, even if it is not ready. `/readyz`
+//! reports whether clients should use the node, and why not. At most [`CONNECTIONS`] connections
+//! are open, each for at most [`CONNECTION_TIMEOUT`].
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
+use crate::health::{Health, Unresponsive};
 use crate::metrics::Snapshot;
 use crate::node_control::NodeControl;
 
@@ -28,15 +29,16 @@ pub const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Serves the endpoints until the listener's task is dropped.
 pub async fn serve(listener: TcpListener, node: Arc<dyn NodeControl>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS));
+    let health = Health::new(node.clone());
     loop {
         let Ok(permit) = permits.clone().acquire_owned().await else {
             return;
         };
         match listener.accept().await {
             Ok((stream, _)) => {
-                let node = node.clone();
+                let (node, health) = (node.clone(), health.clone());
                 tokio::task::spawn_local(async move {
-                    serve_connection(stream, node).await;
+                    serve_connection(stream, node, health).await;
                     drop(permit);
                 });
             }
@@ -49,8 +51,8 @@ pub async fn serve(listener: TcpListener, node: Arc<dyn NodeControl>) {
     }
 }
 
-async fn serve_connection(stream: TcpStream, node: Arc<dyn NodeControl>) {
-    let pages = service_fn(move |request| respond(request, node.clone()));
+async fn serve_connection(stream: TcpStream, node: Arc<dyn NodeControl>, health: Health) {
+    let pages = service_fn(move |request| respond(request, node.clone(), health.clone()));
     let connection =
         hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), pages);
     if let Ok(Err(why)) = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await {
@@ -61,6 +63,7 @@ async fn serve_connection(stream: TcpStream, node: Arc<dyn NodeControl>) {
 async fn respond(
     request: Request<Incoming>,
     node: Arc<dyn NodeControl>,
+    health: Health,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if request.method() != Method::GET && request.method() != Method::HEAD {
         let mut rejection = page(
@@ -86,25 +89,26 @@ async fn respond(
                 "the node has stopped\n".to_owned(),
             ),
         },
-        "/healthz" => page(StatusCode::OK, PLAIN, "alive\n".to_owned()),
-        "/readyz" => match tokio::task::spawn_blocking(move || node.unready()).await {
-            Ok(None) => page(StatusCode::OK, PLAIN, "ready\n".to_owned()),
-            Ok(Some(why)) => {
-                let why = format!("not ready: {why}\n");
-                page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, why)
-            }
-            Err(_) => page(
-                StatusCode::SERVICE_UNAVAILABLE,
-                PLAIN,
-                "not ready: the readiness check failed\n".to_owned(),
-            ),
-        },
+        "/healthz" => probe("alive", health.unready().await.map(|_| None)),
+        "/readyz" => probe("ready", health.unready().await),
         _ => page(
             StatusCode::NOT_FOUND,
             PLAIN,
             "not found; use /metrics, /healthz or /readyz\n".to_owned(),
         ),
     })
+}
+
+/// The response to a probe for `state`, given the reason why the node is not in that state.
+fn probe(state: &str, reason: Result<Option<String>, Unresponsive>) -> Response<Full<Bytes>> {
+    match reason.unwrap_or_else(|_| Some("the broker thread does not respond".to_owned())) {
+        None => page(StatusCode::OK, PLAIN, format!("{state}\n")),
+        Some(why) => page(
+            StatusCode::SERVICE_UNAVAILABLE,
+            PLAIN,
+            format!("not {state}: {why}\n"),
+        ),
+    }
 }
 
 /// Collects the metrics on another thread: that blocks, and this thread also handles signals.

@@ -19,6 +19,7 @@ use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
+use crate::health::Health;
 use crate::metrics_endpoint;
 use crate::node_control::NodeControl;
 use crate::systemd;
@@ -198,6 +199,7 @@ async fn supervise(
             Err(why) => tracing::error!("metrics: cannot start the endpoint: {why}"),
         }
     }
+    tokio::task::spawn_local(systemd::feed_watchdog(Health::new(node.clone())));
     let mut stop_requested: Option<Instant> = None;
     loop {
         let any = poll_fn(|context| {

@@ -2,7 +2,11 @@
 //!
 //! The messages go to the socket that `NOTIFY_SOCKET` names. Without that variable, nothing is sent.
 
+use std::time::Duration;
+
 use sd_notify::NotifyState;
+
+use crate::health::Health;
 
 /// Reports that the node is starting. In a cluster, this lasts until the node reaches the quorum.
 pub fn starting() {
@@ -19,6 +23,20 @@ pub fn ready() {
 /// Reports that a clean shutdown has started.
 pub fn stopping() {
     notify(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
+}
+
+/// Resets the timer of `WatchdogSec` while the broker thread responds, if the unit has one.
+pub(crate) async fn feed_watchdog(health: Health) {
+    let mut timeout_us = 0;
+    if !sd_notify::watchdog_enabled(false, &mut timeout_us) {
+        return;
+    }
+    loop {
+        if health.unready().await.is_ok() {
+            notify(&[NotifyState::Watchdog]);
+        }
+        tokio::time::sleep(Duration::from_micros(timeout_us / 4)).await;
+    }
 }
 
 fn notify(states: &[NotifyState<'_>]) {

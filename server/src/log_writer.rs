@@ -1,0 +1,109 @@
+//! Writes the log on its own thread, because standard error may be a file on a stalled disk or a
+//! full pipe.
+//!
+//! While the output keeps up, the caller waits for its line, so a crash loses none. After one wait
+//! has timed out, callers only queue their lines until the output has caught up.
+
+use std::io::{self, Write};
+use std::sync::{Arc, Condvar, Mutex};
+use std::thread;
+use std::time::Duration;
+
+/// How long a caller waits for its line.
+const WAIT: Duration = Duration::from_millis(100);
+/// Lines beyond this many queued bytes are dropped and counted.
+const QUEUED_BYTES: usize = 1 << 20;
+const NO_PANIC: &str = "no thread panics with the lock";
+
+#[derive(Default)]
+pub(crate) struct LogWriter {
+    queue: Mutex<Queue>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    bytes: Vec<u8>,
+    dropped: u64,
+    /// Whether a line is queued or being written.
+    is_busy: bool,
+    is_behind: bool,
+}
+
+impl LogWriter {
+    /// Starts the thread, which runs until the process exits.
+    pub(crate) fn start(output: impl Write + Send + 'static) -> io::Result<Arc<LogWriter>> {
+        let writer = Arc::new(LogWriter::default());
+        let shared = writer.clone();
+        let thread = thread::Builder::new().name("ottla-log".to_owned());
+        thread.spawn(move || shared.run(output))?;
+        Ok(writer)
+    }
+
+    fn run(&self, mut output: impl Write) {
+        loop {
+            let mut queue = self.queue.lock().expect(NO_PANIC);
+            while queue.bytes.is_empty() {
+                (queue.is_busy, queue.is_behind) = (false, false);
+                self.changed.notify_all();
+                queue = self.changed.wait(queue).expect(NO_PANIC);
+            }
+            let mut bytes = std::mem::take(&mut queue.bytes);
+            if let count @ 1.. = std::mem::take(&mut queue.dropped) {
+                bytes.extend(
+                    format!("dropped {count} log lines: standard error was blocked\n").bytes(),
+                );
+            }
+            drop(queue);
+            // There is no other place to report a failure.
+            let _ = output.write_all(&bytes);
+        }
+    }
+}
+
+impl Write for &LogWriter {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let mut queue = self.queue.lock().expect(NO_PANIC);
+        if queue.bytes.len() < QUEUED_BYTES {
+            queue.bytes.extend_from_slice(line);
+        } else {
+            queue.dropped += 1;
+        }
+        queue.is_busy = true;
+        self.changed.notify_all();
+        let waited = self
+            .changed
+            .wait_timeout_while(queue, WAIT, |it| it.is_busy && !it.is_behind);
+        let (mut queue, _) = waited.expect(NO_PANIC);
+        queue.is_behind = queue.is_busy;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader};
+
+    use super::*;
+
+    #[test]
+    fn blocked_output_drops_and_counts_lines_instead_of_blocking_the_caller() {
+        let (input, output) = io::pipe().expect("a pipe");
+        let writer = LogWriter::start(output).expect("a thread");
+        let (line, mut left) = ("x".repeat(9_999) + "\n", 1_000);
+        for _ in 0..left {
+            (&*writer).write_all(line.as_bytes()).expect("queued");
+        }
+        let mut lines = BufReader::new(input).lines().map_while(Result::ok);
+        while left > 0 {
+            let line = lines.next().expect("a line");
+            let dropped = line.split(' ').nth(1);
+            left -= dropped.map_or(1, |count| count.parse().expect("a count"));
+        }
+        assert_eq!(left, 0);
+    }
+}
