@@ -1,0 +1,147 @@
+"""A stalled disk delays only its own partitions. strace holds system calls until it detaches."""
+
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+from brokers import Ottla, wait_until
+from confluent_kafka import Producer
+from launcher import Cluster
+
+YAMA = Path("/proc/sys/kernel/yama/ptrace_scope")
+MAY_ATTACH = os.geteuid() == 0 or not YAMA.exists() or YAMA.read_text().strip() == "0"
+pytestmark = [pytest.mark.ottla_only,
+              pytest.mark.skipif(not (shutil.which("strace") and MAY_ATTACH), reason="strace cannot attach")]
+
+METRICS = ["--metrics", "127.0.0.1:0"]
+SYNCS, WRITES = "fsync,fdatasync,syncfs", "pwrite64,pwritev"
+
+
+@contextmanager
+def traced(node: Ottla, *options: str) -> Iterator[Path]:
+    trace = node.directory / "trace"
+    with subprocess.Popen(["strace", "-o", trace, *options], stderr=subprocess.PIPE, text=True) as strace:
+        try:
+            assert "attached" in strace.stderr.readline()
+            yield trace
+        finally:
+            strace.terminate()
+            strace.communicate()
+
+
+def held(node: Ottla, calls: str, *options: str, thread: str = ""):
+    target = ["-p", thread] if thread else ["-f", "-p", str(node.pid)]
+    return traced(node, *target, f"--trace={calls}", f"--inject={calls}:delay_enter=600s", *options)
+
+
+def broker_thread(node: Ottla) -> str:
+    tasks = Path(f"/proc/{node.pid}/task").iterdir()
+    return next(it.name for it in tasks if it.name != str(node.pid) and (it / "comm").read_text() == "ottla\n")
+
+
+def get(node: Ottla, path: str) -> tuple[int, str]:
+    with closing(HTTPConnection(re.search(r"metrics on http://(\S+)/", node.stdout())[1], timeout=30)) as http:
+        http.request("GET", path)
+        response = http.getresponse()
+        return response.status, response.read().decode()
+
+
+def is_stalled(node: Ottla) -> bool:
+    return "\nottla_log_dirs_stalled 1" in get(node, "/metrics")[1]
+
+
+@contextmanager
+def writing(servers: dict, partitions) -> Iterator[None]:
+    """Sends a record to each partition, and requires the acknowledgements at the end of the block."""
+    producer, errors = Producer(servers), []
+    for partition in partitions:
+        producer.produce("t", b"record", partition=partition, on_delivery=lambda error, _: errors.append(error))
+    yield
+    assert producer.flush(40) == 0 and not any(errors), errors
+
+
+def write(servers: dict, partitions) -> None:
+    with writing(servers, partitions):
+        pass
+
+
+@contextmanager
+def running(directory: Path, count: int, dirs=("data",)) -> Iterator[Cluster]:
+    cluster = Cluster.static(directory, count, settings={"log.dir.stall.timeout.ms": "3000"})
+    for node in cluster.nodes.values():
+        node.arguments += METRICS
+        node.settings["log.dirs"] = ",".join(str(node.directory / it) for it in dirs)
+    try:
+        cluster.start()
+        cluster.create_topic("t", 6, count)
+        write(cluster.servers, range(6))
+        yield cluster
+        wait_until(lambda: all(get(it, "/readyz")[0] == 200 for it in cluster.nodes.values()), "readiness", pause=0.1)
+        wait_until(cluster.fully_replicated, "full ISRs", pause=0.1)
+        write(cluster.servers, range(6))
+    finally:
+        cluster.kill()
+
+
+def test_broker_thread_makes_no_blocking_file_call_with_one_cpu(own) -> None:
+    node = own(kind=Ottla, arguments=["--log", "debug"], wrapper=["taskset", "-c", str(min(os.sched_getaffinity(0)))]).start()
+    with traced(node, "-y", "-p", broker_thread(node)) as trace, node.connect() as raw:
+        raw.create("t", segment_bytes=1 << 20)
+        for size in (10, 700_000, 700_000, 10):
+            assert raw.produce("t", [bytes(size)]).error_code == 0
+        assert len(raw.records("t")) == 4
+        raw.ask("DeleteTopics", 5, topic_names=["t"], timeout_ms=10_000)
+        wait_until(lambda: not list(node.data.glob("t-0*")), "the deletion")
+    lines = [it for it in trace.read_text().splitlines() if str(node.directory) in it and "RWF_NOWAIT" not in it]
+    # The mapping is for mincore, which finds the range in the page cache before it is sent.
+    assert {it.split("(")[0] for it in lines} == {"mmap", "sendfile"}
+
+
+def test_liveness_probe_fails_while_the_broker_thread_hangs(own) -> None:
+    node = own(kind=Ottla, arguments=METRICS).start()
+    with held(node, "all", thread=broker_thread(node)):
+        wait_until(lambda: get(node, "/healthz")[0] == 503, "the probe to fail", pause=0.1)
+    wait_until(lambda: get(node, "/healthz")[0] == 200, "the probe to pass")
+
+
+@pytest.mark.parametrize("calls, is_controller", [(SYNCS, True), (WRITES, True), (SYNCS, False)])
+def test_clients_leave_a_node_whose_metadata_directory_is_stalled(tmp_path: Path, calls: str, is_controller: bool) -> None:
+    with running(tmp_path, 3) as cluster:
+        node_id, node = next(it for it in cluster.nodes.items()
+                             if ("activecontrollercount 1\n" in get(it[1], "/metrics")[1]) == is_controller)
+        with held(node, calls):
+            write(cluster.servers_of(node_id), range(6))
+            assert is_stalled(node) and "log.dir.stall.timeout.ms" in node.stderr()
+            assert (get(node, "/healthz")[0], get(node, "/readyz")[0]) == (200, 503)
+
+
+def test_stalled_data_directory_gives_up_only_its_own_partitions(tmp_path: Path) -> None:
+    with running(tmp_path, 3, ("data", "second")) as cluster:
+        before = cluster.partitions("t")
+        node_id = next(leader for index, (leader, _) in before.items()
+                       if (cluster.nodes[leader].directory / f"second/t-{index}").exists())
+        node = cluster.nodes[node_id]
+        segments = {int(it.parent.name[2:]): it for it in node.directory.glob("second/t-*/*.log")}
+        led = [it for it in segments if before[it][0] == node_id]
+        healthy = before.keys() - segments.keys()
+        with ExitStack() as later, held(node, WRITES, *(f"--trace-path={it}" for it in segments.values())):
+            later.enter_context(writing(cluster.servers, segments))
+            write(cluster.servers, led)
+            write(cluster.servers, healthy)
+            after = cluster.partitions("t")
+            assert is_stalled(node) and all(after[it] == before[it] for it in healthy)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_cluster_recovers_from_a_stall_of_all_nodes(tmp_path: Path, count: int) -> None:
+    with running(tmp_path, count) as cluster, ExitStack() as later, ExitStack() as stalls:
+        for node in cluster.nodes.values():
+            stalls.enter_context(held(node, SYNCS))
+        later.enter_context(writing(cluster.servers, range(6)))
+        wait_until(lambda: all(map(is_stalled, cluster.nodes.values())), "the stalls", pause=0.1)
