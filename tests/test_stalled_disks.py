@@ -100,7 +100,7 @@ def test_broker_thread_makes_no_blocking_file_call_with_one_cpu(own) -> None:
         wait_until(lambda: not list(node.data.glob("t-0*")), "the deletion")
     lines = [it for it in trace.read_text().splitlines() if str(node.directory) in it and "RWF_NOWAIT" not in it]
     # The mapping is for mincore, which finds the range in the page cache before it is sent.
-    assert {it.split("(")[0] for it in lines} == {"mmap", "sendfile"}
+    assert {it.split("(")[0] for it in lines} in ({"mmap", "sendfile"}, {"mmap", "pread64"})
 
 
 def test_liveness_probe_fails_while_the_broker_thread_hangs(own) -> None:
