@@ -10,19 +10,27 @@ use crate::disk::ROOT;
 use crate::replication::{give, led, replicating};
 use crate::world::{Setting, World, partition};
 
-fn with_two_directories() -> World {
-    World::new(Setting {
+fn two_directories() -> Setting {
+    Setting {
         second: true,
         ..Setting::default()
-    })
-    .up()
+    }
 }
 
 #[test]
 fn logs_open_while_another_directory_is_stalled() {
-    let mut world = with_two_directories();
-    world.stalled = Some(ROOT);
+    let mut world = World::new(two_directories()).up();
     world.cluster.topic("stalled", 1, 20);
+    let mut world = world.up();
+    // Only a log that has files needs the disk to open.
+    for index in 0..20 {
+        world.produce(1, index, 1, "record");
+    }
+    world.run();
+    let (media, cluster) = world.killed();
+    let mut world = World::over(media, cluster, two_directories());
+    world.run();
+    world.stalled = Some(ROOT);
     let mut world = world.up();
     world.cluster.topic("healthy", 2, 1);
     world.cluster.place(2, 0, topic_id(0xd2));
@@ -34,7 +42,7 @@ fn logs_open_while_another_directory_is_stalled() {
 
 #[test]
 fn follower_keeps_fetching_for_its_other_directory() {
-    let mut world = with_two_directories();
+    let mut world = World::new(two_directories()).up();
     world.cluster.topic_on("t", 1, 2, &[1, 2], &[1, 2]);
     world.cluster.place_first(1, 1, topic_id(0xd2));
     (0..2).for_each(|index| world.cluster.elect(1, index, 2));
@@ -51,7 +59,7 @@ fn follower_keeps_fetching_for_its_other_directory() {
 
 #[test]
 fn leader_does_not_blame_its_followers_for_its_own_disk() {
-    let mut world = with_two_directories();
+    let mut world = World::new(two_directories()).up();
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
     let mut world = world.up();
     world.stalled = Some(ROOT);
@@ -65,7 +73,7 @@ fn leader_does_not_blame_its_followers_for_its_own_disk() {
 
 #[test]
 fn cleaner_moves_on_from_a_stalled_directory() {
-    let mut world = with_two_directories();
+    let mut world = World::new(two_directories()).up();
     world.cluster.topic("t", 1, 2);
     world.cluster.place(1, 1, topic_id(0xd2));
     world.cluster.config("t", "cleanup.policy", "compact");

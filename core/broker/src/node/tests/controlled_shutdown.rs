@@ -121,7 +121,8 @@ fn stopping_leader_serves_until_a_follower_catches_up_or_it_times_out() {
     assert_eq!(two.world.now.mono, stopped_at.after_ms(patience));
     let said = two.world.warnings();
     assert!(
-        matches!(&said[..], [one] if one.contains("waiting for other replicas")),
+        matches!(&said[..], [first, second]
+            if first.contains("waiting for other replicas") && second.contains("is stalled")),
         "{said:?}"
     );
 }
