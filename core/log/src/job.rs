@@ -26,8 +26,6 @@ pub enum LogJob {
         now: WallMs,
         /// The batch.
         records: Bytes,
-        /// The size of the buffer that `records` keeps alive.
-        pins: usize,
         /// The source of the batch.
         origin: Origin,
     },
@@ -77,10 +75,9 @@ impl Job for LogJob {
                 config,
                 now,
                 records,
-                pins,
                 origin,
             } => LogProduct::Validated(crate::append::validation::validate(
-                &config, now, records, pins, origin,
+                &config, now, records, origin,
             )),
             LogJob::Extract(batches, selection) => {
                 LogProduct::Extracted(extract(&batches, &selection))

@@ -38,13 +38,9 @@ pub const MAX_ALLOCATION: Limit = Limit::new("room of a segment", 8 << 20, 16 <<
 /// lag of readers that keep up; slower readers are served from the page cache.
 pub const CACHE_BYTES: Limit = Limit::new("bytes of a tail", 128 << 10, 1);
 
-/// The maximum number of recent batches cached per log. Small batches use more memory than their
-/// size suggests.
-pub const CACHE_BATCHES: Limit = Limit::new("batches of a tail", 16 << 10, 1);
-
-/// Batches smaller than this are coalesced, so that they form one allocation and one part of a
-/// response instead of many.
-pub const SMALL_BATCH: Limit = Limit::new("a small batch", 4 << 10, 1);
+/// Small batches share buffers of up to this size, so that they form one allocation and one part of
+/// a response. It is a fraction of [`CACHE_BYTES`], because the cache frees only whole buffers.
+pub const SHARED_BUFFER_BYTES: Limit = Limit::new("bytes of a shared buffer", 32 << 10, 1);
 
 /// Batches of at least this size are not cached in memory after they are written. In measurements,
 /// sending from the page cache costs the same as sending from memory at 4 KiB, and a third less at
@@ -59,12 +55,8 @@ pub const JOB_BYTES: usize = 96 << 10;
 /// Parsing a record takes about as long as checksumming this many bytes.
 pub const RECORD_COST_BYTES: usize = 200;
 
-/// The memory charged for caching only the file position of a batch.
-pub const PLACE_BYTES: usize = 128;
-
-/// A batch that pins a buffer more than this many times its own size is copied before it outlives
-/// its request.
-pub const PIN_SHARE: usize = 4;
+/// The memory of a cached buffer besides its bytes: its reference count and allocator headers.
+pub const BUFFER_OVERHEAD_BYTES: usize = 48;
 
 /// The number of sealed segments per log that stay open, with their indexes in memory, for readers
 /// of old data.

@@ -204,8 +204,6 @@ impl AppendRejection {
 pub struct Ready {
     pub(crate) header: Header,
     pub(crate) records: Bytes,
-    /// The size of the buffer that `records` keeps alive.
-    pub(crate) pins: usize,
     pub(crate) append_time_ms: i64,
     pub(crate) origin: Origin,
 }

@@ -176,7 +176,7 @@ impl Log {
 
     /// Evicts the oldest cached batches until the cache is at most `to_bytes` bytes.
     pub fn trim_cache(&mut self, to_bytes: usize) {
-        self.cache.trim(to_bytes, self.switch);
+        self.cache.trim(to_bytes);
     }
 
     /// The simulation switch of the effects buffer that the log was opened with.

@@ -127,8 +127,7 @@ impl Parts {
         }
     }
 
-    /// Joins the in-memory parts that precede the first file range. A part boundary can fall
-    /// inside a record batch, so a caller that parses the bytes must not parse part by part.
+    /// Joins the in-memory parts that precede the first file range.
     pub fn leading_bytes(&self) -> Bytes {
         let in_memory = self.0.iter().map_while(|part| match part {
             Part::Bytes(bytes) => Some(bytes),

@@ -132,7 +132,6 @@ pub(crate) struct Pending {
     pub(crate) header: Header,
     pub(crate) head: [u8; 16],
     pub(crate) records: Bytes,
-    pub(crate) pins: usize,
     pub(crate) roll: Option<Roll>,
     /// The tail after this batch.
     pub(crate) after: Tail,
@@ -167,20 +166,17 @@ impl AppendQueue {
 const CRC_END: usize = 21;
 
 impl Log {
-    /// Validates a batch, or returns a job that does. `pins` is the size of the buffer that
-    /// `records` keeps alive.
+    /// Validates a batch, or returns a job that does.
     pub fn prepare(
         &self,
         now: Now,
         records: Bytes,
-        pins: usize,
         origin: Origin,
     ) -> Result<Prepared, AppendRejection> {
         if let Some(header) = self.duplicate_header(&records, origin) {
             return Ok(Prepared::Ready(Ready {
                 header,
                 records,
-                pins,
                 append_time_ms: NO_TIMESTAMP,
                 origin,
             }));
@@ -190,11 +186,10 @@ impl Log {
                 config: self.config.clone(),
                 now: now.wall,
                 records,
-                pins,
                 origin,
             }));
         }
-        validate(&self.config, now.wall, records, pins, origin).map(Prepared::Ready)
+        validate(&self.config, now.wall, records, origin).map(Prepared::Ready)
     }
 
     /// Returns the header of a batch that is already in the log. A retry must be recognized as a
@@ -223,8 +218,7 @@ impl Log {
         epoch: LeaderEpoch,
         origin: Origin,
     ) -> Result<Appended, AppendRejection> {
-        let pins = records.len();
-        let ready = validate(&self.config, now.wall, records, pins, origin)?;
+        let ready = validate(&self.config, now.wall, records, origin)?;
         self.append_ready(now, ready, epoch)
     }
 
@@ -271,8 +265,7 @@ impl Log {
         batch: Bytes,
     ) -> Result<Appended, AppendRejection> {
         self.writable()?;
-        let pins = batch.len();
-        let ready = validate(&self.config, now.wall, batch, pins, Origin::Node)?;
+        let ready = validate(&self.config, now.wall, batch, Origin::Node)?;
         let header = ready.header;
         if crc32c(&ready.records[CRC_END..]) != header.crc {
             let why = "a batch fetched from the leader has a CRC mismatch";
@@ -335,7 +328,6 @@ impl Log {
             header,
             head: stamp(&ready.records, base.0, epoch.0),
             records: ready.records,
-            pins: ready.pins,
             roll,
             after: self.queue.tail,
             before,

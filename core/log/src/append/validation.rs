@@ -90,7 +90,6 @@ pub(crate) fn validate(
     config: &LogConfig,
     now: WallMs,
     records: Bytes,
-    pins: usize,
     origin: Origin,
 ) -> Result<Ready, AppendRejection> {
     if origin == Origin::Node {
@@ -98,7 +97,6 @@ pub(crate) fn validate(
         return Ok(Ready {
             header,
             records,
-            pins,
             append_time_ms: NO_TIMESTAMP,
             origin,
         });
@@ -114,13 +112,7 @@ pub(crate) fn validate(
         check_keys(&batch, survey)?;
     }
     let rewritten = rewrite(config, now, &batch, codec, survey)?;
-    let (records, pins) = match rewritten {
-        None => (records, pins),
-        Some(bytes) => {
-            let len = bytes.len();
-            (Bytes::from(bytes), len)
-        }
-    };
+    let records = rewritten.map_or(records, Bytes::from);
     // Parse the header again, because the batch may have been rewritten.
     let header = Header::parse(&records).map_err(malformed)?;
     if header.size() > most_bytes(config) {
@@ -139,7 +131,6 @@ pub(crate) fn validate(
     Ok(Ready {
         header,
         records,
-        pins,
         append_time_ms: if config.append_time {
             now.0
         } else {

@@ -18,6 +18,8 @@
 //! - Written before dirty: only written data is reported as dirty. A sync that starts after the
 //!   report therefore covers that data, regardless of which appends are undone later.
 
+use std::ops::Range;
+
 use bytes::{Bytes, BytesMut};
 use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Offset, plant, sometimes};
 use smallvec::SmallVec;
@@ -25,7 +27,7 @@ use smallvec::SmallVec;
 use crate::disk::DirectoryState;
 use crate::disk::ops::PendingOp;
 use crate::limits::{
-    FIRST_ALLOCATION, LARGE_BATCH, MAX_ALLOCATION, PIN_SHARE, SMALL_BATCH, WRITE_BYTES,
+    FIRST_ALLOCATION, LARGE_BATCH, MAX_ALLOCATION, SHARED_BUFFER_BYTES, WRITE_BYTES,
 };
 use crate::read::tail_cache::{BatchKind, Cached, CachedBytes};
 use crate::{Dirty, Log, LogEvent, LogPhase};
@@ -179,9 +181,9 @@ impl Log {
             .issue(PendingOp::Allocated { file, to, needed }, op, fx);
     }
 
-    /// Writes the first `count` pending batches. Small batches, and batches that pin a much larger
-    /// buffer, are copied into one shared buffer. The others are written without copying, after a
-    /// separate 16-byte prefix with their base offset and leader epoch.
+    /// Writes the first `count` pending batches. Small batches are copied into shared buffers for
+    /// the cache. The others are written without copying, after a separate 16-byte prefix with
+    /// their base offset and leader epoch.
     fn write(&mut self, count: usize, end: u64, fx: &mut impl Emit) {
         let Some(file) = self.active().and_then(|active| active.file()) else {
             return;
@@ -190,15 +192,8 @@ impl Log {
         let mut bytes: Vec<Bytes> = Vec::with_capacity(2);
         let mut from = 0;
         while from < count {
-            let copied = self
-                .queue
-                .batches
-                .range(from..count)
-                .take_while(|p| self.is_copied(p));
-            let copied = copied.count();
+            let (copied, len) = self.shared_run(from..count);
             if copied > 0 {
-                let len = self.queue.batches.range(from..from + copied);
-                let len = len.map(|p| p.records.len()).sum();
                 let mut shared = BytesMut::with_capacity(len);
                 for pending in self.queue.batches.range(from..from + copied) {
                     shared.extend_from_slice(&pending.head);
@@ -209,7 +204,7 @@ impl Log {
                 for pending in self.queue.batches.range_mut(from..from + copied) {
                     let len = pending.records.len();
                     let buffer = shared.clone();
-                    pending.held = Some(CachedBytes::Shared { buffer, at, len });
+                    pending.held = Some(CachedBytes::Shared { buffer, at });
                     pending.records = Bytes::new();
                     at += len;
                 }
@@ -217,16 +212,9 @@ impl Log {
                 from += copied;
             } else {
                 let pending = &mut self.queue.batches[from];
-                let head = Bytes::copy_from_slice(&pending.head);
-                let rest = std::mem::take(&mut pending.records).slice(16..);
-                bytes.push(head.clone());
-                bytes.push(rest.clone());
-                pending.held = Some(if rest.len() + 16 >= LARGE_BATCH.of(self.switch) {
-                    CachedBytes::Place
-                } else {
-                    let pins = pending.pins.max(rest.len() + 16);
-                    CachedBytes::Pair { head, rest, pins }
-                });
+                bytes.push(Bytes::copy_from_slice(&pending.head));
+                bytes.push(std::mem::take(&mut pending.records).slice(16..));
+                pending.held = Some(CachedBytes::Place);
                 from += 1;
             }
         }
@@ -413,11 +401,18 @@ impl Log {
         out.push(LogEvent::Written(self.written));
     }
 
-    /// Whether to copy a batch instead of keeping a reference to its request buffer.
-    fn is_copied(&self, pending: &crate::append::Pending) -> bool {
-        let len = pending.records.len();
-        len < SMALL_BATCH.of(self.switch)
-            || (len < LARGE_BATCH.of(self.switch) && len * PIN_SHARE < pending.pins)
+    /// The number and total size of the leading small batches that fit into one shared buffer.
+    fn shared_run(&self, batches: Range<usize>) -> (usize, usize) {
+        let (mut count, mut bytes) = (0, 0);
+        for len in self.queue.batches.range(batches).map(|it| it.records.len()) {
+            let is_full = 0 < count && SHARED_BUFFER_BYTES.of(self.switch) < bytes + len;
+            if is_full || LARGE_BATCH.of(self.switch) <= len {
+                break;
+            }
+            count += 1;
+            bytes += len;
+        }
+        (count, bytes)
     }
 
     /// The amount of space to preallocate for a file of this size.

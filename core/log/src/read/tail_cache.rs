@@ -7,7 +7,10 @@
 //!
 //! Invariants:
 //! - Contiguous batches: the batches are contiguous in offsets, and also in position within a file.
-//! - Exact accounting: `bytes` is the sum of the memory charged for the cached batches.
+//! - Owned buffers: the cache holds copies. A slice of a request or a fetch response would keep a
+//!   receive buffer of unknown size alive.
+//! - Exact accounting: a buffer is charged in full until its last batch is evicted.
+//! - Exact parts: an in-memory part of a read keeps no more than its own bytes alive.
 
 use std::collections::VecDeque;
 
@@ -15,7 +18,7 @@ use bytes::Bytes;
 use ottla_machine::{File, Offset, Part, Parts, Switch};
 use ottla_record::Header;
 
-use crate::limits::{CACHE_BATCHES, CACHE_BYTES, PLACE_BYTES};
+use crate::limits::{BUFFER_OVERHEAD_BYTES, CACHE_BYTES};
 
 /// The number of batches that a lookup checks from the end before it searches all of them.
 const NEWEST: usize = 4;
@@ -23,30 +26,10 @@ const NEWEST: usize = 4;
 /// The cached form of a batch's bytes.
 #[derive(Clone, Debug)]
 pub(crate) enum CachedBytes {
-    /// The `len` bytes at position `at` of a buffer that multiple batches share.
-    Shared {
-        buffer: Bytes,
-        at: usize,
-        len: usize,
-    },
-    /// The rewritten 16-byte prefix, and the rest of the batch as received.
-    Pair {
-        head: Bytes,
-        rest: Bytes,
-        pins: usize,
-    },
+    /// The batch starts at position `at` of a buffer that consecutive batches share.
+    Shared { buffer: Bytes, at: usize },
     /// No bytes are cached; the batch is sent from its file.
     Place,
-}
-
-impl CachedBytes {
-    fn charge(&self) -> usize {
-        match self {
-            CachedBytes::Shared { len, .. } => *len,
-            CachedBytes::Pair { pins, .. } => *pins,
-            CachedBytes::Place => PLACE_BYTES,
-        }
-    }
 }
 
 /// The part of a batch's header that decides whether a share group delivers its records.
@@ -81,6 +64,16 @@ pub(crate) struct Cached {
 }
 
 impl Cached {
+    /// The memory that evicting the batch frees, after all earlier ones.
+    fn charge(&self) -> usize {
+        match &self.held {
+            CachedBytes::Shared { buffer, at } if at + self.len as usize == buffer.len() => {
+                size_of::<Cached>() + buffer.len() + BUFFER_OVERHEAD_BYTES
+            }
+            _ => size_of::<Cached>(),
+        }
+    }
+
     /// The file position after the batch.
     fn end(&self) -> u64 {
         self.position + u64::from(self.len)
@@ -110,35 +103,37 @@ impl TailCache {
                 && (last.file != batch.file || last.end() == batch.position);
             assert!(follows, "contiguous batches: {batch:?} after {last:?}");
         }
-        self.bytes += batch.held.charge();
+        self.bytes += batch.charge();
         self.batches.push_back(batch);
-        self.trim(CACHE_BYTES.of(switch), switch);
+        self.evict(CACHE_BYTES.of(switch));
     }
 
-    /// Evicts the oldest batches until the cache is within `to_bytes` and the batch count limit.
-    pub(crate) fn trim(&mut self, to_bytes: usize, switch: Switch) {
-        while self.bytes > to_bytes || self.batches.len() > CACHE_BATCHES.of(switch) {
-            let Some(oldest) = self.batches.pop_front() else {
-                break;
-            };
-            self.bytes -= oldest.held.charge();
+    fn evict(&mut self, to_bytes: usize) {
+        while let Some(oldest) = self.batches.pop_front_if(|_| to_bytes < self.bytes) {
+            self.bytes -= oldest.charge();
         }
+    }
+
+    /// Evicts the oldest batches until the cache uses at most `to_bytes`.
+    pub(crate) fn trim(&mut self, to_bytes: usize) {
+        self.evict(to_bytes);
+        self.batches.shrink_to_fit();
     }
 
     /// Evicts the batches that end at or below `upto`, because the log has changed there.
     pub(crate) fn forget(&mut self, upto: Offset) {
         while let Some(oldest) = self.batches.pop_front_if(|batch| batch.next <= upto) {
-            self.bytes -= oldest.held.charge();
+            self.bytes -= oldest.charge();
         }
     }
 
+    /// The memory of the cache, including unused capacity.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + (self.batches.capacity() - self.batches.len()) * size_of::<Cached>()
     }
 
     pub(crate) fn clear(&mut self) {
-        self.batches.clear();
-        self.bytes = 0;
+        *self = TailCache::default();
     }
 
     /// The index of the batch that contains `offset`.
@@ -200,7 +195,7 @@ impl TailCache {
             next = batch.next;
             if !run.goes_on(batch) {
                 run.end(&mut parts);
-                run = Run::of(batch, &mut parts);
+                run = Run::of(batch);
             }
         }
         run.end(&mut parts);
@@ -210,7 +205,7 @@ impl TailCache {
     pub(crate) fn check(&self) {
         let (mut charged, mut next) = (0, None);
         for batch in &self.batches {
-            charged += batch.held.charge();
+            charged += batch.charge();
             let follows = next.is_none_or(|next| next == batch.base);
             assert!(follows, "contiguous batches: the cache has a gap");
             next = Some(batch.next);
@@ -229,27 +224,20 @@ enum Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    /// Starts a run with `batch`. A `CachedBytes::Pair` cannot be merged and goes directly to
-    /// `parts`.
-    fn of(batch: &'a Cached, parts: &mut Parts) -> Run<'a> {
+    fn of(batch: &'a Cached) -> Run<'a> {
         match &batch.held {
-            CachedBytes::Shared { buffer, at, len } => Run::Shared(buffer, *at, at + len),
+            CachedBytes::Shared { buffer, at } => Run::Shared(buffer, *at, at + batch.len as usize),
             CachedBytes::Place => Run::Place(batch.file, batch.position, batch.end()),
-            CachedBytes::Pair { head, rest, .. } => {
-                parts.push(Part::Bytes(head.clone()));
-                parts.push(Part::Bytes(rest.clone()));
-                Run::None
-            }
         }
     }
 
     /// Extends the run with `batch` if it is adjacent, and returns whether it was.
     fn goes_on(&mut self, batch: &Cached) -> bool {
         match (self, &batch.held) {
-            (Run::Shared(run, _, end), CachedBytes::Shared { buffer, at, len })
+            (Run::Shared(run, _, end), CachedBytes::Shared { buffer, at })
                 if end == at && run.as_ptr() == buffer.as_ptr() =>
             {
-                *end += len;
+                *end += batch.len as usize;
                 true
             }
             (Run::Place(file, _, end), CachedBytes::Place)
@@ -265,7 +253,12 @@ impl<'a> Run<'a> {
     fn end(self, parts: &mut Parts) {
         match self {
             Run::None => {}
-            Run::Shared(buffer, start, end) => parts.push(Part::Bytes(buffer.slice(start..end))),
+            Run::Shared(buffer, 0, end) if end == buffer.len() => {
+                parts.push(Part::Bytes(buffer.clone()));
+            }
+            Run::Shared(buffer, start, end) => {
+                parts.push(Part::Bytes(Bytes::copy_from_slice(&buffer[start..end])));
+            }
             Run::Place(file, position, end) => parts.push(Part::File {
                 file,
                 position,

@@ -10,6 +10,7 @@ mod epochs;
 mod follower;
 mod golden;
 mod large_files;
+mod memory;
 mod orphans;
 mod reading;
 mod removal;

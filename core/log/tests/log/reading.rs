@@ -1,9 +1,9 @@
 //! Reads from memory and from files, at every offset and with every size limit.
 
-use ottla_log::limits::{PLACE_BYTES, WARM_SEGMENTS};
+use ottla_log::limits::WARM_SEGMENTS;
 use ottla_log::{Absent, LogConfig};
 use ottla_machine::{Offset, Part};
-use ottla_record::{Batch, Batches};
+use ottla_record::Batches;
 
 use crate::harness::{World, drop_file, plain, put};
 
@@ -141,48 +141,6 @@ fn reads_are_correct_with_missing_or_corrupt_indexes() {
     let mut world = World::opened(disk, config, start, 1);
     assert_eq!(world.contents(), model);
     check_reads(&mut world, &model);
-}
-
-#[test]
-fn small_and_pinning_batches_are_copied_and_large_ones_are_not_cached() {
-    use ottla_log::{Origin, Prepared};
-    let mut world = World::new(LogConfig::default());
-    let origin = Origin::Client {
-        transactional: false,
-    };
-    for (len, pins) in [
-        (100, 100),
-        (100, 1 << 20),
-        (6_000, 12_000),
-        (6_000, 1 << 20),
-        (50_000, 60_000),
-        (50_000, 1 << 20),
-    ] {
-        let records = plain(1, len, 999_000);
-        match world.log.prepare(world.now, records, pins, origin) {
-            Ok(Prepared::Ready(ready)) => {
-                let epoch = ottla_machine::LeaderEpoch(0);
-                world
-                    .log
-                    .append_ready(world.now, ready, epoch)
-                    .expect("appended");
-            }
-            other => panic!("{other:?}"),
-        }
-        world.run();
-    }
-    let small = plain(1, 100, 0).len();
-    let middle = plain(1, 6_000, 0).len();
-    assert_eq!(
-        world.log.cached_bytes(),
-        small * 2 + 12_000 + middle + 2 * PLACE_BYTES
-    );
-    let contents = world.contents();
-    assert!(
-        contents
-            .iter()
-            .all(|(_, bytes)| Batch::parse(bytes).is_ok())
-    );
 }
 
 /// A log of large batches, two to a segment, and the batches.

@@ -35,8 +35,7 @@ fn validated(
     let mut world = World::new(config);
     let origin = Origin::Client { transactional };
     let records = Bytes::from(records);
-    let pins = records.len();
-    let ready = match world.log.prepare(world.now, records, pins, origin)? {
+    let ready = match world.log.prepare(world.now, records, origin)? {
         Prepared::Ready(ready) => ready,
         Prepared::Job(job) => match job.run() {
             LogProduct::Validated(validated) => validated?,
@@ -397,7 +396,7 @@ fn only_large_batches_are_validated_in_jobs_and_only_if_configured() {
         };
         let prepared = world
             .log
-            .prepare(world.now, plain(count, len, 999_000), 0, origin);
+            .prepare(world.now, plain(count, len, 999_000), origin);
         matches!(prepared.expect("valid"), Prepared::Job(_))
     };
     assert!(is_job(true, 128, 1024) && is_job(true, 1000, 10));

@@ -96,9 +96,8 @@ impl CoordinatorHost<'_> {
         let first = parts.first();
         plant!(fx, "loader-drops-bytes-before-file-range" => let first = parts.iter().find(|it| matches!(it, Part::File { .. })).or(first));
         match first {
-            Some(Part::Bytes(part)) => {
+            Some(Part::Bytes(_)) => {
                 let bytes = read.records.leading_bytes();
-                plant!(fx, "loader-drops-batch-split-across-parts" => let bytes = part.clone());
                 self.resume(slot, LoadState::Replaying(bytes));
             }
             Some(&Part::File {

@@ -82,8 +82,7 @@ impl Partition {
             transactional: append.transaction.is_some(),
         };
         let records = append.records.clone();
-        let pins = append.pins.max(records.len());
-        Some(match replica.log().prepare(now, records, pins, origin) {
+        Some(match replica.log().prepare(now, records, origin) {
             Ok(Prepared::Ready(ready)) => AppendStep::Append(Ok(ready)),
             Ok(Prepared::Job(job)) => AppendStep::Validate(job),
             Err(rejection) => AppendStep::Append(Err(rejection)),
