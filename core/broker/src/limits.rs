@@ -200,6 +200,14 @@ pub const SESSION_IDLE_MS: i64 = 120_000;
 /// its lag.
 pub const SWEEPS: i64 = 10;
 
+/// The bytes from the tail caches in one response to a consumer; the rest is sent from files. It
+/// covers hundreds of partitions of a consumer that keeps up.
+pub const CONSUMER_CACHED_BYTES: Limit = Limit::new("cached bytes for a consumer", 256 << 10, 1);
+
+/// The same for a follower. Followers are few, and each file range costs a system call for which
+/// producers wait.
+pub const FOLLOWER_CACHED_BYTES: Limit = Limit::new("cached bytes for a follower", 2 << 20, 1);
+
 /// How long followers may take to fetch after an election. They must learn of it, and open or
 /// truncate their log.
 pub const AFTER_ELECTION_MS: i64 = 1_000;

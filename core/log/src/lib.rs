@@ -67,6 +67,7 @@ pub use messages::{
 };
 pub use open::repair::repair_header;
 pub use producer_state::ProducerEntry;
+pub use read::allowance::{CacheAllowance, FileRanges};
 pub use read::batch_range::{BatchRange, RangeRead};
 pub use read::blocks::{Absent, BlockKey, Blocks};
 pub use read::extract::{Extracted, ExtractedRecord, Selection};

@@ -218,12 +218,14 @@ pub enum Prepared {
 }
 
 /// The result of a read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Slice {
     /// The data. A file range may end with a partial batch.
     pub parts: Parts,
     /// The offset for the next read, which follows the last batch known to be complete in `parts`.
     pub next: Offset,
+    /// The same data as file ranges, if it comes from the cache.
+    pub ranges: crate::FileRanges,
 }
 
 /// The result of a lookup by time: a record's offset and timestamp, and its batch's leader epoch.

@@ -15,7 +15,8 @@ use bytes::Bytes;
 use ottla_coordinator as group;
 use ottla_coordinator::{share, transaction};
 pub use ottla_log::{
-    BatchRange, EndTransaction, Extracted, ExtractedRecord, ProducerEntry, RangeRead, Selection,
+    BatchRange, CacheAllowance, EndTransaction, Extracted, ExtractedRecord, FileRanges,
+    ProducerEntry, RangeRead, Selection,
 };
 use ottla_machine::{Dir, LeaderEpoch, NodeId, Offset, Parts, ProducerId, Rng, Ticket, Time};
 use ottla_metadata::Image;
@@ -511,6 +512,8 @@ pub struct ReadAnswer {
     pub next: Offset,
     /// Record batches. The last one may be incomplete.
     pub records: Parts,
+    /// The same batches as file ranges, if they come from the tail cache.
+    pub ranges: FileRanges,
 }
 
 /// An error response.

@@ -70,7 +70,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
                 context,
                 pending,
                 found,
-                question(&request, partition, version),
+                question(&request, partition, version).map_err(|code| refused(code, None)),
             );
         }
     }
@@ -92,12 +92,12 @@ fn question(
     request: &ListOffsetsRequest<'_>,
     partition: &ListOffsetsPartition,
     version: i16,
-) -> Result<Query, PartResult> {
+) -> Result<Query, ErrorCode> {
     let timestamp = partition.timestamp;
     let special = SPECIAL.iter().find(|(value, _)| *value == timestamp);
     let known = timestamp >= -2 || special.is_some_and(|(_, first)| version >= *first);
     if !known {
-        return Err(refused(ErrorCode::UnsupportedVersion, None));
+        return Err(ErrorCode::UnsupportedVersion);
     }
     Ok(Query::ListOffset {
         current_leader_epoch: epoch(partition.current_leader_epoch),

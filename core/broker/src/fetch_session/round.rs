@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_machine::{Ticket, Time, plant};
 use ottla_protocol::ErrorCode;
-use ottla_shard::{Answer, PartitionId, ShardCommand, WatchKey};
+use ottla_shard::{Answer, CacheAllowance, PartitionId, ShardCommand, WatchKey};
 
 use super::interest::{Interest, ReadOutcome, SeenOffsets, TopicKey};
 use super::{Fetch, Session};
+use crate::limits;
 use crate::waiter::Waiter;
 
 /// A fetch in progress.
@@ -24,6 +25,7 @@ pub(super) struct FetchProgress {
     completed: usize,
     reserved: usize,
     taken: usize,
+    allowance: CacheAllowance,
     /// Whether a result requires an immediate response.
     is_urgent: bool,
     /// The number of visited partitions that exist.
@@ -66,6 +68,7 @@ impl FetchProgress {
             completed: 0,
             reserved: 0,
             taken: 0,
+            allowance: CacheAllowance::default(),
             is_urgent: false,
             known: 0,
             passed: Vec::new(),
@@ -143,7 +146,7 @@ impl Session {
             Answer::Read(read) => {
                 let room =
                     (round.taken > 0).then(|| round.fetch.max_bytes.saturating_sub(round.taken));
-                round.is_urgent |= interest.on_read(read, room);
+                round.is_urgent |= interest.on_read(read, room, &mut round.allowance);
                 round.taken += interest.bytes();
             }
             Answer::Refused(refused) => {
@@ -195,8 +198,13 @@ impl Session {
     }
 
     fn begin(&mut self, now: Time) {
+        let cached_bytes = match self.follower() {
+            Some(_) => limits::FOLLOWER_CACHED_BYTES,
+            None => limits::CONSUMER_CACHED_BYTES,
+        };
         let Some(round) = &mut self.round else { return };
         round.began = now;
+        round.allowance = CacheAllowance(cached_bytes.of(self.switch));
         round.order.clear();
         for slot in self.ready.drain(..) {
             let Some(interest) = self.interests.get_mut(slot as usize) else {

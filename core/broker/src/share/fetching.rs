@@ -173,7 +173,11 @@ impl Shares {
         if read.leader_epoch != hosted.leader_epoch() {
             return fetch.candidates.push_back(index);
         }
-        let Answer::Batches { range, visible_end } = answer else {
+        let Answer::Batches {
+            mut range,
+            visible_end,
+        } = answer
+        else {
             return fetch.fail(hosted.id, shard_failure(answer));
         };
         if read.skips_aborted != hosted.settings.is_read_committed {
@@ -202,6 +206,7 @@ impl Shares {
                 return;
             }
         }
+        range.records = (fetch.allowance).admit(range.records, std::mem::take(&mut range.ranges));
         let has_skipped = !range.skipped.is_empty();
         if let Some(is_last_attempt) = acquire(now, hosted, (member, fetch), &read, range) {
             self.sessions.on_served(member, hosted.id, is_last_attempt);

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_machine::{Offset, Parts, Time};
-use ottla_shard::PartitionId;
+use ottla_shard::{CacheAllowance, PartitionId};
 use ottla_share::{AcquireMode, Acquired};
 
 use super::failure::Failure;
 use super::sessions::{Member, SessionId};
+use crate::limits::CONSUMER_CACHED_BYTES;
 use crate::pending_request::ApiCall;
 
 /// A request, with its results so far.
@@ -98,6 +99,7 @@ pub(crate) struct Fetch {
     pub results: BTreeMap<PartitionId, Result<Delivery, Failure>>,
     pub(super) session: SessionId,
     pub(super) limits: FetchLimits,
+    pub(super) allowance: CacheAllowance,
     /// The partitions to fetch, until the fetch registers with them.
     pub(super) wanted: Vec<PartitionId>,
     /// The share partitions that list this fetch.
@@ -123,6 +125,7 @@ impl Fetch {
             results: BTreeMap::new(),
             session,
             limits,
+            allowance: CacheAllowance(CONSUMER_CACHED_BYTES.most()),
             wanted,
             registered: Vec::new(),
             failed: 0,

@@ -227,6 +227,7 @@ fn response_interleaves_file_ranges_with_bytes() {
         diverging: None,
         aborted: None,
         preferred: None,
+        ranges: Default::default(),
         caught_up: false,
         next: Offset(9),
         records,

@@ -633,6 +633,7 @@ impl Harness {
             diverging: None,
             aborted: None,
             preferred: None,
+            ranges: Default::default(),
             caught_up: read.from.0 == end,
             next: Offset(end),
             records,

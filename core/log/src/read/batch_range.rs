@@ -14,7 +14,7 @@ use super::{Located, floor, opened, walk};
 use crate::indexes::Aborted;
 use crate::limits::RANGE_BATCHES;
 use crate::segments::Segment;
-use crate::{Absent, Blocks, Log};
+use crate::{Absent, Blocks, FileRanges, Log, Slice};
 
 /// A request for the batches that cover a range of offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,8 @@ pub struct BatchRange {
     pub skipped: Vec<Range<Offset>>,
     /// Complete batches. They may include skipped ones.
     pub records: Parts,
+    /// The same batches as file ranges, if they come from the cache.
+    pub ranges: FileRanges,
 }
 
 /// A read in progress.
@@ -131,7 +133,7 @@ impl Log {
             batches: 0,
         };
         selection.skip_to(self.start_offset());
-        let mut records = Parts::default();
+        let (mut records, mut ranges) = Default::default();
         if !selection.is_done() {
             let skips_aborted = read.skips_aborted;
             plant!(self.switch, "share-delivers-aborted-records" => let skips_aborted = false);
@@ -139,20 +141,21 @@ impl Log {
                 let overlapping = self.aborted.overlapping(selection.next, read.to);
                 selection.aborted = overlapping.collect();
             }
-            records = match self.select_recent(&mut selection) {
-                Some(records) => records,
-                None => self.select_old(blocks, &mut selection, is_last_try)?,
-            };
+            match self.select_recent(&mut selection) {
+                Some(slice) => (records, ranges) = (slice.parts, slice.ranges),
+                None => records = self.select_old(blocks, &mut selection, is_last_try)?,
+            }
         }
         Ok(BatchRange {
             offsets: read.from..selection.next,
             skipped: selection.skipped,
             records,
+            ranges,
         })
     }
 
     /// Selects batches of the tail cache, or returns `None` if the first one is not there.
-    fn select_recent(&self, selection: &mut Selection) -> Option<Parts> {
+    fn select_recent(&self, selection: &mut Selection) -> Option<Slice> {
         let mut readable = None;
         for batch in self.cache.iter_from(selection.next) {
             if readable != Some(batch.file) && !self.is_open(batch) {
@@ -166,10 +169,10 @@ impl Log {
         }
         readable?;
         let Some((first, _)) = selection.first else {
-            return Some(Parts::default());
+            return Some(Slice::default());
         };
         let read = (self.cache).read(first, selection.next, usize::MAX, true, |_| true);
-        Some(read.expect("the selected batches are cached").0)
+        Some(read.expect("the selected batches are cached"))
     }
 
     /// Selects batches of one segment.

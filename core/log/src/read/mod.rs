@@ -12,6 +12,7 @@
 //! - Visible corruption: a batch whose offsets are out of order or outside its segment is reported
 //!   as corruption. A read neither skips it nor waits for it.
 
+pub(crate) mod allowance;
 pub(crate) mod batch_range;
 pub(crate) mod blocks;
 pub(crate) mod extract;
@@ -53,8 +54,8 @@ impl Log {
         }
         let upto = upto.min(self.written);
         let nothing = Slice {
-            parts: Parts::default(),
             next: from,
+            ..Slice::default()
         };
         if from >= upto {
             return Ok(nothing);
@@ -63,9 +64,8 @@ impl Log {
         let recent = self
             .cache
             .read(from, upto, max_bytes, at_least_one, is_open);
-        if let Some((parts, next)) = recent {
-            let next = next.max(from);
-            return Ok(Slice { parts, next });
+        if let Some(slice) = recent {
+            return Ok(slice);
         }
         let Some((segment, found)) = self.locate(blocks, from)? else {
             return Ok(nothing);
@@ -96,6 +96,7 @@ impl Log {
         Ok(Slice {
             parts,
             next: Offset(found.header.next_offset()),
+            ..nothing
         })
     }
 

@@ -19,6 +19,7 @@ use ottla_machine::{File, Offset, Part, Parts, Switch};
 use ottla_record::Header;
 
 use crate::limits::{BUFFER_OVERHEAD_BYTES, CACHE_BYTES};
+use crate::{FileRanges, Slice};
 
 /// The number of batches that a lookup checks from the end before it searches all of them.
 const NEWEST: usize = 4;
@@ -161,8 +162,8 @@ impl TailCache {
         self.batches.range(first..)
     }
 
-    /// Returns complete batches below `upto`, starting with the one that contains `from`, and the
-    /// offset after them. Returns `None` if that batch is not cached or its file is no longer open.
+    /// Returns complete batches below `upto`, starting with the one that contains `from`.
+    /// Returns `None` if that batch is not cached or its file is no longer open.
     pub(crate) fn read(
         &self,
         from: Offset,
@@ -170,19 +171,20 @@ impl TailCache {
         max_bytes: usize,
         at_least_one: bool,
         is_open: impl Fn(&Cached) -> bool,
-    ) -> Option<(Parts, Offset)> {
+    ) -> Option<Slice> {
         let first = self.find(from)?;
         let mut parts = Parts::default();
-        let mut next = self.batches[first].base;
+        let mut next = from;
         let mut left = max_bytes;
         let mut run = Run::None;
         let mut opened = None;
+        let mut ranges = FileRanges::default();
         for (i, batch) in self.batches.range(first..).enumerate() {
             let len = batch.len as usize;
             if batch.next > upto || (len > left && !(i == 0 && at_least_one)) {
                 break;
             }
-            if matches!(batch.held, CachedBytes::Place) && opened != Some(batch.file) {
+            if opened != Some(batch.file) {
                 if !is_open(batch) {
                     if i == 0 {
                         return None;
@@ -193,13 +195,18 @@ impl TailCache {
             }
             left = left.saturating_sub(len);
             next = batch.next;
+            ranges.push(batch.file, batch.position, batch.len);
             if !run.goes_on(batch) {
                 run.end(&mut parts);
                 run = Run::of(batch);
             }
         }
         run.end(&mut parts);
-        Some((parts, next))
+        Some(Slice {
+            parts,
+            next,
+            ranges,
+        })
     }
 
     pub(crate) fn check(&self) {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_log::limits::CACHE_BYTES;
-use ottla_log::{LogConfig, Slice};
+use ottla_log::{CacheAllowance, LogConfig, Slice};
 use ottla_machine::{Offset, Part};
 
 use crate::harness::{World, plain};
@@ -64,4 +64,27 @@ fn cache_frees_a_shared_buffer_only_with_its_last_batch() {
 #[test]
 fn cache_holds_only_the_positions_of_large_batches() {
     assert!((1..1_000).contains(&after_burst(2, 50_000).log.cached_bytes()));
+}
+
+#[test]
+fn read_beyond_the_allowance_becomes_file_ranges_with_the_same_bytes() {
+    let mut world = World::new(LogConfig {
+        segment_bytes: 12_000,
+        ..LogConfig::default()
+    });
+    for len in [100, 9_000, 100, 5_000, 100] {
+        world.append(plain(1, len, 999_000), 0).expect("appended");
+    }
+    world.run();
+    let cached = read_cached(&world, 0);
+    let mut allowance = CacheAllowance(6_000);
+    let mut admit = || allowance.admit(cached.parts.clone(), cached.ranges.clone());
+    assert_eq!(admit(), cached.parts);
+    let mut from_files = cached.clone();
+    from_files.parts = admit();
+    assert!(matches!(
+        from_files.parts.0[..],
+        [Part::File { .. }, Part::File { .. }]
+    ));
+    assert_eq!(world.bytes_of(&from_files), world.bytes_of(&cached));
 }

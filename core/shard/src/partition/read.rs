@@ -7,7 +7,7 @@
 //! Returned data is below the high watermark at the time of the response (the last stable offset
 //! for `read_committed`, the log end offset for followers).
 
-use ottla_log::{Blocks, Found, LogPhase};
+use ottla_log::{Blocks, FileRanges, Found, LogPhase};
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Parts, plant};
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
@@ -81,6 +81,7 @@ impl QueryEvaluator<'_> {
             caught_up: is_caught_up(replica, read),
             next: read.from,
             records: Parts::default(),
+            ranges: FileRanges::default(),
         };
         if answer.preferred.is_some() {
             return Ok(Answer::Read(answer));
@@ -117,7 +118,7 @@ impl QueryEvaluator<'_> {
             reach_end(end)?;
         }
         answer.next = slice.next;
-        answer.records = slice.parts;
+        (answer.records, answer.ranges) = (slice.parts, slice.ranges);
         if read.isolation == Isolation::ReadCommitted && !answer.records.is_empty() {
             answer.aborted = Some(log.aborted(read.from, end));
         }
