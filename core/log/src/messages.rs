@@ -226,6 +226,8 @@ pub struct Slice {
     pub next: Offset,
     /// The same data as file ranges, if it comes from the cache.
     pub ranges: crate::FileRanges,
+    /// If the data continues after `next`: its segment's base offset, and its end position there.
+    pub(crate) unparsed_end: Option<(i64, u64)>,
 }
 
 /// The result of a lookup by time: a record's offset and timestamp, and its batch's leader epoch.

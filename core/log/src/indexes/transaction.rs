@@ -5,6 +5,8 @@
 //! always 0), the producer ID, the first offset, the offset of the abort marker, and the last
 //! stable offset at the time of the abort.
 
+use std::collections::BTreeMap;
+
 use ottla_machine::Offset;
 
 const ENTRY: usize = 34;
@@ -20,20 +22,37 @@ pub(crate) struct Aborted {
     pub(crate) last_stable: i64,
 }
 
-/// The aborted transactions of a log, ordered by marker offset.
+/// The aborted transactions of a log.
+///
+/// They are grouped by their length in offsets, rounded up to a power of two, and ordered by marker
+/// within each group. The length bounds how far beyond a range a lookup must search, so one long
+/// transaction does not make it scan all the short ones in between.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AbortedTransactions(Vec<Aborted>);
+pub(crate) struct AbortedTransactions(BTreeMap<u64, Vec<Aborted>>);
+
+/// The transactions of a group whose markers are in `from..upto`.
+fn ending_in(group: &[Aborted], from: i64, upto: i64) -> &[Aborted] {
+    let later = &group[group.partition_point(|it| it.last < from)..];
+    &later[..later.partition_point(|it| it.last < upto)]
+}
+
+fn by_marker<'a>(found: impl Iterator<Item = &'a Aborted>) -> std::vec::IntoIter<Aborted> {
+    let mut found: Vec<Aborted> = found.copied().collect();
+    found.sort_by_key(|it| it.last);
+    found.into_iter()
+}
 
 impl AbortedTransactions {
     /// Adds a transaction, unless one with the same marker offset is already present.
     pub(crate) fn add(&mut self, aborted: Aborted) {
-        let at = self.0.partition_point(|known| known.last < aborted.last);
-        if self
-            .0
-            .get(at)
-            .is_none_or(|known| known.last != aborted.last)
-        {
-            self.0.insert(at, aborted);
+        let marker = Offset(aborted.last);
+        if self.first_from(marker) != Some(marker) {
+            let length = aborted
+                .last
+                .abs_diff(aborted.first)
+                .checked_next_power_of_two();
+            let group = self.0.entry(length.unwrap_or(u64::MAX)).or_default();
+            group.insert(group.partition_point(|it| it.last < marker.0), aborted);
         }
     }
 
@@ -43,38 +62,48 @@ impl AbortedTransactions {
         overlapping.map(|a| (a.producer_id, a.first)).collect()
     }
 
-    /// The transactions that overlap `from..upto`.
+    /// The transactions that overlap `from..upto`, in marker order.
     pub(crate) fn overlapping(&self, from: Offset, upto: Offset) -> impl Iterator<Item = Aborted> {
-        let first = self.0.partition_point(|known| known.last < from.0);
-        let later = self.0[first..].iter().copied();
-        later.filter(move |a| a.first < upto.0)
+        by_marker(
+            self.candidates(from, upto)
+                .filter(move |it| it.first < upto.0),
+        )
+    }
+
+    /// The transactions that a lookup of `from..upto` examines.
+    pub(crate) fn candidates(&self, from: Offset, upto: Offset) -> impl Iterator<Item = &Aborted> {
+        self.0.iter().flat_map(move |(length, group)| {
+            ending_in(group, from.0, upto.0.saturating_add_unsigned(*length))
+        })
     }
 
     /// The offset of the first abort marker at or after `from`.
     pub(crate) fn first_from(&self, from: Offset) -> Option<Offset> {
-        let first = self.0.partition_point(|known| known.last < from.0);
-        self.0.get(first).map(|aborted| Offset(aborted.last))
+        let groups = self.0.values();
+        let firsts = groups.filter_map(|group| ending_in(group, from.0, i64::MAX).first());
+        firsts.map(|it| Offset(it.last)).min()
     }
 
     /// Iterates over all transactions in marker order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Aborted> {
-        self.0.iter().copied()
+        by_marker(self.0.values().flatten())
     }
 
     /// Removes the transactions whose markers are in `from..upto`.
     pub(crate) fn forget(&mut self, from: Offset, upto: Offset) {
-        self.0.retain(|a| a.last < from.0 || a.last >= upto.0);
+        self.0.retain(|_, group| {
+            group.retain(|a| a.last < from.0 || a.last >= upto.0);
+            !group.is_empty()
+        });
     }
 
     /// Serializes the index file for the segment that covers `from..upto`.
     pub(crate) fn to_bytes(&self, from: Offset, upto: Offset) -> Vec<u8> {
         let mut out = Vec::new();
-        for a in &self.0 {
-            if a.last >= from.0 && a.last < upto.0 {
-                out.extend_from_slice(&VERSION.to_be_bytes());
-                for number in [a.producer_id, a.first, a.last, a.last_stable] {
-                    out.extend_from_slice(&number.to_be_bytes());
-                }
+        for a in by_marker(self.0.values().flat_map(|it| ending_in(it, from.0, upto.0))) {
+            out.extend_from_slice(&VERSION.to_be_bytes());
+            for number in [a.producer_id, a.first, a.last, a.last_stable] {
+                out.extend_from_slice(&number.to_be_bytes());
             }
         }
         out
@@ -109,6 +138,39 @@ impl AbortedTransactions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// An index of transactions with these first offsets and markers.
+    fn index(spans: impl Iterator<Item = (i64, i64)>) -> AbortedTransactions {
+        let mut index = AbortedTransactions::default();
+        for (first, last) in spans {
+            index.add(Aborted {
+                producer_id: last,
+                first,
+                last,
+                last_stable: 0,
+            });
+        }
+        index
+    }
+
+    #[test]
+    fn lookup_inside_a_long_transaction_examines_only_nearby_entries() {
+        let short = (1..10_000).map(|it| (2 * it, 2 * it + 1));
+        let index = index(short.chain([(0, 20_000)]));
+        let (from, upto) = (Offset(100), Offset(102));
+        assert_eq!(index.within(from, upto), [(101, 100), (20_000, 0)]);
+        assert_eq!(index.candidates(from, upto).count(), 2);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn lookup_matches_a_full_scan(spans: Vec<(u8, u8)>, from: u8, len in 1..40_i64) {
+            let spans = spans.iter().map(|(a, b)| (i64::from(*a.min(b)), i64::from(*a.max(b))));
+            let (index, from) = (index(spans), i64::from(from));
+            let expected = index.iter().filter(|it| from <= it.last && it.first < from + len);
+            assert!(expected.eq(index.overlapping(Offset(from), Offset(from + len))));
+        }
+    }
 
     #[test]
     fn entries_round_trip_and_are_found_by_range() {

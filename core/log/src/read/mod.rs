@@ -96,8 +96,39 @@ impl Log {
         Ok(Slice {
             parts,
             next: Offset(found.header.next_offset()),
+            unparsed_end: (length > size as u64).then_some((segment.base, found.position + length)),
             ..nothing
         })
+    }
+
+    /// The producer IDs and first offsets of the aborted transactions that a consumer needs for
+    /// `slice`, which was just read from `from..upto`. The list may cover one more index interval.
+    ///
+    /// With `is_last_try`, a lookup that lacks a block covers the rest of the segment instead.
+    pub fn aborted_in(
+        &self,
+        blocks: &Blocks,
+        slice: &Slice,
+        (from, upto): (Offset, Offset),
+        is_last_try: bool,
+    ) -> Result<Vec<(i64, i64)>, Absent> {
+        let Some((base, position)) = slice.unparsed_end else {
+            return Ok(self.aborted(from, slice.next));
+        };
+        let segment = &self.segments[&base];
+        let (opened, mut end) = (opened(segment)?, upto.min(segment.end));
+        if self.aborted.candidates(from, end).next().is_some()
+            && let Some(&(last, _)) = opened.index.from(position).first()
+        {
+            match floor(blocks, segment, opened, last) {
+                Ok(_) => end = end.min(Offset(base + i64::from(last))),
+                Err(absent @ Absent::Block(_)) if !is_last_try => return Err(absent),
+                // An unverified entry could hide a transaction. If the entry or its batch is
+                // corrupt, the read that starts there handles it.
+                Err(_) => {}
+            }
+        }
+        Ok(self.aborted(from, end))
     }
 
     /// Whether `epoch` may have ended in a gap that compaction has left at the start of the log.

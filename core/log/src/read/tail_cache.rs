@@ -206,6 +206,7 @@ impl TailCache {
             parts,
             next,
             ranges,
+            unparsed_end: None,
         })
     }
 

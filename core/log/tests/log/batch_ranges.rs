@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::{Absent, BatchRange, Blocks, EndTransaction, LogConfig, Origin, RangeRead, Slice};
+use ottla_log::{Absent, BatchRange, Blocks, EndTransaction, LogConfig, Origin, RangeRead};
 use ottla_machine::{LeaderEpoch, Offset, ProducerId, Rng};
 use ottla_record::{Builder, BuilderSettings, Header};
 
@@ -84,11 +84,9 @@ fn check(
         offsets,
         skipped,
         records,
+        ..
     } = range.expect("readable");
-    let sent = world.bytes_of(&Slice {
-        parts: records,
-        next: offsets.end,
-    });
+    let sent = world.bytes_of(&records);
     let is_skipped = |offset| skipped.iter().any(|it| it.contains(&Offset(offset)));
     let (mut expected, mut batches) = (Vec::new(), 0);
     for (_, bytes) in log {

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_log::{
     Absent, AppendRejection, Appended, BlockKey, Blocks, Dirty, Log, LogConfig, LogEvent, LogJob,
-    LogPhase, LogProduct, Origin, Place, Slice, Start,
+    LogPhase, LogProduct, Origin, Place, Start,
 };
 use ottla_machine::{
     DiskOp, DiskOutput, Emit, Fault, File, Job, LeaderEpoch, Level, Name, Names, Now, Offset, Op,
-    Owner, Part, Rng, Spend, Time, WallMs,
+    Owner, Part, Parts, Rng, Spend, Time, WallMs,
 };
 use ottla_media::Media;
 use ottla_record::{Batch, Builder, BuilderSettings};
@@ -350,12 +350,12 @@ impl World {
     pub fn read(&mut self, from: i64, upto: i64, max: usize) -> Result<(Vec<u8>, i64), Absent> {
         let slice =
             self.ask(|log, blocks| log.read(blocks, Offset(from), Offset(upto), max, true))?;
-        Ok((self.bytes_of(&slice), slice.next.0))
+        Ok((self.bytes_of(&slice.parts), slice.next.0))
     }
 
-    pub fn bytes_of(&mut self, slice: &Slice) -> Vec<u8> {
+    pub fn bytes_of(&mut self, parts: &Parts) -> Vec<u8> {
         let mut out = Vec::new();
-        for part in &slice.parts.0 {
+        for part in &parts.0 {
             match part {
                 Part::Bytes(bytes) => out.extend_from_slice(bytes),
                 Part::File {

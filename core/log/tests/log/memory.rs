@@ -80,11 +80,10 @@ fn read_beyond_the_allowance_becomes_file_ranges_with_the_same_bytes() {
     let mut allowance = CacheAllowance(6_000);
     let mut admit = || allowance.admit(cached.parts.clone(), cached.ranges.clone());
     assert_eq!(admit(), cached.parts);
-    let mut from_files = cached.clone();
-    from_files.parts = admit();
+    let from_files = admit();
     assert!(matches!(
-        from_files.parts.0[..],
+        from_files.0[..],
         [Part::File { .. }, Part::File { .. }]
     ));
-    assert_eq!(world.bytes_of(&from_files), world.bytes_of(&cached));
+    assert_eq!(world.bytes_of(&from_files), world.bytes_of(&cached.parts));
 }

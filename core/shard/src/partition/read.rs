@@ -57,7 +57,7 @@ impl QueryEvaluator<'_> {
             }
         }
         match &pending.kind {
-            QueryKind::Read(read) => self.read(replica, read, pending.end),
+            QueryKind::Read(read) => self.read(replica, read, pending),
             QueryKind::Other(_, query) => self.query(replica, *query, pending),
         }
     }
@@ -66,7 +66,7 @@ impl QueryEvaluator<'_> {
         &self,
         replica: &Replica,
         read: &Read,
-        flushed_for: Option<Offset>,
+        pending: &PendingQuery,
     ) -> Result<Answer, QueryBlocker> {
         let partition = self.partition;
         validate_reader(partition, replica, read.source, read.current_leader_epoch)?;
@@ -99,7 +99,7 @@ impl QueryEvaluator<'_> {
         // A follower reads records before they are flushed, so it never waits for a flush.
         let reach_end = |end| match read.isolation {
             Isolation::Replica(_) => Ok(()),
-            _ => require_flush(replica, end, flushed_for),
+            _ => require_flush(replica, end, pending.end),
         };
         plant!(log.switch(), "read-past-high-watermark" => let end = log.written());
         plant!(log.switch(), "read-past-last-stable-offset" => let end = end.max(replica.high_watermark()));
@@ -117,11 +117,11 @@ impl QueryEvaluator<'_> {
         if slice.next >= end {
             reach_end(end)?;
         }
+        if let Some(aborted) = answer.aborted.as_mut().filter(|_| !slice.parts.is_empty()) {
+            *aborted = log.aborted_in(blocks, &slice, (read.from, end), pending.is_last_try())?;
+        }
         answer.next = slice.next;
         (answer.records, answer.ranges) = (slice.parts, slice.ranges);
-        if read.isolation == Isolation::ReadCommitted && !answer.records.is_empty() {
-            answer.aborted = Some(log.aborted(read.from, end));
-        }
         Ok(Answer::Read(answer))
     }
 

@@ -7,7 +7,7 @@ use ottla_machine::{Fault, Offset, ProducerId, Ticket};
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
 use ottla_record::{
-    Builder, BuilderSettings, COMMIT, Compression, control_batch, end_transaction_value,
+    Batches, Builder, BuilderSettings, COMMIT, Compression, control_batch, end_transaction_value,
 };
 use ottla_shard::{
     Answer, Append, CallId, EndTransaction, Isolation, PartitionCall, Read, ShardCommand,
@@ -115,6 +115,39 @@ impl World {
             answer.last_stable_offset.0,
             answer.aborted.expect("it was asked for").len(),
         )
+    }
+}
+
+#[test]
+fn read_lists_only_the_aborted_transactions_of_its_batches() {
+    let mut world = world(3);
+    world.cluster.config("t", "index.interval.bytes", "200");
+    world.follow();
+    for epoch in 0..50 {
+        world.transact(epoch, 0);
+        let (call, _) = world.asked_for();
+        world.called(call, Ok(()));
+        world.end(1, epoch + 1, false);
+    }
+    // After the restart, reads use the offset index instead of the cache.
+    for surplus in [0, 2] {
+        for (from, max_bytes) in (0..100).flat_map(|it| [(it, 1), (it, 200), (it, 900)]) {
+            let read = Read {
+                isolation: Isolation::ReadCommitted,
+                max_bytes,
+                ..read_at(1, 0, from)
+            };
+            let answer = world.answer_read(read).expect("it is led");
+            let bytes = world.bytes(&answer.records);
+            let count = Batches::new(&bytes).map_while(Result::ok).count() as i64;
+            let firsts = (from - from % 2..from + count).step_by(2);
+            let needed: Vec<_> = firsts.map(|first| (7, first)).collect();
+            let listed = answer.aborted.expect("it was requested");
+            assert!(listed.starts_with(&needed), "{from}: {listed:?}");
+            assert!(listed.len() <= needed.len() + surplus, "{from}: {listed:?}");
+        }
+        let (media, cluster) = world.killed();
+        world = World::over(media, cluster, Setting::seed(4)).up();
     }
 }
 
