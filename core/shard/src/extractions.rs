@@ -59,6 +59,7 @@ impl Extractions {
             log_start: Offset(-1),
             max_bytes: limits::LOAD_BYTES.of(fx.switch()),
             at_least_one: true,
+            counts_only: false,
             isolation: Isolation::ReadUncommitted,
             source: Source::Leader,
             watch: None,

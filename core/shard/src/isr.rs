@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ottla_log::LogPhase;
 use ottla_machine::{
-    Emit, Inspect, LeaderEpoch, Level, NodeId, Now, Parts, Spend, Time, plant, sometimes,
+    Emit, Inspect, LeaderEpoch, Level, NodeId, Now, Spend, Time, plant, sometimes,
 };
 use ottla_metadata::config::StaticConfig;
 use ottla_metadata::{Image, Partition as Metadata};
@@ -208,7 +208,8 @@ impl IsrTracker {
         {
             match self.quota.exceeded_until(now.mono) {
                 Some(_) => {
-                    (answer.records, answer.next) = (Parts::default(), replica.log().written())
+                    (answer.records, answer.ranges) = Default::default();
+                    (answer.next, answer.available) = (read.from, 0);
                 }
                 None => self.quota.record(now.mono, answer.records.len()),
             }

@@ -300,6 +300,8 @@ pub struct Read {
     pub max_bytes: usize,
     /// Whether to return the first batch even if it exceeds `max_bytes` (KIP-74).
     pub at_least_one: bool,
+    /// Whether to return [`ReadAnswer::available`] instead of records.
+    pub counts_only: bool,
     /// The isolation level.
     pub isolation: Isolation,
     /// The replicas that may serve the read.
@@ -340,6 +342,8 @@ pub enum Query {
         current_leader_epoch: LeaderEpoch,
         /// The range. A read that skips aborted records ends at the last stable offset.
         read: RangeRead,
+        /// A range with fewer bytes is only counted, if later appends can add to it.
+        min_bytes: usize,
         /// Requests one `Ready` with this key when more data is visible or the state changes.
         watch: WatchKey,
     },
@@ -416,6 +420,8 @@ pub enum Answer {
         range: BatchRange,
         /// The end of the records that the reader can see.
         visible_end: Offset,
+        /// The size of the range, if it was below `min_bytes` and therefore not read.
+        short_bytes: Option<usize>,
     },
     /// The result of `Query::EpochEnd`.
     EpochEnd {
@@ -508,6 +514,8 @@ pub struct ReadAnswer {
     /// Whether the follower is in the ISR and has all records, all of them committed. Until its
     /// watch fires, another read only shows that it is alive.
     pub caught_up: bool,
+    /// With [`Read::counts_only`], the visible bytes up to the size limit. Otherwise 0.
+    pub available: usize,
     /// The offset after the returned records.
     pub next: Offset,
     /// Record batches. The last one may be incomplete.

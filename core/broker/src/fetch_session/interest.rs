@@ -103,6 +103,8 @@ pub(crate) struct Interest {
     pub reading: Option<usize>,
     /// Whether an earlier round of this fetch reached the end of the partition.
     pub passed: bool,
+    /// The bytes that the parked fetch has counted here.
+    pub available: usize,
 }
 
 impl Interest {
@@ -117,6 +119,7 @@ impl Interest {
             watched: None,
             reading: None,
             passed: false,
+            available: 0,
         }
     }
 
@@ -148,6 +151,7 @@ impl Interest {
             log_start: self.wanted.log_start,
             max_bytes,
             at_least_one,
+            counts_only: false,
             isolation,
             source: self.wanted.source,
             watch,

@@ -5,8 +5,8 @@
 //! The inputs come from `api/fetch` (requests), the shard (read results, readiness) and `Front`
 //! (time, closed connections). Reads and cancelled watches are sent as [`ShardCommand`]s, and
 //! `api/fetch` builds responses from [`Sessions::results`]. The submodules are `interest` (one
-//! partition of a session), `round` (the reads of one fetch), `replicas` (follower sessions) and
-//! `cache` (eviction).
+//! partition of a session), `round` (the reads of one fetch), `tally` (its wait for `min_bytes`),
+//! `replicas` (follower sessions) and `cache` (eviction).
 //!
 //! | state of a session | event | next |
 //! |---|---|---|
@@ -16,7 +16,8 @@
 //! | reading | the round completes: enough data, an error, or a timeout | idle, or (none) if single-request |
 //! | reading | the round completes: too little data | parked |
 //! | reading | the round completes, but the client is throttled | idle, or (none) after a full fetch |
-//! | parked | a ready partition, or a timeout | reading |
+//! | parked | a ready partition | parked while it is counted, or reading if any batch is enough |
+//! | parked | the counts reach `min_bytes`, an error, or a timeout | reading |
 //! | any | closed, evicted, emptied, its connection ends in the middle of a fetch | (none), next generation |
 //!
 //! - No lost wakeup: a partition is in the ready queue, is being read, or has a watch from a read
@@ -35,6 +36,7 @@ mod cache;
 mod interest;
 mod replicas;
 mod round;
+mod tally;
 
 use std::collections::{BTreeMap, VecDeque};
 

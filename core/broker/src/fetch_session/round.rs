@@ -1,14 +1,16 @@
 //! The reads of one fetch. A round visits the ready partitions. If it yields too little data, the
-//! fetch parks until a partition is ready and then runs another round. Data is not retained between
+//! fetch parks until enough is available and then runs another round. Data is not retained between
 //! rounds: the client gets the last round's result.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_machine::{Ticket, Time, plant};
 use ottla_protocol::ErrorCode;
+use ottla_record::HEADER_LEN;
 use ottla_shard::{Answer, CacheAllowance, PartitionId, ShardCommand, WatchKey};
 
 use super::interest::{Interest, ReadOutcome, SeenOffsets, TopicKey};
+use super::tally::Tally;
 use super::{Fetch, Session};
 use crate::limits;
 use crate::waiter::Waiter;
@@ -35,6 +37,10 @@ pub(super) struct FetchProgress {
     /// When this round started.
     began: Time,
     state: RoundState,
+    /// `None` while any batch would complete the fetch, so that counting would only delay it.
+    tally: Option<Tally>,
+    /// Whether the tally reached `min_bytes`. The round may find less, as it takes whole batches.
+    was_available: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +67,8 @@ pub(crate) enum FetchStatus {
 impl FetchProgress {
     pub(super) fn new(fetch: Fetch, is_full_fetch: bool) -> FetchProgress {
         FetchProgress {
+            tally: (HEADER_LEN < fetch.min_bytes).then(Tally::default),
+            was_available: false,
             fetch,
             is_full_fetch,
             order: Vec::new(),
@@ -96,12 +104,23 @@ impl FetchProgress {
     }
 }
 
+/// The ticket for a read of the slot with this key.
+fn ticket(key: WatchKey) -> Ticket {
+    Ticket {
+        request: Waiter::Session(key.session).request(),
+        generation: key.generation,
+        slot: key.slot,
+    }
+}
+
 impl Session {
     /// Until when the fetch is parked.
     pub(super) fn parked_until(&self) -> Option<Time> {
         let round = self.round.as_ref()?;
         plant!(self.switch, "long-poll-never-answered" => if !self.ready.is_empty() { return None });
-        matches!(round.state, RoundState::Parked { .. }).then_some(round.fetch.until)
+        let is_counting = round.tally.as_ref().is_some_and(|it| 0 < it.in_flight);
+        let is_parked = matches!(round.state, RoundState::Parked { .. });
+        (is_parked && !is_counting).then_some(round.fetch.until)
     }
 
     /// When the current reads started, if there are any. Their results may become part of the
@@ -121,6 +140,9 @@ impl Session {
         let Some(round) = &mut self.round else {
             return false;
         };
+        if let Some(tally) = &mut round.tally {
+            tally.stale.push(slot);
+        }
         match &mut round.state {
             RoundState::Fresh => false,
             RoundState::Reading { woken } => {
@@ -140,6 +162,9 @@ impl Session {
         let Some(reserved) = interest.reading.take() else {
             return;
         };
+        if let (RoundState::Parked { .. }, Some(tally)) = (round.state, &mut round.tally) {
+            return tally.on_counted(interest, &answer);
+        }
         round.reserved -= reserved;
         round.completed += 1;
         match answer {
@@ -187,14 +212,58 @@ impl Session {
         };
         match round.state {
             RoundState::Fresh => self.begin(now),
-            RoundState::Parked { woken } if woken || now >= round.fetch.until => self.begin(now),
-            RoundState::Parked { .. } => return FetchStatus::Waiting,
+            RoundState::Parked { woken } => {
+                if self.stays_parked(now, woken, key, most, &resolve, commands) {
+                    return FetchStatus::Waiting;
+                }
+                self.begin(now);
+            }
             RoundState::Reading { .. } => {}
         }
         if self.issue(now, key, most, resolve, commands, moved) {
             return FetchStatus::Yielded;
         }
         self.evaluate(now)
+    }
+
+    /// Issues at most `most` counts for a parked fetch. Returns `false` if its next round is due.
+    fn stays_parked(
+        &mut self,
+        now: Time,
+        woken: bool,
+        key: WatchKey,
+        most: usize,
+        resolve: impl Fn(&TopicKey, i32) -> Result<PartitionId, ErrorCode>,
+        commands: &mut VecDeque<ShardCommand>,
+    ) -> bool {
+        let Some(round) = &mut self.round else {
+            return true;
+        };
+        round.state = RoundState::Parked { woken: false };
+        let can_wait = now < round.fetch.until;
+        let Some(tally) = &mut round.tally else {
+            // If this wakeup yields nothing, as for a throttled follower, later ones are counted.
+            round.tally = woken.then(Tally::default);
+            return can_wait && !woken;
+        };
+        // A count and a read of one slot have the same ticket, so they must not overlap.
+        if 0 < tally.in_flight {
+            return true;
+        }
+        round.was_available = round.fetch.min_bytes <= tally.bytes;
+        if round.was_available || tally.needs_round || !can_wait {
+            return false;
+        }
+        while tally.in_flight < most
+            && let Some(slot) = tally.stale.pop()
+        {
+            let interest = &mut self.interests[slot as usize];
+            let id = resolve(&interest.wanted.topic, interest.wanted.partition);
+            let watch = WatchKey { slot, ..key };
+            let read = tally.count(interest, id, self.isolation, watch);
+            commands.extend(read.map(|it| ShardCommand::Read(ticket(watch), it)));
+        }
+        0 < tally.in_flight || !tally.needs_round
     }
 
     fn begin(&mut self, now: Time) {
@@ -206,10 +275,14 @@ impl Session {
         round.began = now;
         round.allowance = CacheAllowance(cached_bytes.of(self.switch));
         round.order.clear();
+        if let Some(tally) = &mut round.tally {
+            *tally = Tally::default();
+        }
         for slot in self.ready.drain(..) {
             let Some(interest) = self.interests.get_mut(slot as usize) else {
                 continue;
             };
+            interest.available = 0;
             // A slot can be queued twice if it was removed and reused.
             if std::mem::take(&mut interest.queued) {
                 round.order.push(slot);
@@ -268,15 +341,10 @@ impl Session {
             // A single-request session needs watches only while it may have to park.
             let watches =
                 caches || (round.taken < round.fetch.min_bytes && now < round.fetch.until);
+            let ticket = ticket(watch);
             let watch = watches.then_some(watch);
             let read = interest.read(partition, room, round.taken == 0, self.isolation, watch);
             round.reserved += read.max_bytes;
-            let (request, generation) = (Waiter::Session(key.session).request(), key.generation);
-            let ticket = Ticket {
-                request,
-                generation,
-                slot,
-            };
             commands.push_back(ShardCommand::Read(ticket, read));
         }
         round.issued < round.order.len()
@@ -296,7 +364,8 @@ impl Session {
             return FetchStatus::Waiting;
         };
         let nothing_here = round.known == 0 && self.slots.len() == round.order.len();
-        let enough = round.taken >= round.fetch.min_bytes.min(round.fetch.max_bytes);
+        let enough = round.taken >= round.fetch.min_bytes.min(round.fetch.max_bytes)
+            || (round.was_available && 0 < round.taken);
         // A read may have outlasted the fetch's wait, so data that arrived meanwhile gets one more
         // round.
         let overtaken = woken && round.taken == 0 && round.began < round.fetch.until;
@@ -311,8 +380,12 @@ impl Session {
             let Some(interest) = self.interests.get_mut(slot as usize) else {
                 continue;
             };
-            if interest.is_at_end(isolation) {
-                interest.found = ReadOutcome::Unread;
+            if let Some(tally) = round.tally.as_mut().filter(|_| 0 < interest.bytes()) {
+                tally.stale.push(slot);
+            }
+            let is_at_end = interest.is_at_end(isolation);
+            interest.found = ReadOutcome::Unread;
+            if is_at_end {
                 if !std::mem::replace(&mut interest.passed, true) {
                     round.passed.push(slot);
                 }
@@ -320,7 +393,7 @@ impl Session {
                 self.ready.push_back(slot);
             }
         }
-        if woken {
+        if woken || 0 < round.taken {
             FetchStatus::Yielded
         } else {
             FetchStatus::Waiting

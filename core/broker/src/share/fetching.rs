@@ -176,12 +176,23 @@ impl Shares {
         let Answer::Batches {
             mut range,
             visible_end,
+            short_bytes,
         } = answer
         else {
             return fetch.fail(hosted.id, shard_failure(answer));
         };
         if read.skips_aborted != hosted.settings.is_read_committed {
             return fetch.candidates.push_back(index);
+        }
+        if let Some(bytes) = short_bytes {
+            hosted.visible_end = Some(visible_end);
+            hosted.short_read = Some(ShortRead {
+                from: read.offsets.start,
+                visible_end,
+                bytes,
+            });
+            // The fetch may have stopped waiting during the count.
+            return fetch.candidates.push_front(index);
         }
         // The next batch extends past the visible end, so only more data can help.
         let is_stuck = range.offsets.is_empty() && !fetch.has_records();
@@ -191,20 +202,6 @@ impl Shares {
         });
         if !self.sessions.is_open(member, fetch.session) {
             return;
-        }
-        let (from, bytes) = (read.offsets.start, range.records.len());
-        let could_grow = visible_end < read.offsets.end && visible_end <= range.offsets.end;
-        if could_grow && (1..fetch.limits.min_bytes).contains(&bytes) {
-            let short = ShortRead {
-                from,
-                visible_end,
-                bytes,
-            };
-            fetch.short_reads.insert(index, short);
-            if fetch.short_reads.values().map(|it| it.bytes).sum::<usize>() < fetch.limits.min_bytes
-            {
-                return;
-            }
         }
         range.records = (fetch.allowance).admit(range.records, std::mem::take(&mut range.ranges));
         let has_skipped = !range.skipped.is_empty();
@@ -223,10 +220,16 @@ fn try_read(hosted: &mut Hosted, number: u64, fetch: &mut Fetch, outbox: &mut Ou
     let Some(offsets) = hosted.next_read(fetch.limits.max_records) else {
         return false;
     };
-    let short = fetch.short_reads.get(&hosted.handle.index);
-    let is_repeat = short
-        .is_some_and(|it| (it.from, Some(it.visible_end)) == (offsets.start, hosted.visible_end));
-    if is_repeat || fetch.limits.is_exhausted() || fetch.results.contains_key(&hosted.id) {
+    if fetch.limits.is_exhausted() || fetch.results.contains_key(&hosted.id) {
+        return false;
+    }
+    let min_bytes = fetch.missing_bytes(hosted.handle.index);
+    if let Some(short) = hosted.short_read
+        && (short.from, Some(short.visible_end)) == (offsets.start, hosted.visible_end)
+        && short.visible_end < offsets.end
+        && short.bytes < min_bytes
+    {
+        fetch.on_short_read(hosted.handle.index, short.bytes);
         return false;
     }
     let query = Query::Batches {
@@ -238,6 +241,7 @@ fn try_read(hosted: &mut Hosted, number: u64, fetch: &mut Fetch, outbox: &mut Ou
             at_least_one: !fetch.has_records(),
             skips_aborted: hosted.settings.is_read_committed,
         },
+        min_bytes,
         watch: hosted.handle.watch(),
     };
     let command = ShardCommand::Query(hosted.handle.ticket(), hosted.id, query);

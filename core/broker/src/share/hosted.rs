@@ -28,6 +28,7 @@ use ottla_share::{Acknowledgement, Lock, SharePartition, WriteNumber};
 
 use super::failure::{Failure, not_acquired, rejection, shard_failure};
 use super::outbox::{Handle, Outbox};
+use super::request::ShortRead;
 use super::settings::{GroupSettings, OffsetReset};
 use super::stored;
 use crate::limits;
@@ -104,6 +105,8 @@ pub(super) struct Hosted {
     pub abandoned_read: Option<Reading>,
     /// The end of the visible records, while a watch will report that it has moved.
     pub visible_end: Option<Offset>,
+    /// The latest count of available bytes, which serves all waiting fetches.
+    pub short_read: Option<ShortRead>,
     /// An error to report to the fetches.
     pub failure: Option<Failure>,
     /// The requests whose acknowledgements have committed or failed, to be informed.
@@ -138,6 +141,7 @@ impl Hosted {
             reading: None,
             abandoned_read: None,
             visible_end: None,
+            short_read: None,
             failure: None,
             finished: Vec::new(),
             uncommitted: VecDeque::new(),

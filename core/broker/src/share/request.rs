@@ -84,7 +84,7 @@ impl Delivery {
     }
 }
 
-/// A read that was not acquired, because it had less than `min_bytes`.
+/// A range that was not read, because it had less than `min_bytes`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ShortRead {
     pub from: Offset,
@@ -108,7 +108,9 @@ pub(crate) struct Fetch {
     pub(super) failed: usize,
     /// The share partitions to try next.
     pub(super) candidates: VecDeque<u32>,
-    pub(super) short_reads: BTreeMap<u32, ShortRead>,
+    /// The bytes available in each share partition that had too few, and their sum.
+    short_reads: BTreeMap<u32, usize>,
+    short_bytes: usize,
     pub(super) is_reading: bool,
     /// Whether it must respond without waiting for any read.
     pub(super) is_overdue: bool,
@@ -131,6 +133,7 @@ impl Fetch {
             failed: 0,
             candidates: VecDeque::new(),
             short_reads: BTreeMap::new(),
+            short_bytes: 0,
             is_reading: false,
             is_overdue: false,
             skips: 0,
@@ -164,9 +167,20 @@ impl Fetch {
         });
     }
 
+    /// The bytes that a share partition must have for the fetch to reach `min_bytes`.
+    pub(super) fn missing_bytes(&self, index: u32) -> usize {
+        let elsewhere = self.short_bytes - self.short_reads.get(&index).unwrap_or(&0);
+        (self.limits.min_bytes.min(self.limits.max_bytes)).saturating_sub(elsewhere)
+    }
+
+    pub(super) fn on_short_read(&mut self, index: u32, bytes: usize) {
+        self.short_bytes += bytes;
+        self.short_bytes -= self.short_reads.insert(index, bytes).unwrap_or(0);
+    }
+
     /// Accepts any amount of records from now on, and retries the reads that were too short.
     pub(super) fn waive_min_bytes(&mut self) {
-        self.limits.min_bytes = 0;
+        (self.limits.min_bytes, self.short_bytes) = (0, 0);
         (self.candidates).extend(std::mem::take(&mut self.short_reads).into_keys());
     }
 }

@@ -9,6 +9,8 @@ use ottla_protocol::{ApiKey, Records, Uuid};
 use super::harness::{Harness, batch, opened, request};
 use crate::limits;
 
+mod waiting;
+
 /// The parameters of a fetch.
 #[derive(Clone)]
 struct Ask {
@@ -227,6 +229,7 @@ fn response_interleaves_file_ranges_with_bytes() {
         diverging: None,
         aborted: None,
         preferred: None,
+        available: 0,
         ranges: Default::default(),
         caught_up: false,
         next: Offset(9),

@@ -626,6 +626,12 @@ impl Harness {
             }
             records.push(Part::Bytes(bytes.clone()));
         }
+        let mut available = 0;
+        if read.counts_only {
+            let unread = log.batches.iter().filter(|batch| batch.1 > read.from.0);
+            let cap = read.max_bytes.max(std::mem::take(&mut records).len());
+            available = cap.min(unread.map(|batch| batch.2.len()).sum());
+        }
         Answer::Read(ReadAnswer {
             high_watermark: Offset(end),
             last_stable_offset: Offset(end),
@@ -633,6 +639,7 @@ impl Harness {
             diverging: None,
             aborted: None,
             preferred: None,
+            available,
             ranges: Default::default(),
             caught_up: read.from.0 == end,
             next: Offset(end),

@@ -101,6 +101,42 @@ impl Log {
         })
     }
 
+    /// The size of the batches in `from..upto`, from the positions of the two ends. It is capped at
+    /// `max_bytes`, or at the first batch if that is larger.
+    ///
+    /// A range that continues in a later segment counts as the cap: a read may end with its
+    /// segment, so waiting for more data would not enlarge it.
+    pub fn available_bytes(
+        &self,
+        blocks: &Blocks,
+        from: Offset,
+        upto: Offset,
+        max_bytes: usize,
+    ) -> Result<usize, Absent> {
+        self.readable()?;
+        if upto <= from {
+            return Ok(0);
+        }
+        let cached = self.cache.at(from).and_then(|it| {
+            let (_, segment) = self.segments.range(..=it.base.0).next_back()?;
+            Some((segment, it.position, it.len as usize))
+        });
+        let (segment, start, first_len) = match cached {
+            Some(found) => found,
+            None => match self.locate(blocks, from)? {
+                Some((segment, it)) => (segment, it.position, it.header.size()),
+                None => return Ok(0),
+            },
+        };
+        let cap = max_bytes.max(first_len);
+        let end = match self.cache.at(upto) {
+            _ if segment.end < upto => return Ok(cap),
+            Some(batch) if upto < segment.end => batch.position,
+            _ => locate_in(blocks, segment, upto.0)?.map_or(segment.size, |it| it.position),
+        };
+        Ok(cap.min(end.saturating_sub(start) as usize))
+    }
+
     /// The producer IDs and first offsets of the aborted transactions that a consumer needs for
     /// `slice`, which was just read from `from..upto`. The list may cover one more index interval.
     ///

@@ -80,6 +80,26 @@ fn every_offset_with_tiny_limits_from_memory_and_from_files() {
 }
 
 #[test]
+fn available_bytes_are_exact_within_a_segment() {
+    let (mut world, model) = filled(30);
+    for cached in [usize::MAX, 2_000, 0] {
+        world.log.trim_cache(cached);
+        for (first, end) in (0..30).flat_map(|a| (a + 1..=30).map(move |b| (a, b))) {
+            let (from, log) = (Offset(model[first].0), &world.log);
+            let upto = model.get(end).map_or(log.written(), |it| Offset(it.0));
+            let bytes = match log.segment_base(from) == log.segment_base(upto.plus(-1)) {
+                true => model[first..end].iter().map(|it| it.1.len()).sum(),
+                false => 9_000,
+            };
+            for (cap, expected) in [(9_000, bytes), (0, model[first].1.len())] {
+                let found = world.ask(|log, blocks| log.available_bytes(blocks, from, upto, cap));
+                assert_eq!(found, Ok(expected), "{from}..{upto}");
+            }
+        }
+    }
+}
+
+#[test]
 fn newest_batches_need_no_disk_read() {
     let (world, model) = filled(30);
     let last = model.last().expect("batches").0;

@@ -7,10 +7,11 @@
 //! Returned data is below the high watermark at the time of the response (the last stable offset
 //! for `read_committed`, the log end offset for followers).
 
-use ottla_log::{Blocks, FileRanges, Found, LogPhase};
+use ottla_log::{Absent, BatchRange, Blocks, FileRanges, Found, LogPhase, RangeRead};
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Parts, plant};
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
+use ottla_record::HEADER_LEN;
 use ottla_replica::{Leader, Promise, Replica};
 
 use super::{Partition, PartitionStage};
@@ -79,6 +80,7 @@ impl QueryEvaluator<'_> {
             aborted: None,
             preferred: self.preferred_replica(replica, read),
             caught_up: is_caught_up(replica, read),
+            available: 0,
             next: read.from,
             records: Parts::default(),
             ranges: FileRanges::default(),
@@ -96,6 +98,10 @@ impl QueryEvaluator<'_> {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
         let end = visible(replica, read.isolation);
+        if read.counts_only {
+            answer.available = log.available_bytes(self.blocks, read.from, end, read.max_bytes)?;
+            return Ok(Answer::Read(answer));
+        }
         // A follower reads records before they are flushed, so it never waits for a flush.
         let reach_end = |end| match read.isolation {
             Isolation::Replica(_) => Ok(()),
@@ -180,19 +186,11 @@ impl QueryEvaluator<'_> {
             Query::Batches {
                 current_leader_epoch,
                 read,
+                min_bytes,
                 ..
             } => {
                 replica.validate_epoch(current_leader_epoch)?;
-                let end = visible(replica, Isolation::of_range(&read));
-                let log = replica.log();
-                let range = log.read_range(self.blocks, read, end, pending.is_last_try())?;
-                if end <= range.offsets.end {
-                    require_flush(replica, end, pending.end)?;
-                }
-                Ok(Answer::Batches {
-                    range,
-                    visible_end: end,
-                })
+                self.batches(replica, read, min_bytes, pending)
             }
             // Followers respond too (KIP-664): a transaction can hang on one replica only.
             Query::Producers => {
@@ -220,6 +218,40 @@ impl QueryEvaluator<'_> {
                 self.list_offset(replica, epoch, timestamp, isolation, pending.end)
             }
         }
+    }
+
+    fn batches(
+        &self,
+        replica: &Replica,
+        read: RangeRead,
+        min_bytes: usize,
+        pending: &PendingQuery,
+    ) -> Result<Answer, QueryBlocker> {
+        let (log, end) = (replica.log(), visible(replica, Isolation::of_range(&read)));
+        let may_be_short = HEADER_LEN < min_bytes && end < read.to && log.reaches(read.from);
+        if may_be_short && !pending.is_last_try() {
+            match log.available_bytes(self.blocks, read.from, end, min_bytes) {
+                Ok(bytes) if (1..min_bytes).contains(&bytes) => {
+                    return Ok(Answer::Batches {
+                        range: BatchRange::default(),
+                        visible_end: end,
+                        short_bytes: Some(bytes),
+                    });
+                }
+                // The read returns the batches before a corrupt one, or reports it.
+                Ok(_) | Err(Absent::Corrupt(_)) => {}
+                Err(absent) => return Err(absent.into()),
+            }
+        }
+        let range = log.read_range(self.blocks, read, end, pending.is_last_try())?;
+        if end <= range.offsets.end {
+            require_flush(replica, end, pending.end)?;
+        }
+        Ok(Answer::Batches {
+            range,
+            visible_end: end,
+            short_bytes: None,
+        })
     }
 
     fn list_offset(
@@ -324,7 +356,7 @@ fn delete_records(
 }
 
 /// The end of the records that this isolation level can see.
-fn visible(replica: &Replica, isolation: Isolation) -> Offset {
+pub(super) fn visible(replica: &Replica, isolation: Isolation) -> Offset {
     match isolation {
         Isolation::ReadUncommitted => replica.high_watermark(),
         Isolation::ReadCommitted => replica.last_stable_offset(),

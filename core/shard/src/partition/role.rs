@@ -4,9 +4,10 @@ use ottla_machine::{LeaderEpoch, Now, Offset, plant, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Leader, LeaderTerm, Replica};
 
+use super::read::visible;
 use super::{Partition, Partitions, Wait};
 use crate::tickets::Tickets;
-use crate::{Isolation, Read, ReadAnswer, ShardEffects, ShardReply, WatchKey};
+use crate::{Isolation, Read, ShardEffects, ShardReply, WatchKey};
 
 impl Partition {
     /// Makes an open replica leader or follower, as its metadata specifies, and fails the writes
@@ -125,13 +126,9 @@ impl Partitions {
     }
 
     /// Arms the watch of a completed read, if it has one.
-    pub fn watch(&mut self, slot: u32, read: &Read, answer: &ReadAnswer) {
-        if let Some(key) = read.watch {
-            let seen = match read.isolation {
-                Isolation::ReadUncommitted => answer.high_watermark,
-                Isolation::ReadCommitted => answer.last_stable_offset,
-                Isolation::Replica(_) => answer.next,
-            };
+    pub fn watch(&mut self, slot: u32, read: &Read) {
+        if let (Some(key), Some(replica)) = (read.watch, self[slot].replica()) {
+            let seen = visible(replica, read.isolation);
             self.arm(slot, key, read.isolation, seen);
         }
     }

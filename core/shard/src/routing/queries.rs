@@ -90,7 +90,7 @@ impl Shard {
         match (&query.kind, &mut answer) {
             (QueryKind::Read(read), Answer::Read(answer)) => {
                 self.isr.throttle_read(now, partition, read, answer);
-                self.partitions.watch(slot, read, answer);
+                self.partitions.watch(slot, read);
             }
             (
                 QueryKind::Other(_, Query::Batches { read, watch, .. }),

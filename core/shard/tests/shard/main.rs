@@ -15,6 +15,7 @@ mod dynamic_configs;
 mod extractions;
 mod failed_relocations;
 mod faults;
+mod fetch_costs;
 mod groups;
 mod health;
 mod isr;

@@ -638,6 +638,7 @@ pub fn read_at(id: u8, index: i32, from: i64) -> Read {
         log_start: Offset(-1),
         max_bytes: 1 << 20,
         at_least_one: true,
+        counts_only: false,
         isolation: Isolation::ReadUncommitted,
         source: Source::Leader,
         watch: None,

@@ -1,0 +1,72 @@
+//! The work and memory that fetches cost on a leader and on a follower.
+
+use ottla_machine::{LeaderEpoch, Offset};
+use ottla_shard::{Answer, Query, RangeRead, Read};
+
+use crate::replication::replicating;
+use crate::world::{Setting, World, read_at, watching};
+
+/// A leader with two batches and a follower that is not in sync.
+fn leading() -> World {
+    let mut world = World::new(Setting::clean(1));
+    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1]);
+    let mut world = world.up();
+    world.produce(1, 0, -1, "one");
+    world.produce(1, 0, -1, "two");
+    world.run();
+    world
+}
+
+#[test]
+fn watch_of_a_lagging_follower_fires_only_after_an_append() {
+    for counts_only in [false, true] {
+        let mut world = leading();
+        let (read, key) = watching(
+            Read {
+                max_bytes: 1,
+                counts_only,
+                ..replicating(2, 0)
+            },
+            0,
+        );
+        let answer = world.answer_read(read).expect("it is led");
+        assert_eq!(answer.records.is_empty(), counts_only);
+        assert_eq!(world.ready, []);
+        world.produce(1, 0, 1, "three");
+        world.run();
+        assert_eq!(world.ready, [key]);
+    }
+}
+
+#[test]
+fn share_range_below_min_bytes_is_only_counted() {
+    let mut world = leading();
+    let size = world
+        .answer_read(read_at(1, 0, 0))
+        .expect("it is led")
+        .records
+        .len();
+    let mut query = |to, min_bytes| {
+        let query = Query::Batches {
+            current_leader_epoch: LeaderEpoch::NONE,
+            read: RangeRead {
+                from: Offset(0),
+                to: Offset(to),
+                max_bytes: 1 << 20,
+                at_least_one: true,
+                skips_aborted: false,
+            },
+            min_bytes,
+            watch: watching(read_at(1, 0, 0), 0).1,
+        };
+        match world.query(1, 0, query) {
+            Answer::Batches {
+                range, short_bytes, ..
+            } => (range.records.len(), short_bytes),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(query(9, size + 1), (0, Some(size)));
+    assert_eq!(query(9, size), (size, None));
+    assert_eq!(query(2, size + 1), (size, None), "the range cannot grow");
+}
