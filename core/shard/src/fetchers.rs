@@ -6,6 +6,7 @@
 //! |---|---|---|
 //! | idle | a partition follows, all fetched records are promised | fetching |
 //! | fetching | a response | idle (records are written); partitions with errors back off |
+//! | idle, with a backlog | all appended records are promised | idle (more records are written) |
 //! | fetching | no response | idle after a backoff |
 //!
 //! Invariants
@@ -14,17 +15,21 @@
 //!   longer accepts writes (shutdown or disk failure).
 //! - A replica stops following as soon as its log starts to close. Its responses would be dropped
 //!   without a backoff, and the leader would repeat them immediately.
+//! - At most [`limits::FETCHED_BATCHES`] batches per fetcher wait to be written. The rest of the
+//!   response is its backlog, which precedes the next fetch.
 //! - A round lists only partitions that have settled, or started or stopped following, since the
 //!   previous round. Idle partitions add no cost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use ottla_log::{AppendRejection, Log, RejectionKind};
 use ottla_machine::{
     Emit, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, plant, sometimes,
 };
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::ErrorCode;
+use ottla_record::Batches;
 use ottla_replica::Replica;
 
 use crate::checkpoints::Checkpoints;
@@ -37,7 +42,7 @@ use crate::timers::{ShardTimer, ShardTimers};
 use crate::{FetchPosition, FetchRound, Fetched, PartitionId, ShardEffects, ShardReply, limits};
 
 /// A leader, and the index of a log directory.
-type FetcherKey = (NodeId, usize);
+pub(crate) type FetcherKey = (NodeId, usize);
 
 /// The fetchers of this node's followers, one per leader and log directory.
 #[derive(Clone, Debug, Default)]
@@ -73,6 +78,10 @@ struct Fetcher {
     retry_at: Option<Time>,
     /// Partitions that are left out of fetches for now, while the others continue.
     delayed: Timers<u32>,
+    /// The batches that were appended since the response or the last slice of the backlog.
+    appended: usize,
+    /// Each slot's records that are not appended yet, with the log end offset that they follow.
+    backlog: BTreeMap<u32, (Offset, Fetched)>,
 }
 
 impl Fetcher {
@@ -81,6 +90,20 @@ impl Fetcher {
         let idle =
             self.in_flight.is_none() && self.unpromised.is_empty() && self.retry_at.is_none();
         idle && !dir.stalled && self.delayed.count() < self.slots.len()
+    }
+
+    /// Takes the leading batches of `records` that fit within `limit` appended batches.
+    fn admit(&mut self, records: &mut Bytes, limit: usize) -> Bytes {
+        let mut len = 0;
+        for batch in Batches::new(records).map_while(Result::ok) {
+            if limit <= self.appended {
+                return records.split_to(len);
+            }
+            self.appended += 1;
+            len += batch.bytes().len();
+        }
+        // The replica handles a malformed or incomplete batch.
+        std::mem::take(records)
     }
 
     fn delay(&mut self, slot: u32, until: Time) {
@@ -147,6 +170,7 @@ impl Fetchers {
         if let Some(fetcher) = self.fetcher_of(slot) {
             fetcher.forgotten.extend(fetcher.slots.remove(&slot));
             fetcher.changed.remove(&slot);
+            fetcher.backlog.remove(&slot);
             fetcher.unpromised.remove(&slot);
             fetcher.delayed.set(slot, None);
             self.following[slot as usize] = None;
@@ -174,7 +198,9 @@ impl Fetchers {
     /// The bytes of fetched records that are being stored, and their limit for the current leaders.
     pub fn memory(&self, config: &StaticConfig) -> (usize, usize) {
         let active = self.by_key.values().filter(|it| !it.slots.is_empty());
-        let storing = active.clone().filter(|it| !it.unpromised.is_empty());
+        let storing = active
+            .clone()
+            .filter(|it| !it.unpromised.is_empty() || !it.backlog.is_empty());
         let each = config.integer("replica.fetch.response.max.bytes") as usize;
         (
             storing.map(|it| it.fetched_bytes).sum(),
@@ -205,6 +231,24 @@ impl Fetchers {
         );
     }
 
+    /// Takes the backlog of a fetcher that is due, to be handled like a response of its leader.
+    pub fn take_backlog(
+        &mut self,
+        partitions: &Partitions,
+        dirs: &LogDirs,
+    ) -> Option<(FetcherKey, Vec<Fetched>)> {
+        let mut fetchers = self.by_key.iter_mut();
+        let (key, fetcher) =
+            fetchers.find(|((_, dir), it)| !it.backlog.is_empty() && it.is_due(&dirs[*dir]))?;
+        fetcher.appended = 0;
+        // If a full disk has undone the preceding batches, these would leave a gap in the log.
+        let continues = |(slot, (end, part))| {
+            (partitions.get(slot)?.replica()?.log().assigned() == end).then_some(part)
+        };
+        let backlog = std::mem::take(&mut fetcher.backlog).into_iter();
+        Some((*key, backlog.filter_map(continues).collect()))
+    }
+
     /// Sends a fetch to each leader whose fetcher is due.
     pub fn fetch_some(
         &mut self,
@@ -218,7 +262,7 @@ impl Fetchers {
         }
         for (&(leader, dir), fetcher) in &mut self.by_key {
             let number = operations.next_number();
-            if !fetcher.is_due(&dirs[dir]) {
+            if !fetcher.is_due(&dirs[dir]) || !fetcher.backlog.is_empty() {
                 continue;
             }
             let wanted: Vec<FetchPosition> = std::mem::take(&mut fetcher.changed)
@@ -253,7 +297,7 @@ impl Fetchers {
     ) -> Option<FetcherKey> {
         let mut fetchers = self.by_key.range_mut((leader, 0)..=(leader, usize::MAX));
         let (&key, fetcher) = fetchers.find(|(_, it)| it.in_flight == Some(number))?;
-        fetcher.in_flight = None;
+        (fetcher.in_flight, fetcher.appended) = (None, 0);
         fetcher.fetched_bytes = fetched
             .into_iter()
             .flatten()
@@ -277,7 +321,7 @@ impl Fetchers {
         &mut self,
         now: Now,
         key: FetcherKey,
-        part: Fetched,
+        mut part: Fetched,
         partitions: &mut Partitions,
         timers: &mut ShardTimers,
         fx: &mut ShardEffects,
@@ -302,22 +346,24 @@ impl Fetchers {
             }
             return Some((slot, FetchAction::Truncate(target)));
         }
+        let fetcher = self.by_key.get_mut(&key)?;
+        let records = fetcher.admit(&mut part.records, limits::FETCHED_BATCHES.of(fx.switch()));
         if is_throttled(partition) {
-            self.quota.record(now.mono, part.records.len());
+            self.quota.record(now.mono, records.len());
         }
-        partition.verifications.on_replicated(&part.records);
+        partition.verifications.on_replicated(&records);
         let replica = partition.replica_mut().expect("a follower has a log");
         let appended =
-            replica.append_as_follower(now, part.records, part.leader_epoch, part.high_watermark);
-        let end = replica.log().assigned();
+            replica.append_as_follower(now, records, part.leader_epoch, part.high_watermark);
+        let (end, log_start) = (replica.log().assigned(), part.log_start);
         match appended {
-            Ok(()) => partition.last_report.clear(),
+            Ok(()) if part.records.is_empty() => partition.last_report.clear(),
+            Ok(()) => drop(fetcher.backlog.insert(slot, (end, part))),
             Err(rejection) => {
                 self.back_off(now, slot, on_bad_batch(partition, &rejection, fx), timers)
             }
         }
         partition.request_promise(end);
-        let log_start = part.log_start;
         Some((slot, FetchAction::Advance { log_start }))
     }
 

@@ -89,6 +89,10 @@ pub const DECOMPRESSED_BYTES: usize = 64 << 20;
 /// decompression, but read an uncompressed batch of any size.
 pub const COMPRESSED_DECISION_BYTES: usize = ottla_log::limits::MIN_DECOMPRESSION_LIMIT / 2;
 
+/// The batches that a replica fetcher appends before it waits for them to be promised. Each needs
+/// about 400 bytes until it is written, and a response can have 150,000 tiny ones.
+pub const FETCHED_BATCHES: Limit = Limit::new("fetched batches appended at once", 8192, 4);
+
 /// The backoff after a failed replica fetch, or after an ISR proposal that was not granted.
 pub const REPLICATION_BACKOFF_MS: i64 = 100;
 

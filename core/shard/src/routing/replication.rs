@@ -4,7 +4,7 @@
 use ottla_machine::{LeaderEpoch, NodeId, Now};
 use ottla_replica::{Leader, Replica};
 
-use crate::fetchers::FetchAction;
+use crate::fetchers::{FetchAction, FetcherKey};
 use crate::isr::FetchEffect;
 use crate::partition::{Partition, Wait};
 use crate::{Fetched, Follower, IsrOutcome, PartitionId, Read, Shard, ShardEffects, isr};
@@ -26,7 +26,18 @@ impl Shard {
         else {
             return;
         };
-        for part in fetched.into_iter().flatten() {
+        self.apply_fetched(now, key, fetched.unwrap_or_default(), fx);
+    }
+
+    /// Applies the partitions of a response, or of a fetcher's backlog.
+    pub(super) fn apply_fetched(
+        &mut self,
+        now: Now,
+        key: FetcherKey,
+        fetched: Vec<Fetched>,
+        fx: &mut ShardEffects,
+    ) {
+        for part in fetched {
             let (partitions, timers) = (&mut self.partitions, &mut self.timers);
             match self
                 .fetchers

@@ -37,6 +37,9 @@ impl Shard {
             }
             self.coordinator_host().expire_some(now, fx);
             self.prune_coordinator_log(fx);
+            if let Some((key, backlog)) = self.fetchers.take_backlog(&self.partitions, &self.dirs) {
+                self.apply_fetched(now, key, backlog, fx);
+            }
         }
         self.isr.check_some(now, &mut self.partitions, fx);
         self.settle_dirty(now, fx);

@@ -1,9 +1,11 @@
 //! The work and memory that fetches cost on a leader and on a follower.
 
+use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Offset};
+use ottla_shard::limits::FETCHED_BATCHES;
 use ottla_shard::{Answer, Query, RangeRead, Read};
 
-use crate::replication::replicating;
+use crate::replication::{answer, following, give, led, replicating};
 use crate::world::{Setting, World, read_at, watching};
 
 /// A leader with two batches and a follower that is not in sync.
@@ -69,4 +71,35 @@ fn share_range_below_min_bytes_is_only_counted() {
     assert_eq!(query(9, size + 1), (0, Some(size)));
     assert_eq!(query(9, size), (size, None));
     assert_eq!(query(2, size + 1), (size, None), "the range cannot grow");
+}
+
+const SLICE: i64 = FETCHED_BATCHES.most() as i64;
+
+fn tiny_batches(count: i64) -> Bytes {
+    (0..count)
+        .flat_map(|offset| led(offset, 1, &["a"]))
+        .collect()
+}
+
+#[test]
+fn follower_appends_a_response_of_tiny_batches_in_slices() {
+    let mut world = following(1);
+    answer(&mut world, 0, |it| it.records = tiny_batches(2 * SLICE + 5));
+    while world.rounds.is_empty() {
+        let log = world.shard.logs().next().expect("one replica");
+        assert!(log.assigned.0 - log.written.0 <= SLICE);
+        assert!(!world.is_idle(), "the follower fetches again");
+        world.turn();
+    }
+    give(&mut world, 2 * SLICE + 5, |_| {});
+}
+
+#[test]
+fn follower_drops_its_backlog_after_a_full_disk() {
+    let mut world = following(1);
+    world.disk.full = true;
+    give(&mut world, 0, |it| it.records = tiny_batches(SLICE + 5));
+    world.disk.full = false;
+    world.pass(1_000);
+    give(&mut world, 0, |_| {});
 }
