@@ -22,7 +22,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, Bytes};
-use ottla_machine::{Dir, DiskOutput, Fault, Mode, Name, Op, Switch, plant};
+use ottla_machine::{Dir, DiskOutput, Fault, Mode, Name, Op, Switch, plant, shrink};
 
 use crate::call::{Errno, Fd, FileCall, Lane, Opened};
 use crate::descriptors::Descriptor;
@@ -330,6 +330,8 @@ impl OpenFile {
         out: &mut VecDeque<Outcome>,
     ) -> Option<(Waiting, Lane, FileCall)> {
         let slot = self.slot;
+        shrink!(self.changes, self.spare, self.unfinished);
+        shrink!(self.syncs, self.syncing, self.allocations);
         if matches!(self.flight, Flight::None)
             && let Some(change) = self.changes.pop_front()
         {

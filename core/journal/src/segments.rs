@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_machine::{Dir, File, Name, Op, Switch, Time};
+use ottla_machine::{Dir, File, Name, Op, Switch, Time, shrink};
 
 use crate::format::{BATCH_ID_LEN, BlockBuilder};
 use crate::limits::{RETAINED_BYTES, SEGMENT_BUFFERS, SEGMENT_BYTES};
@@ -199,6 +199,7 @@ impl Segments {
         if let Some(segment) = self.by_file.get_mut(&file) {
             self.retained -= std::mem::take(&mut segment.len);
             segment.buffers.clear();
+            shrink!(segment.buffers);
             segment.is_complete = is_covered;
         }
     }
@@ -225,6 +226,7 @@ impl Segments {
             }
             segment.run_end = (generation, end);
             block.add(&segment.path, segment.at, segment.buffers.drain(..));
+            shrink!(segment.buffers);
             segment.journaled_to = segment.journaled_to.max(end);
         }
         self.retained -= std::mem::take(&mut segment.len);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use ottla_machine::{
-    DiskOutput, Emit, Fault, File, Level, Names, Now, Offset, Switch, Time, sometimes,
+    DiskOutput, Emit, Fault, File, Level, Names, Now, Offset, Switch, Time, shrink, sometimes,
 };
 
 use crate::append::writer::Writer;
@@ -265,6 +265,12 @@ impl Log {
                 let again = self.sealed.retry_readers.drain(..);
                 out.extend(again.map(|base| LogEvent::Warm(Offset(base))));
                 out.extend(self.files_to_close.drain(..).map(LogEvent::FileToClose));
+                shrink!(
+                    self.sealed.loading,
+                    self.sealed.open,
+                    self.sealed.retry_readers,
+                    self.files_to_close
+                );
                 self.settle_shutdown(now, fx, out);
             }
             LogPhase::Offline(_) | LogPhase::Corrupt | LogPhase::Closed => return None,

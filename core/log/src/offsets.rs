@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, LeaderEpoch, Offset, Switch};
+use ottla_machine::{Emit, LeaderEpoch, Offset, Switch, is_sparse};
 
 use crate::{Log, LogConfig, LogPhase, ProducerView};
 
@@ -205,6 +205,10 @@ impl Log {
             self.queue.written.offset == self.written
                 && (self.queue.batches.is_empty() == (self.queue.tail.offset == self.written)),
             "ordered offsets: all unwritten batches are queued"
+        );
+        assert!(
+            !is_sparse(self.queue.batches.len(), self.queue.batches.capacity()),
+            "the append queue shrinks when it drains"
         );
         let mut end = i64::MIN;
         for (base, segment) in &self.segments {

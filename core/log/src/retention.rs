@@ -27,7 +27,7 @@
 use std::collections::VecDeque;
 
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Level, Now, Offset, ProducerId, plant, sometimes,
+    DiskOp, DiskOutput, Emit, Fault, File, Level, Now, Offset, ProducerId, plant, shrink, sometimes,
 };
 use ottla_record::{HEADER_LEN, Header};
 
@@ -376,6 +376,7 @@ impl Log {
         let Some(base) = self.retention.dropped.pop_front() else {
             return;
         };
+        shrink!(self.retention.dropped);
         self.retention.removing = true;
         for suffix in ["log", "index", "timeindex", "txnindex"] {
             let waiting = match suffix {

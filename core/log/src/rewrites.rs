@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, sometimes};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, shrink, sometimes};
 
 use crate::checkpoint::print_epochs;
 use crate::disk::DirectoryState;
@@ -126,6 +126,7 @@ impl Log {
             self.write_epochs();
         }
         if let Some((purpose, name, bytes)) = self.rewrites.queue.pop_front() {
+            shrink!(self.rewrites.queue);
             let first = self.ops.reserve(Rewrite::SEQS);
             let owner = self.ops.owner();
             let names = &mut self.names;

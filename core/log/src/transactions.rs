@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 
-use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, plant};
+use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, plant, shrink};
 use ottla_record::{
     ABORT, Batch, BuilderSettings, COMMIT, Header, control_batch, control_kind,
     end_transaction_epoch, end_transaction_value,
@@ -189,6 +189,7 @@ impl Log {
             .pop_front_if(|it| it.marker < stable)
             .is_some()
         {}
+        shrink!(self.ended_transactions);
     }
 
     /// Undoes the markers at or after `from`.

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ottla_log::Origin;
-use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, plant, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, plant, shrink, sometimes};
 use ottla_protocol::Uuid;
 use ottla_record::{Builder, BuilderSettings, control_batch};
 
@@ -251,6 +251,7 @@ impl Quorum {
             self.raft.anchor = Anchor::of(&batch);
             out.push(QuorumEvent::Committed(batch));
         }
+        shrink!(self.pending);
         let snapshot = self.snapshots.newest.map_or(Offset(0), |id| id.end);
         let changes = &mut self.raft.voters_before;
         changes.retain(|(at, _)| *at >= snapshot.min(high_watermark));

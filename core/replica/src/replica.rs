@@ -219,6 +219,8 @@ impl Replica {
             ticket,
             result: Err(error),
         }));
+        self.written.shrink();
+        self.all.shrink();
     }
 
     /// Checks whether an append is allowed now.
@@ -330,6 +332,8 @@ impl Replica {
             };
             out.push(Released { ticket, result });
         }
+        self.written.shrink();
+        self.all.shrink();
         let both = before < one && one < out.len();
         sometimes!(fx, "acks=1 and acks=all producers were completed together", if both);
         moved

@@ -6,7 +6,7 @@
 //! - Waiters are ordered by batch end offset, then by arrival (duplicates share an end offset).
 
 use ottla_log::Appended;
-use ottla_machine::{Offset, Ticket};
+use ottla_machine::{Offset, Ticket, shrink};
 use smallvec::SmallVec;
 
 /// Waiters by the end of their batch.
@@ -46,6 +46,11 @@ impl Waiters {
     /// The waiters whose batch extends beyond `cursor`.
     pub fn beyond(&self, cursor: Offset) -> impl Iterator<Item = Ticket> {
         self.waiting[self.up_to(cursor)..].iter().map(|it| it.0)
+    }
+
+    /// Releases the capacity of removed waiters.
+    pub fn shrink(&mut self) {
+        shrink!(self.waiting);
     }
 
     /// The end of the last batch that is waited for.

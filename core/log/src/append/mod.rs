@@ -11,7 +11,7 @@ pub(crate) mod writer;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, plant};
+use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, plant, shrink};
 use ottla_record::{Batch, Header, NO_TIMESTAMP, crc32c, stamp};
 
 use crate::append::validation::{needs_job, validate};
@@ -350,6 +350,7 @@ impl Log {
                 self.producers.restore(id, before);
             }
         }
+        shrink!(self.queue.batches);
         self.queue.tail = self.queue.written;
         self.epochs.undo(self.queue.written.offset);
         self.undo_ends(self.queue.written.offset);

@@ -21,7 +21,9 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Offset, plant, sometimes};
+use ottla_machine::{
+    DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Offset, plant, shrink, sometimes,
+};
 use smallvec::SmallVec;
 
 use crate::disk::DirectoryState;
@@ -395,6 +397,7 @@ impl Log {
                 self.cache.push(batch, self.switch);
             }
         }
+        shrink!(self.queue.batches);
         if let Some(last) = self.writer.unsynced.last_mut() {
             last.to = self.written;
         }
@@ -456,7 +459,7 @@ impl Log {
         self.flushed = self.flushed.max(to.min(self.written));
         while self.writer.unsynced.len() > 1 && self.writer.unsynced[0].to <= self.flushed {
             self.writer.unsynced.remove(0);
-            self.writer.unsynced.shrink_to_fit();
+            shrink!(self.writer.unsynced);
         }
     }
 }

@@ -5,7 +5,7 @@
 //!   once.
 //! - No leaks: a file that is abandoned while it is being opened is closed when the open completes.
 
-use ottla_machine::{Dir, DiskOp, Emit, File, Offset, Owner};
+use ottla_machine::{Dir, DiskOp, Emit, File, Offset, Owner, shrink};
 use smallvec::SmallVec;
 
 /// The purpose of an outstanding operation.
@@ -121,7 +121,9 @@ impl Ops {
 
     fn remove(&mut self, seq: u64) -> Option<Outstanding> {
         let at = self.waiting.iter().position(|it| it.seq == seq)?;
-        Some(self.waiting.swap_remove(at))
+        let removed = self.waiting.swap_remove(at);
+        shrink!(self.waiting);
+        Some(removed)
     }
 
     /// Whether the purpose of any outstanding operation matches `like`.

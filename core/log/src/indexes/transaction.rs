@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::Offset;
+use ottla_machine::{Offset, shrink};
 
 const ENTRY: usize = 34;
 const VERSION: i16 = 0;
@@ -93,6 +93,7 @@ impl AbortedTransactions {
     pub(crate) fn forget(&mut self, from: Offset, upto: Offset) {
         self.0.retain(|_, group| {
             group.retain(|a| a.last < from.0 || a.last >= upto.0);
+            shrink!(group);
             !group.is_empty()
         });
     }

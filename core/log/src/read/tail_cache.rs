@@ -15,7 +15,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_machine::{File, Offset, Part, Parts, Switch};
+use ottla_machine::{File, Offset, Part, Parts, Switch, is_sparse, shrink};
 use ottla_record::Header;
 
 use crate::limits::{BUFFER_OVERHEAD_BYTES, CACHE_BYTES};
@@ -113,6 +113,7 @@ impl TailCache {
         while let Some(oldest) = self.batches.pop_front_if(|_| to_bytes < self.bytes) {
             self.bytes -= oldest.charge();
         }
+        shrink!(self.batches);
     }
 
     /// Evicts the oldest batches until the cache uses at most `to_bytes`.
@@ -126,6 +127,7 @@ impl TailCache {
         while let Some(oldest) = self.batches.pop_front_if(|batch| batch.next <= upto) {
             self.bytes -= oldest.charge();
         }
+        shrink!(self.batches);
     }
 
     /// The memory of the cache, including unused capacity.
@@ -219,6 +221,10 @@ impl TailCache {
             next = Some(batch.next);
         }
         assert_eq!(charged, self.bytes, "exact accounting: the charges add up");
+        assert!(
+            !is_sparse(self.batches.len(), self.batches.capacity()),
+            "the cache shrinks when it drains"
+        );
     }
 }
 

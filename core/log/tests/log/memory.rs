@@ -87,3 +87,14 @@ fn read_beyond_the_allowance_becomes_file_ranges_with_the_same_bytes() {
     ));
     assert_eq!(world.bytes_of(&from_files), world.bytes_of(&cached.parts));
 }
+
+#[test]
+fn queues_shrink_after_a_burst() {
+    let mut world = after_burst(5_000, 1);
+    for _ in 0..30 {
+        world.append(plain(1, 7_000, 999_000), 0).expect("appended");
+        world.run();
+        world.log.check();
+    }
+    assert!(world.log.cached_bytes() < CACHE_BYTES.most() + 10_000);
+}

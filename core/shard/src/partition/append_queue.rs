@@ -16,7 +16,7 @@
 
 use std::collections::VecDeque;
 
-use ottla_machine::Ticket;
+use ottla_machine::{Ticket, shrink};
 
 use crate::{Append, limits};
 
@@ -64,7 +64,9 @@ impl AppendQueue {
     /// Takes the front.
     pub fn pop(&mut self) -> Option<(Ticket, Append)> {
         self.validating = None;
-        self.waiting.pop_front()
+        let front = self.waiting.pop_front();
+        shrink!(self.waiting);
+        front
     }
 
     /// The front waits for this job.
@@ -83,7 +85,7 @@ impl AppendQueue {
 
     /// Removes all entries, for the caller to reject.
     pub fn clear(&mut self) -> Vec<Ticket> {
-        self.validating = None;
-        self.waiting.drain(..).map(|(ticket, _)| ticket).collect()
+        let waiting = std::mem::take(self).waiting;
+        waiting.into_iter().map(|(ticket, _)| ticket).collect()
     }
 }

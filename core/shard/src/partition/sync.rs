@@ -19,7 +19,9 @@
 use std::collections::VecDeque;
 
 use ottla_log::Dirty;
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Now, Offset, Time, plant, sometimes};
+use ottla_machine::{
+    DiskOp, DiskOutput, Emit, Fault, File, Now, Offset, Time, plant, shrink, sometimes,
+};
 use ottla_replica::Promise;
 
 use super::{Partition, Partitions};
@@ -150,6 +152,7 @@ impl Unflushed {
                 break;
             }
             self.files.pop_front();
+            shrink!(self.files);
         }
         let more = durable > self.durable;
         self.durable = durable;
@@ -177,6 +180,7 @@ impl Unflushed {
                 break;
             }
             self.files.pop_front();
+            shrink!(self.files);
         }
         // A Sync that is in flight is the last one.
         for file in self.files.iter_mut().filter(|file| file.written <= start) {

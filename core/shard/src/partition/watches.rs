@@ -3,7 +3,7 @@
 //!
 //! A watch fires at most once. The next read with the same key rearms it.
 
-use ottla_machine::Offset;
+use ottla_machine::{Offset, shrink};
 use smallvec::SmallVec;
 
 use crate::{Isolation, WatchKey};
@@ -44,6 +44,7 @@ impl Watches {
     pub fn disarm(&mut self, key: WatchKey) {
         if let Ok(at) = self.armed.binary_search_by_key(&key, |it| it.key) {
             self.armed.remove(at);
+            shrink!(self.armed);
         }
     }
 
@@ -81,6 +82,7 @@ impl Watches {
         let fired: Fired = fired.map(|watch| watch.key).collect();
         if !fired.is_empty() {
             self.armed.retain(|watch| !fires(watch));
+            shrink!(self.armed);
         }
         fired
     }

@@ -5,7 +5,7 @@
 //! only if it is the same segment as before, because a log may have many.
 
 use ottla_log::Absent;
-use ottla_machine::{Emit, Fault, Now, Offset, Ticket, plant, sometimes};
+use ottla_machine::{Emit, Fault, Now, Offset, Ticket, plant, shrink, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::block_reads::{BlockFailure, BlockStep, BlockWaiter};
@@ -297,7 +297,9 @@ impl Shard {
             return;
         };
         let ready = partition.parked.extract_if(.., |(wait, _)| is_over(*wait));
-        for (_, query) in ready.collect::<Vec<_>>() {
+        let ready: Vec<_> = ready.collect();
+        shrink!(partition.parked);
+        for (_, query) in ready {
             self.execute(now, query, fx);
         }
     }
