@@ -181,13 +181,15 @@ impl Segments {
             (segment.at, segment.since, segment.anchor) = (at, now, previous);
         }
         let fits = segment.len + len <= SEGMENT_BYTES.of(switch).min(self.max_bytes)
-            && segment.buffers.len() + bytes.len() <= SEGMENT_BUFFERS
+            && segment.buffers.len() < SEGMENT_BUFFERS
             && self.retained + len <= RETAINED_BYTES.of(switch);
         let is_retained = segment.is_complete && fits && appends;
         if is_retained {
             // An empty piece marks an anchor.
-            let pieces = bytes.iter().filter(|it| !it.is_empty());
-            segment.buffers.extend(pieces.cloned());
+            if 0 < len {
+                // A slice would keep its entire request or fetch response alive.
+                segment.buffers.push(bytes.concat().into());
+            }
             segment.len += len;
             self.retained += len;
         }

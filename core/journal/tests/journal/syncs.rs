@@ -71,6 +71,19 @@ impl Logs {
 }
 
 #[test]
+fn retained_write_does_not_keep_its_request_alive() {
+    let mut logs = Logs::journaled();
+    let request = bytes::Bytes::from(vec![7; 1 << 20]);
+    logs.rig.issue(DiskOp::Write {
+        file: logs.segments[0].1,
+        at: logs.len as u64,
+        bytes: vec![request.slice(..10_000)],
+    });
+    logs.rig.run();
+    assert!(request.is_unique());
+}
+
+#[test]
 fn one_sync_makes_all_segments_durable() {
     let mut logs = Logs::journaled();
     assert_eq!((logs.durable(), logs.replayed()), (0, PARTITIONS));

@@ -289,8 +289,9 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) -> Result<(), String> {
         for batch in Batches::new(records) {
+            // A slice would keep the receive buffer alive until the batch is committed.
             let batch = batch
-                .and_then(|batch| CommittedBatch::new(records.slice_ref(batch.bytes())))
+                .and_then(|batch| CommittedBatch::new(Bytes::copy_from_slice(batch.bytes())))
                 .map_err(|why| why.to_string())?;
             // A leader that is deposed during a read may send records that its successor wrote.
             let is_later = batch.epoch > self.state.epoch;
