@@ -4,6 +4,7 @@
 mod attempts;
 mod dead_letters;
 mod deliveries;
+mod response_memory;
 mod sessions;
 
 use bytes::Bytes;

@@ -29,6 +29,8 @@ const PRODUCE: i16 = 9;
 pub(super) struct Client {
     want: Option<Want>,
     pub(super) got: Vec<u8>,
+    /// The number of those bytes that were sent from memory.
+    pub(super) from_memory: usize,
     queued: u64,
     pub(super) closed: bool,
     /// Whether the client has stopped reading.
@@ -109,7 +111,10 @@ impl World {
                 client.queued += parts.len() as u64;
                 for part in &parts.0 {
                     client.got.extend_from_slice(&match part {
-                        Part::Bytes(bytes) => bytes.to_vec(),
+                        Part::Bytes(bytes) => {
+                            client.from_memory += bytes.len();
+                            bytes.to_vec()
+                        }
                         Part::File {
                             file,
                             position,
