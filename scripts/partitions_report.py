@@ -46,7 +46,7 @@ PANELS = (
     ("fixed", "cpu_per_gb", "CPU time per GB", "At {rate:,.0f} records/s. Lower is better.", "{:.1f} s"),
     ("fixed", "end_to_end_p99_ms", "End-to-end p99 latency", "At {rate:,.0f} records/s. Lower is better.", "{:,.0f} ms"),
 )
-# The chart has its own white background, like docs/benchmarks.svg, so it is readable on any page.
+# The chart has its own white background, so it is readable on any page.
 INK, MUTED, KAFKA_COLOR, OTTLA_COLORS = "#1f2328", "#59636e", "#9aa4af", ("#0969da", "#bc4c00", "#8250df", "#1a7f37")
 MARGIN, LABELS_WIDTH, PANEL_WIDTH, BAR_WIDTH, BAR_HEIGHT = 20, 125, 255, 175, 16
 
