@@ -7,6 +7,7 @@ client did in each moment, what was done to which node as a band, violations as 
 from collections import Counter
 from html import escape
 from math import sqrt
+from typing import NamedTuple
 
 from .checkers import CHECKERS, Violation
 from .faults import COORDINATORS, NETWORK, PROCESSES
@@ -20,7 +21,7 @@ STEPS = 300
 SHOWN = 50
 
 COLOURS = {"kill": "#c0392b", "power": "#7b241c", "pause": "#e0a030", "restart": "#7f6bb3", "full": "#8d6e4b", "clock": "#3f9d9d",
-           "wipe": "#1b1b1b", **dict.fromkeys(COORDINATORS, "#c2549d"),
+           "wipe": "#1b1b1b", "slow-syncs": "#6b8e23", **dict.fromkeys(COORDINATORS, "#c2549d"),
            **dict.fromkeys(NETWORK, "#5b6fd6")}
 
 STYLE = """
@@ -31,6 +32,18 @@ svg { width: 100%; height: auto; font: 12px system-ui, sans-serif } h1 { font-si
 @media (prefers-color-scheme: dark) { body { background: #16181c; color: #ddd } .lane { fill: #23262c } text { fill: #bbb } .grid { stroke: #3a3d44 }
 .holds { color: #6fcf97 } .broken { color: #ff8a80 } }
 """
+
+
+class Appendix(NamedTuple):
+    """The results of checks that do not work on the history."""
+
+    guarantees: dict[str, str]
+    found: dict[str, list[Violation]]
+    summary: list[str]
+    html: str
+
+
+NO_APPENDIX = Appendix({}, {}, [], "")
 
 
 class Picture:
@@ -75,17 +88,22 @@ class Picture:
         top, x = self.lane(name), self.x(at)
         self.front.append(f'<path d="M{x} {top - 3}v{LANE + 6}" stroke="#e00000" stroke-width="3"><title>{escape(title)}</title></path>')
 
+    def grid(self, height: int) -> str:
+        step = next(step for step in (1, 2, 5, 10, 30, 60, 300, 600, 3600, 10**9) if self.seconds / step <= 15)
+        return "".join(f'<path class="grid" d="M{self.x(at)} 0V{height}"/><text x="{self.x(at) - 4}" y="{height + 14}">{at} s</text>'
+                       for at in range(0, int(self.seconds) + 1, step))
+
     def svg(self) -> str:
         height = len(self.lanes) * (LANE + 6)
-        step = next(step for step in (1, 2, 5, 10, 30, 60, 300, 600, 3600, 10**9) if self.seconds / step <= 15)
-        grid = "".join(f'<path class="grid" d="M{self.x(at)} 0V{height}"/><text x="{self.x(at) - 4}" y="{height + 14}">{at} s</text>'
-                       for at in range(0, int(self.seconds) + 1, step))
-        return f'<svg viewBox="0 -4 {WIDTH + 30} {height + 24}" role="img">{"".join(self.back)}{grid}{"".join(self.front)}</svg>'
+        return f'<svg viewBox="0 -4 {WIDTH + 30} {height + 24}" role="img">{"".join(self.back)}{self.grid(height)}{"".join(self.front)}</svg>'
+
+
+def duration(history: History) -> float:
+    return max(max((one.ended for one in kind), default=1.0) for kind in (history.writes, history.reads, history.faults, history.surprises))
 
 
 def draw(history: History, found: dict[str, list[Violation]]) -> str:
-    ends = [max((one.ended for one in kind), default=1.0) for kind in (history.writes, history.reads, history.faults, history.surprises)]
-    picture = Picture(max(ends))
+    picture = Picture(duration(history))
     for number in sorted({number for fault in history.faults for number in fault.nodes}):
         picture.lane(f"node-{number}")
     for fault in history.faults:
@@ -101,18 +119,22 @@ def draw(history: History, found: dict[str, list[Violation]]) -> str:
     return picture.svg()
 
 
-def page(title: str, history: History, found: dict[str, list[Violation]]) -> str:
+def page(title: str, history: History, found: dict[str, list[Violation]], appendix: Appendix = NO_APPENDIX) -> str:
+    timeline = draw(history, found)
+    found = found | appendix.found
+    guarantees = {name: checker.__doc__ or "" for name, checker in CHECKERS.items()} | appendix.guarantees
+    summary = "<br>".join(map(escape, [waits(history), *appendix.summary]))
     count = sum(map(len, found.values()))
     verdict = f'<span class="broken">{count} violations</span>' if count else '<span class="holds">all checks passed</span>'
     kinds = dict.fromkeys(fault.kind for fault in history.faults)
     legend = " ".join(f'<span style="color:{COLOURS.get(kind, "#888")}">■</span> {escape(kind)}' for kind in kinds)
-    rows = "".join(f"<tr><td>{'✗' if found[name] else '✓'}</td><td>{escape(name)}</td><td>{escape(checker.__doc__ or '')}</td>"
-                   f"<td>{len(found[name]) or ''}</td></tr>" for name, checker in CHECKERS.items() if name in found)
+    rows = "".join(f"<tr><td>{'✗' if found[name] else '✓'}</td><td>{escape(name)}</td><td>{escape(guarantee)}</td>"
+                   f"<td>{len(found[name]) or ''}</td></tr>" for name, guarantee in guarantees.items() if name in found)
     told = "".join(
         f"<h2>{escape(name)}: {len(violations)}</h2><ul>" + "".join(
             f"<li>{violation.at:.2f} s, {escape(violation.who)}: {escape(violation.text)}</li>" for violation in violations[:SHOWN]
         ) + "</ul>" for name, violations in found.items() if violations)
     return (f'<!doctype html><html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">'
-            f"<title>{escape(title)}</title><style>{STYLE}</style><h1>{escape(title)}: {verdict}</h1>{draw(history, found)}"
-            f'<p>{legend} <span style="color:#3d7ea6">■</span> acknowledged <span style="color:#7fb69a">■</span> read</p><p>{escape(waits(history))}</p>'
-            f"<table>{rows}</table>{told}</html>\n")
+            f"<title>{escape(title)}</title><style>{STYLE}</style><h1>{escape(title)}: {verdict}</h1>{timeline}"
+            f'<p>{legend} <span style="color:#3d7ea6">■</span> acknowledged <span style="color:#7fb69a">■</span> read</p><p>{summary}</p>'
+            f"<table>{rows}</table>{appendix.html}{told}</html>\n")

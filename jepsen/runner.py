@@ -1,12 +1,13 @@
-"""One run from start to verdict.
+"""One run from its start to a complete history.
 
-In: what was asked for. Out: a directory with history, logs and page; what the checkers found.
-Order: start the cluster; clients write and read while faults come and go; heal; wait until every copy is there; read everything; check.
+In: what was asked for. Out: a directory with the history and the logs.
+Order: start the cluster; clients write and read while faults come and go; heal; wait until every copy is there; read everything.
 """
 
 import random
 import threading
 import time
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from launcher import GROUP as GROUP_KEY
@@ -22,7 +23,6 @@ from .members import GROUP, Member
 from .nodes import Nodes, waited
 from .programs import JavaMember, JavaWriter, KafkaJsWriter
 from .surroundings import Surroundings
-from .verdict import Verdict, judge
 
 # Who takes part, and how many of them
 CLIENTS = {
@@ -46,6 +46,7 @@ class Run:
 
     def __init__(self, nodes: Nodes, around: Surroundings, directory: Path, kinds: tuple[str, ...], rate: int, acks: str) -> None:
         self.nodes, self.around, self.directory, self.kinds, self.rate, self.acks = nodes, around, directory, kinds, rate, acks
+        self.topics = [LETTERS, BANK] if "bank" in kinds else [LETTERS]
         self.recorder = Recorder(directory / "history.jsonl")
         self.began = time.monotonic()
         # How much later than it wanted this process was woken: so may nodes and clients be.
@@ -62,21 +63,24 @@ class Run:
     def say(self, what: str) -> None:
         print(f"{self.clock():7.1f}  {what}", flush=True)
 
-    def perform(self, plans: list[list[Planned]], seconds: float, title: str) -> Verdict:
+    def prepare(self) -> None:
+        """Starts the cluster, creates the topics and starts the clock."""
         self.nodes.start()
-        topics = [LETTERS, BANK] if "bank" in self.kinds else [LETTERS]
-        for topic in topics:
+        for topic in self.topics:
             self.nodes.cluster.create_topic(topic, PARTITIONS, self.nodes.replicas)
         if "committers" in self.kinds:
             self.nodes.cluster.create_topic(WIDE, WIDE_PARTITIONS, self.nodes.replicas)
         self.began = time.monotonic()
+
+    def perform(self, injectors: Sequence[Callable[[], None]], seconds: float) -> None:
+        """Records the history. Each injector causes faults on a thread of its own."""
         shared = Shared(self.clock, self.recorder, self.nodes.client(), self.rate, self.acks)
-        writers, readers = line_up(self.kinds, shared, topics, self.directory)
+        writers, readers = line_up(self.kinds, shared, self.topics, self.directory)
         self.clients = [*writers, *readers]
         for client in self.clients:
             client.start()
         # Nobody waits for them when the run is interrupted.
-        threads = [threading.Thread(target=self.follow, args=(plan, seconds), daemon=True) for plan in plans]
+        threads = [threading.Thread(target=self.supervise, args=(injector,), daemon=True) for injector in injectors]
         for thread in threads:
             thread.start()
         while self.clock() < seconds or any(thread.is_alive() for thread in threads):
@@ -92,13 +96,12 @@ class Run:
             self.surprise(GROUP, f"has not consumed all records {PATIENCE_SECONDS} seconds after the last fault")
         end(readers)
         self.say("all clients have stopped; reading all partitions")
-        if not read_all(shared, topics):
+        if not read_all(shared, self.topics):
             self.surprise("final", f"could not read all partitions within {PATIENCE_SECONDS} seconds")
         self.look()
         self.recorder.close()
         if self.late > BUSY_SECONDS:
             print(f"\nThis machine was overloaded: timers fired up to {self.late:.1f} s late, which can cause timeouts.")
-        return judge(title, self.recorder.history, self.directory / "index.html")
 
     def group_is_done(self) -> bool:
         """Whether its members have read up to the last record that was acknowledged."""
@@ -114,11 +117,14 @@ class Run:
 
     def follow(self, plan: list[Planned], seconds: float) -> None:
         """One fault after the other; another plan may go on at the same time. What a slow machine has no time left for is not done."""
+        for fault in plan:
+            time.sleep(max(0, fault.at - self.clock()))
+            if self.clock() < seconds:
+                self.do(fault)
+
+    def supervise(self, injector: Callable[[], None]) -> None:
         try:
-            for fault in plan:
-                time.sleep(max(0, fault.at - self.clock()))
-                if self.clock() < seconds:
-                    self.do(fault)
+            injector()
         except Exception as error:  # it is raised where somebody sees it
             self.broken = error
 
