@@ -16,18 +16,20 @@ from ..nodes import Node
 from .results import OPERATOR_SECONDS, Findings
 from .topics import MIB
 
-# The terms of the formula in docs/memory.md.
-BASE_BYTES = 32 * MIB
-REPLICA_BYTES = 16 << 10
-CONNECTION_BYTES = 64 << 10
+# The terms of the formula in docs/memory.md that this load has: the process, two threads with
+# sockets, two oversized requests and eight connections of other nodes.
+FIXED_BYTES = (32 + 2 * 9 + 2 * 2 + 8) * MIB
+BYTES_PER_UNIT = {
+    "ottla_memory_pool_limit_bytes": 1, 'ottla_memory_pool_used_bytes{pool="indexes"}': 1,
+    "ottla_replicas": 32 << 10, "ottla_connections": 48 << 10, "ottla_fetch_session_partitions": 512,
+}
 
 
 def memory_bound(metrics: Mapping[str, float]) -> float | None:
     """The bound in bytes, or None if the node does not report its pools."""
-    if "ottla_memory_pool_limit_bytes" not in metrics:
+    if not BYTES_PER_UNIT.keys() <= metrics.keys():
         return None
-    return (BASE_BYTES + metrics["ottla_memory_pool_limit_bytes"] + REPLICA_BYTES * metrics["ottla_replicas"]
-            + CONNECTION_BYTES * metrics["ottla_connections"])
+    return FIXED_BYTES + sum(size * metrics[name] for name, size in BYTES_PER_UNIT.items())
 
 
 class Sample(NamedTuple):
@@ -77,7 +79,7 @@ class Monitor:
             findings.add("memory", self.node.name, f"uses {resident / MIB:.0f} MiB, and its bound is {bound / MIB:.0f} MiB")
 
     def scrape(self) -> Mapping[str, float]:
-        """Ottla's own metrics, each summed over its labels."""
+        """Ottla's own series, and the sum of each metric under its bare name."""
         with closing(http.client.HTTPConnection(self.metrics_address, timeout=OPERATOR_SECONDS)) as connection:
             connection.request("GET", "/metrics")
             response = connection.getresponse()
@@ -85,8 +87,9 @@ class Monitor:
         if response.status != 200:
             raise http.client.HTTPException(f"/metrics returned {response.status}: {text.strip()}")
         sums = defaultdict[str, float](float)
-        for name, value in re.findall(r"^(ottla_\w+).* (\S+)$", text, re.M):
-            sums[name] += float(value)
+        for name, labels, value in re.findall(r"^(ottla_\w+)(.*) (\S+)$", text, re.M):
+            for key in {name, name + labels}:
+                sums[key] += float(value)
         return sums
 
     def is_listed(self) -> bool:

@@ -30,7 +30,8 @@ SETTINGS = {
     "queued.max.request.bytes": str(16 * MIB), "socket.request.max.bytes": str(8 * MIB),
     # With the default, a follower would copy only two large batches per fetch.
     "replica.fetch.max.bytes": str(8 * MIB),
-    "log.cleaner.dedupe.buffer.size": str(8 * MIB),
+    # Small pools keep the memory bound tight.
+    "queued.max.response.bytes": str(16 * MIB), "log.cleaner.dedupe.buffer.size": str(8 * MIB), "num.network.threads": "1",
     "log.retention.check.interval.ms": "1000", "log.cleaner.backoff.ms": "1000",
     "leader.imbalance.check.interval.seconds": "10",
 }
