@@ -96,7 +96,7 @@ impl Log {
         self.retention.age_check = None;
         self.retention.dropped.clear();
         self.ops.wait_for(self.rewrites.abandon(fx));
-        self.queue.batches.clear();
+        self.queue.batches = Default::default();
         self.writer.roll_wanted = false;
         self.retry_at = None;
         self.rewrites.give_up();
