@@ -250,7 +250,7 @@ impl Session {
         if 0 < tally.in_flight {
             return true;
         }
-        round.was_available = round.fetch.min_bytes <= tally.bytes;
+        round.was_available = tally.is_lagging || round.fetch.min_bytes <= tally.bytes;
         if round.was_available || tally.needs_round || !can_wait {
             return false;
         }
@@ -380,10 +380,13 @@ impl Session {
             let Some(interest) = self.interests.get_mut(slot as usize) else {
                 continue;
             };
-            if let Some(tally) = round.tally.as_mut().filter(|_| 0 < interest.bytes()) {
+            let is_at_end = interest.is_at_end(isolation);
+            // A batch that did not fit behind the others is available too.
+            let was_read = matches!(interest.found, ReadOutcome::Read { .. });
+            let has_bytes = was_read && !is_at_end && 0 < round.taken;
+            if let Some(tally) = round.tally.as_mut().filter(|_| has_bytes) {
                 tally.stale.push(slot);
             }
-            let is_at_end = interest.is_at_end(isolation);
             interest.found = ReadOutcome::Unread;
             if is_at_end {
                 if !std::mem::replace(&mut interest.passed, true) {

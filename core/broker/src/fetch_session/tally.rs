@@ -15,6 +15,8 @@ pub(super) struct Tally {
     pub in_flight: usize,
     /// The sum of [`Interest::available`].
     pub bytes: usize,
+    /// Whether a partition is read from an older segment. As in Kafka, that ends the wait.
+    pub is_lagging: bool,
     /// Whether a partition has an error or a redirect, which only a round can report.
     pub needs_round: bool,
 }
@@ -43,6 +45,7 @@ impl Tally {
     pub fn on_counted(&mut self, interest: &mut Interest, answer: &Answer) {
         self.in_flight -= 1;
         match answer {
+            Answer::Read(read) if read.available == usize::MAX => self.is_lagging = true,
             Answer::Read(read) if read.diverging.is_none() && read.preferred.is_none() => {
                 self.bytes = self.bytes - interest.available + read.available;
                 interest.available = read.available;

@@ -104,7 +104,7 @@ impl Log {
     /// The size of the batches in `from..upto`, from the positions of the two ends. It is capped at
     /// `max_bytes`, or at the first batch if that is larger.
     ///
-    /// A range that continues in a later segment counts as the cap: a read may end with its
+    /// A range that continues in a later segment counts as `usize::MAX`: a read may end with its
     /// segment, so waiting for more data would not enlarge it.
     pub fn available_bytes(
         &self,
@@ -130,7 +130,7 @@ impl Log {
         };
         let cap = max_bytes.max(first_len);
         let end = match self.cache.at(upto) {
-            _ if segment.end < upto => return Ok(cap),
+            _ if segment.end < upto => return Ok(usize::MAX),
             Some(batch) if upto < segment.end => batch.position,
             _ => locate_in(blocks, segment, upto.0)?.map_or(segment.size, |it| it.position),
         };

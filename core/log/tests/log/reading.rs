@@ -87,11 +87,14 @@ fn available_bytes_are_exact_within_a_segment() {
         for (first, end) in (0..30).flat_map(|a| (a + 1..=30).map(move |b| (a, b))) {
             let (from, log) = (Offset(model[first].0), &world.log);
             let upto = model.get(end).map_or(log.written(), |it| Offset(it.0));
-            let bytes = match log.segment_base(from) == log.segment_base(upto.plus(-1)) {
-                true => model[first..end].iter().map(|it| it.1.len()).sum(),
-                false => 9_000,
+            let (bytes, least) = match log.segment_base(from) == log.segment_base(upto.plus(-1)) {
+                true => (
+                    model[first..end].iter().map(|it| it.1.len()).sum(),
+                    model[first].1.len(),
+                ),
+                false => (usize::MAX, usize::MAX),
             };
-            for (cap, expected) in [(9_000, bytes), (0, model[first].1.len())] {
+            for (cap, expected) in [(9_000, bytes), (0, least)] {
                 let found = world.ask(|log, blocks| log.available_bytes(blocks, from, upto, cap));
                 assert_eq!(found, Ok(expected), "{from}..{upto}");
             }

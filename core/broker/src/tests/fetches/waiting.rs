@@ -110,3 +110,32 @@ fn fetch_that_expires_during_a_count_returns_its_records() {
     harness.release(false);
     assert_eq!(received_batches(&mut harness, conn), Some(1));
 }
+
+#[test]
+fn batch_that_does_not_fit_counts_as_available() {
+    let fetch = Ask {
+        partition_most: size_of(100) as i32 - 1,
+        least: size_of(100) as i32 + 1,
+        ..waiting_for(0)
+    };
+    let (mut harness, _) = parked(&fetch);
+    (0..2).for_each(|index| produce(&mut harness, "t", index, 100));
+    let conn = harness.connect();
+    harness.send(conn, &fetch.bytes());
+    assert_eq!(received_batches(&mut harness, conn), Some(1));
+}
+
+#[test]
+fn fetch_from_an_older_segment_does_not_wait() {
+    let (mut harness, conn) = parked(&waiting_for(9));
+    produce(&mut harness, "t", 0, 100);
+    harness.held = Some(Default::default());
+    fire_watch(&mut harness);
+    for reply in harness.held.iter_mut().flatten() {
+        if let ShardReply::Answer(_, ottla_shard::Answer::Read(count)) = reply {
+            count.available = usize::MAX;
+        }
+    }
+    harness.release(false);
+    assert_eq!(received_batches(&mut harness, conn), Some(1));
+}
