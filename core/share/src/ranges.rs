@@ -40,6 +40,8 @@ pub(crate) struct Delivery {
     pub count: i16,
     /// The number of records in the first delivery. Later deliveries shrink from this size.
     pub first_size: u32,
+    /// Whether a member has closed its session during the last attempt. This is not persisted.
+    pub was_excused: bool,
     pub persistence: Persistence,
 }
 
@@ -49,6 +51,7 @@ impl Delivery {
         state: State::Available,
         count: 0,
         first_size: 0,
+        was_excused: false,
         persistence: Persistence::Committed,
     };
 
@@ -60,7 +63,7 @@ impl Delivery {
         matches!(self.state, State::Acknowledged | State::Archived)
     }
 
-    /// Ends a lock as if the record had not been acquired, which is what the stored state says.
+    /// Ends a lock as if the record had not been acquired, as the stored state specifies.
     pub fn recall(&mut self) {
         self.state = State::Available;
         self.count -= 1;
@@ -71,7 +74,7 @@ impl Delivery {
         self.state = state;
         self.persistence = Persistence::Unwritten;
         if self.state != State::Available {
-            self.first_size = 0;
+            (self.first_size, self.was_excused) = (0, false);
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::cluster::{self, BrokerAddress};
 use crate::limits;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
-use crate::share::{ClosedBy, FINAL_EPOCH, Failure, Member, ShareRequest};
+use crate::share::{FINAL_EPOCH, Failure, Member, ShareRequest};
 
 /// The maximum length of a member id, which is a UUID in Kafka's clients.
 pub(super) const MEMBER_ID_CHARS: usize = 36;
@@ -122,7 +122,7 @@ pub(super) fn submit(
     let leaving = (epoch == FINAL_EPOCH).then(|| request.member.clone());
     (context.shares).submit(now.mono, &context.image, request, valid);
     if let Some(member) = leaving {
-        context.shares.close_session(&member, ClosedBy::Member);
+        context.shares.leave(&member);
     }
 }
 

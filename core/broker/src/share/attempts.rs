@@ -6,7 +6,8 @@
 //!
 //! | event | the member's last attempt | its other records |
 //! |---|---|---|
-//! | it closes its session or connection | counts, unless it has other records | count |
+//! | it closes its connection | counts, unless it has other records | count |
+//! | it closes its session | the same, but is excused once per record | count |
 //! | the broker closes either | does not count | do not count |
 //! | it replaces its session, and may have lost a response | is excused | stay locked |
 //! | the lock of another record expires | is excused | count as they expire |
@@ -34,6 +35,16 @@ impl Shares {
     pub fn open_session(&mut self, member: &Member, conn: Conn) -> Result<SessionId, Failure> {
         self.excuse(member);
         self.sessions.open(member, conn)
+    }
+
+    /// Ends a session at its member's request. The member may have prefetched its last attempt and
+    /// never processed it.
+    pub fn leave(&mut self, member: &Member) {
+        let index = self.last_attempt(member);
+        if let Some(partition) = index.and_then(|it| self.table.get_mut(it).partition_mut()) {
+            partition.excuse_once(&member.id);
+        }
+        self.close_session(member, ClosedBy::Member);
     }
 
     /// Ends a member's session, and releases its records.

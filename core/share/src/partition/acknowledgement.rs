@@ -100,8 +100,8 @@ impl SharePartition {
         });
     }
 
-    /// Takes back all records of a member that the broker has cut off. Their deliveries do not
-    /// count.
+    /// Takes back all records of a member that the broker has disconnected. Their deliveries do
+    /// not count.
     pub fn recall(&mut self, member: &str) {
         self.ranges.update_all(|it| {
             if matches!(&it.state, State::Acquired(lock) if *lock.owner == *member) {
@@ -115,6 +115,18 @@ impl SharePartition {
         self.ranges.update_all(|it| {
             if let State::Acquired(lock) = &mut it.state {
                 lock.is_last_attempt &= *lock.owner != *member;
+            }
+        });
+    }
+
+    /// The same, but once per record, for a cause that the record itself may bring about.
+    pub fn excuse_once(&mut self, member: &str) {
+        self.ranges.update_all(|it| {
+            if let State::Acquired(lock) = &mut it.state
+                && lock.is_last_attempt
+                && *lock.owner == *member
+            {
+                lock.is_last_attempt = std::mem::replace(&mut it.was_excused, true);
             }
         });
     }

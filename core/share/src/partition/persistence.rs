@@ -49,7 +49,7 @@ impl SharePartition {
                 state,
                 count,
                 first_size: u32::try_from(len(&offsets)).unwrap_or(u32::MAX),
-                persistence: Persistence::Committed,
+                ..Delivery::NEW
             };
             (partition.ranges).update(offsets, |it| *it = delivery.clone());
         }

@@ -136,3 +136,14 @@ fn lowering_the_limit_does_not_exhaust_a_delivery_in_progress() {
     queue.disconnect(&a);
     assert_repeated(queue);
 }
+
+#[test]
+fn last_attempt_is_repeated_once_if_its_member_closes_its_session() {
+    let (mut queue, mut member) = on_last_attempt(ACCEPT);
+    for (next, expected) in [("b", &[(0, 0, 0, 2)][..]), ("c", &[])] {
+        member.epoch = -1;
+        assert_eq!(queue.acknowledge(&mut member, &[]), None);
+        member = queue.join(next);
+        assert_eq!(queue.fetch(&mut member, &[]), expected);
+    }
+}
