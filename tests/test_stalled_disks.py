@@ -13,6 +13,7 @@ import pytest
 from brokers import Ottla, wait_until
 from confluent_kafka import Producer
 from launcher import Cluster
+from wire import batch
 
 YAMA = Path("/proc/sys/kernel/yama/ptrace_scope")
 MAY_ATTACH = os.geteuid() == 0 or not YAMA.exists() or YAMA.read_text().strip() == "0"
@@ -136,6 +137,20 @@ def test_stalled_data_directory_gives_up_only_its_own_partitions(tmp_path: Path)
             write(cluster.servers, healthy)
             after = cluster.partitions("t")
             assert is_stalled(node) and all(after[it] == before[it] for it in healthy)
+
+
+def test_stalled_directory_leaves_request_memory_for_the_other(own, tmp_path: Path) -> None:
+    settings = {"log.dirs": f"{tmp_path}/first,{tmp_path}/second", "queued.max.request.bytes": str(4 << 20)}
+    node = own(kind=Ottla, settings=settings).start()
+    with node.connect() as raw, ExitStack() as stack:
+        raw.create("t", 2)
+        assert not any(raw.produce("t", [b"record"], it).error_code for it in range(2))
+        segment = next(tmp_path.glob("*/t-0/*.log"))
+        stack.enter_context(held(node, WRITES, f"--trace-path={segment}"))
+        records = batch([bytes(50_000)])
+        for _ in range(150):
+            stack.enter_context(node.connect()).produce("t", records, acks=0)
+        assert not any(raw.produce("t", records, 1, acks=1).error_code for _ in range(10))
 
 
 @pytest.mark.parametrize("count", [1, 3])

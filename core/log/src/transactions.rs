@@ -85,6 +85,11 @@ impl Log {
         })
     }
 
+    /// Whether the log has the state to check this producer's sequence numbers.
+    pub fn knows_producer(&self, id: ProducerId) -> bool {
+        self.producers.knows(id)
+    }
+
     /// Whether the producer has an open transaction in this partition.
     pub fn is_in_transaction(&self, id: ProducerId, epoch: i16) -> bool {
         self.producers.is_in_transaction(id, epoch)

@@ -72,6 +72,7 @@ mod timers;
 mod traffic;
 mod truncations;
 mod view;
+mod write_backlogs;
 
 use ottla_log::{LogEvent, LogJob, LogProduct};
 use ottla_machine::{
@@ -111,6 +112,7 @@ use tickets::Tickets;
 use timers::ShardTimers;
 use truncations::Truncations;
 pub use view::ReplicaView;
+use write_backlogs::WriteBacklogs;
 
 /// The owner part of the operations that partition logs issue.
 pub const LOGS: u16 = 2;
@@ -161,6 +163,7 @@ pub struct Shard {
     shutdown: ShardShutdown,
     startup_report: StartupReport,
     tail_budget: TailBudget,
+    write_backlogs: WriteBacklogs,
     truncations: Truncations,
     verification_calls: VerificationCalls,
 }
@@ -194,6 +197,7 @@ impl Default for Shard {
             shutdown: ShardShutdown::default(),
             startup_report: StartupReport::default(),
             tail_budget: TailBudget::default(),
+            write_backlogs: WriteBacklogs::default(),
             truncations: Truncations::default(),
             verification_calls: VerificationCalls::default(),
         }

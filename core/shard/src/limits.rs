@@ -123,3 +123,18 @@ pub const SHOWN_TOPICS: usize = 500;
 
 /// The most series that a scrape reports for a metric with a `partition` label.
 pub const SHOWN_PARTITIONS: usize = 1000;
+
+/// The memory of all Produce requests when `queued.max.request.bytes` is -1.
+pub const PRODUCE_POOL_BYTES: usize = 512 << 20;
+
+/// The least share of that memory for a log directory: a request of the clients' default limit.
+pub const MIN_BACKLOG_BYTES: usize = 1 << 20;
+
+/// An estimate of the state of an unwritten append and its request.
+pub const APPEND_OVERHEAD: usize = 1 << 10;
+
+/// The requests for a log directory between two scans for the written ones.
+pub const BACKLOG_SCAN_REQUESTS: usize = 16 << 10;
+
+/// How long a log directory with a full backlog rejects appends (the clients' `retry.backoff.ms`).
+pub const BACKLOG_BACKOFF_MS: i64 = 100;

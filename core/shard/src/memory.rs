@@ -1,7 +1,6 @@
 //! Reports the memory that the shard holds: its pools, and the batches of producers' requests.
 
 use ottla_machine::{Inspect, Ticket};
-use ottla_replica::Replica;
 
 use crate::{Shard, limits};
 
@@ -18,12 +17,9 @@ impl Shard {
     /// The tickets of the appends that still refer to their request's buffer, including forgotten
     /// ones. The iterator visits every partition.
     pub fn unwritten_appends(&self) -> impl Iterator<Item = Ticket> {
-        self.partitions.iter().flat_map(|(_, it)| {
-            let appended = it.replica().into_iter().flat_map(Replica::unwritten);
-            appended
-                .chain(it.appends.tickets())
-                .chain(it.verifications.tickets())
-        })
+        self.partitions
+            .iter()
+            .flat_map(|(_, it)| it.unwritten_appends())
     }
 
     pub(crate) fn inspect_memory(&self, out: &mut dyn Inspect) {

@@ -17,7 +17,7 @@ use ottla_log::{
 };
 use ottla_machine::{Now, Offset, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
-use ottla_replica::Acks;
+use ottla_replica::{Acks, Replica};
 
 use super::verification::{PendingWrite, Producer, VerificationStep};
 use super::{Partition, Partitions};
@@ -51,6 +51,14 @@ enum AppendStep {
 }
 
 impl Partition {
+    /// The tickets of the appends that still refer to their request's buffer.
+    pub fn unwritten_appends(&self) -> impl Iterator<Item = Ticket> {
+        let appended = self.replica().into_iter().flat_map(Replica::unwritten);
+        appended
+            .chain(self.appends.tickets())
+            .chain(self.verifications.tickets())
+    }
+
     /// Returns `None` if the queue is empty, or if its front waits for the log or for a job.
     fn next_append(&mut self, now: Now) -> Option<AppendStep> {
         let replica = self
@@ -65,6 +73,9 @@ impl Partition {
         let replica = self.replica()?;
         if let Err(error) = replica.validate_append(acks(append.acks)) {
             return Some(AppendStep::Reject(error));
+        }
+        if self.appends.front_overtakes(replica.log()) {
+            return Some(AppendStep::Reject(ErrorCode::OutOfOrderSequenceNumber));
         }
         if let Some(begin) = begin {
             let producer = producer_of(&begin);
@@ -186,6 +197,7 @@ impl Appender<'_> {
         validated: Result<Ready, AppendRejection>,
         fx: &mut ShardEffects,
     ) {
+        self.partitions[slot].appends.on_front_in_order();
         let (ticket, append) = self.take_front(slot);
         let partition = &mut self.partitions[slot];
         let replica = partition.replica().expect("a validated append has a log");

@@ -5,8 +5,9 @@ use ottla_machine::{Now, Ticket, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::coordinator::{CoordinatorRequest, CoordinatorStage};
+use crate::partition::Partition;
 use crate::partition::verification::PendingWrite;
-use crate::{Append, CallId, EndTransaction, PartitionId, Shard, ShardEffects};
+use crate::{Answer, Append, CallId, EndTransaction, PartitionId, Shard, ShardEffects};
 
 impl Shard {
     /// Registers the ticket of a write and finds its partition. Rejects the write if the partition
@@ -36,13 +37,21 @@ impl Shard {
         append: Append,
         fx: &mut ShardEffects,
     ) {
+        let (backlogs, partitions) = (&mut self.write_backlogs, &self.partitions);
+        let Partition { appends, dir, .. } = &partitions[slot];
+        // With one directory, a full pool makes producers wait and harms no other disk.
+        let is_admitted = !appends.is_full()
+            && (self.dirs.len() == 1
+                || backlogs.admit(now.mono, *dir, ticket, append.pins, partitions));
         let partition = &mut self.partitions[slot];
         sometimes!(fx, "an append waited for its log to open", if !partition.is_open());
-        if partition.appends.push(ticket, append).is_err() {
-            return self
-                .tickets
-                .reject(ticket, ErrorCode::NotLeaderOrFollower, fx);
+        if !is_admitted {
+            partition.appends.on_rejected(&append);
+            let message = "Too many records wait for the disk of this partition. Retry later.";
+            let answer = Answer::error(ErrorCode::NotLeaderOrFollower, Some(message.into()));
+            return self.tickets.respond(ticket, answer, fx);
         }
+        partition.appends.push(ticket, append);
         self.opener.prioritize(slot, partition);
         self.appender().process(now, slot, fx);
     }

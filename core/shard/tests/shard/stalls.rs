@@ -1,6 +1,7 @@
 //! A log directory whose operations do not complete delays no other.
 
 use ottla_machine::Offset;
+use ottla_protocol::ErrorCode;
 use ottla_record::BuilderSettings;
 use ottla_shard::ShardCommand;
 
@@ -93,4 +94,44 @@ fn cleaner_moves_on_from_a_stalled_directory() {
     world.ask(ShardCommand::Stalled(ROOT, true));
     world.pass(15_000);
     assert_eq!(world.all(1, 1).len(), 2);
+}
+
+#[test]
+fn stalled_directory_rejects_appends_beyond_its_share_and_keeps_their_order() {
+    let mut world = World::new(Setting {
+        second: true,
+        broker: [("queued.max.request.bytes".into(), "4000000".into())].into(),
+        ..Setting::default()
+    })
+    .up();
+    world.cluster.topic("t", 1, 2);
+    world.cluster.place(1, 1, topic_id(0xd2));
+    let mut world = world.up();
+    let value = "x".repeat(500_000);
+    let send = |world: &mut World, index, producer_id, base_sequence| {
+        let settings = BuilderSettings {
+            producer_id,
+            producer_epoch: 0,
+            base_sequence,
+            ..BuilderSettings::default()
+        };
+        let batch = record(settings, "key", Some(value.as_bytes()));
+        let ticket = world.send(1, index, 1, &value, batch);
+        world.run();
+        world.produce_result(ticket)
+    };
+    world.stalled = Some(ROOT);
+    (0..4).for_each(|nth| assert_eq!(send(&mut world, 0, 7, nth), None));
+    assert_eq!(
+        send(&mut world, 0, 8, 0),
+        Some(Err(ErrorCode::NotLeaderOrFollower))
+    );
+    (0..6).for_each(|nth| assert_eq!(send(&mut world, 1, 7, nth), Some(Ok(nth.into()))));
+    world.end_stall();
+    world.pass(100);
+    let results = [1, 0, 1].map(|nth| send(&mut world, 0, 8, nth));
+    assert_eq!(
+        results,
+        [Err(ErrorCode::OutOfOrderSequenceNumber), Ok(4), Ok(5)].map(Some)
+    );
 }

@@ -100,6 +100,7 @@ pub struct World {
     pending: VecDeque<Pending>,
     /// A log directory whose new operations never complete.
     pub stalled: Option<Dir>,
+    stalled_ops: Vec<Pending>,
     next_ticket: u32,
     pub answers: BTreeMap<Ticket, Answer>,
     pub sent: BTreeMap<Ticket, Sent>,
@@ -142,6 +143,7 @@ impl World {
             fx: Effects::new(),
             pending: VecDeque::new(),
             stalled: None,
+            stalled_ops: Vec::new(),
             next_ticket: 0,
             answers: BTreeMap::new(),
             sent: BTreeMap::new(),
@@ -250,8 +252,11 @@ impl World {
         for effect in effects {
             match effect {
                 Effect::Reply(tell) => self.on_reply(tell),
-                Effect::Disk(op, _)
-                    if self.stalled.is_some() && self.shard.dir_of(op) == self.stalled => {}
+                Effect::Disk(op, what)
+                    if self.stalled.is_some() && self.shard.dir_of(op) == self.stalled =>
+                {
+                    self.stalled_ops.push(Pending::Issued(op, what))
+                }
                 Effect::Disk(op, what) => self.pending.push_back(Pending::Issued(op, what)),
                 Effect::Work(op, job) => self.pending.push_back(Pending::Job(op, job)),
                 // Tests do not check debug messages.
@@ -489,6 +494,13 @@ impl World {
         };
         self.ask(ShardCommand::Append(ticket, append));
         ticket
+    }
+
+    /// Lets the operations of the stalled directory complete.
+    pub fn end_stall(&mut self) {
+        self.stalled = None;
+        self.pending.extend(self.stalled_ops.drain(..));
+        self.run();
     }
 
     /// The producer's result: a base offset or an error. `None` while it is pending.
