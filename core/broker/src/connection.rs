@@ -346,6 +346,12 @@ impl Connection {
         has_start.then_some(size).ok_or(NextFrame::Nothing)
     }
 
+    /// Whether all of the next frame has arrived.
+    pub fn has_complete_frame(&self) -> bool {
+        self.next_size(i32::MAX)
+            .is_ok_and(|size| size <= self.buffered())
+    }
+
     /// The buffered part of the next frame, whose size is `size`.
     pub fn head(&self, size: usize) -> RequestHead<'_> {
         RequestHead(&self.input[4..size.min(self.input.len())])

@@ -16,6 +16,7 @@ mod muting;
 mod requests;
 mod responses;
 
+use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -66,6 +67,8 @@ pub(crate) struct Connections {
     rejected: Timers<Conn>,
     /// The connections over a limit that may be a node's, the oldest first.
     candidates: BTreeMap<Conn, Candidate>,
+    /// The addresses that get no candidates, and until when.
+    barred: BTreeMap<Option<IpAddr>, Time>,
     mutes: Mutes,
     idle_ms: i64,
     bytes_in: u64,
@@ -108,6 +111,7 @@ impl Connections {
             limits: ConnectionLimits::new(config),
             rejected: Timers::default(),
             candidates: BTreeMap::new(),
+            barred: BTreeMap::new(),
             mutes: Mutes::new(config),
             idle_ms: match config.connections_max_idle_ms {
                 negative if negative < 0 => i64::MAX,
@@ -509,7 +513,7 @@ impl Connections {
             Some(self.responses.limit),
             out,
         );
-        let waiting = self.requests.waiting() + self.responses.waiting.len();
+        let waiting = self.requests.waiting() + self.responses.waiting();
         out.gauge("ottla_memory_waiting_connections", &[], waiting as i64);
         out.counter("ottla_memory_closed_connections_total", &[], self.evicted);
         out.counter("ottla_bytes_in_total", &[], self.bytes_in);

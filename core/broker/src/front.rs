@@ -7,7 +7,7 @@
 //! - One reply: every started request gets exactly one reply: bytes, silence, or a closed
 //!   connection.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -53,8 +53,8 @@ pub(crate) struct Front {
     serves_nodes: bool,
     /// The injected faults. Allocated on first use.
     faults: Option<Box<RequestFaults>>,
-    /// The sessions whose fetches wait for response memory.
-    deferred_fetches: BTreeSet<u32>,
+    /// The sessions whose fetches wait for response memory, each with its place in the queue.
+    deferred_fetches: BTreeMap<u32, usize>,
     /// The work budget of a step or settle, and what remains of it.
     budget: WorkBudget,
     left: WorkBudget,
@@ -99,7 +99,7 @@ impl Front {
             serving: false,
             serves_nodes: false,
             faults: None,
-            deferred_fetches: BTreeSet::new(),
+            deferred_fetches: BTreeMap::new(),
             budget,
             left: budget,
         }
@@ -407,7 +407,10 @@ impl Front {
                     connections.watch_for_close(conn, api::late_requests::is_unsafe_late);
                     return connections.read(now, conn, fx);
                 }
-                NextFrame::Identified => self.context.connections.decide_candidate(now, conn, fx),
+                NextFrame::Identified => {
+                    self.context.connections.decide_candidate(now, conn, fx);
+                    self.authenticator.extend_timeout(&self.context, now, conn);
+                }
                 NextFrame::BadLength(length) if self.is_foreign(now, conn, length) => {
                     return self.context.connections.end(conn);
                 }
@@ -546,7 +549,8 @@ impl Front {
                 return;
             };
             if self.must_defer(index) {
-                self.deferred_fetches.insert(index);
+                let place = self.deferred_fetches.len();
+                self.deferred_fetches.entry(index).or_insert(place);
                 continue;
             }
             let before = self.context.shard_commands.len();
@@ -625,7 +629,10 @@ impl Front {
         self.authenticator.settle(&mut self.context, now, fx);
         self.context.connections.settle(now, fx);
         if !self.context.connections.are_responses_full() {
-            while let Some(index) = self.deferred_fetches.pop_first() {
+            self.context.shares.resume_reads();
+            let mut deferred = Vec::from_iter(std::mem::take(&mut self.deferred_fetches));
+            deferred.sort_unstable_by_key(|(_, place)| *place);
+            for (index, _) in deferred {
                 self.context.sessions.requeue(index);
             }
         }

@@ -33,7 +33,7 @@ pub const UNSENT: Limit = Limit::new("bytes unsent", 1 << 20, 1);
 pub const REQUESTS_AT_ONCE: Limit = Limit::new("requests at once", 256, 1);
 
 /// The pool of Produce requests when `queued.max.request.bytes` is -1. Kafka has no limit then.
-pub const HELD_BYTES: usize = 512 << 20;
+pub const HELD_BYTES: usize = ottla_shard::limits::PRODUCE_POOL_BYTES;
 
 /// Other client requests and read-ahead each get `queued.max.request.bytes` divided by this.
 pub const REQUEST_POOL_SHARE: usize = 8;
@@ -433,5 +433,11 @@ pub const DELAYED_CLOSES: usize = 256;
 /// round trips, so the oldest gives way.
 pub const CANDIDATES: usize = 128;
 
+/// The same with a low `max.connections`, which suggests that file descriptors are scarce.
+pub const MIN_CANDIDATES: usize = 16;
+
 /// How long such a connection may take (`socket.connection.setup.timeout.ms`).
 pub const CANDIDATE_MS: i64 = 10_000;
+
+/// The addresses that are remembered for a failed login over a limit. Each failure scans them.
+pub const BARRED_ADDRESSES: usize = 4096;

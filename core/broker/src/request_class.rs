@@ -6,6 +6,7 @@
 use ottla_protocol::ApiKey;
 
 use crate::failure_detector::PROBE_CLIENT;
+use crate::limits;
 
 /// The client ids of Ottla's and Kafka's brokers, up to the node id.
 const NODE_CLIENT_IDS: [&str; 3] = [
@@ -60,22 +61,21 @@ impl RequestHead<'_> {
     /// Whether the request keeps a client's session or writes going, and has a small response.
     pub fn has_small_response(self) -> bool {
         use ApiKey::*;
-        matches!(
-            self.key(),
-            Some(
-                Produce
-                    | ApiVersions
-                    | SaslHandshake
-                    | SaslAuthenticate
-                    | Heartbeat
-                    | ConsumerGroupHeartbeat
-                    | ShareGroupHeartbeat
-                    | StreamsGroupHeartbeat
-                    | OffsetCommit
-                    | ShareAcknowledge
-                    | EndTxn
-            )
-        )
+        self.key().is_some_and(|key| match key {
+            ApiVersions | SaslHandshake | SaslAuthenticate => true,
+            Produce | InitProducerId | AddOffsetsToTxn | TxnOffsetCommit | EndTxn => true,
+            JoinGroup | SyncGroup | Heartbeat | OffsetCommit | ShareAcknowledge => true,
+            ConsumerGroupHeartbeat | ShareGroupHeartbeat | StreamsGroupHeartbeat => true,
+            // These responses grow with their requests. A ShareFetch has acknowledgements, and
+            // reads no records while the response pool is full.
+            FindCoordinator | AddPartitionsToTxn | LeaveGroup | ShareFetch => self.is_brief(),
+            _ => false,
+        })
+    }
+
+    /// Whether a complete request is small and no Fetch, like most Metadata and admin requests.
+    pub fn is_brief(self) -> bool {
+        self.0.len() <= limits::SMALL_FRAME.most() && self.key() != Some(ApiKey::Fetch)
     }
 }
 

@@ -5,7 +5,8 @@
 //!   smaller ones.
 //! - Order: frames get memory in arrival order while started requests fill the pool. While
 //!   unfinished frames fill it, any frame that fits goes first.
-//! - Oversized frames: one frame of over a quarter of the limit at a time may exceed the limit.
+//! - Oversized frames: one frame at a time may exceed the limit. It is the one that has waited
+//!   longest, so smaller frames cannot pass it forever.
 
 use std::collections::VecDeque;
 
@@ -104,7 +105,7 @@ impl RequestPool {
     /// Leases memory for a frame, or queues its connection for [`RequestPool::resume`].
     pub fn acquire(&mut self, conn: Conn, bytes: usize) -> Option<Lease> {
         if self.waiting.is_empty()
-            && let Some(lease) = self.try_lease(bytes)
+            && let Some(lease) = self.try_lease(bytes, true)
         {
             return Some(lease);
         }
@@ -128,10 +129,10 @@ impl RequestPool {
         let keeps_order = self.limit / 2 <= self.bytes(Account::Started);
         let mut at = 0;
         while let Some(&(conn, bytes)) = self.waiting.get(at) {
-            if let Some(lease) = self.try_lease(bytes) {
+            if let Some(lease) = self.try_lease(bytes, at == 0) {
                 self.waiting.remove(at);
                 resumed.push((conn, lease));
-            } else if keeps_order && !self.is_oversized(bytes) {
+            } else if keeps_order && bytes <= self.limit / 4 {
                 break;
             } else {
                 at += 1;
@@ -140,15 +141,11 @@ impl RequestPool {
         resumed
     }
 
-    fn is_oversized(&self, bytes: usize) -> bool {
-        self.limit / 4 < bytes
-    }
-
-    fn try_lease(&mut self, bytes: usize) -> Option<Lease> {
+    fn try_lease(&mut self, bytes: usize, is_oldest: bool) -> Option<Lease> {
         if bytes <= self.limit.saturating_sub(self.pooled()) / 2 {
             return Some(self.charge(Account::Arriving, bytes));
         }
         let may_exceed = self.bytes(Account::Oversized) == 0 && self.pooled() <= self.limit;
-        (may_exceed && self.is_oversized(bytes)).then(|| self.charge(Account::Oversized, bytes))
+        (may_exceed && is_oldest).then(|| self.charge(Account::Oversized, bytes))
     }
 }

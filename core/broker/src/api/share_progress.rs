@@ -17,6 +17,9 @@ pub(crate) fn work(context: &mut RequestContext, now: Now, budget: &mut usize) -
     while let Some((id, offsets)) = context.calls.dead_letters.ended.pop_front() {
         (context.shares).on_dead_lettered(Handle::from_id(id), offsets);
     }
+    if context.connections.are_responses_full() {
+        context.shares.defer_reads();
+    }
     context.shares.work(now.mono, &context.image, budget);
     let outbox = &mut context.shares.outbox;
     let has_calls = !outbox.state_calls.is_empty() || !outbox.dead_letters.is_empty();

@@ -140,6 +140,17 @@ impl Authenticator {
         }
     }
 
+    /// Restarts the timeout of a login that has just been delayed for the connection creation rate.
+    pub fn extend_timeout(&mut self, context: &RequestContext, now: Now, conn: Conn) {
+        let is_delayed = context.connections.get(conn).is_some_and(|it| {
+            it.muted_until.is_some() && it.admission == Admission::Unauthenticated
+        });
+        if is_delayed {
+            self.timers.set(conn, None);
+            self.start_timeout(context, now, conn);
+        }
+    }
+
     /// Starts the timeouts of the connections that have waited for their listener to be served.
     pub fn on_serving(&mut self, context: &RequestContext, now: Now, serves: impl Fn(u16) -> bool) {
         let served = self.logins.iter().filter(|(_, it)| serves(it.listener));

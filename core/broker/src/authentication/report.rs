@@ -163,6 +163,9 @@ impl Report {
             connection.peer, why.reason
         );
         context.warn_throttled(now, why.kind, text);
+        if why.claim.is_some() {
+            context.connections.on_login_failed(now, conn);
+        }
     }
 
     /// Reports the metrics of the secured listeners.

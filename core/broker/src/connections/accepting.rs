@@ -1,8 +1,9 @@
 //! Accepts new connections, or delays or rejects them as the connection limits require.
 //!
 //! Clients must not lock followers out of a listener that they share. In a cluster, a connection to
-//! the inter-broker listener that exceeds a limit is therefore a candidate: its first request after
-//! any login is read, and the limit applies unless that request is a node's.
+//! the inter-broker listener that exceeds a limit is therefore a candidate: its first request is
+//! read, and the limit applies unless that request is a node's. A candidate may log in only with a
+//! node's client id. A client can forge that, so a failed login bars its address for a while.
 
 use ottla_machine::{CloseMode, Conn, Effects, Emit, Level, Now, Peer, Time, sometimes};
 use ottla_metadata::Image;
@@ -18,6 +19,8 @@ use crate::{Broker, limits};
 pub(super) struct Candidate {
     /// When it counts as a client's.
     pub until: Time,
+    /// False once a candidate from its address has failed to log in.
+    pub may_log_in: bool,
     opened_at: Time,
     verdict: Verdict,
 }
@@ -51,6 +54,7 @@ impl Connections {
             .on_opened(now.mono, image.quotas(), listener, address);
         let is_candidate = !matches!(verdict, Verdict::Accept { delay_ms: 0 })
             && image.brokers().nth(1).is_some()
+            && self.barred.get(&address).is_none_or(|it| *it <= now.mono)
             && self.limits.expects_nodes(listener, address);
         connection.is_counted = matches!(verdict, Verdict::Accept { .. });
         if !connection.is_counted && !is_candidate {
@@ -66,6 +70,7 @@ impl Connections {
                 conn,
                 Candidate {
                     until,
+                    may_log_in: true,
                     opened_at,
                     verdict,
                 },
@@ -91,6 +96,23 @@ impl Connections {
                 candidate.verdict,
                 fx,
             );
+        }
+    }
+
+    /// Bars the address of a candidate with wrong credentials, so that limits slow down guessing.
+    pub fn on_login_failed(&mut self, now: Now, conn: Conn) {
+        let Some(candidate) = self.candidates.remove(&conn) else {
+            return;
+        };
+        self.limits.count(&candidate.verdict);
+        let address = self.all[&conn].caller.address;
+        for (other, candidate) in &mut self.candidates {
+            candidate.may_log_in &= self.all[other].caller.address != address;
+        }
+        self.barred.retain(|_, until| now.mono < *until);
+        if self.barred.len() < limits::BARRED_ADDRESSES {
+            self.barred
+                .insert(address, now.mono.after_ms(limits::CANDIDATE_MS));
         }
     }
 
@@ -168,7 +190,7 @@ impl Connections {
     /// of them during shutdown.
     pub(super) fn close_rejected(&mut self, now: Now, fx: &mut Effects<Broker>) {
         while let Some((&conn, oldest)) = self.candidates.first_key_value()
-            && (oldest.until <= now.mono || limits::CANDIDATES < self.candidates.len())
+            && (oldest.until <= now.mono || self.limits.max_candidates() < self.candidates.len())
         {
             self.decide_candidate(now, conn, fx);
         }

@@ -78,7 +78,12 @@ impl RequestMemory {
 
     /// Whether a connection's next read may be a large one.
     pub fn allows_read_ahead(&self, connection: &Connection) -> bool {
-        connection.is_streaming() && (connection.reads_ahead || self.readers < self.max_readers)
+        // A read between frames may stay outstanding for as long as its connection is idle.
+        let slots = match connection.buffered() {
+            0 => self.max_readers / 2,
+            _ => self.max_readers,
+        };
+        connection.is_streaming() && self.readers - usize::from(connection.reads_ahead) < slots
     }
 
     pub fn set_read_ahead(&mut self, connection: &mut Connection, reads_ahead: bool) {
@@ -201,7 +206,9 @@ impl Connections {
         let key = head.key().unwrap_or(ApiKey::ApiVersions);
         connection.is_node =
             is_admitted && claims_node && authorizer.allows_node(&connection.caller, key);
-        if is_admitted && self.candidates.contains_key(&conn) {
+        if let Some(candidate) = self.candidates.get(&conn)
+            && (is_admitted || !claims_node || !candidate.may_log_in)
+        {
             return NextFrame::Identified;
         }
         let is_next = connection.may_start(overlapping);
@@ -307,6 +314,8 @@ impl Connections {
     /// Closes the connections that do not finish their frames while others wait for that memory.
     pub(super) fn close_stalled_senders(&mut self, now: Now, fx: &mut Effects<Broker>) {
         let is_stalled = |connection: &Connection| match connection.memory {
+            // It waits for the responses of other connections.
+            _ if connection.has_complete_frame() && connection.unsent.bytes() == 0 => false,
             FrameMemory::Leased(lease, since) if lease.account != Account::Connection => {
                 let transfer_ms = (lease.bytes / limits::FRAME_BYTES_PER_MS) as i64;
                 0 < self.requests.pools[lease.class as usize].waiting()

@@ -5,8 +5,8 @@
 //! | usage | effect |
 //! |---|---|
 //! | over 1/2 | a connection with unsent responses starts no request |
-//! | over 3/4 | only requests with small responses start, and clients that do not read are closed |
-//! | over the limit | fetches that have started do not respond |
+//! | over 3/4 | fetches and large requests wait, and clients that do not read are closed |
+//! | over the limit | only requests with small responses start, and started fetches do not read |
 //!
 //! Responses to nodes are outside the pool, so replication never waits for a client to read.
 
@@ -23,7 +23,9 @@ pub(super) struct ResponsePool {
     pub limit: usize,
     pub used: usize,
     /// The connections whose next request waits for the usage to fall, in arrival order.
-    pub waiting: Vec<Conn>,
+    waiting: Vec<Conn>,
+    /// The same for brief requests, which resume first.
+    waiting_brief: Vec<Conn>,
 }
 
 impl ResponsePool {
@@ -32,7 +34,17 @@ impl ResponsePool {
             limit,
             used: 0,
             waiting: Vec::new(),
+            waiting_brief: Vec::new(),
         }
+    }
+
+    /// The number of waiting connections.
+    pub fn waiting(&self) -> usize {
+        self.waiting.len() + self.waiting_brief.len()
+    }
+
+    fn is_full(&self) -> bool {
+        self.limit < self.used
     }
 
     pub fn is_under_pressure(&self) -> bool {
@@ -47,11 +59,16 @@ impl ResponsePool {
         if 0 < connection.unsent.bytes() {
             return false;
         }
-        if !self.is_under_pressure() || connection.head(size).has_small_response() {
+        let head = connection.head(size);
+        let (must_wait, queue) = match head.is_brief() {
+            true => (self.is_full(), &mut self.waiting_brief),
+            false => (self.is_under_pressure(), &mut self.waiting),
+        };
+        if !must_wait || head.has_small_response() {
             return true;
         }
         if !std::mem::replace(&mut connection.awaits_response_memory, true) {
-            self.waiting.push(conn);
+            queue.push(conn);
         }
         false
     }
@@ -60,16 +77,20 @@ impl ResponsePool {
 impl Connections {
     /// Whether consumers' fetches must wait before they respond.
     pub fn are_responses_full(&self) -> bool {
-        self.responses.limit < self.responses.used
+        self.responses.is_full()
     }
 
     /// Returns memory to the pool, and resumes the waiting connections before any newcomer.
     pub(super) fn release_responses(&mut self, bytes: usize) {
         self.responses.used -= bytes;
-        if self.responses.is_under_pressure() {
+        if self.responses.is_full() {
             return;
         }
-        for conn in std::mem::take(&mut self.responses.waiting) {
+        let mut resumed = std::mem::take(&mut self.responses.waiting_brief);
+        if !self.responses.is_under_pressure() {
+            resumed.extend(std::mem::take(&mut self.responses.waiting));
+        }
+        for conn in resumed {
             if let Some(connection) = self.all.get_mut(&conn) {
                 connection.awaits_response_memory = false;
             }

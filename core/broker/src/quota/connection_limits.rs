@@ -213,6 +213,11 @@ impl ConnectionLimits {
             && 0 < *own.unwrap_or(&self.max_per_address)
     }
 
+    /// How many connections over a limit may wait to show that they are a node's.
+    pub fn max_candidates(&self) -> usize {
+        (self.broker.max_open / 8).clamp(limits::MIN_CANDIDATES, limits::CANDIDATES)
+    }
+
     fn exceeded_count(&self, index: usize, address: Option<IpAddr>) -> Option<Verdict> {
         let Listener { role, scope, .. } = &self.listeners[index];
         let broker = (*role == Role::Client).then_some(&self.broker);

@@ -22,6 +22,20 @@ use super::{Shares, leader_epoch};
 use crate::limits;
 
 impl Shares {
+    /// Stops reading records, because responses have no memory. Acknowledgements continue.
+    pub fn defer_reads(&mut self) {
+        self.outbox.deferred_reads.get_or_insert_default();
+    }
+
+    /// Offers the share partitions whose reads were deferred to their fetches again.
+    pub fn resume_reads(&mut self) {
+        for handle in self.outbox.deferred_reads.take().into_iter().flatten() {
+            if self.table.is_current(handle) {
+                self.table.touch(handle.index);
+            }
+        }
+    }
+
     /// Continues a request, and queues it for its response if it is complete.
     pub(super) fn advance(&mut self, now: Time, image: &Image, number: u64) {
         let Some(request) = self.requests.get_mut(&number) else {
@@ -221,6 +235,10 @@ fn try_read(hosted: &mut Hosted, number: u64, fetch: &mut Fetch, outbox: &mut Ou
         return false;
     };
     if fetch.limits.is_exhausted() || fetch.results.contains_key(&hosted.id) {
+        return false;
+    }
+    if let Some(deferred) = &mut outbox.deferred_reads {
+        deferred.insert(hosted.handle);
         return false;
     }
     let min_bytes = fetch.missing_bytes(hosted.handle.index);

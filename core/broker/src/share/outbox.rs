@@ -1,6 +1,6 @@
 //! The work that share partitions hand to the shard, the share coordinator and the APIs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use ottla_coordinator::share::Request;
@@ -59,6 +59,8 @@ impl Handle {
 /// Queued work.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
+    /// While reads are deferred, the share partitions that need one.
+    pub deferred_reads: Option<BTreeSet<Handle>>,
     /// Commands for the shard.
     pub commands: VecDeque<ShardCommand>,
     /// Reads and writes for the share coordinator.

@@ -17,7 +17,7 @@ const SMALL_POOLS: [(&str, &str); 2] = [
 ];
 
 /// The leader of `t` in a cluster of two brokers.
-fn leader(settings: &[(&str, &str)]) -> Harness {
+pub fn leader(settings: &[(&str, &str)]) -> Harness {
     let mut harness = Harness::with(settings);
     harness.apply(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
         broker_id: 2,
@@ -304,4 +304,74 @@ fn follower_connects_while_clients_exhaust_the_quota_of_its_user() {
     let requests = [versions(FOLLOWER), state, replica_fetch(FOLLOWER, 17)];
     let follower = harness.flood(1, &requests.concat())[0];
     assert_eq!(harness.frames(follower).len(), 3);
+}
+
+#[test]
+fn slow_senders_do_not_starve_a_larger_frame() {
+    let mut harness = leader(&SMALL_POOLS);
+    harness.flood(12, &produce(50_000)[..20_000]);
+    assert!(harness.responds_to(&produce(240_000)));
+}
+
+#[test]
+fn stalled_consumers_delay_neither_new_producers_nor_group_members() {
+    let mut harness = leader(&SMALL_POOLS);
+    harness.flood_unread(20, &fetch_at(1, "t", 0, 60_000));
+    assert!(harness.responds_to(&produce(100_000)));
+    let find = frame("a", ApiKey::FindCoordinator, 4, |w, v| {
+        FindCoordinatorRequest::default().encode(w, v)
+    });
+    let join = frame("a", ApiKey::JoinGroup, 5, |w, v| {
+        JoinGroupRequest::default().encode(w, v)
+    });
+    assert!(harness.responds_to(&find) && harness.responds_to(&join));
+}
+
+#[test]
+fn metadata_has_the_last_quarter_of_the_response_pool() {
+    let mut harness = leader(&SMALL_POOLS);
+    assert!(harness.responds_to(&produce(100_000)));
+    harness.flood_unread(20, &fetch_at(1, "t", 0, 60_000));
+    assert!(harness.responds_to(&metadata()));
+}
+
+#[test]
+fn requests_behind_stalled_readers_stay_open_and_brief_ones_go_first() {
+    let mut harness = leader(&[SMALL_POOLS[0], ("queued.max.response.bytes", "10")]);
+    harness.flood_unread(10, &padded(metadata(), 10_000));
+    let large = harness.flood(10, &padded(metadata(), 200_000));
+    let brief = harness.flood(1, &metadata())[0];
+    harness.pass_ms(2_000);
+    assert_eq!(harness.frames(brief).len(), 1);
+    (0..10).for_each(|_| harness.pass_ms(2_000));
+    assert!(large.iter().all(|it| harness.frames(*it).len() == 1));
+}
+
+#[test]
+fn deferred_fetches_resume_in_order() {
+    let mut harness = leader(&[("queued.max.response.bytes", "10000")]);
+    let [late, early] =
+        [200, 100].map(|wait| harness.flood_unread(1, &fetch_at(1, "t", 0, wait))[0]);
+    harness.topic("wide", 1_000);
+    let all = frame("a", ApiKey::Metadata, 5, |w, v| {
+        MetadataRequest {
+            topics: None,
+            ..MetadataRequest::default()
+        }
+        .encode(w, v)
+    });
+    let stalled = harness.flood_unread(1, &all)[0];
+    (0..2).for_each(|_| harness.pass_ms(100));
+    assert!(harness.responds_to(&produce(20_000)));
+    harness.unstuff(stalled);
+    assert!(0 < harness.client(early).queued && harness.client(late).queued == 0);
+}
+
+#[test]
+fn idle_connections_leave_read_ahead_for_busy_ones() {
+    let mut harness = leader(&[("queued.max.request.bytes", "8388608")]);
+    harness.flood(10, &produce(20_000));
+    let busy = harness.flood(1, &produce(20_000)[..10_000])[0];
+    let want = harness.client(busy).want.as_ref().expect("a read");
+    assert_eq!(want.most, 256 << 10);
 }

@@ -4,6 +4,8 @@ use ottla_machine::Rng;
 
 use super::*;
 use crate::limits;
+use crate::tests::overload::leader;
+use crate::tests::quotas::frame;
 
 const MAX_RECEIVE_SIZE: i32 = 512 << 10;
 
@@ -195,4 +197,44 @@ fn corrupted_frames_without_a_valid_password_never_reach_the_shard() {
         (0, 0)
     );
     assert_eq!(harness.page()["ottla_unauthenticated_bytes_held"], 0);
+}
+
+#[test]
+fn only_a_node_logs_in_beyond_a_connection_limit() {
+    let login = USERS.replace(';', r#" username="alice" password="alice-secret";"#);
+    let mut harness = leader(&settings(&[
+        ("inter.broker.listener.name", "OTHER"),
+        ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+        ("listener.name.other.plain.sasl.jaas.config", &login),
+        ("listener.name.other.max.connections", "0"),
+    ]));
+    let responses = |harness: &mut Harness, conn, client_id, password| {
+        let (mechanism, token) = ("PLAIN".into(), format!("\0alice\0{password}"));
+        let handshake = SaslHandshakeRequest { mechanism };
+        let auth_bytes = token.as_bytes().into();
+        let token = SaslAuthenticateRequest { auth_bytes };
+        let frames = [
+            frame(client_id, ApiKey::SaslHandshake, 1, |w, v| {
+                handshake.encode(w, v)
+            }),
+            frame(client_id, ApiKey::SaslAuthenticate, 2, |w, v| {
+                token.encode(w, v)
+            }),
+        ];
+        harness.send(conn, &frames.concat());
+        harness.frames(conn).len()
+    };
+    let [client, forged, parallel] = [(); 3].map(|()| harness.connect_to(SECURED));
+    assert_eq!(responses(&mut harness, client, "a", "alice-secret"), 0);
+    assert_eq!(responses(&mut harness, forged, "broker-2", "guess"), 1);
+    for conn in [parallel, harness.connect_to(SECURED)] {
+        assert_eq!(responses(&mut harness, conn, "broker-2", "guess"), 0);
+    }
+    assert_eq!(
+        harness.page()["ottla_connections_rejected_total max.connections"],
+        4
+    );
+    harness.pass_ms(limits::CANDIDATE_MS);
+    let node = harness.connect_to(SECURED);
+    assert_eq!(responses(&mut harness, node, "broker-2", "alice-secret"), 2);
 }

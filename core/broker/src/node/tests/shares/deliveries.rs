@@ -300,3 +300,14 @@ fn fetch_responds_while_its_read_waits_for_the_disk_and_the_next_fetch_gets_the_
     }
     assert_eq!(queue.finish_fetch(&a).acquired, [(0, 1, 2, 1)]);
 }
+
+#[test]
+fn read_that_waits_for_response_memory_resumes() {
+    // Each response fills the pool until it is sent.
+    let mut queue = Queue::new(1, &[("queued.max.response.bytes", "1")]);
+    let mut a = queue.join("a");
+    queue.fetch(&mut a, &[]);
+    queue.start_fetch(&mut a, &[]);
+    queue.produce(0, 1);
+    assert_eq!(queue.finish_fetch(&a).acquired, [(0, 0, 0, 1)]);
+}
