@@ -9,12 +9,14 @@ import random
 import socket
 import struct
 import threading
+from contextlib import ExitStack
 
 import pytest
 from kafka.record.util import calc_crc32c
 
 import brokers
 from brokers import wait_until
+from launcher import Cluster
 from wire import Connection, Record, api_key, batch, framed, header, request_body, request_frame
 
 SETTINGS = {"socket.request.max.bytes": "104857600"}
@@ -310,6 +312,23 @@ def test_two_thousand_idle_connections(broker, raw, topic):
     for c in idle:
         c.close()
     wait_until(lambda: broker.descriptors() < before + 50, "the descriptors to be given back")
+
+
+@pytest.mark.ottla_only
+def test_clients_leave_file_descriptors_for_nodes(tmp_path):
+    cluster = Cluster.static(tmp_path, 2)
+    node = cluster.nodes[1]
+    node.wrapper = ["sh", "-c", 'ulimit -n 256; exec "$@"', "sh"]
+    with ExitStack() as stack:
+        stack.callback(cluster.kill)
+        cluster.start()
+        cluster.create_topic("t", 1, 2)
+        wait_until(cluster.fully_replicated, "both brokers")
+        for _ in range(300):
+            stack.enter_context(Connection(node.address))
+        for address in (node.address, cluster.controllers[1]):
+            with Connection(address) as peer:
+                assert peer.ask("ApiVersions", 0, client="broker-2").error_code == 0
 
 
 def test_connections_that_come_and_go(broker):

@@ -11,6 +11,7 @@ use ottla_runtime::configuration::Configuration;
 use ottla_runtime::node::{Failure, Node, Stopped};
 use ottla_runtime::settings::Misuse;
 use ottla_runtime::threads::Threads;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::apis::NodeApis;
 use crate::arguments::Serve;
@@ -23,7 +24,7 @@ use crate::systemd;
 
 /// Runs the node until it stops.
 pub fn serve(flags: &Serve) -> Result<(), Failure> {
-    let configuration = configure(flags)?;
+    let mut configuration = configure(flags)?;
     logging::init(logging::targets(configuration.log.as_ref())?);
     for warning in &configuration.warnings {
         tracing::warn!("{warning}");
@@ -31,6 +32,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     let Threads { network, io } = configuration.threads;
     tracing::info!("threads that start under load: up to {network} for the network, {io} for I/O");
     raise_open_files();
+    reserve_descriptors_for_nodes(&mut configuration);
     let setup =
         SupervisorSetup::prepare(configuration.metrics.as_ref()).map_err(Failure::Misuse)?;
     let console = NodeConsole::prepare(&configuration)?;
@@ -118,10 +120,22 @@ fn configure(flags: &Serve) -> Result<Configuration, Misuse> {
     Configuration::of(&settings)
 }
 
+/// Lowers the default of `max.connections` in a cluster. The driver accepts connections up to 3/4 of
+/// the open file limit, and idle files take up to 1/4, so 3/8 for clients leaves 1/8 for nodes.
+fn reserve_descriptors_for_nodes(configuration: &mut Configuration) {
+    const KEY: &str = "max.connections";
+    if configuration.quorum.settings.open
+        && configuration.statics.explicit(KEY).is_none()
+        && let Some(limit) = getrlimit(Resource::Nofile).current
+        && let Ok(connections) = i32::try_from(limit / 8 * 3)
+    {
+        configuration.keep(KEY, &connections.to_string());
+    }
+}
+
 /// Raises the open file limit, because every connection and segment needs a descriptor. The low
 /// soft limit only protects programs that use `select`.
 fn raise_open_files() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     if limit.current < limit.maximum || limit.maximum.is_none() {
         let raised = Rlimit {
