@@ -29,14 +29,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_machine::{ProducerId, Switch, plant};
 use ottla_record::{
-    ABORT, Batch, Builder, BuilderSettings, COMMIT, Header, Malformed, NO_TIMESTAMP, Record,
-    RecordHeader, Stream, TimestampType, control_kind,
+    ABORT, Batch, Builder, BuilderSettings, COMMIT, Compression, Header, Malformed, NO_TIMESTAMP,
+    Record, RecordHeader, Stream, TimestampType, control_kind,
 };
 
 use crate::compaction::offset_map::OffsetMap;
 use crate::indexes::Aborted;
 use crate::limits::{BATCH_BYTES, decompression_limit, noted};
 use crate::producer_state::NewestBatch;
+use crate::read::time_lookup::times;
 use crate::segments::Segment;
 
 /// A range of a segment that starts at a batch boundary.
@@ -84,7 +85,7 @@ pub(crate) struct CleaningRules {
 }
 
 impl CleaningRules {
-    /// Reads a batch. A compaction may have shrunk it, so its size no longer bounds its records.
+    /// Reads a batch. Another cleaner may have shrunk it until its size no longer bounds a record.
     fn records<'a>(&self, batch: &Batch<'a>) -> Result<Stream<'a>, String> {
         let records = batch.stream(decompression_limit(batch.bytes().len()));
         let records = records.map_err(|why| why.to_string())?;
@@ -402,8 +403,8 @@ impl Filtering {
         }
         let new = rules.now_ms.saturating_add(rules.delete_retention_ms);
         let horizon = horizon.or(sets.then_some(new)).filter(|_| kept > 0);
-        let rebuilt = rebuild(header, &records, &stay, horizon, rules.switch);
-        rebuilt
+        let build = |codec| rebuild(header, codec, &records, &stay, horizon, rules.switch);
+        build_readable(header, build)
             .map(BatchRetention::Rebuilt)
             .map_err(|why| why.to_string())
     }
@@ -442,9 +443,24 @@ fn control_of(batch: &Batch<'_>) -> Result<Option<i16>, String> {
     Ok(Some(kind))
 }
 
+/// Builds the replacement of a batch with the same codec, unless it shrinks so much that its
+/// records exceed its decompression limit. Snappy cannot reach that ratio.
+fn build_readable(
+    original: &Header,
+    build: impl Fn(Compression) -> Result<Bytes, Malformed>,
+) -> Result<Bytes, Malformed> {
+    let rebuilt = build(original.compression()?)?;
+    let has_lower_limit = decompression_limit(rebuilt.len()) < decompression_limit(original.size());
+    match has_lower_limit && times(Batch::parse(&rebuilt)?).is_err() {
+        true => build(Compression::Snappy),
+        false => Ok(rebuilt),
+    }
+}
+
 /// Rebuilds a batch from the records that `stay` selects, preserving its offset range.
 fn rebuild(
     header: &Header,
+    compression: Compression,
     records: &Stream<'_>,
     stay: &[bool],
     horizon: Option<i64>,
@@ -452,7 +468,7 @@ fn rebuild(
 ) -> Result<Bytes, Malformed> {
     let is_empty = !stay.contains(&true);
     let mut builder = Builder::new(BuilderSettings {
-        compression: header.compression()?,
+        compression,
         level: None,
         base_offset: header.base_offset,
         leader_epoch: header.partition_leader_epoch,

@@ -761,7 +761,7 @@ fn batch_too_large_to_decompress_at_once_is_compacted_and_searched() {
 }
 
 #[test]
-fn batch_that_a_compaction_has_shrunk_is_compacted_again() {
+fn batch_that_a_compaction_has_shrunk_is_searched_and_compacted_again() {
     let mut world = World::new(LogConfig {
         max_message_bytes: 2 << 20,
         segment_bytes: 2 << 20,
@@ -778,12 +778,15 @@ fn batch_that_a_compaction_has_shrunk_is_compacted_again() {
         });
         builder.append(999_000, Some(b"noise"), Some(&noise), &[]);
         if round == 0 {
-            builder.append(999_000, Some(b"zeros"), Some(&vec![0; 41 << 20]), &[]);
+            builder.append(999_005, Some(b"zeros"), Some(&vec![0; 41 << 20]), &[]);
         }
         let base = world.append(builder.finish(), 0).expect("appended").base;
         world.run();
         world.log.set_high_watermark(world.log.written());
         assert_eq!(clean(&mut world, 1 << 20), base.0, "{:?}", world.fx.notes);
+        let end = world.log.written();
+        let found = world.ask(|log, blocks| log.offset_for_timestamp(blocks, 999_003, end));
+        assert_eq!(found.expect("readable").expect("a record").0, Offset(1));
     }
 }
 
