@@ -24,7 +24,8 @@ pub(crate) struct LogDir {
     descriptor: OwnedFd,
     reserve: Option<Reserve>,
     /// Whether sockets may reference the pages of its files, because a truncation can evict them.
-    pub(crate) zero_copy: bool,
+    /// An error means that the probe has failed.
+    pub(crate) zero_copy: std::io::Result<bool>,
     /// Whether a sync of the entire file system has failed, on any lane.
     pub(crate) has_failed_sync: AtomicBool,
 }
@@ -45,7 +46,7 @@ impl AsFd for LogDir {
 impl LogDir {
     pub(crate) fn new(descriptor: OwnedFd) -> LogDir {
         // Copying is always safe. The probe needs a free block, so it precedes the reserve.
-        let zero_copy = system::can_evict(&descriptor).unwrap_or(false);
+        let zero_copy = system::can_evict(&descriptor);
         let reserve = Reserve::of(&descriptor).ok();
         let dir = LogDir {
             descriptor,

@@ -271,8 +271,13 @@ fn space(root: &LogDir, path: &Path) -> Result<(u64, u64), Os> {
 }
 
 fn truncate(file: &OwnedFd, len: u64, evict: bool, root: &LogDir) -> Result<(), Os> {
-    if evict && root.zero_copy {
-        root.with_reserve(|| system::evict(file, len))?;
+    if evict && !matches!(root.zero_copy, Ok(false)) {
+        let evicted = root.with_reserve(|| system::evict(file, len));
+        // After a failed probe, only an earlier process's sockets can reference pages, and the file
+        // system may not support eviction at all.
+        if root.zero_copy.is_ok() {
+            evicted?;
+        }
     }
     fs::ftruncate(file, len)
 }

@@ -58,7 +58,7 @@ impl RealFiles {
     /// `<name>-bulk<n>` and `<name>-wait<n>`, where `n` is the directory's number.
     pub fn open(name: &str, dirs: Vec<(Dir, PathBuf)>) -> io::Result<RealFiles> {
         let completions = Arc::new(Completions::default());
-        let mut roots = BTreeMap::new();
+        let (mut roots, mut error_log) = (BTreeMap::new(), ErrorLog::default());
         for (dir, path) in dirs {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
             let descriptor = fs::open(&path, flags, fs::Mode::empty()).map_err(|os| {
@@ -68,6 +68,13 @@ impl RealFiles {
                 )
             })?;
             let at = Arc::new(LogDir::new(descriptor));
+            if let Err(why) = &at.zero_copy {
+                error_log.warn(format!(
+                    "cannot test direct I/O in {}: {why}. Fetches use more CPU without sendfile; \
+                     fix the cause and restart the node to enable it",
+                    path.display()
+                ));
+            }
             let lane = |kind| {
                 let name = format!("{name}-{kind}{}", dir.0);
                 LaneThread::new(name, at.clone(), completions.clone())
@@ -86,7 +93,7 @@ impl RealFiles {
             slots: Vec::new(),
             completions,
             made: Vec::new(),
-            error_log: ErrorLog::default(),
+            error_log,
             are_scarce: false,
             waiting: BTreeSet::new(),
             probe: io::pipe()?.0,
@@ -256,7 +263,10 @@ impl Files for RealFiles {
     }
 
     fn range(&mut self, file: Fd, _at: u64, _len: u32) -> Result<Range, Errno> {
-        let zero_copy = self.roots.values().all(|root| root.dir.zero_copy);
+        let zero_copy = self
+            .roots
+            .values()
+            .all(|root| matches!(root.dir.zero_copy, Ok(true)));
         match self.slots.get(file.0 as usize) {
             Some(Some(descriptor)) if zero_copy => Ok(Range::Descriptor(descriptor.clone())),
             Some(Some(descriptor)) => Ok(Range::Copied(descriptor.clone())),
