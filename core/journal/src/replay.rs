@@ -105,7 +105,7 @@ pub struct Replay {
 
 impl Replay {
     /// Starts the replay in the log directory `root`, which has the subdirectories `existing`.
-    /// `was_clean` tells whether it had a clean shutdown marker.
+    /// `was_clean` is whether it had a clean shutdown marker.
     pub fn begin(
         owner: Owner,
         mut names: Names,

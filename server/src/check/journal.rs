@@ -10,7 +10,7 @@ use ottla_journal::{Comparison, Mismatch, Run, Runs};
 use super::findings::Findings;
 
 /// Reports the segments that are incomplete until the journal is replayed, and those that it was
-/// not written for. `was_clean` tells whether the node's log directories have shutdown markers.
+/// not written for. `was_clean` is whether the node's log directories have shutdown markers.
 pub fn check(dir: &Path, was_clean: bool, findings: &mut Findings) {
     let mut journal = read_journal(dir, findings);
     let (mut incomplete, mut replaced) = (Vec::new(), Vec::new());
