@@ -1,15 +1,18 @@
 //! Writes the log on its own thread, because standard error may be a file on a stalled disk or a
 //! full pipe.
 //!
-//! While the output keeps up, the caller waits for its line, so a crash loses none. After one wait
-//! has timed out, callers only queue their lines until the output has caught up.
+//! While the output keeps up, the caller waits for its line, so a crash loses none. The waits share
+//! a budget of 1% of the time. Beyond it, callers only queue their lines.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// How long a caller waits for its line.
+/// How long an exiting process waits for the queued lines.
+const DRAIN: Duration = Duration::from_secs(2);
+const PERIOD: Duration = Duration::from_secs(10);
+/// How long callers wait for their lines in total, per [`PERIOD`].
 const WAIT: Duration = Duration::from_millis(100);
 /// Lines beyond this many queued bytes are dropped and counted.
 const QUEUED_BYTES: usize = 1 << 20;
@@ -27,7 +30,18 @@ struct Queue {
     dropped: u64,
     /// Whether a line is queued or being written.
     is_busy: bool,
-    is_behind: bool,
+    period_start: Option<Instant>,
+    waited: Duration,
+}
+
+impl Queue {
+    /// How long a caller may wait for its line.
+    fn budget(&mut self, now: Instant) -> Duration {
+        if self.period_start.is_none_or(|it| it + PERIOD <= now) {
+            (self.period_start, self.waited) = (Some(now), Duration::ZERO);
+        }
+        WAIT.saturating_sub(self.waited)
+    }
 }
 
 impl LogWriter {
@@ -40,11 +54,20 @@ impl LogWriter {
         Ok(writer)
     }
 
+    /// Waits for the queued lines, unless the output stays blocked.
+    pub(crate) fn drain(&self) {
+        let queue = self.queue.lock().expect(NO_PANIC);
+        let waited = self
+            .changed
+            .wait_timeout_while(queue, DRAIN, |it| it.is_busy);
+        drop(waited.expect(NO_PANIC));
+    }
+
     fn run(&self, mut output: impl Write) {
         loop {
             let mut queue = self.queue.lock().expect(NO_PANIC);
             while queue.bytes.is_empty() {
-                (queue.is_busy, queue.is_behind) = (false, false);
+                queue.is_busy = false;
                 self.changed.notify_all();
                 queue = self.changed.wait(queue).expect(NO_PANIC);
             }
@@ -71,11 +94,13 @@ impl Write for &LogWriter {
         }
         queue.is_busy = true;
         self.changed.notify_all();
+        let start = Instant::now();
+        let budget = queue.budget(start);
         let waited = self
             .changed
-            .wait_timeout_while(queue, WAIT, |it| it.is_busy && !it.is_behind);
+            .wait_timeout_while(queue, budget, |it| it.is_busy);
         let (mut queue, _) = waited.expect(NO_PANIC);
-        queue.is_behind = queue.is_busy;
+        queue.waited += start.elapsed();
         Ok(line.len())
     }
 
@@ -89,6 +114,15 @@ mod tests {
     use std::io::{BufRead, BufReader};
 
     use super::*;
+
+    #[test]
+    fn waits_for_a_slow_output_share_a_budget() {
+        let (mut queue, start) = (Queue::default(), Instant::now());
+        assert_eq!(queue.budget(start), WAIT);
+        queue.waited += WAIT * 9 / 10;
+        assert_eq!(queue.budget(start + WAIT), WAIT / 10);
+        assert_eq!(queue.budget(start + PERIOD), WAIT);
+    }
 
     #[test]
     fn blocked_output_drops_and_counts_lines_instead_of_blocking_the_caller() {

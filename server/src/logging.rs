@@ -2,6 +2,7 @@
 //! lines, which have the target `audit`.
 
 use std::io::IsTerminal;
+use std::sync::{Arc, OnceLock};
 
 use ottla_broker::AUDIT_PREFIX;
 use ottla_machine::{Level, Note};
@@ -17,11 +18,25 @@ use crate::log_writer::LogWriter;
 /// The target of audit lines.
 const AUDIT: &str = "audit";
 
+static WRITER: OnceLock<Arc<LogWriter>> = OnceLock::new();
+
+/// Writes the queued lines when it is dropped, which must happen before the process exits.
+pub(crate) struct DrainGuard;
+
+impl Drop for DrainGuard {
+    fn drop(&mut self) {
+        if let Some(writer) = WRITER.get() {
+            writer.drain();
+        }
+    }
+}
+
 /// Installs the process's logger. Call it once.
 pub fn init(targets: Targets) {
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(
             LogWriter::start(std::io::stderr())
+                .map(|it| WRITER.get_or_init(|| it).clone())
                 .map_or_else(|_| BoxMakeWriter::new(std::io::stderr), BoxMakeWriter::new),
         )
         .with_target(false)

@@ -101,7 +101,8 @@ async fn respond(
 
 /// The response to a probe for `state`, given the reason why the node is not in that state.
 fn probe(state: &str, reason: Result<Option<String>, Unresponsive>) -> Response<Full<Bytes>> {
-    match reason.unwrap_or_else(|_| Some("the broker thread does not respond".to_owned())) {
+    let hung = "the broker thread does not respond; restart the node if this persists";
+    match reason.unwrap_or_else(|_| Some(hung.to_owned())) {
         None => page(StatusCode::OK, PLAIN, format!("{state}\n")),
         Some(why) => page(
             StatusCode::SERVICE_UNAVAILABLE,

@@ -26,6 +26,7 @@ use crate::systemd;
 pub fn serve(flags: &Serve) -> Result<(), Failure> {
     let mut configuration = configure(flags)?;
     logging::init(logging::targets(configuration.log.as_ref())?);
+    let _drain = logging::DrainGuard;
     for warning in &configuration.warnings {
         tracing::warn!("{warning}");
     }

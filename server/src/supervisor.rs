@@ -229,6 +229,7 @@ async fn supervise(
                 tracing::error!(
                     "second Ctrl-C: exiting immediately; the next start will recover the logs"
                 );
+                drop(crate::logging::DrainGuard);
                 std::process::exit(1);
             }
             Some(_) => {}
