@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from brokers import Ottla, wait_until
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from launcher import Cluster
 from wire import batch
 
@@ -160,3 +160,56 @@ def test_cluster_recovers_from_a_stall_of_all_nodes(tmp_path: Path, count: int) 
             stalls.enter_context(held(node, SYNCS))
         later.enter_context(writing(cluster.servers, range(6)))
         wait_until(lambda: all(map(is_stalled, cluster.nodes.values())), "the stalls", pause=0.1)
+
+
+def other_than_controller(cluster: Cluster) -> tuple[int, Ottla, int]:
+    """A node that is not the active controller, with its id and a partition that it leads."""
+    return next((leader, cluster.nodes[leader], index) for index, (leader, _) in cluster.partitions("t").items()
+                if "activecontrollercount 1\n" not in get(cluster.nodes[leader], "/metrics")[1])
+
+
+def read_until(servers: dict, partition: int, last: bytes) -> set[bytes]:
+    with closing(Consumer({**servers, "group.id": "g", "enable.auto.commit": False})) as consumer:
+        consumer.assign([TopicPartition("t", partition, 0)])
+        values: set[bytes] = set()
+
+        def has_last() -> bool:
+            values.update(it.value() for it in consumer.consume(10_000, 0.1) if not it.error())
+            return last in values
+
+        wait_until(has_last, "the last record")
+        return values
+
+
+def test_handover_loses_no_record_that_only_the_leader_acknowledged(tmp_path: Path) -> None:
+    with running(tmp_path, 3) as cluster:
+        node_id, node, index = other_than_controller(cluster)
+        producer, sent = Producer({**cluster.servers_of(node_id), "acks": 1}), []
+        with held(node, SYNCS):
+            def is_served_by_successor() -> bool:
+                sent.append(b"%d" % len(sent))
+                producer.produce("t", sent[-1], partition=index)
+                assert producer.flush(40) == 0
+                return any(f"broker {node_id} (" in it.stderr() for it in cluster.nodes.values())
+
+            wait_until(is_served_by_successor, "the fencing", pause=0.02)
+            producer.produce("t", b"last", partition=index)
+            assert producer.flush(40) == 0
+        assert not set(sent) - read_until(cluster.servers, index, b"last")
+
+
+def test_consumer_leaves_a_leader_whose_reads_hang(tmp_path: Path) -> None:
+    with running(tmp_path, 3) as cluster:
+        _, node, index = other_than_controller(cluster)
+        producer = Producer(cluster.servers)
+        for value in [bytes(500_000)] * 12 + [b"last"]:
+            producer.produce("t", value, partition=index)
+        assert producer.flush(40) == 0
+        # This caches the index, so that only the driver reads the segment afterwards.
+        read_until(cluster.servers, index, b"last")
+        segment = next(node.directory.glob(f"data/t-{index}/*.log"))
+        with segment.open() as file:
+            os.fsync(file)
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        with held(node, "pread64", f"--trace-path={segment}"):
+            read_until(cluster.servers, index, b"last")

@@ -113,6 +113,9 @@ pub(crate) struct MetadataNode {
     membership: Membership,
     /// Whether the directory of the metadata log is stalled.
     is_stalled: bool,
+    wants_fencing: bool,
+    /// The generation of the controller that has a handover in flight, or does not support them.
+    handover_blocked: Option<u32>,
     /// The registration waits for `may_register`.
     join_deferred: bool,
     /// The controller has unfenced this node, and `report_serving` waits for that record.
@@ -185,6 +188,8 @@ impl MetadataNode {
         MetadataNode {
             membership: Membership::new(meta.node_id, incarnation, !settings.listeners.is_empty()),
             is_stalled: false,
+            wants_fencing: false,
+            handover_blocked: None,
             join_deferred: false,
             serving_deferred: false,
             remote_controller: None,

@@ -90,6 +90,7 @@ pub struct Broker {
     peers: Option<Peers>,
     detector: FailureDetector,
     stalls: StallDetector,
+    wants_fencing: bool,
     /// The queries that determine this node's cluster.
     discovery: Option<ClusterDiscovery>,
     image: Arc<Image>,
@@ -122,6 +123,7 @@ impl Default for Broker {
             peers: None,
             detector: FailureDetector::default(),
             stalls: StallDetector::default(),
+            wants_fencing: false,
             discovery: None,
             image: Arc::new(Image::new()),
             dirs: Vec::new(),

@@ -13,10 +13,12 @@
 //! - Slow disks: a long queue is no stall while it advances.
 //! - Pauses: each check counts as one interval, however late it runs.
 //! - Partial stalls: later writes to the page cache do not hide a sync that hangs.
+//! - Background work: it can take long on a healthy disk, so neither it nor an operation that may
+//!   be queued behind it counts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::{Dir, DiskOp, Op, Time};
+use ottla_machine::{Dir, DiskOp, File, Op, Time};
 
 /// The least number of checks per timeout.
 const CHECKS: i64 = 10;
@@ -27,10 +29,22 @@ const MAX_INTERVAL_MS: i64 = 1_000;
 pub(crate) struct StallDetector {
     timeout_ms: i64,
     /// Each operation's position in the order of issue, and its directory once a check has seen it.
-    in_flight: BTreeMap<Op, (u64, Option<Dir>)>,
+    in_flight: BTreeMap<Op, (u64, Option<Dir>, OpClass)>,
+    /// The number of coming checks that probe the directories.
+    probes: u8,
     issued: u64,
     waits: BTreeMap<Dir, Wait>,
     check_at: Time,
+}
+
+/// How an operation relates to background work.
+#[derive(Clone, Copy, Debug)]
+enum OpClass {
+    Background,
+    /// It waits for background work only behind a truncation of its file.
+    WriteOrSync(File),
+    Truncation(File),
+    Other,
 }
 
 /// The wait for a directory's oldest operation.
@@ -56,14 +70,27 @@ impl StallDetector {
     }
 
     pub fn on_issued(&mut self, op: Op, what: &DiskOp) {
-        // These can take long on a healthy disk.
-        if !matches!(
-            what,
-            DiskOp::Remove { .. } | DiskOp::SyncAside(_) | DiskOp::Close(_)
-        ) {
-            self.in_flight.insert(op, (self.issued, None));
-            self.issued += 1;
-        }
+        let class = match what {
+            DiskOp::Remove { .. } | DiskOp::SyncAside(_) | DiskOp::Close(_) => OpClass::Background,
+            DiskOp::Write { file, .. } | DiskOp::Sync(file) => OpClass::WriteOrSync(*file),
+            DiskOp::Truncate { file, .. } => OpClass::Truncation(*file),
+            _ => OpClass::Other,
+        };
+        self.in_flight.insert(op, (self.issued, None, class));
+        self.issued += 1;
+    }
+
+    /// The driver reads a file range without an operation, so only a probe shows that it hangs. The
+    /// first probe may overtake that read.
+    pub fn on_range_sent(&mut self) {
+        self.probes = 2;
+    }
+
+    /// Whether this check must probe the directories.
+    pub fn take_probe(&mut self) -> bool {
+        let is_due = 0 < self.probes;
+        self.probes -= u8::from(is_due);
+        is_due
     }
 
     pub fn on_done(&mut self, op: Op) {
@@ -72,22 +99,19 @@ impl StallDetector {
 
     /// The time of the next check. An idle node needs none.
     pub fn deadline(&self) -> Option<Time> {
-        (!self.in_flight.is_empty() || self.stalled().next().is_some()).then_some(self.check_at)
+        let is_busy = !self.in_flight.is_empty() || 0 < self.probes;
+        (is_busy || self.stalled().next().is_some()).then_some(self.check_at)
     }
 
     /// Runs a check. `dir_of` finds the directory of an operation.
     pub fn on_time(&mut self, now: Time, dir_of: impl Fn(Op) -> Option<Dir>) {
         let interval_ms = (self.timeout_ms / CHECKS).clamp(1, MAX_INTERVAL_MS);
         self.check_at = now.after_ms(interval_ms);
-        let mut by_dir: BTreeMap<Dir, Vec<u64>> = BTreeMap::new();
-        for (op, (position, dir)) in &mut self.in_flight {
+        for (op, (_, dir, _)) in &mut self.in_flight {
             *dir = dir.or_else(|| dir_of(*op));
-            if let Some(dir) = dir {
-                by_dir.entry(*dir).or_default().push(*position);
-            }
         }
         let before = std::mem::take(&mut self.waits);
-        for (dir, positions) in by_dir {
+        for (dir, positions) in self.foreground() {
             let oldest = *positions.iter().min().expect("no list is empty");
             let wait = before.get(&dir).filter(|it| it.oldest == oldest);
             let end = wait.map_or(self.issued, |it| it.end);
@@ -106,6 +130,27 @@ impl StallDetector {
         }
     }
 
+    /// The positions of each directory's operations that background work cannot delay.
+    fn foreground(&self) -> BTreeMap<Dir, Vec<u64>> {
+        let mut in_order: Vec<_> = self.in_flight.values().copied().collect();
+        in_order.sort_unstable_by_key(|(position, ..)| *position);
+        let (mut busy_dirs, mut delayed_files) = (BTreeSet::new(), BTreeSet::new());
+        let mut by_dir: BTreeMap<Dir, Vec<u64>> = BTreeMap::new();
+        for (position, dir, class) in in_order {
+            // Work in an unknown directory may be in this one.
+            let is_busy = busy_dirs.contains(&dir) || busy_dirs.contains(&None);
+            match (class, dir) {
+                (OpClass::Background, _) => _ = busy_dirs.insert(dir),
+                (OpClass::Truncation(file), _) if is_busy => _ = delayed_files.insert(file),
+                (OpClass::WriteOrSync(file), _) if delayed_files.contains(&file) => {}
+                (OpClass::Other, _) if is_busy => {}
+                (_, Some(dir)) => by_dir.entry(dir).or_default().push(position),
+                (_, None) => {}
+            }
+        }
+        by_dir
+    }
+
     /// The directories that were stalled at the last check.
     pub fn stalled(&self) -> impl Iterator<Item = Dir> {
         let waits = self.waits.iter();
@@ -117,7 +162,7 @@ impl StallDetector {
 
 #[cfg(test)]
 mod tests {
-    use ottla_machine::{File, Owner};
+    use ottla_machine::{Name, Owner};
 
     use super::*;
 
@@ -166,6 +211,20 @@ mod tests {
             (0..9).for_each(|_| assert_eq!(check(&mut detector, 0), []));
             detector.on_done(op(0, seq));
         }
+    }
+
+    #[test]
+    fn long_removal_is_no_stall_and_hides_no_hung_sync() {
+        let mut detector = StallDetector::new(10_000);
+        let (dir, file, name) = (Dir(0), File(2), Name::new("t-0").expect("a name"));
+        detector.on_issued(op(0, 0), &DiskOp::Remove { dir, name });
+        detector.on_issued(op(0, 1), &DiskOp::Space(dir));
+        detector.on_issued(op(0, 2), &DiskOp::Truncate { file, len: 1 });
+        detector.on_issued(op(0, 3), &DiskOp::Sync(file));
+        (0..50).for_each(|_| assert_eq!(check(&mut detector, 0), []));
+        detector.on_issued(op(0, 4), &SYNC);
+        (0..10).for_each(|_| assert_eq!(check(&mut detector, 0), []));
+        assert_eq!(check(&mut detector, 0), [dir]);
     }
 
     #[test]

@@ -16,6 +16,8 @@
 //! - It advances only to an offset that every member of the maximal ISR has promised.
 //! - It does not advance while the committed ISR is smaller than `min.insync.replicas`.
 //! - The leader is a member of its own ISR.
+//! - During a handover, acks=1 waits for the in-sync followers. The controller can then elect one
+//!   at any time without losing an acknowledged record, even if this node does not learn of it.
 //! - It waits briefly for a replica that keeps up but is not yet in the ISR. Otherwise that
 //!   replica could never rejoin under continuous writes.
 //!
@@ -39,6 +41,21 @@ use crate::node_map::NodeMap;
 /// How long the high watermark waits for the next fetch of a joining replica. That comes
 /// immediately if there is data, and otherwise after `replica.fetch.wait.max.ms` (500).
 const JOINING_MS: i64 = 1_000;
+
+/// A follower that has not fetched for this long is no successor.
+const SUCCESSOR_SILENCE_MS: i64 = 2_000;
+/// A follower that still fetches this long after the last attempt shows that a handover has failed.
+const HANDOVER_MS: i64 = 30_000;
+
+/// An attempt to give up the leadership.
+#[derive(Clone, Copy, Debug)]
+struct Handover {
+    since: Time,
+    until: Time,
+    /// The end of the records that were acknowledged without the followers.
+    acknowledged: Offset,
+    is_requested: bool,
+}
 
 /// The parameters of a leader term, taken from the image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,6 +104,7 @@ pub struct Leader {
     in_flight: bool,
     /// Whether the controller has accepted the proposal, and the image does not show that yet.
     accepted: bool,
+    handover: Option<Box<Handover>>,
     /// Selects the planted bug in simulations.
     pub(crate) switch: Switch,
 }
@@ -105,6 +123,7 @@ impl Leader {
             proposed: None,
             in_flight: false,
             accepted: false,
+            handover: None,
             switch: Switch::default(),
         };
         leader.update_maximal_isr();
@@ -161,6 +180,7 @@ impl Leader {
             // The earlier incarnation's promise is void: the restart may have lost those records.
             *promised = from;
         }
+        self.handover.take_if(|it| it.until <= now);
         let keeps_up = self.followers.on_fetch(now, by, from, end);
         self.joining.remove(&by.node);
         self.joining.retain(|_, (_, until)| *until > now);
@@ -169,6 +189,63 @@ impl Leader {
             self.joining.insert(by.node, waited);
         }
         self.on_promise(by.node, from)
+    }
+
+    /// Starts or continues a handover, unless a follower is silent. Returns whether every in-sync
+    /// follower has fetched since its start and has the records that were `acknowledged` by then.
+    pub(crate) fn prepare_handover(&mut self, now: Time, acknowledged: Offset) -> bool {
+        let recently = Time(
+            now.0
+                .saturating_sub(Time::ZERO.after_ms(SUCCESSOR_SILENCE_MS).0),
+        );
+        if self.term.isr.len() < 2 || !self.have_successors_fetched(recently) {
+            self.handover.take_if(|it| !it.is_requested);
+            return false;
+        }
+        let until = now.after_ms(HANDOVER_MS);
+        let new = Handover {
+            since: now,
+            until,
+            acknowledged,
+            is_requested: false,
+        };
+        let handover = self.handover.get_or_insert_with(|| Box::new(new));
+        handover.until = until;
+        let Handover {
+            since,
+            acknowledged,
+            ..
+        } = **handover;
+        self.have_successors_fetched(since) && Some(acknowledged) <= self.handover_limit()
+    }
+
+    /// Records that the controller may act on the prepared handover from now on.
+    pub fn on_handover_requested(&mut self) {
+        if let Some(handover) = &mut self.handover {
+            handover.is_requested = true;
+        }
+    }
+
+    /// Whether another replica may already lead at this node's request.
+    pub fn is_handover_requested(&self) -> bool {
+        self.handover.as_ref().is_some_and(|it| it.is_requested)
+    }
+
+    /// During a handover, the offset below which every possible successor has all records.
+    pub fn handover_limit(&self) -> Option<Offset> {
+        self.handover.as_ref()?;
+        self.successors()
+            .filter_map(|node| self.promised.get(node).copied())
+            .min()
+    }
+
+    fn successors(&self) -> impl Iterator<Item = NodeId> {
+        self.isr().filter(|node| *node != self.term.node)
+    }
+
+    fn have_successors_fetched(&self, since: Time) -> bool {
+        self.successors()
+            .all(|node| self.followers.has_fetched_since(node, since))
     }
 
     /// The time until which the high watermark waits for joining replicas.
@@ -586,6 +663,24 @@ mod tests {
         assert_eq!(leader.high_watermark(), Offset(0));
         leader.stop_waiting(until);
         assert!(leader.on_promise(NodeId(1), Offset(40)));
+    }
+
+    #[test]
+    fn handover_requires_live_followers_with_all_acknowledged_records() {
+        let (at, end) = (|s: i64| Time::ZERO.after_ms(s * 1000), Offset(9));
+        let mut leader = Leader::begin(at(0), term(&[1, 2], 1), Offset(0), Offset(0));
+        assert!(!leader.prepare_handover(at(10), end));
+        assert_eq!(leader.handover_limit(), None, "the follower is silent");
+        for (time, from) in [(11, Offset(5)), (12, end)] {
+            leader.on_fetch(at(time), follower(2, 7), from, end);
+            assert_eq!(leader.prepare_handover(at(time), end), from == end);
+            assert_eq!(leader.handover_limit(), Some(from));
+        }
+        leader.on_handover_requested();
+        assert!(!leader.prepare_handover(at(99), end));
+        assert_eq!(leader.handover_limit(), Some(end), "the follower may lead");
+        leader.on_fetch(at(100), follower(2, 7), end, end);
+        assert_eq!(leader.handover_limit(), None, "it still follows");
     }
 
     #[test]

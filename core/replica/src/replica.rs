@@ -12,7 +12,7 @@
 //! - `assigned >= written >= flushed`, and a leader's high watermark is at most its own
 //!   promised offset.
 //! - acks=all succeeds only after the high watermark has passed the batch. acks=1 (and acks=0,
-//!   without a response) succeeds once the batch is written.
+//!   without a response) succeeds once the batch is written, and during a handover replicated.
 //! - A replica without a role has no waiters.
 
 use bytes::Bytes;
@@ -155,6 +155,14 @@ impl Replica {
             self.log.set_high_watermark(leader.high_watermark());
             self.moved = true;
         }
+    }
+
+    /// Prepares to give up the leadership. Returns whether any in-sync follower could take over now
+    /// without losing an acknowledged record. The caller repeats this while it wants a handover.
+    pub fn prepare_handover(&mut self, now: Now) -> bool {
+        let acknowledged = self.accepted_end.min(self.log.written());
+        self.leader_mut()
+            .is_some_and(|it| it.prepare_handover(now.mono, acknowledged))
     }
 
     /// The leader term, for ISR changes.
@@ -316,7 +324,10 @@ impl Replica {
         }
         let written = self.log.written();
         let before = out.len();
-        for (ticket, appended) in self.written.take_below(written) {
+        let safe = leader
+            .handover_limit()
+            .map_or(written, |it| it.min(written));
+        for (ticket, appended) in self.written.take_below(safe) {
             out.push(Released {
                 ticket,
                 result: Ok(appended),

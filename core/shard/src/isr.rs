@@ -247,7 +247,7 @@ pub(crate) enum FetchEffect {
     Ignored,
     /// It is recorded, and the high watermark stays where it is.
     Recorded,
-    /// It is recorded, and the high watermark has advanced or may advance.
+    /// It is recorded, and the high watermark has advanced or producers may be released.
     Progress,
 }
 
@@ -273,12 +273,14 @@ pub(crate) fn record_fetch(
         return FetchEffect::Ignored;
     }
     let before = replica.high_watermark();
+    let hands_over = replica.leader().and_then(Leader::handover_limit).is_some();
     replica.on_fetch(now, follower, read.from);
     let Some(leader) = replica.leader_mut() else {
         return FetchEffect::Recorded;
     };
     // Forgetting a joining replica may release the high watermark.
-    let effect = match leader.high_watermark() > before || leader.waits_until().is_some() {
+    let may_release = hands_over || leader.waits_until().is_some();
+    let effect = match leader.high_watermark() > before || may_release {
         true => FetchEffect::Progress,
         false => FetchEffect::Recorded,
     };

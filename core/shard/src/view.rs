@@ -158,13 +158,6 @@ impl Shard {
         Some(self.dirs[at].dir)
     }
 
-    /// The partitions that have a replica in a log directory, whether or not its log is open.
-    pub fn partitions_in(&self, dir: Dir) -> impl Iterator<Item = PartitionId> {
-        let (all, at) = (self.partitions.iter(), self.dirs.index_of(dir));
-        all.filter(move |(_, it)| Some(it.dir) == at && !it.leaving)
-            .map(|(_, it)| it.id)
-    }
-
     /// Panics if an invariant is violated.
     pub fn check(&self) {
         self.check_partitions(self.partitions.iter());

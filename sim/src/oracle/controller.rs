@@ -231,7 +231,7 @@ impl Controller {
         if is_fast && was_refused || atlas.stops_since(self.ready_since[index(broker)]) {
             return Ok(());
         }
-        // A broker with a stalled disk asks to be fenced.
+        // A broker with a stalled disk requests fencing.
         let timeout = setting(scene, "log.dir.stall.timeout.ms", 15_000) * MS;
         if atlas.stalled_until() >= self.ready_since[index(broker)]
             && atlas.stalled_for() >= timeout / 2

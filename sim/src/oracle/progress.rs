@@ -90,11 +90,11 @@ const NO_PARTITION: Partition = Partition {
 /// The healthy nodes, if they include a majority of the voters and no other fault is active.
 fn healthy_majority(scene: &Scene<'_>) -> Option<Vec<NodeId>> {
     let (script, observer) = (scene.script, scene.observer);
-    // A node cannot notice that an idle disk has stalled.
+    // A node cannot notice that an idle disk has stalled, and keeps leading without successors.
     let stalled = scene
         .nodes
         .iter()
-        .filter(|node| node.broker.is_some_and(|it| it.is_metadata_dir_stalled()));
+        .filter(|node| node.broker.is_some_and(|it| it.wants_fencing()));
     let stalled: Vec<NodeId> = stalled.map(|node| node.id).collect();
     let (since, away) = scene.atlas.stable_without(scene.at, &stalled);
     let is_unrecorded = UNRECORDED

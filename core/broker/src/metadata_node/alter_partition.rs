@@ -12,7 +12,7 @@ use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Time};
 use ottla_protocol::ErrorCode;
 use ottla_shard::{IsrOutcome, IsrProposal, PartitionId};
 
-use super::controller_channel::{ALTER_PARTITION, IGNORED};
+use super::controller_channel::{ALTER_PARTITION, HANDOVER};
 use super::{MetadataNode, MetadataNodeEvent};
 
 /// The outcome of an ISR proposal.
@@ -96,20 +96,31 @@ impl MetadataNode {
         self.send_alter_partition(now, fx);
     }
 
-    /// Asks the controller to elect other leaders. No outcome is needed: the replicas keep waiting
-    /// for their complete ISRs until the image shows a change.
+    /// Whether there is a controller that can take a handover request now.
+    pub(crate) fn may_hand_over(&self) -> bool {
+        (self.remote_controller.is_some() || self.leads())
+            && self.handover_blocked != Some(self.controllers)
+    }
+
+    /// Apache Kafka rejects handovers as invalid, and logs an error for each partition.
+    pub(super) fn on_handed_over(&mut self, response: Option<Response>) {
+        let is_unsupported = matches!(response, Some(Response::AlterPartition(Ok(states)))
+            if states.iter().any(|it| it.error == Some(ErrorCode::InvalidRequest)));
+        self.handover_blocked = is_unsupported.then_some(self.controllers);
+    }
+
+    /// Requests other leaders for as many partitions as fit into one request. The replicas need no
+    /// outcome: they keep waiting for their complete ISRs until the image shows a change.
     pub(crate) fn hand_over(&mut self, now: Now, changes: &[IsrChange], fx: &mut impl Emit) {
-        if self.remote_controller.is_none() && !self.leads() {
-            return;
-        }
-        for some in changes.chunks(MAX_PARTITIONS) {
+        if let Some(some) = changes.chunks(MAX_PARTITIONS).next() {
+            self.handover_blocked = Some(self.controllers);
             self.due = Some(Time::ZERO);
             let request = Request::AlterPartition {
                 broker: self.settings.booted.meta.node_id,
                 epoch: self.broker_epoch(),
                 partitions: some.to_vec(),
             };
-            self.call_controller_for(now, IGNORED, request, fx);
+            self.call_controller_for(now, HANDOVER, request, fx);
         }
     }
 

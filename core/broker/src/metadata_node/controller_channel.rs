@@ -16,6 +16,7 @@ const MEMBERSHIP: u32 = 0;
 pub(super) const ALTER_PARTITION: u32 = 1;
 /// The response is ignored.
 pub(super) const IGNORED: u32 = 2;
+pub(super) const HANDOVER: u32 = 3;
 
 impl MetadataNode {
     /// The address of the active controller, if it is another node.
@@ -54,6 +55,7 @@ impl MetadataNode {
             }
             // There is no active controller.
             None if about == ALTER_PARTITION => self.on_altered(now, None, fx),
+            None if about == HANDOVER => self.on_handed_over(None),
             None => self.on_no_response(now, fx),
         }
     }
@@ -75,6 +77,7 @@ impl MetadataNode {
             }
             None if ticket == self.own(ALTER_PARTITION) => self.on_altered(now, None, fx),
             None if ticket == self.own(MEMBERSHIP) => self.on_no_response(now, fx),
+            None if ticket == self.own(HANDOVER) => self.on_handed_over(None),
             None => {}
         }
     }
@@ -89,6 +92,10 @@ impl MetadataNode {
             if ticket.request == OWN {
                 if ticket == self.own(ALTER_PARTITION) {
                     self.on_altered(now, Some(response), fx);
+                    continue;
+                }
+                if ticket == self.own(HANDOVER) {
+                    self.on_handed_over(Some(response));
                     continue;
                 }
                 if ticket != self.own(MEMBERSHIP) {

@@ -63,7 +63,8 @@ impl MetadataNode {
             return;
         }
         // This node's own controller could commit the fencing only after the stall.
-        let want_fence = self.is_stalled && self.remote_controller.is_some();
+        let want_fence =
+            (self.wants_fencing || self.is_fenced_for_stall()) && self.remote_controller.is_some();
         let heartbeat = self
             .membership
             .heartbeat(self.quorum.high_watermark(), want_fence);
@@ -72,8 +73,14 @@ impl MetadataNode {
 
     /// Records whether the directory of the metadata log is stalled. A quorum leader then commits
     /// nothing, so it resigns if there is another voter.
-    pub(crate) fn set_stalled(&mut self, now: Now, is_stalled: bool, fx: &mut impl Emit) {
-        self.is_stalled = is_stalled;
+    pub(crate) fn set_stalled(
+        &mut self,
+        now: Now,
+        is_stalled: bool,
+        wants_fencing: bool,
+        fx: &mut impl Emit,
+    ) {
+        (self.is_stalled, self.wants_fencing) = (is_stalled, wants_fencing);
         if is_stalled && !self.quorum.votes_alone() {
             self.resign(now, fx);
         }

@@ -2,14 +2,14 @@
 //!
 //! | stalled | the node |
 //! |---|---|
-//! | any log directory | hands its partitions there to other ISR members, and stops fetching them |
-//! | the metadata directory | also resigns as quorum leader, and asks to be fenced |
+//! | the metadata directory | resigns as quorum leader, and requests fencing once that is safe |
+//! | only other directories | hands over each partition there once that is safe |
 //!
-//! None of this needs the disk, and all of it ends with the stall. Each check repeats the requests,
-//! because they can be lost and the node can be elected again.
+//! A node that cannot apply metadata hands over no single partition, because it would keep naming
+//! itself as the leader. None of this needs the disk, and all of it ends with the stall.
 
 use ottla_controller::IsrChange;
-use ottla_machine::{Dir, Effect, Effects, Emit, Level, Now, plant};
+use ottla_machine::{Dir, Effect, Effects, Emit, Level, Now, Part, plant};
 use ottla_shard::ShardCommand;
 
 use super::NodeState;
@@ -21,6 +21,11 @@ impl Broker {
         self.stalls
             .stalled()
             .any(|dir| Some(dir) == self.metadata_dir())
+    }
+
+    /// Whether that directory is stalled, and the node can give up all of its leaderships.
+    pub fn wants_fencing(&self) -> bool {
+        self.wants_fencing
     }
 
     fn metadata_dir(&self) -> Option<Dir> {
@@ -38,11 +43,17 @@ impl Broker {
     /// Tracks the disk operations among the effects after the first `known`.
     pub(super) fn track_disk_operations(&mut self, known: usize, fx: &Effects<Broker>) {
         for effect in &fx.list()[known..] {
-            // The boot uses all directories, and the node leads nothing at that time.
-            if let Effect::Disk(op, what) = effect
-                && op.owner.part != crate::boot::BOOT
-            {
-                self.stalls.on_issued(*op, what);
+            match effect {
+                // The boot uses all directories, and the node leads nothing at that time.
+                Effect::Disk(op, what) if op.owner.part != crate::boot::BOOT => {
+                    self.stalls.on_issued(*op, what);
+                }
+                Effect::Send(_, parts)
+                    if parts.0.iter().any(|it| matches!(it, Part::File { .. })) =>
+                {
+                    self.stalls.on_range_sent();
+                }
+                _ => {}
             }
         }
     }
@@ -63,15 +74,22 @@ impl Broker {
                 self.on_stall_changed(now, *dir, stalled.contains(dir), fx);
             }
         }
-        plant!(fx, "stalled-node-keeps-leading" => return);
+        let is_serving = matches!(self.state, NodeState::Serving);
+        if self.stalls.take_probe() && is_serving {
+            self.shard.probe_dirs(&mut self.shard_fx);
+        }
         let is_stalled = self.is_metadata_dir_stalled();
-        self.metadata_node_mut().set_stalled(now, is_stalled, fx);
+        // The decision lasts for the stall, because followers stop fetching from a fenced broker.
+        let wants_fencing =
+            is_stalled && (self.shard.hand_over_all(now, &mut self.shard_fx) || self.wants_fencing);
+        self.wants_fencing = wants_fencing;
+        plant!(fx, "stalled-node-keeps-leading" => return);
+        self.metadata_node_mut()
+            .set_stalled(now, is_stalled, wants_fencing, fx);
         if self.rejects_clients() {
             self.front_mut().context.connections.close_clients(fx);
-        } else if matches!(self.state, NodeState::Serving) {
-            stalled
-                .into_iter()
-                .for_each(|dir| self.hand_over(now, dir, fx));
+        } else if is_serving && !is_stalled && !stalled.is_empty() {
+            self.hand_over(now, fx);
         }
     }
 
@@ -89,10 +107,14 @@ impl Broker {
         fx.note(Level::Warn, text);
     }
 
-    /// Leaves the ISR of each partition in `dir` that this node leads, unless it is the only member.
-    fn hand_over(&mut self, now: Now, dir: Dir, fx: &mut Effects<Broker>) {
+    /// Leaves the ISR of each stalled partition whose followers can take over.
+    fn hand_over(&mut self, now: Now, fx: &mut Effects<Broker>) {
+        if !self.metadata_node_mut().may_hand_over() {
+            return;
+        }
         let node = self.front_mut().context.config.node_id;
-        let changes = self.shard.partitions_in(dir).filter_map(|id| {
+        let ready = self.shard.hand_over_stalled(now, &mut self.shard_fx);
+        let changes = ready.into_iter().filter_map(|id| {
             let partition = self.image.partition(id.topic_id, id.index)?;
             let others = partition.isr.iter().filter(|it| **it != node);
             (partition.leader == node && partition.isr.len() > 1).then(|| IsrChange {

@@ -215,7 +215,7 @@ impl Broker {
                 let at = at.map_or(String::new(), |at| format!(" ({}:{})", at.host, at.port));
                 let text = format!(
                     "broker {id}{at} is gone: it was fenced without a controlled shutdown, \
-                     because its process has ended or it is unreachable"
+                     because its process has ended, it is unreachable or its disk is stalled"
                 );
                 (Level::Warn, text)
             };

@@ -19,6 +19,7 @@ mod log_events;
 mod queries;
 mod replication;
 mod requests;
+mod stalls;
 mod turn;
 
 use crate::Shard;

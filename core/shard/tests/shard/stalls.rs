@@ -1,6 +1,6 @@
 //! A log directory whose operations do not complete delays no other.
 
-use ottla_machine::Offset;
+use ottla_machine::{Effects, Offset};
 use ottla_protocol::ErrorCode;
 use ottla_record::BuilderSettings;
 use ottla_shard::ShardCommand;
@@ -55,6 +55,49 @@ fn follower_keeps_fetching_for_its_other_directory() {
         give(&mut world, 0, |it| it.records = led(0, 1, &["record"]));
         let next = world.rounds.pop().map(|it| it.wanted[0].from);
         assert_eq!(next, is_healthy.then_some(Offset(1)));
+    }
+}
+
+#[test]
+fn stalled_leader_hands_over_only_to_a_live_follower_and_then_replicates_acks_1() {
+    let mut world = World::new(two_directories()).up();
+    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+    let mut world = world.up();
+    let fx = &mut Effects::default();
+    world.answer_read(replicating(2, 0)).expect("a response");
+    world.pass(3_000);
+    world.ask(ShardCommand::Stalled(ROOT, true));
+    assert_eq!(world.shard.hand_over_stalled(world.now, fx), []);
+    assert!(!world.shard.hand_over_all(world.now, fx));
+    world.answer_read(replicating(2, 0)).expect("a response");
+    assert_eq!(
+        world.shard.hand_over_stalled(world.now, fx),
+        [partition(1, 0)]
+    );
+
+    world.ask(ShardCommand::Stalled(ROOT, false));
+    let ticket = world.produce(1, 0, 1, "record");
+    world.run();
+    assert_eq!(world.produce_result(ticket), None);
+    world.answer_read(replicating(2, 1)).expect("a response");
+    world.run();
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
+}
+
+#[test]
+fn only_replica_on_a_healthy_disk_prevents_fencing() {
+    for (partitions, is_safe) in [(1, true), (2, false)] {
+        let mut world = World::new(two_directories()).up();
+        world.cluster.topic("t", 1, partitions);
+        (1..partitions).for_each(|index| world.cluster.place(1, index, topic_id(0xd2)));
+        let mut world = world.up();
+        world.ask(ShardCommand::Stalled(ROOT, true));
+        assert_eq!(
+            world
+                .shard
+                .hand_over_all(world.now, &mut Effects::default()),
+            is_safe
+        );
     }
 }
 
