@@ -40,9 +40,11 @@ impl Shard {
         let (backlogs, partitions) = (&mut self.write_backlogs, &self.partitions);
         let Partition { appends, dir, .. } = &partitions[slot];
         // With one directory, a full pool makes producers wait and harms no other disk.
+        // A producer with acks=0 would not retry, so it always waits.
         let is_admitted = !appends.is_full()
             && (self.dirs.len() == 1
-                || backlogs.admit(now.mono, *dir, ticket, append.pins, partitions));
+                || backlogs.admit(now.mono, *dir, ticket, append.pins, partitions)
+                || append.acks == 0);
         let partition = &mut self.partitions[slot];
         sometimes!(fx, "an append waited for its log to open", if !partition.is_open());
         if !is_admitted {

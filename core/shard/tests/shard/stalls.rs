@@ -170,11 +170,15 @@ fn stalled_directory_rejects_appends_beyond_its_share_and_keeps_their_order() {
         Some(Err(ErrorCode::NotLeaderOrFollower))
     );
     (0..6).for_each(|nth| assert_eq!(send(&mut world, 1, 7, nth), Some(Ok(nth.into()))));
+    let unretried = record(BuilderSettings::default(), "key", Some(b"v"));
+    let unretried = world.send(1, 0, 0, "v", unretried);
+    world.run();
+    assert_eq!(world.produce_result(unretried), None, "acks=0 waits");
     world.end_stall();
     world.pass(100);
     let results = [1, 0, 1].map(|nth| send(&mut world, 0, 8, nth));
     assert_eq!(
         results,
-        [Err(ErrorCode::OutOfOrderSequenceNumber), Ok(4), Ok(5)].map(Some)
+        [Err(ErrorCode::OutOfOrderSequenceNumber), Ok(5), Ok(6)].map(Some)
     );
 }
