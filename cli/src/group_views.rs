@@ -219,8 +219,12 @@ pub(crate) fn describe(names: Vec<String>, cx: &Context) -> Result {
         cx.out.section(&offset_table(group))?;
         let unread = |it: &&Progress| it.offset.is_none() && Some(0) < it.max_lag;
         if let unread @ 1.. = group.offsets.iter().filter(unread).count() {
+            let setting = match it.group_type.eq_ignore_ascii_case("share") {
+                true => "share.auto.offset.reset",
+                false => "auto.offset.reset",
+            };
             cx.out.line(format!(
-                "The group has no offset in {} with records, so auto.offset.reset decides its lag.",
+                "The group has no offset in {} with records, so {setting} decides its lag.",
                 count(unread, "partition")
             ))?;
         }
