@@ -16,9 +16,9 @@ from ..nodes import Node
 from .results import OPERATOR_SECONDS, Findings
 from .topics import MIB
 
-# The terms of the formula in docs/memory.md that this load has: the process, two threads with
-# sockets, two oversized requests and eight connections of other nodes.
-FIXED_BYTES = (32 + 2 * 9 + 2 * 2 + 8) * MIB
+# The main terms of the formula in docs/memory.md for this load: the process, two threads with
+# sockets, two oversized requests, eight connections of other nodes and two replica fetchers.
+FIXED_BYTES = (32 + 2 * 9 + 2 * 2 + 8 * 3 + 2 * 8) * MIB
 BYTES_PER_UNIT = {
     "ottla_memory_pool_limit_bytes": 1, 'ottla_memory_pool_used_bytes{pool="indexes"}': 1,
     "ottla_replicas": 32 << 10, "ottla_connections": 48 << 10, "ottla_fetch_session_partitions": 512,
