@@ -1,6 +1,8 @@
-"""The share coordinator's log and dead letters (KIP-1191) on a cluster, with librdkafka's share consumer."""
+"""The share coordinator's log, last attempts and dead letters (KIP-1191) on a cluster."""
 
+import itertools
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -69,3 +71,37 @@ def test_rejected_and_exhausted_records_become_dead_letters(cluster: Cluster) ->
         assert (letter.key, letter.value) == (str(offset).encode(), f"{index}:{offset}".encode() * 20)
         missing.remove((index, offset))
     cluster.drain(cluster.write(3))
+
+
+def test_poison_record_does_not_exhaust_the_records_of_other_leaders(cluster: Cluster) -> None:
+    cluster.configure_group({"share.delivery.count.limit": "2"})
+    cluster.drain(cluster.write(1))
+    places = cluster.write(1)
+    leaders = [cluster.leader(TOPIC, index).address for index in range(PARTITIONS)]
+    assert len(set(leaders)) == PARTITIONS
+
+    def crash(member: str, least: int) -> set[Place]:
+        """Fetches from all leaders at once, like Java's client, and disconnects when it has `least` records."""
+        held: set[Place] = set()
+        epochs = itertools.count()
+        with ExitStack() as stack:
+            links = [stack.enter_context(Connection(address)) for address in leaders]
+            topic_id = links[0].topic(TOPIC).topic_id
+
+            def fetch() -> bool:
+                epoch = next(epochs)
+                for index, raw in enumerate(links):
+                    topic = {"topic_id": topic_id, "partitions": [{"partition_index": index, "acknowledgement_batches": []}]}
+                    raw.send("ShareFetch", 1, group_id=GROUP, member_id=member, share_session_epoch=epoch, max_wait_ms=500,
+                             min_bytes=1, max_bytes=1 << 20, max_records=1, batch_size=1, topics=[topic], forgotten_topics_data=[])
+                for index, raw in enumerate(links):
+                    held.update((index, it.first_offset) for it in raw.receive().responses[0].partitions[0].acquired_records)
+                return least <= len(held)
+
+            wait_until(fetch, "the records", SECONDS)
+        return held
+
+    assert crash("first", PARTITIONS) == places
+    poison = crash("second", 1)
+    assert len(poison) == 1
+    cluster.drain(places - poison)

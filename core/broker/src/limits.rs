@@ -180,6 +180,13 @@ pub const SHARE_READ_GRACE_MS: i64 = 500;
 /// acknowledgement may be queued behind it. Without any wait, the member would fetch in a loop.
 pub const SHARE_LAST_ATTEMPT_WAIT_MS: i64 = 20;
 
+/// The mean time from one broker's window for last attempts to the next broker's. librdkafka visits
+/// each of three idle leaders once in a window of the mean length.
+pub const SHARE_WINDOW_INTERVAL_MS: i64 = 2_000;
+
+/// The time between two windows, which covers clock skew and a round trip. No window is shorter.
+pub const SHARE_WINDOW_GAP_MS: i64 = 500;
+
 /// How often a share partition with records in flight checks whether they have been deleted.
 pub const SHARE_LOG_START_MS: i64 = 1_000;
 

@@ -17,6 +17,8 @@ pub struct Settings {
     pub max_in_flight: u32,
     /// `share.renew.acknowledge.enable`.
     pub allows_renewal: bool,
+    /// Whether acquisition passes over last attempts, except those that follow an explicit release.
+    pub defers_last_attempts: bool,
     /// Whether rejected and exhausted records go to a dead-letter topic (KIP-1191).
     pub has_dead_letters: bool,
 }

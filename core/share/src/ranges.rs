@@ -38,6 +38,8 @@ pub(crate) enum Persistence {
 pub(crate) struct Delivery {
     pub state: State,
     pub count: i16,
+    /// Whether it is available because a member has explicitly released it. This is not persisted.
+    pub is_released: bool,
     /// The number of records in the first delivery. Later deliveries shrink from this size.
     pub first_size: u32,
     /// Whether a member has closed its session during the last attempt. This is not persisted.
@@ -50,6 +52,7 @@ impl Delivery {
     pub const NEW: Delivery = Delivery {
         state: State::Available,
         count: 0,
+        is_released: false,
         first_size: 0,
         was_excused: false,
         persistence: Persistence::Committed,
@@ -72,6 +75,7 @@ impl Delivery {
     /// Makes a transition that must be persisted.
     pub fn change(&mut self, state: State) {
         self.state = state;
+        self.is_released = false;
         self.persistence = Persistence::Unwritten;
         if self.state != State::Available {
             (self.first_size, self.was_excused) = (0, false);

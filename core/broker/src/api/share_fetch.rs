@@ -93,8 +93,9 @@ fn begin(
                 Err(code) => drop(errors.insert(id, Err(code.into()))),
             }
         }
+        let window_end = context.shares.window_end(now, &context.image, &wanted);
         let fetch = pending.fetch.insert(Fetch::new(session, limits, wanted));
-        fetch.results = errors;
+        (fetch.results, fetch.window_end) = (errors, window_end);
     }
     // A partition without batches is only being added to the session.
     let (batches, added): (WireAcknowledgements<'_>, WireAcknowledgements<'_>) =

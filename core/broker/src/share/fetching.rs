@@ -69,6 +69,13 @@ impl Shares {
                 }
                 let can_wait = request.until.is_some() && fetch.failed < fetch.registered.len();
                 if can_wait && !fetch.has_records() {
+                    // Only a new fetch can use the next window.
+                    let soon = Some(now.after_ms(limits::SHARE_WINDOW_GAP_MS));
+                    let mut registered = fetch.registered.iter().map(|it| self.table.get(*it));
+                    if soon < request.until && registered.any(|it| it.defers(fetch)) {
+                        request.until = soon;
+                        self.deadlines.set(number, soon);
+                    }
                     return;
                 }
             } else {
@@ -120,7 +127,7 @@ impl Shares {
         }
         let failure = hosted.failure.take();
         let mut next = 0;
-        while (failure.is_some() || hosted.next_read(1).is_some())
+        while (failure.is_some() || hosted.is_readable())
             && let Some(&number) = hosted.fetches.range(next..).next()
         {
             next = number + 1;
@@ -161,7 +168,9 @@ impl Shares {
                 && !fetch.results.contains_key(&hosted.id)
                 && (1..=fetch.limits.max_bytes).contains(&range.records.len())
         };
-        hosted.next_read(1)?;
+        if !hosted.is_readable() {
+            return None;
+        }
         let mut numbers = hosted.fetches.iter().copied();
         numbers.find(|it| self.requests[it].fetch.as_ref().is_some_and(can_take))
     }
@@ -231,7 +240,8 @@ impl Shares {
 
 /// Starts a read of a share partition for a fetch, if it may find records. Returns whether it did.
 fn try_read(hosted: &mut Hosted, number: u64, fetch: &mut Fetch, outbox: &mut Outbox) -> bool {
-    let Some(offsets) = hosted.next_read(fetch.limits.max_records) else {
+    let settings = fetch.settings(hosted.settings.partition);
+    let Some(offsets) = hosted.next_read(fetch.limits.max_records, &settings) else {
         return false;
     };
     if fetch.limits.is_exhausted() || fetch.results.contains_key(&hosted.id) {
@@ -295,7 +305,8 @@ fn acquire(
         mode: fetch.limits.mode,
     };
     let switch = hosted.switch;
-    let settings = hosted.settings.partition;
+    fetch.window_end.take_if(|end| *end <= now);
+    let settings = fetch.settings(hosted.settings.partition);
     let partition = hosted.partition_mut()?;
     // Records that were released during the read must not add to the excess over the limit.
     let needed = partition.next_read(demand.max_records, &settings);

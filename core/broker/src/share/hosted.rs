@@ -24,11 +24,11 @@ use ottla_coordinator::share::{Operation, Request, Response, SharePartitionKey};
 use ottla_machine::{LeaderEpoch, Now, Offset, Switch, Ticket, Time, plant, quoted};
 use ottla_protocol::ErrorCode;
 use ottla_shard::{Answer, Isolation, PartitionId, Query, ShardCommand, Source};
-use ottla_share::{Acknowledgement, Lock, SharePartition, WriteNumber};
+use ottla_share::{Acknowledgement, Lock, Settings, SharePartition, WriteNumber};
 
 use super::failure::{Failure, not_acquired, rejection, shard_failure};
 use super::outbox::{Handle, Outbox};
-use super::request::ShortRead;
+use super::request::{Fetch, ShortRead};
 use super::settings::{GroupSettings, OffsetReset};
 use super::stored;
 use crate::limits;
@@ -175,8 +175,20 @@ impl Hosted {
         matches!(self.stage, Stage::Unloaded)
     }
 
+    /// Whether a read can start and may find records for some fetch.
+    pub fn is_readable(&self) -> bool {
+        self.next_read(1, &self.settings.partition).is_some()
+    }
+
+    /// Whether it has records that a fetch cannot acquire because it is outside the window.
+    pub fn defers(&self, fetch: &Fetch) -> bool {
+        let settings = fetch.settings(self.settings.partition);
+        self.partition()
+            .is_some_and(|it| it.has_deferred(&settings))
+    }
+
     /// The offsets to read for a fetch, if a read can start and may find records.
-    pub fn next_read(&self, max_records: u32) -> Option<Range<Offset>> {
+    pub fn next_read(&self, max_records: u32, settings: &Settings) -> Option<Range<Offset>> {
         let Stage::Active(active) = &self.stage else {
             return None;
         };
@@ -184,7 +196,7 @@ impl Hosted {
         if self.reading.is_some() || may_be_stale || !active.is_initialized {
             return None;
         }
-        let offsets = (active.partition).next_read(max_records, &self.settings.partition)?;
+        let offsets = active.partition.next_read(max_records, settings)?;
         (self.visible_end.is_none_or(|end| offsets.start < end)).then_some(offsets)
     }
 

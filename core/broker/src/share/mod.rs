@@ -11,6 +11,7 @@
 //! | `request` | A request in progress. |
 //! | `fetching` | Matches waiting fetches with share partitions. |
 //! | `attempts` | Decides whether an unacknowledged delivery counts. |
+//! | `windows` | Keeps the last attempts of different leaders apart. |
 //!
 //! The inputs are validated requests, shard replies, results of the share coordinator, and images.
 //! The outputs are queued in the [`Outbox`], and `api/share_progress.rs` delivers them.
@@ -33,6 +34,7 @@ mod sessions;
 mod settings;
 mod stored;
 mod table;
+mod windows;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -103,6 +105,11 @@ impl Shares {
     /// The lock duration of a group.
     pub fn lock_duration_ms(&self, image: &Image, group: &str) -> i32 {
         settings::lock_duration_ms(image.group_config(group, &self.statics))
+    }
+
+    /// The end of the window for last attempts, if a fetch of `wanted` arrives within one.
+    pub fn window_end(&self, now: Now, image: &Image, wanted: &[PartitionId]) -> Option<Time> {
+        windows::end(now, image, self.node, wanted)
     }
 
     /// Starts a request, with the valid acknowledgements of the partitions that it may read.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_machine::{Offset, Parts, Time};
 use ottla_shard::{CacheAllowance, PartitionId};
-use ottla_share::{AcquireMode, Acquired};
+use ottla_share::{AcquireMode, Acquired, Settings};
 
 use super::failure::Failure;
 use super::sessions::{Member, SessionId};
@@ -97,6 +97,8 @@ pub(super) struct ShortRead {
 pub(crate) struct Fetch {
     /// The result of each partition that has records or an error.
     pub results: BTreeMap<PartitionId, Result<Delivery, Failure>>,
+    /// The end of the window for last attempts, or `None` outside it.
+    pub window_end: Option<Time>,
     pub(super) session: SessionId,
     pub(super) limits: FetchLimits,
     pub(super) allowance: CacheAllowance,
@@ -125,6 +127,7 @@ impl Fetch {
     pub fn new(session: SessionId, limits: FetchLimits, wanted: Vec<PartitionId>) -> Fetch {
         Fetch {
             results: BTreeMap::new(),
+            window_end: None,
             session,
             limits,
             allowance: CacheAllowance(CONSUMER_CACHED_BYTES.most()),
@@ -138,6 +141,14 @@ impl Fetch {
             is_overdue: false,
             skips: 0,
             reads_since: None,
+        }
+    }
+
+    /// A group's settings as they apply to this fetch.
+    pub(super) fn settings(&self, group: Settings) -> Settings {
+        Settings {
+            defers_last_attempts: self.window_end.is_none(),
+            ..group
         }
     }
 

@@ -38,6 +38,7 @@ impl GroupSettings {
                 delivery_limit: delivery_limit.try_into().unwrap_or(i16::MAX),
                 max_in_flight: max_in_flight.try_into().unwrap_or(u32::MAX),
                 allows_renewal: config.is("share.renew.acknowledge.enable"),
+                defers_last_attempts: false,
                 has_dead_letters: !text("errors.deadletterqueue.topic.name").is_empty()
                     && DEAD_LETTER_VERSION <= image.feature(SHARE_VERSION),
             },

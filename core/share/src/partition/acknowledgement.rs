@@ -28,7 +28,10 @@ impl SharePartition {
             self.ranges.update(offsets.clone(), |it| match kind {
                 AcknowledgeType::Gap => it.change(State::Archived),
                 AcknowledgeType::Accept => it.change(State::Acknowledged),
-                AcknowledgeType::Release => release(it, settings),
+                AcknowledgeType::Release => {
+                    release(it, settings);
+                    it.is_released = it.state == State::Available;
+                }
                 AcknowledgeType::Reject => it.change(failed(Cause::Rejected, settings)),
                 AcknowledgeType::Renew => {
                     if let State::Acquired(Lock { until, .. }) = &mut it.state {

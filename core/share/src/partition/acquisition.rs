@@ -62,8 +62,17 @@ impl SharePartition {
 
     /// Whether [`SharePartition::acquire`] would start a record's last attempt.
     pub fn is_last_attempt_next(&self, read: Range<Offset>, settings: &Settings) -> bool {
-        let first = self.ranges.within(read).find(|(_, it)| it.is_acquirable());
+        let first = self
+            .ranges
+            .within(read)
+            .find(|(_, it)| is_offered(it, settings));
         first.is_some_and(|(_, it)| has_one_attempt_left(it, settings))
+    }
+
+    /// Whether [`Settings::defers_last_attempts`] applies to an available record.
+    pub fn has_deferred(&self, settings: &Settings) -> bool {
+        let waits = |it: &Delivery| it.state == State::Available && is_deferred(it, settings);
+        0 < self.ranges.counts().available && self.ranges.iter().any(|(_, it)| waits(it))
     }
 
     /// Locks records for a member. `read` has the offsets of the complete batches that were read
@@ -85,7 +94,7 @@ impl SharePartition {
                     until,
                     is_last_attempt: has_one_attempt_left(it, settings),
                 });
-                it.count = acquired.delivery_count;
+                (it.count, it.is_released) = (acquired.delivery_count, false);
                 if it.first_size == 0 {
                     it.first_size = u32::try_from(total).unwrap_or(u32::MAX);
                 }
@@ -113,7 +122,7 @@ impl SharePartition {
         let known =
             (0 < self.ranges.counts().available).then(|| self.ranges.within(offsets.clone()));
         for (part, delivery) in known.into_iter().flatten() {
-            let is_acquirable = delivery.is_acquirable();
+            let is_acquirable = is_offered(delivery, settings);
             plant!(self.switch, "share-locked-records-acquired-again" => let is_acquirable = is_acquirable || matches!(delivery.state, State::Acquired(_)));
             if !is_acquirable {
                 continue;
@@ -161,6 +170,16 @@ fn push(chosen: &mut Vec<Acquired>, first: Offset, size: i64, count: i16) {
             delivery_count,
         }),
     }
+}
+
+fn is_offered(delivery: &Delivery, settings: &Settings) -> bool {
+    delivery.is_acquirable() && !is_deferred(delivery, settings)
+}
+
+fn is_deferred(delivery: &Delivery, settings: &Settings) -> bool {
+    settings.defers_last_attempts
+        && !delivery.is_released
+        && has_one_attempt_left(delivery, settings)
 }
 
 fn has_one_attempt_left(delivery: &Delivery, settings: &Settings) -> bool {

@@ -162,3 +162,29 @@ fn extreme_stored_state_is_rejected_or_served() {
     let acquired = acquire(&mut exhausted, (500, AcquireMode::BatchOptimized), 64);
     assert_eq!(acquired, [(0, 1, i16::MAX)]);
 }
+
+#[test]
+fn only_last_attempts_after_an_unacknowledged_delivery_are_deferred() {
+    let inside = Settings {
+        delivery_limit: 2,
+        ..SETTINGS
+    };
+    let outside = Settings {
+        defers_last_attempts: true,
+        ..inside
+    };
+    for (kind, next) in [
+        (AcknowledgeType::Release, 1..2),
+        (AcknowledgeType::Accept, 2..12),
+    ] {
+        let mut partition = empty();
+        acquire(&mut partition, (2, AcquireMode::RecordLimit), 2);
+        acknowledge(&mut partition, 1, 2, kind);
+        partition.release_member("m", &inside);
+        partition.take_write().expect("a write");
+        partition.on_committed();
+        assert!(partition.has_deferred(&outside));
+        assert_eq!(partition.next_read(10, &outside), Some(offsets(next)));
+        assert_eq!(partition.next_read(10, &inside), Some(offsets(0..1)));
+    }
+}

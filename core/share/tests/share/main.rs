@@ -13,6 +13,7 @@ const SETTINGS: Settings = Settings {
     delivery_limit: 5,
     max_in_flight: 100,
     allows_renewal: true,
+    defers_last_attempts: false,
     has_dead_letters: false,
 };
 
