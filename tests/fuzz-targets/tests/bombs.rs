@@ -147,7 +147,6 @@ fn validate(batch: Bytes, config: LogConfig) -> Result<(), RejectionKind> {
     let job = LogJob::Validate {
         config: Arc::new(config),
         now: WallMs(0),
-        pins: batch.len(),
         records: batch,
         origin: Origin::Client {
             transactional: false,
