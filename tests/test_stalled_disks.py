@@ -7,6 +7,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection
+from itertools import accumulate
 from pathlib import Path
 
 import pytest
@@ -213,3 +214,17 @@ def test_consumer_leaves_a_leader_whose_reads_hang(tmp_path: Path) -> None:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         with held(node, "pread64", f"--trace-path={segment}"):
             read_until(cluster.servers, index, b"last")
+
+
+def test_backlog_of_slow_syncs_runs_in_parallel(own) -> None:
+    node = own(kind=Ottla).start()
+    # Without syncfs, every file system syncs each file.
+    faults = ["--inject=fsync,fdatasync:delay_enter=20ms", "--inject=syncfs:error=ENOSYS"]
+    with node.connect(60) as raw:
+        raw.create("t", 64)
+        with traced(node, "-f", "-p", str(node.pid), f"--trace={SYNCS}", *faults) as trace:
+            batches = [{"index": index, "records": batch([b"record"])} for index in range(64)]
+            response = raw.ask("Produce", 9, acks=-1, timeout_ms=60_000, topic_data=[{"name": "t", "partition_data": batches}])
+    assert not any(it.error_code for it in response.responses[0].partition_responses)
+    in_progress = accumulate(("<unfinished" in it) - ("resumed>" in it) for it in trace.read_text().splitlines())
+    assert max(in_progress) >= 4

@@ -3,30 +3,38 @@
 //!
 //! - Order: a lane makes calls in the order in which they were submitted, except that syncs pass
 //!   allocations. Evenly loaded files all need space at the same time.
-//! - Combined syncs: queued syncs are combined when [`SyncCombiner`] allows it.
+//! - Combined syncs: queued syncs are combined when [`SyncCombiner`] allows it. Otherwise
+//!   temporary threads share a backlog, which then completes in any order. A failover queues
+//!   several syncs per partition, and every acknowledgement waits behind them.
 //! - Exit: a closed lane discards its queue. Another machine may own the directory by then.
 
 use std::collections::VecDeque;
-use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
+use std::{io, iter};
 
 use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall};
 
-use crate::descriptors::{DescriptorWait, PAUSE};
+use crate::descriptors::{DescriptorWait, PAUSE, held_files};
 use crate::error_log::CallError;
 use crate::files::Threads;
 use crate::log_dir::LogDir;
 use crate::notifier::{Notifier, locked};
-use crate::perform::{CallTarget, perform, plain};
+use crate::perform::{CallTarget, perform};
 use crate::sync_combiner::SyncCombiner;
 
 /// The maximum number of syncs that are combined.
 const MAX_COMBINED_SYNCS: usize = 1024;
+
+/// The most threads that share a backlog of syncs.
+const MAX_SYNC_THREADS: usize = 16;
+
+/// The syncs that justify starting one of them.
+const SYNCS_PER_THREAD: usize = 4;
 
 /// A call and the descriptor that it operates on.
 #[derive(Debug)]
@@ -257,61 +265,82 @@ impl Lane {
     }
 
     fn make(&mut self, order: Submission) {
-        let Submission { id, call, file, .. } = order;
-        let place = CallTarget {
-            file: file.as_deref(),
-            root: &self.root,
-            other: &self.root,
-        };
-        if let FileCall::Openat { again, .. } = call {
+        if let FileCall::Openat { again, .. } = order.call {
             // A reopen must not fail, because the machine considers the file open.
             while !self.descriptor_wait.wait_for_file(&self.root) && again {
                 thread::sleep(PAUSE);
             }
         }
-        let is_close = matches!(call, FileCall::CloseFile { .. });
-        let (done, opened, call_error) = perform(call, place);
-        if let Some(file) = file.as_ref().filter(|_| is_close) {
-            wait_for_other_users(file);
-        }
-        // Drop the descriptor before reporting completion, since this may be what closes it.
-        drop(file);
-        let made = Completion {
-            id,
-            done,
-            opened,
-            call_error,
-        };
-        self.completions.put([made]);
+        self.completions.put([complete(order, &self.root)]);
     }
 
     fn sync(&mut self, orders: Vec<Submission>) {
-        let made = |id, done, call_error| Completion {
-            id,
-            done,
-            opened: None,
-            call_error,
-        };
         if self.sync_combiner.whole(orders.len()) {
-            let all = orders
-                .into_iter()
-                .filter(Submission::claim)
-                .map(|order| made(order.id, CallDone::Plain(Ok(())), None));
+            let all = orders.into_iter().filter(Submission::claim);
+            let all = all.map(|order| Completion {
+                id: order.id,
+                done: CallDone::Plain(Ok(())),
+                opened: None,
+                call_error: None,
+            });
             // Descriptors must not be closed under the lock of the completions.
             self.completions.put(all.collect::<Vec<_>>());
             return;
         }
-        for Submission { id, call, file, .. } in orders.into_iter().filter(Submission::claim) {
-            let Some(file) = file else {
-                self.make(Submission::new(id, call, file));
-                continue;
-            };
-            let done = plain(self.sync_combiner.one(&file));
-            let call_error = CallError::of(&done, (&*file, None));
-            // As in `make`.
-            drop(file);
-            self.completions.put([made(id, done, call_error)]);
-        }
+        let threads = sync_threads(orders.len());
+        let orders = Mutex::new(orders.into_iter().filter(Submission::claim));
+        let next = || locked(&orders).next();
+        let (root, completions) = (&*self.root, &*self.completions);
+        let help = || iter::from_fn(next).for_each(|it| completions.put([complete(it, root)]));
+        thread::scope(|scope| {
+            for _ in 1..threads {
+                let name = thread::current().name().unwrap_or_default().to_owned();
+                let builder = thread::Builder::new().name(name);
+                if builder.spawn_scoped(scope, help).is_err() {
+                    // The threads that have started make all the syncs.
+                    break;
+                }
+            }
+            for order in iter::from_fn(next) {
+                let (began, is_file) = (Instant::now(), order.file.is_some());
+                let made = complete(order, root);
+                if is_file {
+                    self.sync_combiner.on_file_synced(began.elapsed());
+                }
+                completions.put([made]);
+            }
+        });
+    }
+}
+
+/// The number of threads for a backlog of syncs, including the lane's own.
+fn sync_threads(syncs: usize) -> usize {
+    match syncs / SYNCS_PER_THREAD {
+        0 | 1 => 1,
+        // A directory's sync needs a descriptor, and a low limit leaves few of them.
+        threads => threads.min(MAX_SYNC_THREADS).min(held_files() / 32),
+    }
+}
+
+/// Makes a call. Its descriptor is dropped before the completion is reported, since that may be
+/// what closes it.
+fn complete(order: Submission, root: &LogDir) -> Completion {
+    let Submission { id, call, file, .. } = order;
+    let place = CallTarget {
+        file: file.as_deref(),
+        root,
+        other: root,
+    };
+    let is_close = matches!(call, FileCall::CloseFile { .. });
+    let (done, opened, call_error) = perform(call, place);
+    if let Some(file) = file.as_ref().filter(|_| is_close) {
+        wait_for_other_users(file);
+    }
+    Completion {
+        id,
+        done,
+        opened,
+        call_error,
     }
 }
 
@@ -327,7 +356,7 @@ mod tests {
     use crate::log_dir::LogDir;
 
     #[test]
-    fn queued_syncs_all_complete_in_order() {
+    fn queued_syncs_all_complete_once() {
         let directory = tempfile::tempdir().expect("a directory");
         let root = std::fs::File::open(directory.path()).expect("it opens");
         let root = Arc::new(LogDir::new(root.into()));
@@ -360,6 +389,7 @@ mod tests {
             lane.sync(orders.collect());
             let mut made = Vec::new();
             completions.take(&mut made);
+            made.sort_by_key(|it| it.id.0);
             let completed: Vec<CallId> = made.iter().map(|it| it.id).collect();
             assert_eq!(completed, (0..count).map(CallId).collect::<Vec<_>>());
             assert!(made.iter().all(|it| it.done == CallDone::Plain(Ok(()))));

@@ -18,7 +18,6 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use rustix::fs::{self, OFlags};
-use rustix::io::Errno as Os;
 
 use crate::log_dir::LogDir;
 use crate::system;
@@ -83,12 +82,9 @@ impl SyncCombiner {
         !root.has_failed_sync.load(Ordering::SeqCst)
     }
 
-    /// Syncs one file and records the latency.
-    pub(crate) fn one(&mut self, file: &OwnedFd) -> Result<(), Os> {
-        let began = Instant::now();
-        let done = system::sync_file(file);
-        update_average(&mut self.individual, began.elapsed());
-        done
+    /// Records the latency of one file's sync.
+    pub(crate) fn on_file_synced(&mut self, latency: Duration) {
+        update_average(&mut self.individual, latency);
     }
 }
 
