@@ -27,6 +27,7 @@ RETRIABLE = (3, 5, 6, 7, 19, 20, 78)
 EARLIEST, LATEST = -2, -1
 BACKOFF_SECONDS = 0.2
 FETCH_VERSION = 6
+FETCHED_BATCHES = 30_000
 
 
 @dataclass(slots=True)
@@ -110,10 +111,9 @@ class Consumer(Client):
         if unknown := [partition for partition in partitions if partition not in self.positions]:
             self.positions.update(self.list_offsets(connection, unknown, EARLIEST))
         wanted = {partition: offset for partition in partitions if (offset := self.positions.get(partition)) is not None}
-        # A full response omits the last partitions, so each gets its turn at the front.
-        order = self.shared.random.sample(list(wanted), len(wanted))
-        share = max(4 * MIB // len(partitions), 32 << 10)
-        entries = [{"partition": it, "fetch_offset": wanted[it], "log_start_offset": -1, "partition_max_bytes": share} for it in order]
+        # Every partition fits in a response, and verifying it is too brief to look like a stall.
+        share = min(4 * MIB, FETCHED_BATCHES * self.ledger.batches.size) // len(partitions)
+        entries = [{"partition": it, "fetch_offset": wanted[it], "log_start_offset": -1, "partition_max_bytes": share} for it in wanted]
         connection.send_bytes(wire.request_frame(
             "Fetch", FETCH_VERSION, replica_id=-1, max_wait_ms=500, min_bytes=MIB, max_bytes=16 * MIB, isolation_level=0,
             topics=[{"topic": self.topic.name, "partitions": entries}]))
