@@ -118,7 +118,10 @@ class Consumer(Client):
             "Fetch", FETCH_VERSION, replica_id=-1, max_wait_ms=500, min_bytes=MIB, max_bytes=16 * MIB, isolation_level=0,
             topics=[{"topic": self.topic.name, "partitions": entries}]))
         _, response = wire.response("Fetch", FETCH_VERSION, self.receive(connection))
-        if not sum(self.accept(it, wanted[it.partition_index]) for topic in response.responses for it in topic.partitions):
+        # Queueing behind the producers for each partition would take long enough to look like a stall.
+        with self.ledger.lock:
+            served = sum(self.accept(it, wanted[it.partition_index]) for topic in response.responses for it in topic.partitions)
+        if not served:
             self.shared.stopped.wait(BACKOFF_SECONDS)
 
     def accept(self, result: Any, position: int) -> bool:

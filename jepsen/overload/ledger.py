@@ -21,7 +21,7 @@ class Ledger:
     def __init__(self, topic: Topic, batches: Batches, findings: Findings) -> None:
         self.topic, self.batches, self.findings = topic, batches, findings
         self.traffic = Traffic()
-        self.lock = threading.Lock()
+        self.lock = threading.RLock()
         # Zero stands for an offset that no client has seen.
         self.serials = [array("I") for _ in range(topic.partitions)]
         self.last_progress = {kind: [findings.clock()] * topic.partitions for kind in (ACKNOWLEDGED, SERVED)}
