@@ -150,7 +150,8 @@ def test_stalled_directory_leaves_request_memory_for_the_other(own, tmp_path: Pa
         stack.enter_context(held(node, WRITES, f"--trace-path={segment}"))
         records = batch([bytes(50_000)])
         for _ in range(150):
-            stack.enter_context(node.connect()).produce("t", records, acks=0)
+            stack.enter_context(node.connect()).send("Produce", 9, acks=1, timeout_ms=60_000, topic_data=[
+                {"name": "t", "partition_data": [{"index": 0, "records": records}]}])
         assert not any(raw.produce("t", records, 1, acks=1).error_code for _ in range(10))
 
 
