@@ -4,8 +4,8 @@
 //! - Order: a lane makes calls in the order in which they were submitted, except that syncs pass
 //!   allocations. Evenly loaded files all need space at the same time.
 //! - Combined syncs: queued syncs are combined when [`SyncCombiner`] allows it. Otherwise
-//!   temporary threads share a backlog, which then completes in any order. A failover queues
-//!   several syncs per partition, and every acknowledgement waits behind them.
+//!   temporary threads share a backlog, which then completes in any order. A machine can queue
+//!   thousands at once, and every later sync waits behind them.
 //! - Exit: a closed lane discards its queue. Another machine may own the directory by then.
 
 use std::collections::VecDeque;

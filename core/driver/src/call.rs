@@ -51,10 +51,10 @@ pub enum Lane {
     /// Like [`Lane::Inline`], for writes to the page cache.
     Write,
     /// The log directory's flush lane, for calls on the path to durability. Calls run in order,
-    /// except that a sync may pass a `Fallocate`.
+    /// except that a sync may pass a `Fallocate` or another sync.
     Flush,
     /// The log directory's bulk lane, for potentially slow calls that must not delay a flush. Calls
-    /// run in order, except that a `Pread` that would not block may run ahead.
+    /// run in the same order, and a `Pread` that would not block may run ahead.
     Bulk,
 }
 
