@@ -31,10 +31,12 @@ SETTINGS = {
     # With the default, a follower would copy only two large batches per fetch.
     "replica.fetch.max.bytes": str(8 * MIB),
     # Small pools keep the memory bound tight.
-    "queued.max.response.bytes": str(16 * MIB), "log.cleaner.dedupe.buffer.size": str(8 * MIB), "num.network.threads": "1",
+    "log.cleaner.dedupe.buffer.size": str(8 * MIB), "num.network.threads": "1",
     "log.retention.check.interval.ms": "1000", "log.cleaner.backoff.ms": "1000",
     "leader.imbalance.check.interval.seconds": "10",
 }
+# Earlier releases lack this setting. They reject an unknown flag, but ignore such a variable.
+ENVIRONMENT = {"KAFKA_QUEUED_MAX_RESPONSE_BYTES": str(16 * MIB)}
 # The faults repeat at about this interval. A shorter run has one cycle.
 CYCLE_SECONDS = 240
 USUAL_SYNC_DELAY_MS, SLOW_SYNC_DELAY_MS = 1, 20
@@ -51,6 +53,7 @@ class Soak:
         self.syncs = {node_id: SlowSyncs(run.directory, node_id) for node_id in run.nodes.by_id}
         for node_id, node in run.nodes.by_id.items():
             node.broker.wrapper = [*node.broker.wrapper, *self.syncs[node_id].wrapper]
+            node.broker.environment = node.broker.environment | ENVIRONMENT
         self.stopped = threading.Event()
 
     def perform(self) -> Appendix:
