@@ -2,8 +2,8 @@
 PREFIX ?= /usr/local
 DESTDIR ?=
 CARGO ?= cargo
-# What cargo builds: small and optimised, or `dev`, which is faster to build.
-PROFILE ?= wheel
+# The Cargo profile: `release`, `prebuilt` or `dev`.
+PROFILE ?= release
 # More for cargo to build with it, so that what they share is built once: `--package NAME`.
 ALSO ?=
 # Where `make dotnet` writes the NuGet package.
@@ -31,5 +31,5 @@ install: all
 # The library depends on no packages, so a local --source keeps the build offline.
 dotnet: all
 	install -d $(NUGET)
-	dotnet pack dotnet/Ottla --disable-build-servers --source $(abspath $(NUGET)) --output $(NUGET) \
+	dotnet pack bindings/dotnet/Ottla --disable-build-servers --source $(abspath $(NUGET)) --output $(NUGET) \
 		--artifacts-path $(abspath $(TARGET))/dotnet -p:Version=$(VERSION) -p:NativeLibrary=$(abspath $(TARGET))/libottla_c.so

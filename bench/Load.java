@@ -1,4 +1,4 @@
-// The load generator of `scripts/figures --partitions`: Apache Kafka's unmodified producer and
+// The load generator of `bench/run --partitions`: Apache Kafka's unmodified producer and
 // consumer in one JVM, which stays warm between runs.
 //
 // In: one JSON command per line on standard input. Each has "command", "servers", "topic" and

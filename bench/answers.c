@@ -1,4 +1,4 @@
-// A minimal epoll server that only responds to requests. `scripts/figures` measures it as the
+// A minimal epoll server that only responds to requests. `bench/run` measures it as the
 // baseline for the broker.
 //
 // Usage: answers [FILE [PORT...]]

@@ -61,7 +61,7 @@ def build() -> None:
     run("npm", "install", "--prefix", BUILT, "--no-audit", "--no-fund", "--loglevel=error", *NODE_RIVALS)
     # With the server, cargo reuses what it has built for the other packages.
     run("make", "all", "ALSO=--package ottla-server --lib")
-    library = TARGET / "wheel" / "libottla_c.a"
+    library = TARGET / "release" / "libottla_c.a"
     run("cc", "-O2", "-pthread", "-Iinclude", PROGRAMS / "ottla.c", library, "-lm", "-o", BUILT / "ottla")
     folder = run("pkg-config", "--variable=libdir", "rdkafka").strip()
     flags = run("pkg-config", "--cflags", "--libs", "rdkafka").split()

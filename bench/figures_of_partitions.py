@@ -1,6 +1,6 @@
 """Measures both brokers as shipped, with few and with many partitions, on one node and on three.
 
-In: the options of `scripts/figures --partitions`. Out: one line per run on standard output, and one
+In: the options of `bench/run --partitions`. Out: one line per run on standard output, and one
 JSON object per run appended to the results file. `partitions_report.py` summarizes that file.
 
 The brokers take turns, and each turn has a new topic. Kafka's JVMs stay up for all turns, after a

@@ -1,4 +1,4 @@
-// The least work that a durable broker can do for the load of `scripts/figures --partitions`: no
+// The least work that a durable broker can do for the load of `bench/run --partitions`: no
 // protocol, no checksums, no indexes and no replication. The option `--floor` runs it.
 //
 // Usage: floor DIRECTORY SECONDS PARTITIONS...

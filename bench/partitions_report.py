@@ -1,4 +1,4 @@
-"""Summarizes a results file of `scripts/figures --partitions` as Markdown tables and an SVG chart.
+"""Summarizes a results file of `bench/run --partitions` as Markdown tables and an SVG chart.
 
 In: the file, with one JSON object per run. Out: the tables on standard output, and the chart. A
 value is the median of all runs that have the same broker, cluster size, cell and partition count.

@@ -1,4 +1,4 @@
-// Measures ways to make appends to many files durable, without a broker. `scripts/figures --syncs`
+// Measures ways to make appends to many files durable, without a broker. `bench/run --syncs`
 // runs it.
 //
 // Usage: syncs DIRECTORY SECONDS FILES...

@@ -1,6 +1,6 @@
 """The cluster under test, and the process faults that its nodes can suffer.
 
-tests/launcher.py configures and starts the nodes. This module tracks which of them should be
+tests/support/launcher.py configures and starts the nodes. This module tracks which of them should be
 running, so that it can tell a crash from an injected fault.
 """
 

@@ -1,6 +1,6 @@
 """Clients of others as programs: Apache Kafka's VerifiableProducer and VerifiableConsumer, and kafkajs.
 
-In: what `./test java` and `./test foreign` have put into this checkout. Out: what the programs say, line by line, as operations.
+In: what `./test java` and `./test protocol` have put into this checkout. Out: what the programs say, line by line, as operations.
 """
 
 import importlib.util

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
-const profile = process.argv.includes('--release') ? 'wheel' : 'dev'
+const profile = process.argv.includes('--release') ? 'release' : 'dev'
 const build = ['build', '--locked', '--package', 'ottla-node', '--profile', profile, '--message-format', 'json-render-diagnostics']
 const built = spawnSync('cargo', build, { cwd: root, encoding: 'utf8', maxBuffer: 1 << 30, stdio: ['ignore', 'pipe', 'inherit'] })
 if (built.error?.code === 'ENOENT') {

@@ -6,7 +6,7 @@ const { inspect, types } = require('node:util')
 const { isObject, reject } = require('../arguments.js')
 const { SchemaError } = require('../errors.js')
 
-/** `VALUE_DEPTH` in schemas/formats/src/limits.rs. */
+/** `VALUE_DEPTH` in crates/schemas/src/limits.rs. */
 const MAX_DEPTH = 100
 
 const tagged = (tag, text) => `"\\u0000${tag}${text}"`

@@ -12,7 +12,7 @@ const read = (path) => readFileSync(join(__dirname, path), 'utf8')
 const found = (text, pattern) => Array.from(text.matchAll(pattern), ([, name]) => name.replace(/[._]([a-z])/g, (_, letter) => letter.toUpperCase())).sort()
 
 test('every operation of the Rust client has a typed method', () => {
-  const operations = found(read('../../client/src/admin.rs'), /^ {4}"(\w+)" \w+,$/gm)
+  const operations = found(read('../../crates/client/src/admin.rs'), /^ {4}"(\w+)" \w+,$/gm)
   const methods = Object.getOwnPropertyNames(Admin.prototype).filter((name) => !['constructor', 'status', 'close'].includes(name))
   assert.deepEqual(methods.sort(), operations)
   assert.deepEqual(found(read('../client/admin.d.ts'), /^ {2}(\w+)\(\s*request/gm), operations)

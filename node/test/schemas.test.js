@@ -1,4 +1,4 @@
-// Serializers and deserializers in producers and consumers. tests/test_schemas_interop.py compares
+// Serializers and deserializers in producers and consumers. tests/e2e/schemas/test_schemas_interop.py compares
 // them with other libraries.
 
 const assert = require('node:assert/strict')

@@ -1,4 +1,4 @@
-"""The client with a secured embedded broker. tests/test_client_security.py covers each mechanism and failure."""
+"""The client with a secured embedded broker. tests/e2e/client/test_client_security.py covers each mechanism and failure."""
 
 import traceback
 from typing import Any

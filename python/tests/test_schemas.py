@@ -1,4 +1,4 @@
-"""Serializers and deserializers in producers and consumers. tests/test_schemas_interop.py compares them with other libraries."""
+"""Serializers and deserializers in producers and consumers. tests/e2e/schemas/test_schemas_interop.py compares them with other libraries."""
 
 import asyncio
 import contextlib

@@ -20,7 +20,7 @@ from pathlib import Path
 import compatibility
 import jvm
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 BINARY = Path(os.environ.get("OTTLA_BIN", TARGET / "release" / "ottla"))
 APACHE = os.environ.get("OTTLA_TEST_BROKER", "ottla") == "apache"

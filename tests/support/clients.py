@@ -44,7 +44,7 @@ def run(command, stdin=None, seconds=60, ok=True, cwd=None):
 
 
 def kcat(broker, *arguments, stdin=None, seconds=60, ok=True):
-    """kcat's standard output. `./test foreign` installs it; where only a few tests are wanted it may be missing."""
+    """kcat's standard output. `./test protocol` installs it; where only a few tests are wanted it may be missing."""
     if not shutil.which("kcat"):
         pytest.skip("kcat is not installed")
     return run(["kcat", "-b", broker.address, *map(str, arguments)], stdin, seconds, ok).stdout

@@ -14,7 +14,7 @@ import sys
 import urllib.request
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 TABLE = ROOT / "docs" / "compatibility.md"
 CELLS = ROOT / ".cache" / "cells"
 
@@ -34,8 +34,8 @@ The table lists the API versions that each unmodified client used successfully i
 the tests did not see that client use that API, not that it is unsupported. See also
 [Differences from Apache Kafka](differences.md).
 
-This page is generated from the broker's `ottla_client_answers_total` metric. `./test foreign java groups compatibility`
-fails if a listed version no longer succeeds. After that run, `python3 tests/compatibility.py --write` updates the page.
+This page is generated from the broker's `ottla_client_answers_total` metric. `./test protocol java groups compatibility`
+fails if a listed version no longer succeeds. After that run, `python3 tests/support/compatibility.py --write` updates the page.
 
 """
 
@@ -106,7 +106,7 @@ def main():
     cells, versions = seen()
     missing = [client for client in CLIENTS if client not in versions]
     if missing:
-        sys.exit(f"nothing was counted of {', '.join(missing)}: run ./test foreign java groups first")
+        sys.exit(f"nothing was counted of {', '.join(missing)}: run ./test protocol java groups first")
     if "--write" in sys.argv[1:]:
         TABLE.write_text(written(cells, versions))
         return

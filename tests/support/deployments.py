@@ -16,7 +16,7 @@ from brokers import BINARY, ROOT, Broker, clean_environment, free_port
 
 DEPLOY = ROOT / "deploy"
 CHART = DEPLOY / "helm" / "ottla"
-# `./test deploy` installs the tools here.
+# `./test deploy-tools` installs the tools here.
 TOOLS = Path(os.environ.get("OTTLA_DEPLOY_TOOLS", ROOT / ".cache" / "deploy"))
 HELM, COMPOSE = TOOLS / "conda" / "bin" / "helm", TOOLS / "conda" / "bin" / "docker-compose"
 PROMETHEUS, PROMTOOL = TOOLS / "debian" / "usr" / "bin" / "prometheus", TOOLS / "debian" / "usr" / "bin" / "promtool"

@@ -16,7 +16,7 @@ import confluent_kafka
 import brokers
 from wire import Connection
 
-VECTORS = brokers.ROOT / "vectors" / "kafka-4.3.1"
+VECTORS = brokers.ROOT / "tests" / "vectors" / "kafka-4.3.1"
 CONFIG = "kafka.admin.ConfigCommand"
 GROUPS = "consumer.group.ConsumerGroupCommand"
 # Settings of topics that came with Apache Kafka 4.4: one of 4.3.1 does not tell of them.

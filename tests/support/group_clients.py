@@ -42,7 +42,7 @@ class Member:
 
     def command(self):
         options = {"topic": self.topic, "group": self.group, "session_ms": self.session_ms, "beat_ms": self.beat_ms, **self.more}
-        return [sys.executable, brokers.ROOT / "tests" / "member.py", self.name, self.address, json.dumps(options)]
+        return [sys.executable, brokers.ROOT / "tests" / "support" / "member.py", self.name, self.address, json.dumps(options)]
 
     def events(self):
         """Whole lines only: the last may be being written."""

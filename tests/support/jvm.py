@@ -6,7 +6,7 @@ In: what `./test` has put into .cache/. Out: a command line.
 from collections.abc import Sequence
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 SOURCES = ROOT / "tests" / "java"
 JARS = ROOT / ".cache" / "kafka-4.3.1"
 OLDEST_JARS = ROOT / ".cache" / "kafka-3.9.1"

@@ -6,6 +6,7 @@ It runs `make install` for a debug build in a temporary directory.
 
 import ctypes as c
 import json
+import os
 import shutil
 import socket
 import sys
@@ -276,7 +277,7 @@ def main() -> None:
     failed = passed = 0
     with tempfile.TemporaryDirectory() as name, ThreadPoolExecutor(2) as compilers:
         prefix = Path(name)
-        run("make", "-C", ROOT, "install", "PROFILE=dev", "ALSO=--package ottla-server", f"PREFIX={prefix}")
+        run("make", "-C", ROOT, "install", f"PROFILE={os.environ.get('PROFILE', 'dev')}", "ALSO=--package ottla-server", f"PREFIX={prefix}")
         library = Library(prefix / "lib" / "libottla.so.0")
         sources = [EXAMPLES / "start.c", EXAMPLES / "start.cpp", HERE / "client.c", HERE / "steps.cpp", *client_guide.sources(prefix)]
         builds = {source.name: compilers.submit(build, source, prefix) for source in sources}

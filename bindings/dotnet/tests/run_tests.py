@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parents[1] / "bindings" / "c" / "tests"))
+sys.path.insert(0, str(HERE.parents[1] / "c" / "tests"))
 sys.dont_write_bytecode = True
 
 import client_guide  # noqa: E402

@@ -1,4 +1,4 @@
-//! A thread that runs one future on a runtime of its own. `io/turmoil` and `io/madsim` replace this
+//! A thread that runs one future on a runtime of its own. `tests/network/turmoil` and `tests/network/madsim` replace this
 //! file, and run the future as a simulated task.
 
 use std::io;

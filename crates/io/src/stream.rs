@@ -1,4 +1,4 @@
-//! The socket calls that need a real kernel. `io/turmoil` and `io/madsim` replace this file with
+//! The socket calls that need a real kernel. `tests/network/turmoil` and `tests/network/madsim` replace this file with
 //! their simulated networks, and test the rest of the driver unchanged.
 
 use std::io::{self, IoSlice};

@@ -1,4 +1,4 @@
-//! What a program can do: call its clients and wait, as with `client/src/link.rs`.
+//! What a program can do: call its clients and wait, as with `crates/client/src/link.rs`.
 //!
 //! A program is a future. It is resumed only at its own timeout, or after the client that it waits
 //! for has reported progress. If a wait succeeds only because it has timed out, the client has lost

@@ -1,4 +1,4 @@
-//! Sends records and runs transactions as `client/src/transaction.rs` does, and tells the oracles
+//! Sends records and runs transactions as `crates/client/src/transaction.rs` does, and tells the oracles
 //! what the application is told.
 
 use ottla_client_core::{Batch, Error, ErrorKind, GroupOffsets, Outcome, Outgoing, Recovery};

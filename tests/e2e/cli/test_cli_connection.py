@@ -107,7 +107,7 @@ def test_ctrl_c_ends_a_command_that_waits(tmp_path: Path) -> None:
 
 def test_examples_in_help_and_manual_parse(tmp_path: Path) -> None:
     cli = Cli(tmp_path, closed_address())
-    text = (Path(__file__).parent.parent / "docs/cli.md").read_text()
+    text = (Path(__file__).parents[3] / "docs/cli.md").read_text()
     for command in COMMANDS:
         for name in re.findall(r"(?m)^  ([a-z][a-z-]*)  ", cli(command, "--help").split("Options:")[0]):
             shown = cli(command, name, "--help")

@@ -23,7 +23,7 @@ CONSOLE = ["--console", "127.0.0.1:0"]
 SETTINGS = {"console": "127.0.0.1:0", "offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
 MARKUP = "<x-evil a=\"'>&amp;</textarea>"
 # Read from the router, so that a new route cannot escape the tests of the guards.
-ROUTES = re.findall(r'^ +"(/[a-z/]*)" =>', (Path(__file__).parent.parent / "console/src/pages/mod.rs").read_text(), re.M)
+ROUTES = re.findall(r'^ +"(/[a-z/]*)" =>', (Path(__file__).parents[3] / "crates/console/src/pages/mod.rs").read_text(), re.M)
 
 
 class Response(NamedTuple):

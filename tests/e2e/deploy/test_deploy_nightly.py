@@ -1,4 +1,4 @@
-"""Checks deploy/ with the real tools, and runs nodes from the rendered settings. `./test deploy` installs the tools."""
+"""Checks deploy/ with the real tools, and runs nodes from the rendered settings. `./test deploy-tools` installs the tools."""
 
 import itertools
 import json

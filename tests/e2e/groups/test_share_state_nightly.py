@@ -10,6 +10,8 @@ from jvm import NEWEST_JARS
 from queues import GROUP, PARTITIONS, SECONDS, SETTINGS, STATE, TOPIC, Cluster
 from wire import Connection
 
+pytestmark = pytest.mark.nightly
+
 KAFKA, OTTLA = 1, 2
 
 

@@ -15,7 +15,7 @@ from confluent_kafka.admin import AdminClient
 from test_cluster import PARTITIONS, Writer, hold
 from test_migration import Migration
 
-pytestmark = pytest.mark.ottla_only
+pytestmark = [pytest.mark.ottla_only, pytest.mark.nightly]
 
 OLD, NEW = (1, 2, 3), (11, 12, 13)
 SECONDS = 120

@@ -1,7 +1,7 @@
 """What other releases have stored is served whole: directories of Ottla's first released format and of Apache Kafka 4.4.0, after a clean
 stop and after SIGKILL. A running Apache Kafka 4.4.0 takes a directory over and gives it back.
 
-`vectors/README.md` says how the directories were made. What a broker holds is printed by `vectors/read.py`, which needs no JVM.
+`tests/vectors/README.md` says how the directories were made. What a broker holds is printed by `tests/vectors/read.py`, which needs no JVM.
 """
 
 import os
@@ -27,7 +27,7 @@ from registries import WITH_REGISTRY, registry_url
 from test_cluster import Cluster, serving
 from wire import Connection
 
-VECTORS = brokers.ROOT / "vectors"
+VECTORS = brokers.ROOT / "tests" / "vectors"
 # The records' times are old, and so will be those of the offsets.
 AGELESS = {"log.retention.ms": "-1", "offsets.retention.minutes": "2147483647"}
 # A killed broker's session is not waited out for long.

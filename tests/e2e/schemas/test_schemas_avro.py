@@ -1,6 +1,6 @@
 """Ottla's Avro agrees with Apache Avro's Java library on generated schemas: text, compatibility, bytes and resolution.
 
-Run this file as a program to record the sample in vectors/ again.
+Run this file as a program to record the sample in tests/vectors/ again.
 """
 
 import json
@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from avro_pairs import cases
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[3]
 ORACLE = ROOT / "tests" / "java" / "avro"
 
 
@@ -34,4 +34,4 @@ def test_generated_pairs_agree_with_java(tmp_path: Path) -> None:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as jars:
-        record(150, 2, Path(jars), ROOT / "vectors" / "avro-1.12.1" / "pairs.jsonl")
+        record(150, 2, Path(jars), ROOT / "tests" / "vectors" / "avro-1.12.1" / "pairs.jsonl")

@@ -183,7 +183,7 @@ def libraries(shared):
     node = shared(arguments=["--schema-registry", "127.0.0.1:0"])
     node.start()
     (url,) = re.findall(r"^schema registry on (\S+)$", node.stdout(), re.M)
-    with subprocess.Popen(["node", Path(__file__).parent / "node" / "serializers.js", url], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as driver:
+    with subprocess.Popen(["node", Path(__file__).parents[2] / "node" / "serializers.js", url], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as driver:
         yield Libraries(node, driver, url)
         driver.kill()
 

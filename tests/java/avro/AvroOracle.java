@@ -1,5 +1,5 @@
 // Reads a reader's and a writer's schema from each line of standard input, and prints the line with
-// what Apache Avro makes of them. vectors/README.md describes the members.
+// what Apache Avro makes of them. tests/vectors/README.md describes the members.
 
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.node.ArrayNode;

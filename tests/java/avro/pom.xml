@@ -1,4 +1,4 @@
-<!-- Apache Avro's Java library, which tests/test_schemas_avro.py compares Ottla with. Nothing here ships. -->
+<!-- Apache Avro's Java library, which tests/e2e/schemas/test_schemas_avro.py compares Ottla with. Nothing here ships. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>ottla.tests</groupId>

@@ -1,4 +1,4 @@
-//! The data directories in `vectors/kafka-4.3.1`, and the output of Kafka's tools for them.
+//! The data directories in `tests/vectors/kafka-4.3.1`, and the output of Kafka's tools for them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,7 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 /// The names of the two directories: after a clean shutdown, and after more writes and SIGKILL.
 pub const EXPECTED: [&str; 2] = ["clean", "crashed"];
 
-const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../vectors/kafka-4.3.1");
+const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../vectors/kafka-4.3.1");
 
 /// Unpacks one of the directories. Panics if its archive is missing.
 pub fn recorded(which: &str) -> Files {

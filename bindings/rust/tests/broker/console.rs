@@ -1,4 +1,4 @@
-//! The web console of an embedded broker. `tests/test_console.py` covers its pages.
+//! The web console of an embedded broker. `tests/e2e/cli/test_console.py` covers its pages.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Requests that real clients sent to Apache Kafka 4.3.1 (`vectors/kafka-4.3.1`). Each gets a
+//! Requests that real clients sent to Apache Kafka 4.3.1 (`tests/vectors/kafka-4.3.1`). Each gets a
 //! response in its own version, and its connection stays open.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use super::harness::{Harness, opened};
 use crate::api;
 
-const EXCHANGES: &str = include_str!("../../../../vectors/kafka-4.3.1/exchanges.jsonl");
+const EXCHANGES: &str = include_str!("../../../../tests/vectors/kafka-4.3.1/exchanges.jsonl");
 
 struct Exchange {
     key: ApiKey,

@@ -13,8 +13,9 @@ use ottla_replicated::Runtime;
 
 use crate::world::{ONE, World, alive, leaving};
 
-const CLEAN: &[u8] = include_bytes!("../../../../vectors/kafka-4.3.1/datadir-clean.tar.gz");
-const CRASHED: &[u8] = include_bytes!("../../../../vectors/kafka-4.3.1/datadir-crashed.tar.gz");
+const CLEAN: &[u8] = include_bytes!("../../../../tests/vectors/kafka-4.3.1/datadir-clean.tar.gz");
+const CRASHED: &[u8] =
+    include_bytes!("../../../../tests/vectors/kafka-4.3.1/datadir-crashed.tar.gz");
 
 /// The record values of the metadata log with their offsets, and its end offset.
 fn log(archive: &[u8]) -> (Vec<(i64, Bytes)>, i64) {

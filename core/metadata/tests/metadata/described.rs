@@ -7,7 +7,7 @@ use ottla_protocol::messages::DescribeConfigsResponse;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_protocol::{Reader, ResponseHeader};
 
-const EXCHANGES: &str = include_str!("../../../../vectors/kafka-4.3.1/exchanges.jsonl");
+const EXCHANGES: &str = include_str!("../../../../tests/vectors/kafka-4.3.1/exchanges.jsonl");
 /// Topic configs that are new in 4.4. The recorded responses are from 4.3.1.
 const NEWER: [&str; 4] = [
     "errors.deadletterqueue.group.enable",

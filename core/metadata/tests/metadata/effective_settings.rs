@@ -16,14 +16,19 @@ fn product_code() -> Vec<(String, String)> {
         let words = source.code().flat_map(|(_, line)| line.split_whitespace());
         (source.path.clone(), words.collect())
     };
-    ["core", "runtime/src", "bindings/rust/src", "server/src"]
-        .into_iter()
-        .flat_map(|folder| sources(folder, ".rs"))
-        .filter(|source| !source.is_test() && !source.is_generated() && !is_table(source))
-        // The client has settings of its own, some with the same names.
-        .filter(|source| !source.path.starts_with("core/client/"))
-        .map(code)
-        .collect()
+    [
+        "core",
+        "crates/runtime/src",
+        "bindings/rust/src",
+        "server/src",
+    ]
+    .into_iter()
+    .flat_map(|folder| sources(folder, ".rs"))
+    .filter(|source| !source.is_test() && !source.is_generated() && !is_table(source))
+    // The client has settings of its own, some with the same names.
+    .filter(|source| !source.path.starts_with("core/client/"))
+    .map(code)
+    .collect()
 }
 
 /// Whether the code names the setting other than to assign it a default, as in `("name", "1")`.

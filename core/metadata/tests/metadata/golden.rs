@@ -10,12 +10,13 @@ use ottla_metadata::config::{ConfigSource, Layers, StaticConfig, describe_topic}
 use ottla_metadata::{Image, ImageBuilder, RecoveryState, Resource, Topic};
 use ottla_record::{Batches, Header};
 
-const CLEAN: &[u8] = include_bytes!("../../../../vectors/kafka-4.3.1/datadir-clean.tar.gz");
-const CRASHED: &[u8] = include_bytes!("../../../../vectors/kafka-4.3.1/datadir-crashed.tar.gz");
+const CLEAN: &[u8] = include_bytes!("../../../../tests/vectors/kafka-4.3.1/datadir-clean.tar.gz");
+const CRASHED: &[u8] =
+    include_bytes!("../../../../tests/vectors/kafka-4.3.1/datadir-crashed.tar.gz");
 const CLEAN_TOPICS: &str =
-    include_str!("../../../../vectors/kafka-4.3.1/expected-clean/topics.txt");
+    include_str!("../../../../tests/vectors/kafka-4.3.1/expected-clean/topics.txt");
 const CRASHED_TOPICS: &str =
-    include_str!("../../../../vectors/kafka-4.3.1/expected-crashed/topics.txt");
+    include_str!("../../../../tests/vectors/kafka-4.3.1/expected-crashed/topics.txt");
 
 /// The files of a directory's metadata log, by name.
 fn metadata_files(archive: &[u8]) -> BTreeMap<String, Vec<u8>> {

@@ -47,7 +47,7 @@ pub struct Exchange {
 
 /// Loads all recorded exchanges.
 pub fn recorded() -> Vec<Exchange> {
-    let text = include_str!("../../../../vectors/kafka-4.3.1/exchanges.jsonl");
+    let text = include_str!("../../../../tests/vectors/kafka-4.3.1/exchanges.jsonl");
     let exchange = |line: &str| {
         let line: Value = serde_json::from_str(line).expect("a line of JSON");
         let number = |name: &str| {

@@ -13,8 +13,9 @@ use ottla_protocol::{Reader, Writer};
 use std::collections::BTreeMap;
 use std::io::Read;
 
-const CLEAN: &[u8] = include_bytes!("../../../../vectors/kafka-4.3.1/datadir-clean.tar.gz");
-const CRASHED: &[u8] = include_bytes!("../../../../vectors/kafka-4.3.1/datadir-crashed.tar.gz");
+const CLEAN: &[u8] = include_bytes!("../../../../tests/vectors/kafka-4.3.1/datadir-clean.tar.gz");
+const CRASHED: &[u8] =
+    include_bytes!("../../../../tests/vectors/kafka-4.3.1/datadir-crashed.tar.gz");
 
 /// An entry of a transaction index: a version and four numbers.
 const ABORTED_TXN: usize = 2 + 4 * 8;

@@ -19,7 +19,7 @@ macro_rules! directory {
         Directory {
             name: $name,
             files: untar(include_bytes!(concat!(
-                "../../../../vectors/kafka-4.3.1/datadir-",
+                "../../../../tests/vectors/kafka-4.3.1/datadir-",
                 $name,
                 ".tar.gz"
             ))),
@@ -37,7 +37,7 @@ macro_rules! directory {
 macro_rules! listing {
     ($name:literal, $topic:literal) => {
         include_str!(concat!(
-            "../../../../vectors/kafka-4.3.1/expected-",
+            "../../../../tests/vectors/kafka-4.3.1/expected-",
             $name,
             "/",
             $topic,
@@ -102,7 +102,7 @@ impl Directory {
 
 /// Every batch in the recorded requests and responses, found by searching for a valid CRC.
 pub fn exchanged() -> Vec<Vec<u8>> {
-    let lines = include_str!("../../../../vectors/kafka-4.3.1/exchanges.jsonl").lines();
+    let lines = include_str!("../../../../tests/vectors/kafka-4.3.1/exchanges.jsonl").lines();
     let mut batches = Vec::new();
     for frame in lines.flat_map(|line| ["request", "response"].map(|name| frame(line, name))) {
         for at in 0..frame.len().saturating_sub(HEADER_LEN) {

@@ -1,4 +1,4 @@
-//! Tests of the cases in which a finding would be wrong. `tests/test_cli_doctor.py` causes the
+//! Tests of the cases in which a finding would be wrong. `tests/e2e/cli/test_cli_doctor.py` causes the
 //! findings on real processes.
 
 use ottla_client::admin::*;

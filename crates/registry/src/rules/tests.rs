@@ -1,4 +1,4 @@
-//! The rules that are hard to reach through HTTP. `tests/test_schemas_api.py` covers the routes.
+//! The rules that are hard to reach through HTTP. `tests/e2e/schemas/test_schemas_api.py` covers the routes.
 
 use ottla_schemas::limits::REFERENCE_DEPTH;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Avro: parsing, canonical text, compatibility and the binary encoding.
 //!
 //! Apache Avro's Java library is the reference, because Confluent's registry uses it.
-//! `tests/test_schemas_avro.py` compares this module with it.
+//! `tests/e2e/schemas/test_schemas_avro.py` compares this module with it.
 
 mod binary;
 mod compatibility;

@@ -1,4 +1,4 @@
-//! Replaces `io/src/event_thread.rs`: a network thread becomes a task of the simulated host.
+//! Replaces `crates/io/src/event_thread.rs`: a network thread becomes a task of the simulated host.
 
 use std::io;
 

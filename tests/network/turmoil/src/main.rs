@@ -5,64 +5,64 @@
 //!
 //! `cargo run` tries a few seeds, and `cargo run -- 1..5000` tries a range. A failure panics and
 //! prints its seed. The scenario is in [`partitions`].
-#![allow(dead_code, reason = "the test uses only part of io/")]
+#![allow(dead_code, reason = "the test uses only part of crates/io/")]
 
-#[path = "../../src/arena.rs"]
+#[path = "../../../../crates/io/src/arena.rs"]
 mod arena;
 mod caller;
-#[path = "../../src/clock.rs"]
+#[path = "../../../../crates/io/src/clock.rs"]
 mod clock;
-#[path = "../../src/connections.rs"]
+#[path = "../../../../crates/io/src/connections.rs"]
 mod connections;
-#[path = "../../src/descriptors.rs"]
+#[path = "../../../../crates/io/src/descriptors.rs"]
 mod descriptors;
-#[path = "../../src/driver.rs"]
+#[path = "../../../../crates/io/src/driver.rs"]
 mod driver;
-#[path = "../../tests/io/echo.rs"]
+#[path = "../../../../crates/io/tests/io/echo.rs"]
 mod echo;
-#[path = "../../src/error_log.rs"]
+#[path = "../../../../crates/io/src/error_log.rs"]
 mod error_log;
 mod event_thread;
-#[path = "../../src/files.rs"]
+#[path = "../../../../crates/io/src/files.rs"]
 mod files;
-#[path = "../../src/handle.rs"]
+#[path = "../../../../crates/io/src/handle.rs"]
 mod handle;
-#[path = "../../src/linger.rs"]
+#[path = "../../../../crates/io/src/linger.rs"]
 mod linger;
 mod listen;
-#[path = "../../src/load.rs"]
+#[path = "../../../../crates/io/src/load.rs"]
 mod load;
-#[path = "../../src/log_dir.rs"]
+#[path = "../../../../crates/io/src/log_dir.rs"]
 mod log_dir;
-#[path = "../../src/memory.rs"]
+#[path = "../../../../crates/io/src/memory.rs"]
 mod memory;
 mod network;
-#[path = "../../src/network_thread.rs"]
+#[path = "../../../../crates/io/src/network_thread.rs"]
 mod network_thread;
-#[path = "../../src/network_threads.rs"]
+#[path = "../../../../crates/io/src/network_threads.rs"]
 mod network_threads;
-#[path = "../../src/notifier.rs"]
+#[path = "../../../../crates/io/src/notifier.rs"]
 mod notifier;
-#[path = "../../src/panics.rs"]
+#[path = "../../../../crates/io/src/panics.rs"]
 mod panics;
 mod partitions;
-#[path = "../../src/perform.rs"]
+#[path = "../../../../crates/io/src/perform.rs"]
 mod perform;
-#[path = "../../src/pool.rs"]
+#[path = "../../../../crates/io/src/pool.rs"]
 mod pool;
 mod seeds;
-#[path = "../../src/socket.rs"]
+#[path = "../../../../crates/io/src/socket.rs"]
 mod socket;
-#[path = "../../src/sockets.rs"]
+#[path = "../../../../crates/io/src/sockets.rs"]
 mod sockets;
 mod stream;
-#[path = "../../src/linux.rs"]
+#[path = "../../../../crates/io/src/linux.rs"]
 mod system;
-#[path = "../../src/tcp.rs"]
+#[path = "../../../../crates/io/src/tcp.rs"]
 mod tcp;
-#[path = "../../src/tls/mod.rs"]
+#[path = "../../../../crates/io/src/tls/mod.rs"]
 mod tls;
-#[path = "../../src/transfer.rs"]
+#[path = "../../../../crates/io/src/transfer.rs"]
 mod transfer;
 
 fn main() {

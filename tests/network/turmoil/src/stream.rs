@@ -1,4 +1,4 @@
-//! Replaces `io/src/stream.rs` on a simulated network, which has no readiness events. Polling for
+//! Replaces `crates/io/src/stream.rs` on a simulated network, which has no readiness events. Polling for
 //! readiness reads from the stream instead, and buffers the bytes for the next read.
 
 use std::cell::{Cell, RefCell};

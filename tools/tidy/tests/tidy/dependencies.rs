@@ -13,34 +13,34 @@ const LAYERS: &[(&str, u32)] = &[
     ("core/protocol", 1),
     ("core/record", 1),
     ("core/media", 1),
-    ("pki", 1),
+    ("crates/pki", 1),
     ("core/sasl", 1),
-    ("schemas/formats", 1),
+    ("crates/schemas", 1),
     ("core/log", 2),
     ("core/journal", 2),
     ("core/metadata", 2),
     ("core/replicated", 2),
     ("core/driver", 2),
     ("core/channel", 2),
-    ("oauth", 2),
+    ("crates/oauth", 2),
     ("core/quorum", 3),
     ("core/replica", 3),
     ("core/share", 3),
     ("core/controller", 3),
     ("core/coordinator", 3),
     ("core/client", 3),
-    ("schemas/client", 3),
+    ("crates/schema-client", 3),
     ("core/shard", 4),
-    ("io", 4),
+    ("crates/io", 4),
     ("core/broker", 5),
-    ("client", 5),
-    ("runtime", 6),
-    ("operations", 6),
-    ("cli", 7),
-    ("web", 7),
-    ("console", 8),
-    ("proxy", 8),
-    ("schemas/registry", 8),
+    ("crates/client", 5),
+    ("crates/runtime", 6),
+    ("crates/operations", 6),
+    ("crates/cli", 7),
+    ("crates/web", 7),
+    ("crates/console", 8),
+    ("crates/proxy", 8),
+    ("crates/registry", 8),
     ("bindings/rust", 9),
     ("server", 9),
     ("bindings/c", 10),
@@ -54,14 +54,14 @@ const SUPPORT_LAYERS: &[(&str, u32)] = &[
     ("tools/tidy", 11),
     ("tests/conformance", 11),
     ("tests/testdisk", 11),
-    ("io/madsim", 11),
-    ("io/turmoil", 11),
+    ("tests/network/madsim", 11),
+    ("tests/network/turmoil", 11),
     ("bench", 12),
     ("sim", 12),
     ("tests/codec-comparison", 12),
     ("tests/fuzz-targets", 12),
     ("tests/kafka-replay", 12),
-    ("fuzz", 13),
+    ("tests/fuzz", 13),
 ];
 
 /// The external crates that `core/` may use. They do no I/O and are deterministic.
@@ -130,9 +130,13 @@ fn dependencies(manifest: &Source) -> Vec<Dependency> {
             for (name, value) in table.into_iter().flatten() {
                 let field = |key: &str| value.get_ref().get(key)?.get_ref().as_str();
                 let rest_of_line = manifest.text[value.span().end..].lines().next();
+                let directory = match value.get_ref().get("workspace") {
+                    Some(_) => workspace_path(name.get_ref()),
+                    None => field("path").map(|path| resolve(manifest, path)),
+                };
                 found.push(Dependency {
                     name: field("package").unwrap_or(name.get_ref()).to_owned(),
-                    directory: field("path").map(|path| resolve(manifest, path)),
+                    directory,
                     is_dev: kind == "dev-dependencies",
                     has_comment: rest_of_line.is_some_and(|rest| rest.contains('#')),
                 });
@@ -140,6 +144,17 @@ fn dependencies(manifest: &Source) -> Vec<Dependency> {
         }
     }
     found
+}
+
+/// The path of a crate in `[workspace.dependencies]`, unless it is an external one.
+fn workspace_path(name: &str) -> Option<String> {
+    let text = std::fs::read_to_string(root().join("Cargo.toml")).expect("Cargo.toml");
+    let path = "Cargo.toml".to_owned();
+    let manifest = Source { path, text };
+    let document = parse(&manifest);
+    let keys = ["workspace", "dependencies", name, "path"];
+    let value = (keys.iter()).try_fold(&document, |value, key| Some(value.get(*key)?.get_ref()))?;
+    value.as_str().map(str::to_owned)
 }
 
 fn resolve(manifest: &Source, path: &str) -> String {
@@ -183,6 +198,7 @@ fn upward_dependency_is_found_in_every_kind_of_table() {
     };
     for text in [
         "[dependencies]\nottla = { path = '../bindings/rust' }",
+        "[dependencies]\nottla.workspace = true",
         "[build-dependencies.renamed]\npath = '../bindings/rust'",
         "[target.'cfg(unix)'.dependencies]\nottla.path = '../bindings/rust'",
     ] {
@@ -217,14 +233,14 @@ fn core_and_io_use_only_approved_crates() {
                 None if directory.starts_with("core/") && !PURE.contains(&name) => {
                     violations.push(format!("{directory} -> {name}: not listed in PURE"));
                 }
-                Some(used) if directory == "io" && !generic.contains(&used) => {
+                Some(used) if directory == "crates/io" && !generic.contains(&used) => {
                     violations.push(format!("io -> {used}: io may use only {generic:?}"));
                 }
                 _ => {}
             }
         }
     }
-    report("core/ and io/ use only approved crates", violations);
+    report("core/ and crates/io/ use only approved crates", violations);
 }
 
 #[test]

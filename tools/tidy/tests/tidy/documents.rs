@@ -53,8 +53,7 @@ fn links_and_paths_exist() {
             let mut broken: Vec<&str> = links.filter(|to| !here.join(to).exists()).collect();
             let from_root = [
                 "core/",
-                "io/",
-                "runtime/",
+                "crates/",
                 "server/",
                 "bindings/",
                 "sim/",

@@ -6,7 +6,13 @@ use crate::report;
 
 fn rust_files() -> Vec<Source> {
     [
-        "core", "io", "runtime", "bindings", "server", "tests", "tools",
+        "core",
+        "crates/io",
+        "crates/runtime",
+        "bindings",
+        "server",
+        "tests",
+        "tools",
     ]
     .iter()
     .flat_map(|folder| sources(folder, ".rs"))

@@ -1,4 +1,4 @@
-//! `core/` is deterministic, `io/` knows nothing about Kafka, and only the server has process-wide
+//! `core/` is deterministic, `crates/io/` knows nothing about Kafka, and only the server has process-wide
 //! state.
 
 use ottla_tidy::sources;
@@ -23,7 +23,7 @@ fn io_contains_no_kafka_terms() {
         "api",
     ];
     let mut violations = Vec::new();
-    for source in sources("io/src", ".rs") {
+    for source in sources("crates/io/src", ".rs") {
         for (at, line) in source.text.lines().enumerate() {
             // The Unix epoch and the method of `BufRead` are not Kafka terms.
             let line = line.replace("reader.consume(", "");
@@ -36,7 +36,7 @@ fn io_contains_no_kafka_terms() {
             }
         }
     }
-    report("io/ must not use Kafka's terms", violations);
+    report("crates/io/ must not use Kafka's terms", violations);
 }
 
 /// Whether a line contains a banned word. A field such as `.awaited` is not `.await`.
@@ -113,9 +113,9 @@ fn nothing_is_process_wide_outside_the_server() {
     let mut violations = Vec::new();
     for source in sources("core", ".rs")
         .into_iter()
-        .chain(sources("io", ".rs"))
-        .chain(sources("client", ".rs"))
-        .chain(sources("runtime", ".rs"))
+        .chain(sources("crates/io", ".rs"))
+        .chain(sources("crates/client", ".rs"))
+        .chain(sources("crates/runtime", ".rs"))
         .chain(sources("bindings", ".rs"))
         .filter(|s| !s.is_test())
     {

@@ -1,4 +1,4 @@
-//! The client with TLS and SASL. `tests/test_client_security.py` covers each mechanism and failure.
+//! The client with TLS and SASL. `tests/e2e/client/test_client_security.py` covers each mechanism and failure.
 
 use ottla::Broker;
 use ottla::client::admin::ListTopics;

@@ -2,7 +2,7 @@
 
 use ottla_coordinator::Record;
 
-const OF_KAFKA: &str = include_str!("../../../../../vectors/kafka-4.4.0/streams-records.txt");
+const OF_KAFKA: &str = include_str!("../../../../../tests/vectors/kafka-4.4.0/streams-records.txt");
 
 fn bytes(hex: &str) -> Vec<u8> {
     let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();

@@ -1,4 +1,4 @@
-//! Replays what Apache Avro's Java library made of generated schemas (`vectors/README.md`).
+//! Replays what Apache Avro's Java library made of generated schemas (`tests/vectors/README.md`).
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use super::{encoded, unhex};
 use crate::avro::{Avro, binary, text};
 use crate::value::Value;
 
-const SAMPLE: &str = include_str!("../../../../../vectors/avro-1.12.1/pairs.jsonl");
+const SAMPLE: &str = include_str!("../../../../../tests/vectors/avro-1.12.1/pairs.jsonl");
 
 #[derive(Deserialize)]
 struct Case {
