@@ -11,11 +11,14 @@ from fnmatch import fnmatch
 from pathlib import Path
 from typing import NamedTuple
 
-ROOT = Path(__file__).resolve().parent.parent
+from .paths import ROOT
+
 WORKSPACES = ("Cargo.toml", "sim/Cargo.toml", "tests/codec-comparison/Cargo.toml")
 
 # Whoever changes these changes everything.
-EVERYTHING = ("Cargo.toml", "Cargo.lock", "clippy.toml", "rust-toolchain*", "vectors/*")
+EVERYTHING = ("Cargo.toml", "Cargo.lock", "clippy.toml", "rust-toolchain*", "tests/vectors/*")
+# The tests of these crates belong to other stages, or they have none.
+UNTESTED_CRATES = ("ottla-tidy", "ottla-generator", "ottla-bench", "ottla-c", "ottla-node", "ottla-python")
 
 
 class Crate(NamedTuple):
@@ -38,6 +41,11 @@ def crates() -> dict[str, Crate]:
             tests = tuple(target["name"] for target in package["targets"] if target["kind"] == ["test"])
             found[package["name"]] = Crate(folder, ours["normal"], ours["dev"], tests)
     return found
+
+
+def tested_crates(names: Iterable[str]) -> list[str]:
+    """Selects the crates whose tests belong to the stage `rust`."""
+    return [name for name in names if name not in (*UNTESTED_CRATES, "ottla-sim", "ottla-codec-comparison")]
 
 
 def files() -> list[str]:

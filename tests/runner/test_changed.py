@@ -1,6 +1,6 @@
 """`./test changed` leaves out only what cannot notice a change."""
 
-from changed import Change, Crate, crates
+from runner.changed import Change, Crate, crates
 
 KNOWN = {
     "log": Crate("core/log", frozenset(), frozenset({"disk"})),

@@ -1,0 +1,57 @@
+"""Runs the commands of a stage, and counts the tests that they report as passed."""
+
+import os
+import re
+import select
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from .paths import ROOT
+
+passed_tests = 0
+
+
+class Failed(Exception):
+    """A stage has failed. `output` has the last lines of the failed command."""
+
+    def __init__(self, reason: str, output: str = "") -> None:
+        super().__init__(reason)
+        self.output = output
+
+
+def run(*command: object, cwd: Path = ROOT, attempts: int = 1, **environment: str) -> None:
+    """Runs a command and shows its output. Only downloads may have several attempts."""
+    words = [str(word) for word in command]
+    print("$", *words, flush=True)
+    for attempt in range(attempts):
+        code, output = _stream(words, cwd, {**os.environ, **environment})
+        if code == 0:
+            return
+        if attempt + 1 < attempts:
+            time.sleep(5)
+    raise Failed(f"`{' '.join(words[:4])} ...` failed", output[-4000:].decode(errors="replace"))
+
+
+def output_of(*command: str) -> str:
+    return subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def _stream(command: list[str], cwd: Path, environment: dict[str, str]) -> tuple[int, bytes]:
+    global passed_tests
+    process, output = subprocess.Popen(command, cwd=cwd, env=environment, stdout=subprocess.PIPE), b""
+    assert process.stdout
+    while True:
+        if select.select([process.stdout], [], [], 1)[0]:
+            chunk = os.read(process.stdout.fileno(), 65536)
+            if not chunk:
+                break
+            sys.stdout.buffer.write(chunk)
+            sys.stdout.flush()
+            output += chunk
+        elif process.poll() is not None:
+            # A process that the command has left behind keeps the pipe open.
+            break
+    passed_tests += sum(int(count) for count in re.findall(rb"(\d+) passed", output))
+    return process.wait(), output

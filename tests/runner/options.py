@@ -1,0 +1,7 @@
+"""The options of this run. `main` sets them, and the stages read them."""
+
+# The Cargo profile of the server and the packages under test.
+profile = "release"
+# The crates whose Rust tests run. Empty means all.
+crates: list[str] = []
+pytest_arguments: list[str] = []

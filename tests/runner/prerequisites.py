@@ -1,0 +1,90 @@
+"""Installs the third-party clients and tools that a stage needs, mostly under .cache/."""
+
+import contextlib
+import hashlib
+import os
+import shutil
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from .commands import Failed, run
+from .paths import CACHE, PYTHON, TESTS
+
+
+@contextlib.contextmanager
+def _outdated(name: str, source: Path) -> Iterator[bool]:
+    """Yields whether `source` has changed since the block last succeeded."""
+    digest = hashlib.sha256(source.read_bytes()).hexdigest()
+    stamp = CACHE / f"{name}.made-from"
+    yield not stamp.exists() or stamp.read_text() != digest
+    stamp.write_text(digest)
+
+
+def pip_install(*arguments: object, python: Path = PYTHON) -> None:
+    run(python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *arguments, attempts=3)
+
+
+def python_environment() -> None:
+    with _outdated("venv", TESTS / "requirements.txt") as outdated:
+        if outdated or not PYTHON.exists():
+            shutil.rmtree(CACHE / "venv", ignore_errors=True)
+            run(sys.executable, "-m", "venv", CACHE / "venv")
+            # Python compiles the few modules that the tests import.
+            pip_install("--no-compile", "--requirement", TESTS / "requirements.txt")
+
+
+def node_modules(folder: str = "node") -> None:
+    with _outdated(folder, TESTS / folder / "package-lock.json") as outdated:
+        if outdated or not (TESTS / folder / "node_modules").exists():
+            run("npm", "ci", "--no-audit", "--no-fund", "--loglevel=error", cwd=TESTS / folder, attempts=3)
+
+
+def kafka_jars(*more: str) -> None:
+    """Apache Kafka's tools and broker, in the oldest supported release, the two newest, and `more`."""
+    pom = TESTS / "java" / "pom.xml"
+    for release in ("3.9.1", "4.3.1", "4.4.0", *more):
+        with _outdated(f"kafka-{release}", pom) as outdated:
+            if outdated:
+                run("mvn", "--quiet", "--batch-mode", "--file", pom, "dependency:copy-dependencies", "-DincludeScope=runtime",
+                    f"-Dkafka={release}", f"-DoutputDirectory={CACHE / f'kafka-{release}'}", attempts=3)
+            if outdated and release == "4.3.1":
+                python_environment()
+                run(PYTHON, "-B", TESTS / "support" / "class_archives.py")
+
+
+def programs(*names: str) -> None:
+    """Installs the Debian packages that are named after these programs."""
+    missing = [name for name in names if not shutil.which(name)]
+    if not missing:
+        return
+    if os.geteuid() != 0 or not shutil.which("apt-get"):
+        raise Failed(f"required programs are missing; run `apt-get install {' '.join(missing)}` and try again")
+    run("apt-get", "update", "--quiet=2", attempts=3)
+    run("apt-get", "install", "--yes", "--quiet=2", "--no-install-recommends", *missing, attempts=3,
+        DEBIAN_FRONTEND="noninteractive")
+
+
+def conda_packages(prefix: Path, *packages: str) -> None:
+    if not shutil.which("micromamba"):
+        raise Failed(f"micromamba is missing; this stage gets {' and '.join(packages)} from conda-forge")
+    run("micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--channel", "conda-forge", *packages, attempts=3)
+
+
+def deployment_tools() -> None:
+    """Installs the tools that check deploy/, where tests/support/deployments.py expects them."""
+    programs("buildah", "strace")
+    for program, package in (("systemd-analyze", "systemd"), ("ip", "iproute2"), ("apt-get", "Debian")):
+        if not shutil.which(program):
+            raise Failed(f"{program} is missing; this stage needs {package}")
+    tools = CACHE / "deploy"
+    if (tools / "installed").exists():
+        return
+    shutil.rmtree(tools, ignore_errors=True)
+    run(sys.executable, "-m", "venv", tools / "venv")
+    pip_install("kubernetes-validate==1.37.0", python=tools / "venv" / "bin" / "python")
+    conda_packages(tools / "conda", "kubernetes-helm=4.2", "docker-compose=5.5")
+    # Only Debian's package has promtool. Installing it would start a Prometheus service.
+    run("apt-get", "download", "--quiet=2", "prometheus", cwd=tools, attempts=3)
+    run("dpkg", "--extract", *tools.glob("*.deb"), tools / "debian")
+    (tools / "installed").touch()

@@ -1,0 +1,53 @@
+"""Fault injection on real clusters, and fuzzing."""
+
+import shutil
+import sys
+import time
+
+from .. import builds, options
+from ..commands import run
+from ..paths import CACHE, PYTHON, ROOT, TESTS
+from ..prerequisites import kafka_jars, node_modules, python_environment
+from ..stage import stage
+
+
+def inject_faults(seconds: int, seed: int, *arguments: object) -> None:
+    """Runs jepsen/run, which leaves its report in .cache/jepsen."""
+    out = CACHE / "jepsen" / str(seed)
+    shutil.rmtree(out, ignore_errors=True)
+    run(PYTHON, ROOT / "jepsen" / "run", "--seconds", seconds, "--seed", seed, "--out", out,
+        "--server", builds.server(options.profile), *arguments)
+
+
+@stage("ottla-server", "jepsen/*", "tests/support/*")
+def jepsen() -> None:
+    """fault injection and overload on real clusters; the checkers detect planted violations"""
+    builds.python_package()
+    node_modules()
+    run(PYTHON, "-m", "pytest", "--quiet", "--config-file", TESTS / "pytest.ini", ROOT / "jepsen" / "tests")
+    inject_faults(12, 11, "--clients", "writers,readers,members,bank,committers,kafkajs,ottla")
+    inject_faults(17, 28, "--faults", "group-coordinator,txn-coordinator,wipe", "--rate", 50)
+    inject_faults(60, 5, "--overload")
+
+
+@stage(kind="nightly")
+def jepsen_seeds() -> None:
+    """five minutes of faults with every client and a new seed, on three nodes, five and three again"""
+    builds.python_package()
+    node_modules()
+    kafka_jars()
+    for nodes in (3, 5, 3):
+        inject_faults(300, int(time.time()), "--nodes", nodes, "--clients", "writers,readers,members,bank,committers,java,kafkajs,ottla")
+
+
+@stage(kind="nightly")
+def soak() -> None:
+    """twenty minutes of overload"""
+    python_environment()
+    inject_faults(1200, int(time.time()), "--overload")
+
+
+@stage(kind="nightly")
+def fuzz() -> None:
+    """libFuzzer on each parser of external input, for 30 seconds"""
+    run(sys.executable, ROOT / "scripts" / "fuzz", "--seconds", 30)

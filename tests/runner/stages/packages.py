@@ -1,0 +1,69 @@
+"""The packages for each language, their installation, and the release artifacts."""
+
+import os
+import shutil
+import sys
+
+from .. import builds, options
+from ..commands import run
+from ..paths import CACHE, PYTHON, ROOT
+from ..prerequisites import conda_packages, node_modules, programs
+from ..stage import stage
+
+SCENARIOS = "bindings/*scenarios.json"
+GUIDES = ("docs/testing.md", "docs/serializers.md")
+
+
+@stage("ottla-c", "include/*", "bindings/c/*", SCENARIOS, "docs/client/c.md", "Makefile")
+def c() -> None:
+    """the C library and its C++ wrapper: headers, installation, examples, and the scenarios that all languages share"""
+    programs("make", "pkg-config")
+    run(sys.executable, ROOT / "bindings" / "c" / "tests" / "run.py", PROFILE=options.profile)
+
+
+@stage("ottla-python", "python/*", SCENARIOS, "pyproject.toml", "docs/client/python.md", *GUIDES)
+def python() -> None:
+    """the Python package: builds and installs the wheel, and tests it with third-party clients"""
+    builds.python_package()
+    run(PYTHON, "-m", "pytest", "--quiet", *options.pytest_arguments, ROOT / "python" / "tests")
+
+
+@stage("ottla-node", "node/*", SCENARIOS, "package.json", "docs/client/node.md", *GUIDES)
+def node() -> None:
+    """the npm package: tests its client and its broker, then installs it and tests it with Jest, Vitest, node:test and TypeScript"""
+    node_modules()
+    builds.node_addon()
+    run("node", "--test", *sorted((ROOT / "node" / "test").glob("*.test.js")))
+    run("node", "node/test/installed.mjs", CACHE / "installed")
+
+
+@stage(kind="nightly")
+def dotnet() -> None:
+    """the .NET package: packs and installs it, and runs the client scenarios and the guide's programs"""
+    programs("make")
+    path = os.environ["PATH"]
+    if not shutil.which("dotnet"):
+        sdk = CACHE / "dotnet" / "lib" / "dotnet"
+        if not (sdk / "dotnet").exists():
+            conda_packages(CACHE / "dotnet", "dotnet-sdk=10")
+        path = f"{sdk}:{path}"
+    run(sys.executable, ROOT / "bindings" / "dotnet" / "tests" / "run_tests.py", PATH=path, DOTNET_SYSTEM_GLOBALIZATION_INVARIANT="1")
+
+
+@stage(kind="nightly")
+def install() -> None:
+    """installation from the Git URL with pip, npm, cargo and make; the examples in docs/testing.md; a macOS build check"""
+    programs("make", "pkg-config")
+    run(sys.executable, ROOT / "bindings" / "sources.py")
+
+
+@stage(kind="nightly")
+def release_wheel() -> None:
+    """builds the distributed wheel, and installs it without Rust"""
+    run(sys.executable, ROOT / "scripts" / "release", "wheel")
+
+
+@stage(kind="nightly")
+def release_npm() -> None:
+    """builds the distributed npm package, and installs it without Rust"""
+    run(sys.executable, ROOT / "scripts" / "release", "npm")

@@ -1,0 +1,148 @@
+"""The deterministic simulator, and the socket driver on simulated networks."""
+
+import os
+import re
+import time
+from pathlib import Path
+
+from .. import builds
+from ..commands import Failed, output_of, run
+from ..paths import CACHE, ROOT, TESTS
+from ..stage import stage
+
+SIM = ROOT / "sim"
+SIM_TARGET = Path(os.environ.get("CARGO_TARGET_DIR", SIM / "target"))
+SIMULATOR = SIM_TARGET / "release" / "ottla-sim"
+
+# The planted bugs that CI searches for, by profile, with the most seeds that a search may take.
+PLANTED = {
+    "mixed": (400, ("ack-before-flush", "vote-not-synced", "read-past-high-watermark")),
+    "single": (400, ("sequence-gap-accepted", "fetch-session-forgets-a-partition", "retention-looks-once", "offsets-expire-early")),
+    "client": (100, ("client-retries-with-new-sequence", "client-abort-does-not-rewind", "client-commits-records-in-hand")),
+    "security": (50, ("acl-allow-wins-over-deny", "expired-session-served", "forwarded-as-the-broker")),
+    "groups": (100, ("partition-assigned-before-its-release", "commit-of-a-former-owner-taken", "heartbeat-shows-uncommitted-epoch",
+                     "loaded-consumers-have-no-session", "streams-task-assigned-before-release")),
+    "share": (100, ("share-acknowledged-before-commit", "share-locked-records-acquired-again", "share-snapshot-drops-earlier-batches")),
+}
+
+
+def build() -> None:
+    run("cargo", "build", "--locked", "--release", cwd=SIM)
+
+
+def search(command: str, *arguments: object, **environment: str) -> None:
+    """Runs seeds. The first that fails leaves its minimized script in .cache/failed-seeds."""
+    folder = CACHE / "failed-seeds"
+    folder.mkdir(parents=True, exist_ok=True)
+    run(SIMULATOR, command, "--save", folder, *arguments, cwd=ROOT, attempts=1, **environment)
+
+
+def new_seeds(count: int) -> str:
+    first = int(time.time()) * 10_000
+    return f"{first}..{first + count - 1}"
+
+
+@stage("sim/*", "jepsen/check*", "jepsen/history.py", "ottla-sim")
+def sim() -> None:
+    """the simulator: its own tests, saved scripts, 500 seeds, determinism, planted bugs"""
+    run("cargo", "fmt", "--check", cwd=SIM)
+    # One profile for all commands, so that build scripts and macros are compiled once.
+    run("cargo", "clippy", "--locked", "--release", "--all-targets", "--", "--deny", "warnings", cwd=SIM)
+    features = ("cargo", "tree", "--locked", "--workspace", "--edges", "features", "--invert", "ottla-machine")
+    if "planted" in output_of(*features):
+        raise Failed("the product is compiled with planted bugs: " + " ".join(features))
+    run("cargo", "test", "--locked", "--release", "--quiet", "--bins", "--test=*", cwd=SIM)
+    # These take two seconds, and optimizing them takes a minute.
+    run("cargo", "test", "--locked", "--release", "--quiet", "--lib", "--config=profile.release.package.ottla-sim.opt-level=0", cwd=SIM)
+    once, again = CACHE / "hashes", CACHE / "hashes-again"
+    search("coverage", "--seeds", "1..500", "--also", "security=80", "--also", "groups=60", "--most", "20", "--hashes", once)
+    # Another process with another environment must produce the same runs.
+    search("hunt", "--seeds", "1..30", "--hashes", again, SURROUNDINGS="x" * 4096)
+    if differ := set(again.read_text().splitlines()) - set(once.read_text().splitlines()):
+        raise Failed(f"runs differ between processes: {sorted(differ)[:4]}")
+    search("hunt", "--profile", "client", "--seeds", "1..120")
+    for profile, (within, bugs) in PLANTED.items():
+        run(SIMULATOR, "mutants", "--profile", profile, "--from-seed", "1", "--starts", "1", "--within", within,
+            *(f"--only={bug}" for bug in bugs))
+
+
+@stage(kind="nightly")
+def sim_clusters() -> None:
+    """2,500 new seeds with clusters"""
+    build()
+    search("hunt", "--profile", "cluster", "--seeds", new_seeds(2500))
+
+
+@stage(kind="nightly")
+def sim_profiles() -> None:
+    """300 new seeds of each other profile"""
+    build()
+    for profile in ("single", "quorum", "calm", "crashes", "network", "idle", "client", "security", "groups", "share"):
+        search("hunt", "--profile", profile, "--seeds", new_seeds(300))
+
+
+@stage(kind="nightly")
+def sim_determinism() -> None:
+    """runs are the same in another process, and without the code for planted bugs; the server has none of that code"""
+    build()
+    for profile in ("client", "security"):
+        run(SIMULATOR, "check-determinism", "--profile", profile, "--seeds", "1..100")
+    plain = SIM_TARGET / "plain"
+    run("cargo", "build", "--locked", "--profile", "plain", "--no-default-features", "--target-dir", plain, cwd=SIM)
+    run(SIMULATOR, "check-determinism", "--seeds", "1..300", "--beside", plain / "plain" / "ottla-sim")
+    check_coverage_sites(Path(builds.server("release")))
+
+
+def check_coverage_sites(server: Path) -> None:
+    """The names in `sometimes!` must be in the simulator's binary, and not in the server's."""
+    sources = (path for path in (ROOT / "core").glob("*/src/**/*.rs") if path.name != "planted.rs")
+    names = {name for path in sources for name in re.findall(r'sometimes!\(\s*[^"]*?"([^"]+)"', path.read_text())}
+    shipped, simulated = server.read_bytes(), SIMULATOR.read_bytes()
+    if found := [name for name in names if name.encode() in shipped]:
+        raise Failed(f"the server contains coverage sites: {found[:3]}")
+    if sum(name.encode() in simulated for name in names) < 40:
+        raise Failed("the simulator lacks the coverage sites, so their absence from the server proves nothing")
+
+
+def find_planted_bugs(profile: str, *files: str) -> None:
+    build()
+    bugs = [bug for file in files for bug in re.findall(r'\(id: "([^"]+)"', (SIM / "planted" / f"{file}.ron").read_text())]
+    run(SIMULATOR, "mutants", "--profile", profile, "--starts", "1", "--within", "10000", *(f"--only={bug}" for bug in bugs))
+
+
+@stage(kind="nightly")
+def planted_cluster() -> None:
+    """the simulator finds each planted bug of KRaft and replication"""
+    find_planted_bugs("mixed", "broker", "shard")
+
+
+@stage(kind="nightly")
+def planted_storage() -> None:
+    """the simulator finds each planted bug of the log and the coordinators"""
+    find_planted_bugs("mixed", "storage", "coordinator")
+
+
+@stage(kind="nightly")
+def planted_features() -> None:
+    """the simulator finds each planted bug of the client, security, new groups and queues"""
+    for profile in ("client", "security", "groups", "share"):
+        find_planted_bugs(profile, profile)
+
+
+def run_networks(seeds: str) -> None:
+    for name in ("turmoil", "madsim"):
+        folder = TESTS / "network" / name
+        run("cargo", "fmt", "--check", cwd=folder)
+        run("cargo", "run", "--locked", "--quiet", "--", seeds, cwd=folder)
+
+
+@stage("ottla-io", "tests/network/*")
+def network() -> None:
+    """the socket driver on turmoil and madsim: resets, half-open connections, unreachable hosts and any task order"""
+    run_networks("1..15")
+
+
+@stage(kind="nightly")
+def network_seeds() -> None:
+    """`network` with 2,000 new seeds"""
+    run_networks(new_seeds(2000))
