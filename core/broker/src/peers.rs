@@ -43,7 +43,7 @@ use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, EncodeError, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse, Unreachable};
 use ottla_sasl::BearerToken;
-use ottla_shard::{FetchRound, Fetched, Follower, PartitionId};
+use ottla_shard::{FetchRound, Fetched, FetcherId, Follower, PartitionId};
 
 use self::end_offsets::EndOffsetsRequest;
 use self::lane::Lane;
@@ -221,8 +221,8 @@ pub(crate) struct Peers {
     client_id: Arc<str>,
     fetches: FetchSettings,
     security: PeerSecurity,
-    /// The fetch session for each leader and log directory.
-    sessions: BTreeMap<(NodeId, usize), ReplicaSession>,
+    /// The fetch session of each fetcher.
+    sessions: BTreeMap<(NodeId, FetcherId), ReplicaSession>,
     /// The broker epoch and address of each leader at its last fetch.
     leaders: BTreeMap<NodeId, (i64, Endpoint)>,
     /// The addresses of leaders that have restarted since their last fetch.
@@ -338,11 +338,11 @@ impl Peers {
     /// Builds the fetch for a round in the session with its leader. No round may be skipped,
     /// because each lists only changes.
     pub fn fetch_for(&mut self, round: FetchRound) -> ReplicaFetch {
-        self.session(round.leader, round.dir).next(round)
+        self.session(round.leader, round.fetcher).next(round)
     }
 
-    fn session(&mut self, leader: NodeId, dir: usize) -> &mut ReplicaSession {
-        let session = self.sessions.entry((leader, dir));
+    fn session(&mut self, leader: NodeId, fetcher: FetcherId) -> &mut ReplicaSession {
+        let session = self.sessions.entry((leader, fetcher));
         session.or_insert_with(|| ReplicaSession::new(self.switch))
     }
 
@@ -457,7 +457,7 @@ impl Peers {
             }
             (PeerCall::Called(id, _), result) => PeerResult::Called(id, result.ok()),
             (PeerCall::Replicate(fetch, _), result) => {
-                let session = self.session(fetch.leader, fetch.dir);
+                let session = self.session(fetch.leader, fetch.fetcher);
                 let read = result.ok();
                 let read = read.and_then(|(version, body)| {
                     replicas::read_response(&fetch, session, version, &body)
@@ -539,7 +539,7 @@ impl Peers {
         }
         self.has_input = false;
         for at in self.restarted.drain(..) {
-            let lanes = (at.clone(), Lane::Replicas(0))..=(at, Lane::Bounds);
+            let lanes = (at.clone(), Lane::Replicas(FetcherId::default()))..=(at, Lane::Bounds);
             for (_, channel) in self
                 .channels
                 .range_mut(lanes)

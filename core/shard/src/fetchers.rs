@@ -1,6 +1,7 @@
 //! Replica fetchers. Each has at most one fetch in flight, which covers the replicas in one log
 //! directory that follow one leader. Fetched records are written and synced before the next fetch,
 //! because a fetch offset promises all records below it. A slow disk delays only its own fetchers.
+//! Replicas outside their ISRs have separate fetchers, so producers never wait for their backlog.
 //!
 //! | a fetcher | event | next |
 //! |---|---|---|
@@ -39,12 +40,14 @@ use crate::partition::truncation::TruncationTarget;
 use crate::partition::{Partition, Partitions};
 use crate::throttle::Throttle;
 use crate::timers::{ShardTimer, ShardTimers};
-use crate::{FetchPosition, FetchRound, Fetched, PartitionId, ShardEffects, ShardReply, limits};
+use crate::{
+    FetchPosition, FetchRound, Fetched, FetcherId, PartitionId, ShardEffects, ShardReply, limits,
+};
 
-/// A leader, and the index of a log directory.
-pub(crate) type FetcherKey = (NodeId, usize);
+/// A leader, and one of the fetchers for it.
+pub(crate) type FetcherKey = (NodeId, FetcherId);
 
-/// The fetchers of this node's followers, one per leader and log directory.
+/// The fetchers of this node's followers, two per leader and log directory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fetchers {
     by_key: BTreeMap<FetcherKey, Fetcher>,
@@ -65,6 +68,9 @@ pub(crate) enum FetchAction {
 #[derive(Clone, Debug, Default)]
 struct Fetcher {
     slots: BTreeMap<u32, PartitionId>,
+    /// Slots that have joined or left their ISR, and stay with the other fetcher until this one's
+    /// fetch returns. An idle leader holds a fetch for `replica.fetch.wait.max.ms`.
+    arriving: BTreeSet<u32>,
     /// The slots that the next round lists.
     changed: BTreeSet<u32>,
     forgotten: BTreeSet<PartitionId>,
@@ -144,12 +150,18 @@ impl Fetchers {
     /// Starts fetching a partition if another node leads it, and stops otherwise.
     pub fn on_role(&mut self, slot: u32, partitions: &mut Partitions, fx: &ShardEffects) {
         let partition = &partitions[slot];
-        let leader = partition.metadata.leader;
+        let (leader, dir) = (partition.metadata.leader, partition.dir);
         if !partition.is_open() || leader == partition.node || leader.0 < 0 {
             return self.unfollow(slot);
         }
-        let key = (leader, partition.dir);
-        if self.key_of(slot) != Some(key) {
+        let catches_up = !partition.metadata.isr.contains(&partition.node);
+        let key = (leader, FetcherId { dir, catches_up });
+        if self.key_of(slot) == Some(sibling(key))
+            && let Some(fetcher) = self.by_key.get_mut(&key)
+            && fetcher.in_flight.is_some()
+        {
+            fetcher.arriving.insert(slot);
+        } else if self.key_of(slot) != Some(key) {
             self.unfollow(slot);
             let at = slot as usize;
             self.following
@@ -158,12 +170,28 @@ impl Fetchers {
             let fetcher = self.by_key.entry(key).or_default();
             fetcher.slots.insert(slot, partition.id);
         }
-        if partition.metadata.isr.contains(&partition.node)
-            && let Some(fetcher) = self.fetcher_of(slot)
-        {
+        if !catches_up && let Some(fetcher) = self.fetcher_of(slot) {
             fetcher.delayed.set(slot, None); // producers wait for this replica now
         }
         self.on_log_progress(slot, partitions, fx);
+    }
+
+    /// Moves the replicas that have waited for the response to this fetcher.
+    pub fn take_arrivals(
+        &mut self,
+        key: FetcherKey,
+        partitions: &mut Partitions,
+        fx: &ShardEffects,
+    ) {
+        let fetcher = self.by_key.get_mut(&key);
+        for slot in fetcher
+            .map(|it| std::mem::take(&mut it.arriving))
+            .unwrap_or_default()
+        {
+            if self.key_of(slot) == Some(sibling(key)) {
+                self.on_role(slot, partitions, fx);
+            }
+        }
     }
 
     pub fn unfollow(&mut self, slot: u32) {
@@ -211,7 +239,7 @@ impl Fetchers {
     pub fn has_work(&self, dirs: &LogDirs) -> bool {
         self.by_key
             .iter()
-            .any(|((_, dir), it)| it.is_due(&dirs[*dir]))
+            .any(|((_, id), it)| it.is_due(&dirs[id.dir]))
     }
 
     /// Leaves a partition out of fetches for `backoff_ms`, if it is a follower.
@@ -239,7 +267,7 @@ impl Fetchers {
     ) -> Option<(FetcherKey, Vec<Fetched>)> {
         let mut fetchers = self.by_key.iter_mut();
         let (key, fetcher) =
-            fetchers.find(|((_, dir), it)| !it.backlog.is_empty() && it.is_due(&dirs[*dir]))?;
+            fetchers.find(|((_, id), it)| !it.backlog.is_empty() && it.is_due(&dirs[id.dir]))?;
         fetcher.appended = 0;
         // If a full disk has undone the preceding batches, these would leave a gap in the log.
         let continues = |(slot, (end, part))| {
@@ -260,9 +288,9 @@ impl Fetchers {
         if !self.has_work(dirs) {
             return;
         }
-        for (&(leader, dir), fetcher) in &mut self.by_key {
+        for (&(leader, id), fetcher) in &mut self.by_key {
             let number = operations.next_number();
-            if !fetcher.is_due(&dirs[dir]) || !fetcher.backlog.is_empty() {
+            if !fetcher.is_due(&dirs[id.dir]) || !fetcher.backlog.is_empty() {
                 continue;
             }
             let wanted: Vec<FetchPosition> = std::mem::take(&mut fetcher.changed)
@@ -276,7 +304,7 @@ impl Fetchers {
             let forgotten = std::mem::take(&mut fetcher.forgotten);
             fx.reply(ShardReply::Fetch(FetchRound {
                 leader,
-                dir,
+                fetcher: id,
                 number,
                 wanted,
                 forgotten,
@@ -295,8 +323,9 @@ impl Fetchers {
         partitions: &Partitions,
         timers: &mut ShardTimers,
     ) -> Option<FetcherKey> {
-        let mut fetchers = self.by_key.range_mut((leader, 0)..=(leader, usize::MAX));
-        let (&key, fetcher) = fetchers.find(|(_, it)| it.in_flight == Some(number))?;
+        let mut fetchers = self.by_key.range_mut((leader, FetcherId::default())..);
+        let (&key, fetcher) =
+            fetchers.find(|(key, it)| key.0 == leader && it.in_flight == Some(number))?;
         (fetcher.in_flight, fetcher.appended) = (None, 0);
         fetcher.fetched_bytes = fetched
             .into_iter()
@@ -388,6 +417,12 @@ impl Fetchers {
         let key = self.key_of(slot)?;
         self.by_key.get_mut(&key)
     }
+}
+
+/// The other fetcher for the same leader and log directory.
+fn sibling((leader, id): FetcherKey) -> FetcherKey {
+    let catches_up = !id.catches_up;
+    (leader, FetcherId { catches_up, ..id })
 }
 
 fn is_throttled(partition: &Partition) -> bool {

@@ -14,6 +14,11 @@ pub const PARTITION_METADATA_BYTES: u32 = 4 << 10;
 /// first response. With 32, it takes four times as long.
 pub const OPENING: Limit = Limit::new("logs opened at once", 8, 1);
 
+/// How many times as many logs are reopened concurrently for a truncation. A new leader can make an
+/// in-sync follower truncate hundreds, and their producers wait for it. Each reopening mostly waits
+/// for a few consecutive syncs, which the logs share.
+pub const TRUNCATING_FACTOR: usize = 16;
+
 /// The logs that are closed concurrently. Each writes a few small files, and their syncs overlap.
 /// Each also holds a file open, and `ulimit -n 64` leaves about this many descriptors.
 pub const STOPPING: Limit = Limit::new("logs stopped at once", 16, 1);

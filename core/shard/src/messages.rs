@@ -209,13 +209,22 @@ impl Isolation {
     }
 }
 
+/// One of a node's fetchers for a leader. Each needs its own fetch session and connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FetcherId {
+    /// The index of the log directory.
+    pub dir: usize,
+    /// Whether it fetches the replicas that are not in their ISRs.
+    pub catches_up: bool,
+}
+
 /// One fetch from one leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchRound {
     /// The leader.
     pub leader: NodeId,
-    /// The index of the log directory. Each needs its own fetch session and connection.
-    pub dir: usize,
+    /// The fetcher.
+    pub fetcher: FetcherId,
     /// Identifies the response.
     pub number: u64,
     /// Partitions that are new or may have changed since the previous round. The others are fetched

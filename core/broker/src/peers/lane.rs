@@ -6,6 +6,7 @@
 
 use ottla_controller::Request;
 use ottla_quorum::PeerRequest;
+use ottla_shard::FetcherId;
 
 use super::PeerCall;
 use super::partition_requests::PartitionRequest;
@@ -28,8 +29,8 @@ pub(super) enum Lane {
     Controller,
     /// Clients' admin requests.
     Forwarded,
-    /// The replica fetches of one log directory, which wait for new records.
-    Replicas(usize),
+    /// The replica fetches of one fetcher, which wait for new records.
+    Replicas(FetcherId),
     /// The offset lookups after an out-of-range replica fetch.
     Bounds,
     /// WriteTxnMarkers, which waits for the followers of every partition it names.
@@ -71,7 +72,7 @@ impl Lane {
                 _ => Lane::Controller,
             },
             PeerCall::Forwarded(_) | PeerCall::AuthorizerCheck(_) => Lane::Forwarded,
-            PeerCall::Replicate(fetch, _) => Lane::Replicas(fetch.dir),
+            PeerCall::Replicate(fetch, _) => Lane::Replicas(fetch.fetcher),
             PeerCall::Bounds(_) => Lane::Bounds,
             PeerCall::Called(_, PartitionRequest::WriteMarkers(_)) => Lane::Markers,
             PeerCall::Called(_, PartitionRequest::AddPartition(_)) => Lane::Verifications,

@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::{LeaderEpoch, NodeId, Switch, age};
-use ottla_shard::{FetchPosition, FetchRound, Fetched, PartitionId};
+use ottla_shard::{FetchPosition, FetchRound, Fetched, FetcherId, PartitionId};
 
 /// The session epoch of a full fetch. It closes the session that it names, and requests a new one.
 const FULL: i32 = 0;
@@ -24,8 +24,7 @@ const FULL: i32 = 0;
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicaFetch {
     pub leader: NodeId,
-    /// The index of the local log directory.
-    pub dir: usize,
+    pub fetcher: FetcherId,
     /// The shard's number for it.
     pub number: u64,
     pub session_id: i32,
@@ -86,7 +85,7 @@ impl ReplicaSession {
         }
         ReplicaFetch {
             leader: round.leader,
-            dir: round.dir,
+            fetcher: round.fetcher,
             number: round.number,
             session_id: self.id,
             session_epoch: epoch,
@@ -137,7 +136,7 @@ mod tests {
         });
         FetchRound {
             leader: NodeId(2),
-            dir: 0,
+            fetcher: FetcherId::default(),
             number: 0,
             wanted: wanted.collect(),
             forgotten: forgotten.iter().copied().map(partition).collect(),

@@ -310,11 +310,9 @@ impl Opening {
         match over {
             ScanEnd::Restart => self.restart(scanning, fx),
             ScanEnd::Truncate => {
-                let text = format!(
-                    "truncating to offset {}, where the log diverges from the leader's",
-                    scanning.expected
-                );
-                self.log.note(Level::Info, &text, fx);
+                // The owner has logged the reason.
+                let text = format!("the truncated log ends at offset {}", scanning.expected);
+                self.log.note(Level::Debug, &text, fx);
                 self.end_here(scanning, fx);
             }
             ScanEnd::End if scanning.validated => {

@@ -5,7 +5,8 @@
 //! `names` assigns directory names, `open` opens a log, and `lost` replaces an unusable replica.
 //!
 //! Invariants
-//! - At most [`limits::OPENING`] replicas are opening in each log directory.
+//! - At most [`limits::OPENING`] replicas are opening in each log directory, or
+//!   [`limits::TRUNCATING_FACTOR`] times as many while logs are truncated.
 //! - A log opens only a directory that belongs to its partition (`partition::directory`).
 //! - A log without a directory opens only if no checkpoint lists an earlier topic of that name.
 
@@ -60,11 +61,18 @@ struct DirOpenings {
     count: usize,
     /// Slots whose turn came while the directory was at its limit.
     waiting: VecDeque<u32>,
+    /// Slots that are closed for truncation. They precede all others.
+    truncated: VecDeque<u32>,
 }
 
 impl DirOpenings {
     fn has_capacity(&self, switch: Switch) -> bool {
         self.count < limits::OPENING.of(switch)
+    }
+
+    fn can_truncate(&self, switch: Switch) -> bool {
+        let limit = limits::TRUNCATING_FACTOR * limits::OPENING.of(switch);
+        !self.truncated.is_empty() && self.count < limit
     }
 }
 
@@ -132,7 +140,7 @@ impl Opener {
     pub fn is_idle(&self) -> bool {
         self.by_dir
             .iter()
-            .all(|dir| dir.count == 0 && dir.waiting.is_empty())
+            .all(|dir| dir.count == 0 && dir.waiting.is_empty() && dir.truncated.is_empty())
             && self.urgent.is_empty()
             && self.queued.is_empty()
             && self.deferred.is_empty()
@@ -143,11 +151,19 @@ impl Opener {
     /// Whether another replica can be opened immediately.
     pub fn has_work(&self) -> bool {
         let has_queued = !self.urgent.is_empty() || !self.queued.is_empty();
-        let mut free = self
-            .by_dir
-            .iter()
-            .filter(|dir| dir.has_capacity(self.switch));
-        self.paused_until.is_none() && free.any(|dir| has_queued || !dir.waiting.is_empty())
+        let has_work = |dir: &DirOpenings| {
+            dir.can_truncate(self.switch)
+                || dir.has_capacity(self.switch) && (has_queued || !dir.waiting.is_empty())
+        };
+        self.paused_until.is_none() && self.by_dir.iter().any(has_work)
+    }
+
+    /// Takes the next slot that can be reopened for its truncation.
+    fn next_truncated(&mut self) -> Option<u32> {
+        let mut dirs = self.by_dir.iter_mut();
+        dirs.find(|dir| dir.can_truncate(self.switch))?
+            .truncated
+            .pop_front()
     }
 
     /// Takes the next slot that no request waits for.
@@ -190,7 +206,10 @@ impl Opener {
         self.reset(slot, partitions);
         // Offsets that were flushed may be assigned again.
         partitions[slot].unflushed = Unflushed::default();
-        self.urgent.push_back(slot);
+        match end {
+            Some(_) => self.by_dir[partitions[slot].dir].truncated.push_back(slot),
+            None => self.urgent.push_back(slot),
+        }
     }
 
     /// Opens a replica again after a backoff. A full disk delays only this replica. File

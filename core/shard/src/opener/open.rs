@@ -22,7 +22,8 @@ impl Opener {
         dirs: &LogDirs,
         fx: &mut ShardEffects,
     ) -> Result<(), (u32, OpenFailure)> {
-        let urgent = self.urgent.pop_front();
+        let truncated = self.next_truncated();
+        let urgent = truncated.or_else(|| self.urgent.pop_front());
         let Some(slot) = urgent.or_else(|| self.next_in_background()) else {
             return Ok(());
         };
@@ -39,7 +40,7 @@ impl Opener {
             return Ok(());
         }
         let openings = &mut self.by_dir[partition.dir];
-        if !openings.has_capacity(self.switch) {
+        if truncated.is_none() && !openings.has_capacity(self.switch) {
             match urgent {
                 Some(_) => openings.waiting.push_front(slot),
                 None => openings.waiting.push_back(slot),

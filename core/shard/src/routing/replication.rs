@@ -27,6 +27,7 @@ impl Shard {
             return;
         };
         self.apply_fetched(now, key, fetched.unwrap_or_default(), fx);
+        self.fetchers.take_arrivals(key, &mut self.partitions, fx);
     }
 
     /// Applies the partitions of a response, or of a fetcher's backlog.

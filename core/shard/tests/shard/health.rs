@@ -7,7 +7,7 @@ use ottla_machine::{Inspect, Machine};
 use crate::world::{Setting, World};
 
 #[derive(Default)]
-struct Shown(BTreeMap<&'static str, i64>);
+pub struct Shown(pub BTreeMap<&'static str, i64>);
 
 impl Inspect for Shown {
     fn counter(&mut self, name: &'static str, _: &[(&'static str, &str)], value: u64) {

@@ -4,6 +4,7 @@
 
 use ottla_testdisk as disk;
 
+mod catching_up;
 mod cluster;
 mod world;
 

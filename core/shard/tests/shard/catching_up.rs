@@ -1,0 +1,130 @@
+//! A follower that catches up or truncates must not hold up the partitions whose ISR it is in.
+
+use bytes::Bytes;
+use ottla_machine::{LeaderEpoch, Machine, Offset};
+use ottla_shard::limits::OPENING;
+use ottla_shard::{FetchPosition, FetchRound, Fetched, ShardCommand};
+
+use crate::health::Shown;
+use crate::replication::led;
+use crate::world::{Setting, World, partition};
+
+/// A follower of node 2 for two partitions. It is in the ISR of partition 0 only.
+fn follower() -> World {
+    let mut world = World::new(Setting::clean(1));
+    world.cluster.topic_on("t", 1, 2, &[1, 2], &[1, 2]);
+    (0..2).for_each(|index| world.cluster.elect(1, index, 2));
+    world.cluster.isr(1, 1, &[2]);
+    let mut world = world.up();
+    world.run();
+    world
+}
+
+fn take_round(world: &mut World, catches_up: bool) -> FetchRound {
+    let mut rounds = world.rounds.iter();
+    let at = rounds.position(|it| it.fetcher.catches_up == catches_up);
+    world
+        .rounds
+        .remove(at.expect("the fetcher has sent a fetch"))
+}
+
+fn positions(round: &FetchRound) -> Vec<(i32, i64)> {
+    let wanted = round.wanted.iter();
+    wanted.map(|it| (it.partition.index, it.from.0)).collect()
+}
+
+fn respond(world: &mut World, round: &FetchRound, change: impl Fn(&mut Fetched)) {
+    let fetched = |wanted: &FetchPosition| {
+        let mut fetched = Fetched {
+            partition: wanted.partition,
+            leader_epoch: wanted.leader_epoch,
+            error: None,
+            diverging: None,
+            high_watermark: Offset(0),
+            log_start: Offset(0),
+            log_end: Offset(-1),
+            records: Bytes::new(),
+        };
+        change(&mut fetched);
+        fetched
+    };
+    let all = round.wanted.iter().map(fetched).collect();
+    world.ask(ShardCommand::Fetched(round.leader, round.number, Some(all)));
+}
+
+fn replicate(world: &mut World, round: &FetchRound, offset: i64) {
+    respond(world, round, |it| it.records = led(offset, 1, &["a"]));
+    world.run();
+}
+
+#[test]
+fn in_sync_replica_does_not_wait_for_the_fetch_of_a_lagging_one() {
+    let mut world = follower();
+    assert_eq!(positions(&take_round(&mut world, true)), [(1, 0)]);
+    for offset in 0..3 {
+        let round = take_round(&mut world, false);
+        assert_eq!(positions(&round), [(0, offset)]);
+        replicate(&mut world, &round, offset);
+    }
+}
+
+#[test]
+fn replica_that_joins_the_isr_is_fetched_without_a_pause() {
+    let mut world = follower();
+    let held = take_round(&mut world, false);
+    world.cluster.isr(1, 1, &[2, 1]);
+    world.follow();
+    world.run();
+    let round = take_round(&mut world, true);
+    replicate(&mut world, &round, 0);
+    let abandoned = take_round(&mut world, true);
+    assert_eq!(positions(&abandoned), [(1, 1)], "the other fetch is held");
+
+    replicate(&mut world, &held, 0);
+    let round = take_round(&mut world, false);
+    assert_eq!(positions(&round), [(0, 1), (1, 1)]);
+    // Both fetches return the same batch, which must be appended once.
+    replicate(&mut world, &abandoned, 1);
+    replicate(&mut world, &round, 1);
+    assert_eq!(positions(&take_round(&mut world, false)), [(0, 2), (1, 2)]);
+    assert_eq!(world.rounds, []);
+
+    world.cluster.isr(1, 1, &[2]);
+    world.follow();
+    world.run();
+    let round = take_round(&mut world, true);
+    assert_eq!(positions(&round), [(1, 2)]);
+    assert!(round.forgotten.contains(&partition(1, 1)), "it had left");
+}
+
+#[test]
+fn follower_truncates_many_logs_concurrently() {
+    let count = 4 * OPENING.most();
+    let mut world = World::new(Setting::clean(1));
+    world
+        .cluster
+        .topic_on("t", 1, count as i32, &[1, 2], &[1, 2]);
+    let elect = |world: &mut World| (0..count).for_each(|it| world.cluster.elect(1, it as i32, 2));
+    elect(&mut world);
+    let mut world = world.up();
+    world.run();
+    // The first fetch was sent before all logs were open.
+    let round = take_round(&mut world, false);
+    respond(&mut world, &round, |_| {});
+    world.run();
+    let round = take_round(&mut world, false);
+    assert_eq!(round.wanted.len(), count);
+    replicate(&mut world, &round, 0);
+
+    let round = take_round(&mut world, false);
+    let diverging = Some((LeaderEpoch(1), Offset(0)));
+    respond(&mut world, &round, |it| it.diverging = diverging);
+    let mut most = 0;
+    while world.turn() || !world.is_idle() {
+        let mut shown = Shown::default();
+        world.shard.inspect(&mut shown);
+        most = most.max(shown.0["ottla_replicas_opening"]);
+    }
+    assert_eq!(most, count as i64);
+    assert!(world.shard.logs().all(|log| log.assigned == Offset(0)));
+}
