@@ -24,7 +24,6 @@ use ottla_driver::{DriverCore, Syscall};
 use ottla_machine::limits::{TURN_BYTES, TURN_EVENTS, TURN_ROUNDS};
 use ottla_machine::{Effect, Effects, Event, Job, Machine, Note, Now, Op, Output, Switch, Time};
 use tokio::task::yield_now;
-use tokio::time::{Sleep, sleep_until};
 
 use crate::clock::Clock;
 use crate::descriptors::held_files;
@@ -34,6 +33,7 @@ use crate::notifier::{CatchUp, locked};
 use crate::panics::panic_message;
 use crate::pool::Pool;
 use crate::sockets::Sockets;
+use crate::timer::{Sleep, sleep_until};
 
 /// A longer time between two turns may be a pause of the process.
 const GAP: Duration = Duration::from_millis(100);

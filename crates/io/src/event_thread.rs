@@ -1,5 +1,5 @@
-//! A thread that runs one future on a runtime of its own. `tests/network/turmoil` and `tests/network/madsim` replace this
-//! file, and run the future as a simulated task.
+//! A thread that runs one future on a runtime of its own. `simulated/event_thread.rs` replaces it
+//! with a task in a network simulator.
 
 use std::io;
 use std::sync::mpsc::sync_channel;

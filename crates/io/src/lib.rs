@@ -17,6 +17,9 @@
 //! `system` module. The `portable` feature selects the latter on Linux too, so that it can be
 //! tested there.
 //!
+//! `--cfg simulated_network` replaces the sockets, timers and network threads with those in
+//! `simulated/`, for the tests in `tests/network`.
+//!
 //! Invariants:
 //! - Turns: turns follow `core/machine/CONTRACT.md`.
 //! - Panic isolation: a machine that panics is dropped without affecting other machines. Its owner
@@ -31,10 +34,12 @@ mod arena;
 mod clock;
 mod connections;
 mod descriptors;
+#[cfg(not(simulated_network))]
 mod dial;
 mod disk_faults;
 mod driver;
 mod error_log;
+#[cfg(not(simulated_network))]
 mod event_thread;
 mod files;
 mod handle;
@@ -42,6 +47,7 @@ mod host;
 mod io_threads;
 mod lanes;
 mod linger;
+#[cfg(not(simulated_network))]
 mod listen;
 mod load;
 mod lock;
@@ -57,8 +63,11 @@ mod pool;
 mod real;
 mod recording;
 mod signals;
+#[cfg(simulated_network)]
+pub mod simulated;
 mod socket;
 mod sockets;
+#[cfg(not(simulated_network))]
 mod stream;
 mod sync_combiner;
 #[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "linux.rs")]
@@ -66,16 +75,27 @@ mod sync_combiner;
     not(all(target_os = "linux", not(feature = "portable"))),
     path = "portable.rs"
 )]
+#[cfg_attr(
+    simulated_network,
+    expect(dead_code, reason = "no real socket is used")
+)]
 mod system;
 mod tcp;
+#[cfg(not(simulated_network))]
+mod timer;
 mod tls;
 mod transfer;
+
+#[cfg(simulated_network)]
+use simulated::{event_thread, listen, stream, timer};
 
 pub use disk_faults::DiskFaults;
 pub use files::{Files, Finished, NoFiles, Range, Threads};
 pub use handle::{CommandSender, FromMachine, Gone, Handle};
 pub use host::{Host, Setup};
-pub use listen::{Listener, Port, bind, reserve};
+pub use listen::Listener;
+#[cfg(not(simulated_network))]
+pub use listen::{Port, bind, reserve};
 pub use load::Offload;
 pub use lock::{HeldBy, Lock, LockError, held, lock};
 pub use memory::{Memory, MemoryFiles};

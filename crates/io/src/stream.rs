@@ -1,5 +1,5 @@
-//! The socket calls that need a real kernel. `tests/network/turmoil` and `tests/network/madsim` replace this file with
-//! their simulated networks, and test the rest of the driver unchanged.
+//! The socket calls that need a real kernel. `simulated/stream.rs` replaces them in a network
+//! simulator.
 
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};

@@ -17,7 +17,7 @@ use std::time::Duration;
 use ottla_driver::{CallDone, CallId, Errno, NetCall};
 use ottla_machine::{Conn, Endpoint, Note, TlsFailure, Transport};
 use rustls::ClientConfig;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::Instant;
 
 use crate::connections::{ByConn, Connections};
 use crate::descriptors::{AcceptBacklog, Want, are_scarce, may_have};
@@ -32,6 +32,7 @@ use crate::sockets::{Accepted, OpenSockets, Sockets};
 use crate::stream::{
     Dialer, TcpListener, TcpStream, disconnect, keep_alive, quiet, stop_listening,
 };
+use crate::timer::{Sleep, sleep};
 use crate::tls::{ClientOnly, Session, Tls, TlsContext};
 use crate::transfer::{Receiving, Sending, Transfer, transferred};
 

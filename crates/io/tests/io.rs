@@ -4,7 +4,6 @@ mod io {
     mod backends;
     mod certificates;
     mod conformance;
-    mod echo;
     mod leaks;
     mod locks;
     mod machine;

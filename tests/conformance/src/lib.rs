@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod disk;
+pub mod echo;
 mod harness;
 mod network;
 mod network_driver;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_conformance::echo::Echo;
 use ottla_conformance::{Disk, DiskResult, ROOT};
 use ottla_driver::{CallDone, CallId, DriverCore, Errno, Fd, FileCall, Lane, Outcome, Syscall};
 use ottla_io::{
@@ -14,8 +15,6 @@ use ottla_io::{
 use ottla_machine::{Dir, DiskOp, Effect, Owner, Rng, Switch};
 use ottla_media::Media;
 use tempfile::TempDir;
-
-use super::echo::Echo;
 
 /// The source of the state that a power failure would leave.
 #[derive(Clone)]

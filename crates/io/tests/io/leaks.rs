@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_conformance::echo::frame;
 use ottla_conformance::{Disk, ROOT};
 use ottla_io::{Host, Offload};
 use ottla_machine::{DiskOp, DiskOutput, File, Mode, Name};
@@ -14,7 +15,6 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 
 use super::backends::{self, Arm, always};
-use super::echo::frame;
 use super::machine::{answer, client, range, serve, serve_with};
 
 const ALONE: &str = "OTTLA_IO_ALONE";

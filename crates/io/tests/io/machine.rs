@@ -6,6 +6,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use ottla_conformance::echo::{Ask, Echo, Tell, frame};
 use ottla_io::{
     Files, FromMachine, Gone, Handle, Host, Memory, MemoryFiles, Offload, RealFiles, Setup, bind,
     threaded_tcp,
@@ -16,7 +17,6 @@ use rustix::fs::{Advice, fadvise};
 use tempfile::TempDir;
 
 use super::backends::always;
-use super::echo::{Ask, Echo, Tell, frame};
 
 /// A timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use ottla_conformance::echo::{Ask, Echo, Tell, frame};
 use ottla_driver::{CallDone, CallId, NetCall, SendPart};
 use ottla_io::{
     Accepted, Files, Finished, FromMachine, Host, Memory, MemoryFiles, OpenSockets, Range, Setup,
@@ -15,7 +16,6 @@ use ottla_io::{
 use ottla_machine::{Conn, Dir};
 use ottla_media::Media;
 
-use super::echo::{Ask, Echo, Tell, frame};
 use super::machine::{range, told};
 
 struct Pipe {

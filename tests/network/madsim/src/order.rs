@@ -1,45 +1,43 @@
-//! Clients call two echo servers while links are clogged and the servers pause or crash. Every
-//! response must match its request, every acknowledged request must be stored, and all clients must
-//! finish once the faults end.
+//! Clients call two servers while links are clogged and the servers pause or crash.
 
 use std::time::Duration;
 
 use madsim::Config;
-use madsim::net::NetSim;
+use madsim::net::{NetSim, TcpListener};
 use madsim::runtime::{Handle, NodeHandle, Runtime};
-use madsim::task::spawn_local;
 use madsim::time::{Instant, sleep};
 use ottla_machine::Rng;
-use ottla_media::Media;
+use ottla_network_tests::{Client, Disk, FAULT_DURATION, PORT, TIME_LIMIT, rng, serve};
 
-use crate::caller::{call, request, serve, stored};
-use crate::listen::Listener;
-use crate::memory::Memory;
+use crate::network::{Listener, Madsim};
 
 const SERVERS: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
-const CALLERS: u64 = 6;
-const CALLS: u64 = 60;
-/// The duration of the faults.
-const FAULT_DURATION: Duration = Duration::from_secs(8);
+const CLIENTS: u64 = 6;
 
 /// Runs one seed.
 pub(crate) fn run(seed: u64) {
-    let disks = SERVERS.map(|_| Memory::new(Media::volatile(64 << 20)));
+    let disks = SERVERS.map(|_| Disk::default());
     let mut runtime = Runtime::with_seed_and_config(seed, Config::default());
-    runtime.set_time_limit(Duration::from_secs(60));
+    runtime.set_time_limit(TIME_LIMIT);
     runtime.block_on(play(seed, disks.clone()));
-    let stored = disks.map(|disk| stored(&disk));
-    for who in 0..CALLERS {
-        let disk = &stored[who as usize % SERVERS.len()];
-        let missing = (0..CALLS).find(|number| !disk.contains(&request(who, *number)));
-        assert_eq!(
-            missing, None,
-            "a request acknowledged to client {who} is not stored"
-        );
+    (0..CLIENTS).for_each(|id| client(id).check_stored(&disks[server_of(id)]));
+}
+
+fn server_of(client: u64) -> usize {
+    client as usize % SERVERS.len()
+}
+
+fn client(id: u64) -> Client {
+    Client {
+        simulator: &Madsim,
+        id,
+        server: SERVERS[server_of(id)],
+        // madsim's streams do not support it.
+        half_closes: false,
     }
 }
 
-async fn play(seed: u64, disks: [Memory; 2]) {
+async fn play(seed: u64, disks: [Disk; 2]) {
     let handle = Handle::current();
     let servers: Vec<NodeHandle> = SERVERS
         .into_iter()
@@ -50,29 +48,24 @@ async fn play(seed: u64, disks: [Memory; 2]) {
             node.init(move || {
                 let disk = disk.clone();
                 async move {
-                    let listener = crate::network::Listener::bind((address, 9)).await;
+                    let listener = TcpListener::bind((address, PORT)).await;
                     let listener = Listener(listener.expect("a free port"));
-                    // The machine and its loop stay on one thread, as in a host.
-                    let _ = spawn_local(async move { serve(&disk, listener, seed).0.await }).await;
+                    serve(&Madsim, listener, &disk, seed).await;
                 }
             })
             .build()
         })
         .collect();
-    let callers: Vec<NodeHandle> = (0..CALLERS)
-        .map(|who| {
-            let node = handle.create_node().name(format!("caller-{who}"));
-            node.ip([10, 0, 1, who as u8 + 1].into()).build()
+    let clients: Vec<NodeHandle> = (0..CLIENTS)
+        .map(|id| {
+            let node = handle.create_node().name(format!("client-{id}"));
+            node.ip([10, 0, 1, id as u8 + 1].into()).build()
         })
         .collect();
-    let calls: Vec<_> = callers
-        .iter()
-        .zip(0..)
-        .map(|(node, who)| node.spawn(call(who, CALLS, SERVERS[who as usize % SERVERS.len()])))
+    let calls: Vec<_> = (clients.iter().zip(0..))
+        .map(|(node, id)| node.spawn(client(id).run()))
         .collect();
-    let mut key = [0; 32];
-    key[..8].copy_from_slice(&seed.to_le_bytes());
-    inject_faults(&mut Rng::new(key), &handle, &servers, &callers).await;
+    inject_faults(&mut rng(seed), &handle, &servers, &clients).await;
     for call in calls {
         call.await.expect("the client finishes");
     }
@@ -83,19 +76,19 @@ async fn inject_faults(
     rng: &mut Rng,
     handle: &Handle,
     servers: &[NodeHandle],
-    callers: &[NodeHandle],
+    clients: &[NodeHandle],
 ) {
-    let (net, began) = (NetSim::current(), Instant::now());
-    while began.elapsed() < FAULT_DURATION {
+    let (net, started) = (NetSim::current(), Instant::now());
+    while started.elapsed() < FAULT_DURATION {
         sleep(Duration::from_millis(rng.below(120))).await;
         let server = servers[rng.below(servers.len() as u64) as usize].id();
-        let caller = callers[rng.below(CALLERS) as usize].id();
+        let client = clients[rng.below(CLIENTS) as usize].id();
         match rng.below(12) {
-            0..=1 => net.clog_link(caller, server),
-            2..=3 => net.clog_link(server, caller),
+            0..=1 => net.clog_link(client, server),
+            2..=3 => net.clog_link(server, client),
             4..=7 => {
-                net.unclog_link(caller, server);
-                net.unclog_link(server, caller);
+                net.unclog_link(client, server);
+                net.unclog_link(server, client);
             }
             8 => handle.pause(server),
             9..=10 => handle.resume(server),
@@ -109,9 +102,9 @@ async fn inject_faults(
     }
     for server in servers {
         handle.resume(server.id());
-        for caller in callers {
-            net.unclog_link(caller.id(), server.id());
-            net.unclog_link(server.id(), caller.id());
+        for client in clients {
+            net.unclog_link(client.id(), server.id());
+            net.unclog_link(server.id(), client.id());
         }
     }
 }

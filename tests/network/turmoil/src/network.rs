@@ -1,27 +1,54 @@
-//! Adapts turmoil's network to the names that the shared files use.
+//! Adapts turmoil to the traits of `ottla_io::simulated`.
 
-use std::future::Future;
 use std::io;
-use std::pin::pin;
+use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-pub(crate) use tokio::task::spawn_local;
-use tokio::time::timeout;
-pub(crate) use turmoil::net::{TcpListener as Listener, TcpStream as Stream};
+use ottla_io::simulated::{Accept, Call, Io, Simulator, Stream};
+use turmoil::net::{TcpListener, TcpStream};
 
-/// Polls whether the stream accepts a write.
-pub(crate) fn poll_writable(stream: &Stream, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-    pin!(stream.writable()).as_mut().poll(context)
+pub(crate) struct Turmoil;
+
+impl Simulator for Turmoil {
+    fn spawn(&self, task: Pin<Box<dyn Future<Output = ()>>>) {
+        tokio::task::spawn_local(task);
+    }
+
+    fn sleep(&self, duration: Duration) -> Call<'static, ()> {
+        Box::pin(tokio::time::sleep(duration))
+    }
+
+    fn connect<'a>(&self, host: &'a str, port: u16) -> Call<'a, io::Result<Box<dyn Stream>>> {
+        Box::pin(async move { TcpStream::connect((host, port)).await.map(boxed) })
+    }
 }
 
-/// Half-closes the stream and waits for the peer to close its end.
-pub(crate) async fn half_close(mut stream: Stream, limit: Duration) -> io::Result<()> {
-    stream.shutdown().await?;
-    match timeout(limit, stream.read(&mut [0])).await? {
-        Ok(count) => assert_eq!(count, 0, "the server sent unexpected data"),
-        Err(error) => assert_eq!(error.kind(), io::ErrorKind::ConnectionReset),
+pub(crate) struct Listener(pub(crate) TcpListener);
+
+impl Accept for Listener {
+    fn accept(&self) -> Call<'_, io::Result<Box<dyn Stream>>> {
+        Box::pin(async { Ok(boxed(self.0.accept().await?.0)) })
     }
-    Ok(())
+}
+
+fn boxed(stream: TcpStream) -> Box<dyn Stream> {
+    Box::new(Connection(stream))
+}
+
+struct Connection(TcpStream);
+
+impl Stream for Connection {
+    fn io(&mut self) -> &mut dyn Io {
+        &mut self.0
+    }
+
+    fn peer_addr(&self) -> io::Result<SocketAddr> {
+        self.0.peer_addr()
+    }
+
+    fn poll_writable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        pin!(self.0.writable()).poll(context)
+    }
 }

@@ -1,41 +1,34 @@
-//! Clients call an echo server while their links are partitioned or delayed and the server crashes.
-//! Every response must match its request, every acknowledged request must be stored, and all
-//! clients must finish once the faults end.
+//! Clients call one server while their links are partitioned or delayed and the server crashes.
 
 use std::time::Duration;
 
 use ottla_machine::Rng;
-use ottla_media::Media;
-use tokio::task::unconstrained;
+use ottla_network_tests::{Client, Disk, FAULT_DURATION, PORT, TIME_LIMIT, rng, serve};
+use turmoil::net::TcpListener;
 use turmoil::{Builder, Sim};
 
-use crate::caller::{call, request, serve, stored};
-use crate::listen::Listener;
-use crate::memory::Memory;
+use crate::network::{Listener, Turmoil};
 
-const CALLERS: u64 = 4;
-const CALLS: u64 = 60;
-/// The duration of the faults.
-const FAULT_DURATION: Duration = Duration::from_secs(8);
+const CLIENTS: u64 = 4;
 
 /// Runs one seed.
 pub(crate) fn run(seed: u64) {
-    let memory = Memory::new(Media::volatile(64 << 20));
-    play(seed, &memory);
-    let stored = stored(&memory);
-    for who in 0..CALLERS {
-        let missing = (0..CALLS).find(|number| !stored.contains(&request(who, *number)));
-        assert_eq!(
-            missing, None,
-            "a request acknowledged to client {who} is not stored"
-        );
+    let disk = Disk::default();
+    play(seed, &disk);
+    (0..CLIENTS).for_each(|id| client(id).check_stored(&disk));
+}
+
+fn client(id: u64) -> Client {
+    Client {
+        simulator: &Turmoil,
+        id,
+        server: "server",
+        half_closes: true,
     }
 }
 
-fn play(seed: u64, memory: &Memory) {
-    let mut key = [0; 32];
-    key[..8].copy_from_slice(&seed.to_le_bytes());
-    let mut rng = Rng::new(key);
+fn play(seed: u64, disk: &Disk) {
+    let mut rng = rng(seed);
     let mut builder = Builder::new();
     builder
         .rng_seed(seed)
@@ -43,21 +36,20 @@ fn play(seed: u64, memory: &Memory) {
         .max_message_latency(Duration::from_millis(1 + rng.below(40)))
         // A small window makes senders wait.
         .tcp_capacity(4 + rng.below(60) as usize)
-        .simulation_duration(Duration::from_secs(60));
+        .simulation_duration(TIME_LIMIT);
     let mut sim = builder.build();
-    let memory = memory.clone();
+    let disk = disk.clone();
     sim.host("server", move || {
-        let memory = memory.clone();
+        let disk = disk.clone();
         async move {
-            let listener = crate::network::Listener::bind("0.0.0.0:9").await?;
-            let (driver, _handle) = serve(&memory, Listener(listener), seed);
-            unconstrained(driver).await;
+            let listener = TcpListener::bind(("0.0.0.0", PORT)).await?;
+            serve(&Turmoil, Listener(listener), &disk, seed).await;
             Ok(())
         }
     });
-    for who in 0..CALLERS {
-        sim.client(name(who), async move {
-            call(who, CALLS, "server").await;
+    for id in 0..CLIENTS {
+        sim.client(name(id), async move {
+            client(id).run().await;
             Ok(())
         });
     }
@@ -69,9 +61,9 @@ fn play(seed: u64, memory: &Memory) {
             }
         } else if !healed {
             healed = true;
-            for who in 0..CALLERS {
-                sim.release(name(who), "server");
-                sim.repair(name(who), "server");
+            for id in 0..CLIENTS {
+                sim.release(name(id), "server");
+                sim.repair(name(id), "server");
             }
             if is_down {
                 sim.bounce("server");
@@ -80,20 +72,20 @@ fn play(seed: u64, memory: &Memory) {
     }
 }
 
-fn name(who: u64) -> String {
-    format!("caller-{who}")
+fn name(id: u64) -> String {
+    format!("client-{id}")
 }
 
 /// Injects or heals one random fault.
 fn inject_faults(sim: &mut Sim<'_>, rng: &mut Rng, is_down: &mut bool) {
-    let caller = name(rng.below(CALLERS));
+    let client = name(rng.below(CLIENTS));
     match rng.below(12) {
-        0..=1 => sim.partition(caller, "server"),
-        2 => sim.partition_oneway(caller, "server"),
-        3 => sim.partition_oneway("server", caller),
-        4..=6 => sim.repair(caller, "server"),
-        7 => sim.hold(caller, "server"),
-        8..=10 => sim.release(caller, "server"),
+        0..=1 => sim.partition(client, "server"),
+        2 => sim.partition_oneway(client, "server"),
+        3 => sim.partition_oneway("server", client),
+        4..=6 => sim.repair(client, "server"),
+        7 => sim.hold(client, "server"),
+        8..=10 => sim.release(client, "server"),
         _ if *is_down => {
             sim.bounce("server");
             *is_down = false;

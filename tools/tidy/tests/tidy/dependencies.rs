@@ -54,14 +54,15 @@ const SUPPORT_LAYERS: &[(&str, u32)] = &[
     ("tools/tidy", 11),
     ("tests/conformance", 11),
     ("tests/testdisk", 11),
-    ("tests/network/madsim", 11),
-    ("tests/network/turmoil", 11),
     ("bench", 12),
     ("sim", 12),
     ("tests/codec-comparison", 12),
     ("tests/fuzz-targets", 12),
     ("tests/kafka-replay", 12),
+    ("tests/network", 12),
     ("tests/fuzz", 13),
+    ("tests/network/madsim", 13),
+    ("tests/network/turmoil", 13),
 ];
 
 /// The external crates that `core/` may use. They do no I/O and are deterministic.

@@ -117,7 +117,8 @@ fn nothing_is_process_wide_outside_the_server() {
         .chain(sources("crates/client", ".rs"))
         .chain(sources("crates/runtime", ".rs"))
         .chain(sources("bindings", ".rs"))
-        .filter(|s| !s.is_test())
+        // Only tests/network compiles that directory.
+        .filter(|s| !s.is_test() && !s.path.starts_with("crates/io/src/simulated/"))
     {
         for (at, line) in source.code() {
             let word = banned.iter().find(|word| line.contains(**word)).copied();

@@ -1,5 +1,5 @@
-//! A small machine that uses every effect. A frame is a four-byte length and a body, whose first
-//! byte selects the action:
+//! A small machine that uses every effect, for the tests of a driver. A frame is a four-byte length
+//! and a body, whose first byte selects the action:
 //!
 //! - `W`: append the frame to the file, sync it, and echo it.
 //! - `R` at(8) len(4): respond with that range of the file.
@@ -24,19 +24,27 @@ const OWNER: Owner = Owner {
 /// The maximum frame size.
 const LONGEST: usize = 64 << 20;
 
+/// A command.
 #[derive(Debug)]
 pub enum Ask {
+    /// Opens the file `echo`.
     Start,
+    /// Sets the timer.
     Wake(Duration),
 }
 
+/// A reply.
 #[derive(Debug, PartialEq)]
 pub enum Tell {
+    /// The file is open.
     Ready,
+    /// The timer has fired.
     Woken,
+    /// An operation has failed.
     Failed(Fault),
 }
 
+/// The job of a `J` frame. It panics for 13.
 pub struct Sum(u32);
 
 impl Job for Sum {
@@ -55,6 +63,7 @@ enum Waiting {
     Job(Conn),
 }
 
+/// The machine.
 pub struct Echo {
     names: Names,
     file: Option<File>,
@@ -62,6 +71,7 @@ pub struct Echo {
     seq: u64,
     waiting: BTreeMap<u64, Waiting>,
     wake: Option<Time>,
+    /// The number of open connections.
     pub open: usize,
 }
 
@@ -79,6 +89,7 @@ impl Default for Echo {
     }
 }
 
+/// Prefixes a body with its length.
 pub fn frame(body: &[u8]) -> Bytes {
     let mut frame = BytesMut::with_capacity(4 + body.len());
     frame.put_u32(body.len() as u32);

@@ -1,30 +1,29 @@
-//! Replaces `crates/io/src/stream.rs` on a simulated network, which has no readiness events. Polling for
-//! readiness reads from the stream instead, and buffers the bytes for the next read.
+//! The socket calls on a simulated network, which has no readiness events. Polling for readiness
+//! reads from the stream instead, and buffers the bytes for the next read.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::fs::File;
-use std::future::Future;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{BufMut, BytesMut};
 use ottla_driver::{SendError, SendPart};
 use ottla_machine::Endpoint;
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::io::{Interest, ReadBuf};
 
-use crate::network::{Listener, Stream, poll_writable};
+use super::{Accept, Call, Stream, simulator};
 use crate::perform::of_io;
 
 /// The maximum size of a send. It is smaller than most frames, which forces short sends.
 const PART: usize = 700;
 
 pub(crate) struct TcpStream {
-    stream: RefCell<Stream>,
+    stream: RefCell<Box<dyn Stream>>,
     read: RefCell<BytesMut>,
     /// The end of the stream or its error, once either has been seen.
     end: Cell<Option<Result<(), ErrorKind>>>,
@@ -37,7 +36,7 @@ impl fmt::Debug for TcpStream {
 }
 
 impl TcpStream {
-    fn new(stream: Stream) -> TcpStream {
+    fn new(stream: Box<dyn Stream>) -> TcpStream {
         TcpStream {
             stream: RefCell::new(stream),
             read: RefCell::default(),
@@ -60,8 +59,8 @@ impl TcpStream {
         }
         let mut bytes = [0; 4096];
         let mut into = ReadBuf::new(&mut bytes);
-        let stream = &mut *self.stream.borrow_mut();
-        let Poll::Ready(result) = Pin::new(stream).poll_read(context, &mut into) else {
+        let mut stream = self.stream.borrow_mut();
+        let Poll::Ready(result) = Pin::new(stream.io()).poll_read(context, &mut into) else {
             return Poll::Pending;
         };
         read.extend_from_slice(into.filled());
@@ -90,7 +89,7 @@ impl TcpStream {
     }
 
     pub(crate) fn poll_write_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        poll_writable(&self.stream.borrow(), context)
+        self.stream.borrow().poll_writable(context)
     }
 }
 
@@ -100,15 +99,15 @@ pub(crate) struct Dialer {}
 
 impl Dialer {
     pub(crate) async fn connect(self, to: Endpoint) -> io::Result<TcpStream> {
-        let stream = Stream::connect((&*to.host, to.port)).await;
+        let stream = simulator().connect(&to.host, to.port).await;
         stream.map(TcpStream::new)
     }
 }
 
-type Accepting = Pin<Box<dyn Future<Output = io::Result<(Stream, SocketAddr)>>>>;
+type Accepting = Call<'static, io::Result<Box<dyn Stream>>>;
 
 pub(crate) struct TcpListener {
-    listener: Rc<Listener>,
+    listener: Arc<dyn Accept>,
     accepting: RefCell<Option<Accepting>>,
     /// An open descriptor, which the check for free descriptors needs.
     any: File,
@@ -127,9 +126,9 @@ impl AsFd for TcpListener {
 }
 
 impl TcpListener {
-    pub(crate) fn from_std(listener: Listener) -> io::Result<TcpListener> {
+    pub(crate) fn from_std(listener: Arc<dyn Accept>) -> io::Result<TcpListener> {
         Ok(TcpListener {
-            listener: Rc::new(listener),
+            listener,
             accepting: RefCell::new(None),
             any: File::open("/dev/null")?,
         })
@@ -148,7 +147,8 @@ impl TcpListener {
             return Poll::Pending;
         };
         *accepting = None;
-        Poll::Ready(result.map(|(stream, address)| (TcpStream::new(stream), address)))
+        let stream = TcpStream::new(result?);
+        Poll::Ready(stream.peer_addr().map(|address| (stream, address)))
     }
 }
 
@@ -188,11 +188,11 @@ pub(crate) fn send_now(stream: &TcpStream, bufs: &[IoSlice<'_>], _: bool) -> io:
     let part = &bufs[0][..bufs[0].len().min(PART)];
     let mut context = Context::from_waker(Waker::noop());
     let mut to = stream.stream.borrow_mut();
-    let result = match Pin::new(&mut *to).poll_write(&mut context, part) {
+    let result = match Pin::new(to.io()).poll_write(&mut context, part) {
         Poll::Pending => return Err(ErrorKind::WouldBlock.into()),
         Poll::Ready(result) => result,
     };
-    let flushed = Pin::new(&mut *to).poll_flush(&mut context);
+    let flushed = Pin::new(to.io()).poll_flush(&mut context);
     match flushed {
         Poll::Ready(Err(error)) => Err(error),
         _ => result,

@@ -1,0 +1,93 @@
+//! An echo server whose disk survives a crash. The seed chooses the number of network threads,
+//! which run as tasks, when connections move to them, and whether the machine sets timers.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_conformance::echo::{Ask, Echo, Tell};
+use ottla_io::simulated::{Accept, Simulator, start};
+use ottla_io::{FromMachine, Handle, Listener, Memory, MemoryFiles, Offload, Setup, threaded_tcp};
+use ottla_machine::Dir;
+use ottla_media::{Media, Opening};
+
+/// Long enough for an idle driver to suspect a pause, and to poll all sockets before the timer.
+const TIMER: Duration = Duration::from_millis(150);
+
+/// The disk of one server.
+#[derive(Clone)]
+pub struct Disk(Memory);
+
+impl Default for Disk {
+    fn default() -> Disk {
+        Disk(Memory::new(Media::volatile(64 << 20)))
+    }
+}
+
+impl Disk {
+    /// The frames that the server has stored.
+    pub(crate) fn frames(&self) -> BTreeSet<Bytes> {
+        let mut media = self.0.media();
+        let file = media.open("echo", Opening::default());
+        let file = file.expect("the server has created its file");
+        let bytes = media.read(file.node, 0, file.len as usize);
+        let mut bytes = bytes.expect("the file is readable");
+        media.close(file.node);
+        let mut frames = BTreeSet::new();
+        while let Some(length) = bytes.first_chunk() {
+            frames.insert(bytes.split_to(4 + u32::from_be_bytes(*length) as usize));
+        }
+        frames
+    }
+}
+
+/// Runs the server until its host crashes. Panics if the driver stops or misses a timer.
+pub async fn serve(
+    simulator: &'static dyn Simulator,
+    listener: impl Accept + 'static,
+    disk: &Disk,
+    seed: u64,
+) {
+    let offload = Offload {
+        threads: (seed % 4) as usize,
+        busy_bytes: [0, 0, 600][(seed % 3) as usize],
+    };
+    let files = MemoryFiles::open(&disk.0, vec![(Dir(0), String::new())]);
+    let setup = Setup {
+        sockets: threaded_tcp(vec![Listener::new(listener)], "server", offload),
+        files: Box::new(files.expect("the root directory exists")),
+        notes: Box::new(|_| {}),
+    };
+    let started = start(simulator, Echo::default(), setup);
+    let (handle, event_loop) = started.expect("the driver starts");
+    assert!(handle.send(Ask::Start));
+    let handle = Rc::new(handle);
+    // A timer wakes the driver, and would hide a lost wakeup, so most seeds set none.
+    if seed.is_multiple_of(5) {
+        simulator.spawn(Box::pin(check_timers(simulator, handle.clone())));
+    }
+    event_loop.await;
+    // The driver catches panics, and the next restart would hide this one.
+    let reason = handle.replies().try_iter().last();
+    panic!("the driver stopped: {reason:?}");
+}
+
+/// Sets one timer after the other.
+async fn check_timers(simulator: &dyn Simulator, handle: Rc<Handle<Echo>>) {
+    loop {
+        assert!(handle.send(Ask::Wake(TIMER)));
+        // This counts sleeps instead of time, because the host may be paused.
+        let mut sleeps = 0;
+        loop {
+            match handle.replies().try_recv() {
+                Ok(FromMachine::Reply(Tell::Woken)) => break,
+                Ok(FromMachine::Reply(Tell::Ready)) | Err(_) => {}
+                Ok(other) => panic!("the server failed: {other:?}"),
+            }
+            sleeps += 1;
+            assert!(sleeps < 5, "the machine's timer has not fired");
+            simulator.sleep(TIMER).await;
+        }
+    }
+}
