@@ -54,6 +54,14 @@ def cargo_add(where: Path) -> None:
     run(where, "cargo", "test", "--quiet")
 
 
+def cargo_client(where: Path) -> None:
+    """Only the client, as docs/client/rust.md installs it. No other crate enables features of its dependencies."""
+    run(where, "cargo", "init", "--quiet", "--lib", "--name", "orders", "--vcs", "none")
+    run(where, "cargo", "add", "--quiet", "--git", URL, "ottla", "--no-default-features")
+    (where / "src" / "lib.rs").write_text("pub use ottla::client::{Consumer, Producer};\n")
+    run(where, "cargo", "check", "--quiet")
+
+
 def cargo_install(where: Path) -> None:
     """The server, which Java's tests start."""
     run(where, "cargo", "install", "--quiet", "--locked", "--git", URL, "ottla-server", "--root", "installed")
@@ -83,8 +91,8 @@ def mac(where: Path) -> None:
         PKG_CONFIG_ALLOW_CROSS="1", PKG_CONFIG_PATH=str(where), PYO3_CROSS_PYTHON_VERSION="3.11")
 
 
-TESTS: dict[str, Callable[[Path], None]] = {"pip": pip, "npm": npm, "cargo-add": cargo_add, "cargo-install": cargo_install, "make": make,
-                                           "mac": mac}
+TESTS: dict[str, Callable[[Path], None]] = {"pip": pip, "npm": npm, "cargo-add": cargo_add, "cargo-client": cargo_client,
+                                           "cargo-install": cargo_install, "make": make, "mac": mac}
 
 
 def main() -> None:

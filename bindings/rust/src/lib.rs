@@ -16,75 +16,85 @@
 //! | Configuration | [`settings`], [`configuration`], [`listeners`], [`address`], [`paths`], [`security`] |
 //! | A node as `ottla serve` runs it | [`node`], [`directory`], [`binding`] |
 //!
+//! The client is always built. The features `broker`, `schemas` and `web` (the embedded broker's
+//! console, Schema Registry and HTTP API) add the rest, and are on by default.
+//!
 //! This crate does not change signal handlers, loggers, the environment or the working directory,
 //! so many brokers can run in one process.
 #![forbid(unsafe_code)]
 
-mod access;
-mod admin;
-mod baseline;
-mod broker;
-mod builder;
-mod client_settings;
-mod cluster;
-mod connection_pool;
-mod embedded_node;
-mod error;
-mod faults;
-mod group;
-mod groups;
-mod log;
-mod log_lines;
-mod message;
-mod modern_groups;
-mod network_faults;
-mod new_topic;
-mod produce;
-mod records;
-mod reset;
-mod routing;
-mod secured;
-mod servers;
-mod time;
-mod topics;
-mod transactions;
-mod transport;
-mod wait;
-
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-pub use broker::Broker;
-pub use builder::Builder;
-pub use client_settings::ClientSettings;
-pub use cluster::Cluster;
-pub use error::Error;
-pub use faults::Requests;
-pub use group::{Committed, Group, Member};
-pub use log_lines::LogLines;
-pub use message::{Record, RecordState};
-pub use new_topic::NewTopic;
 pub use ottla_client::{self as client, ErrorKind, Message, Position};
-pub use ottla_machine::Level;
-pub use ottla_runtime::{
-    address, binding, configuration, directory, listeners, paths, quorum, security, settings,
-};
+#[cfg(feature = "schemas")]
 pub use ottla_schema_client as schemas;
-pub use records::Records;
-pub use topics::{Partition, Topic};
-pub use wait::Wait;
 
-/// A node as `ottla serve` runs it, without the test helpers of [`Broker`].
-pub mod node {
-    pub use ottla_runtime::node::{Failure, Node, NodeHandle, Stopped};
-}
+cfg_if::cfg_if! {
+    if #[cfg(feature = "broker")] {
+        mod access;
+        mod admin;
+        mod baseline;
+        mod broker;
+        mod builder;
+        mod client_settings;
+        mod cluster;
+        mod connection_pool;
+        mod embedded_node;
+        mod error;
+        mod faults;
+        mod group;
+        mod groups;
+        mod log;
+        mod log_lines;
+        mod message;
+        mod modern_groups;
+        mod network_faults;
+        mod new_topic;
+        mod produce;
+        mod records;
+        mod reset;
+        mod routing;
+        mod secured;
+        #[cfg_attr(not(feature = "web"), path = "no_servers.rs")]
+        mod servers;
+        mod time;
+        mod topics;
+        mod transactions;
+        mod transport;
+        mod wait;
 
-/// Runs the examples of the client's guide as tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/client/rust.md")]
-struct ClientGuide;
+        use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Locks a mutex and ignores poisoning. Holders only move values in and out, so a panic cannot
-/// leave the value inconsistent.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+        pub use broker::Broker;
+        pub use builder::Builder;
+        pub use client_settings::ClientSettings;
+        pub use cluster::Cluster;
+        pub use error::Error;
+        pub use faults::Requests;
+        pub use group::{Committed, Group, Member};
+        pub use log_lines::LogLines;
+        pub use message::{Record, RecordState};
+        pub use new_topic::NewTopic;
+        pub use ottla_machine::Level;
+        pub use ottla_runtime::{
+            address, binding, configuration, directory, listeners, paths, quorum, security, settings,
+        };
+        pub use records::Records;
+        pub use topics::{Partition, Topic};
+        pub use wait::Wait;
+
+        /// A node as `ottla serve` runs it, without the test helpers of [`Broker`].
+        pub mod node {
+            pub use ottla_runtime::node::{Failure, Node, NodeHandle, Stopped};
+        }
+
+        /// Runs the examples of the client's guide as tests.
+        #[cfg(doctest)]
+        #[doc = include_str!("../../../docs/client/rust.md")]
+        struct ClientGuide;
+
+        /// Locks a mutex and ignores poisoning. Holders only move values in and out, so a panic cannot
+        /// leave the value inconsistent.
+        fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+            mutex.lock().unwrap_or_else(PoisonError::into_inner)
+        }
+    }
 }

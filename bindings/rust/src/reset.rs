@@ -138,11 +138,7 @@ impl Broker {
             baseline.service_topics.clear();
         }
         let mut wanted = baseline.topics(test_topics);
-        let registry = self
-            .servers
-            .registry_url
-            .as_ref()
-            .map(|_| ottla_registry::TOPIC);
+        let registry = self.servers.registry_topic();
         wanted.retain(|name, _| Some(&**name) != registry);
         let mut kept: BTreeSet<&str> = baseline.setup_topics.keys().map(|it| &**it).collect();
         if has_service {

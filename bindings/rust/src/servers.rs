@@ -54,6 +54,11 @@ impl Servers {
         })
     }
 
+    /// The topic of the Schema Registry, if it runs.
+    pub fn registry_topic(&self) -> Option<&'static str> {
+        self.registry_url.as_ref().map(|_| ottla_registry::TOPIC)
+    }
+
     /// Makes the APIs forget their logins, topics and schemas.
     pub fn renew_apis(&self) {
         locked(&self.apis).iter().for_each(Server::renew);

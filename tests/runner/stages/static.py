@@ -35,9 +35,29 @@ def lint() -> None:
 
 @stage("*.rs", "*.toml", "*.lock", "*.spec")
 def clippy() -> None:
-    """clippy, including tests; the fuzzer's lock file is current"""
+    """clippy, including tests and each feature of the crate `ottla`; the fuzzer's lock file is current"""
     run("cargo", "clippy", "--locked", "--workspace", "--all-targets", "--", "--deny", "warnings")
     run("cargo", "tree", "--locked", "--quiet", "--depth", "0", "--manifest-path", "tests/fuzz/Cargo.toml")
+    check_optional_features()
+
+
+def check_optional_features() -> None:
+    """The crate `ottla` compiles with each of its features alone, and then does not depend on the other parts."""
+    # This selection gives all dependencies the features that `clippy` has just used, so that only `ottla` is checked again.
+    # `--examples` adds those of the dev-dependencies. The language packages would turn the default features on.
+    workspace = ("--workspace", *(f"--exclude=ottla-{name}" for name in ("c", "node", "python")), "--lib", "--examples")
+    for features, excluded in {
+        "": {"ottla-broker", "ottla-schemas", "ottla-web"},
+        "ottla/schemas": {"ottla-broker", "ottla-web"},
+        "ottla/broker": {"ottla-schemas", "ottla-web"},
+        "ottla/web": set(),
+    }.items():
+        chosen = ("--locked", "--no-default-features", f"--features={features}")
+        run("cargo", "clippy", "--quiet", *workspace, *chosen, "--", "--deny", "warnings")
+        tree = output_of("cargo", "tree", "--package=ottla", *chosen, "--edges=normal", "--prefix=none")
+        if found := excluded & set(tree.split()):
+            raise Failed(f"with the features [{features}], the crate ottla depends on {', '.join(sorted(found))}; "
+                         "make the dependency optional in bindings/rust/Cargo.toml")
 
 
 @stage("*.rs", "*.toml")
