@@ -1,7 +1,7 @@
 """Installs each release artifact into an empty directory and uses it, without a compiler on the PATH.
 
-`scripts/release` calls the `test_` functions. The test of name resolution runs this file again in
-new user and network namespaces, where it can serve DNS on port 53.
+`scripts/release` calls the `test_` functions. On Linux, the test of the static binary's name
+resolution runs this file again in new user and network namespaces, where it can serve DNS on port 53.
 """
 
 import fcntl
@@ -98,7 +98,10 @@ class Machine:
 def test_binary(archive: Path, home: Path) -> None:
     with tarfile.open(archive) as tar:
         tar.extractall(home, filter="data")
-    Machine(home, ["unshare", "mount"]).run("unshare", "--map-root-user", "--net", "--mount", sys.executable, "-B", __file__, home)
+    if sys.platform == "linux":
+        Machine(home, ["unshare", "mount"]).run("unshare", "--map-root-user", "--net", "--mount", sys.executable, "-B", __file__, home)
+    else:
+        Machine(home).test_command(home / "ottla")
 
 
 def test_wheel(wheel: Path, home: Path) -> None:
