@@ -1,21 +1,15 @@
-//! The files, functions and links that the contributor documentation mentions exist.
+//! The files, functions and links that the documentation mentions exist.
 
-use ottla_tidy::{Source, root, sources};
+use ottla_tidy::{root, sources};
 
 /// The code spans of a line.
 fn names(line: &str) -> impl Iterator<Item = &str> {
     line.split('`').skip(1).step_by(2)
 }
 
-/// All Markdown pages except the user manual in `docs/`.
-fn pages() -> Vec<Source> {
-    let all = sources("", ".md").into_iter();
-    all.filter(|page| !page.path.starts_with("docs/")).collect()
-}
-
 #[test]
 fn functions_named_in_architecture_exist() {
-    let pages = pages();
+    let pages = sources("", ".md");
     let page = pages.iter().find(|page| page.path == "ARCHITECTURE.md");
     let page = page.expect("ARCHITECTURE.md exists");
     let (mut walked, mut violations) = (0, Vec::new());
@@ -43,7 +37,7 @@ fn functions_named_in_architecture_exist() {
 #[test]
 fn links_and_paths_exist() {
     let mut violations = Vec::new();
-    for page in pages() {
+    for page in sources("", ".md") {
         let here = root().join(&page.path);
         let here = here.parent().expect("a page has a parent directory");
         for (at, line) in page.text.lines().enumerate() {
