@@ -15,7 +15,7 @@ from .paths import ROOT
 
 WORKSPACES = ("Cargo.toml", "sim/Cargo.toml", "tests/codec-comparison/Cargo.toml")
 
-# Whoever changes these changes everything.
+# A change of these affects every stage.
 EVERYTHING = ("Cargo.toml", "Cargo.lock", "clippy.toml", "rust-toolchain*", "tests/vectors/*")
 # The tests of these crates belong to other stages, or they have none.
 UNTESTED_CRATES = ("ottla-tidy", "ottla-generator", "ottla-bench", "ottla-c", "ottla-node", "ottla-python")
