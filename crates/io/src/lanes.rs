@@ -5,10 +5,11 @@
 //!   allocations. Evenly loaded files all need space at the same time.
 //! - Combined syncs: queued syncs are combined when [`SyncCombiner`] allows it. Otherwise
 //!   temporary threads share a backlog, which then completes in any order. A machine can queue
-//!   thousands at once, and every later sync waits behind them.
+//!   thousands at once, and every later sync waits behind them. Queued syncs of the same directory
+//!   always share one call.
 //! - Exit: a closed lane discards its queue. Another machine may own the directory by then.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -74,6 +75,17 @@ pub(crate) struct Completion {
     pub(crate) done: CallDone,
     pub(crate) opened: Option<(Fd, OwnedFd)>,
     pub(crate) call_error: Option<CallError>,
+}
+
+impl Completion {
+    fn plain(id: CallId, done: CallDone) -> Completion {
+        Completion {
+            id,
+            done,
+            opened: None,
+            call_error: None,
+        }
+    }
 }
 
 /// The queue through which lanes return their results.
@@ -277,21 +289,25 @@ impl Lane {
     fn sync(&mut self, orders: Vec<Submission>) {
         if self.sync_combiner.whole(orders.len()) {
             let all = orders.into_iter().filter(Submission::claim);
-            let all = all.map(|order| Completion {
-                id: order.id,
-                done: CallDone::Plain(Ok(())),
-                opened: None,
-                call_error: None,
-            });
+            let all = all.map(|order| Completion::plain(order.id, CallDone::Plain(Ok(()))));
             // Descriptors must not be closed under the lock of the completions.
             self.completions.put(all.collect::<Vec<_>>());
             return;
         }
+        let orders = merge_directory_syncs(orders);
         let threads = sync_threads(orders.len());
-        let orders = Mutex::new(orders.into_iter().filter(Submission::claim));
+        let orders = Mutex::new(orders.into_iter().filter(|(order, _)| order.claim()));
         let next = || locked(&orders).next();
         let (root, completions) = (&*self.root, &*self.completions);
-        let help = || iter::from_fn(next).for_each(|it| completions.put([complete(it, root)]));
+        let make = |(order, merged): (Submission, Vec<CallId>)| {
+            let made = complete(order, root);
+            let done = made.done.clone();
+            let copies = merged
+                .into_iter()
+                .map(|id| Completion::plain(id, done.clone()));
+            completions.put(iter::once(made).chain(copies));
+        };
+        let help = || iter::from_fn(next).for_each(make);
         thread::scope(|scope| {
             for _ in 1..threads {
                 let name = thread::current().name().unwrap_or_default().to_owned();
@@ -302,15 +318,33 @@ impl Lane {
                 }
             }
             for order in iter::from_fn(next) {
-                let (began, is_file) = (Instant::now(), order.file.is_some());
-                let made = complete(order, root);
+                let (began, is_file) = (Instant::now(), order.0.file.is_some());
+                make(order);
                 if is_file {
                     self.sync_combiner.on_file_synced(began.elapsed());
                 }
-                completions.put([made]);
             }
         });
     }
+}
+
+/// Keeps the first sync of each directory, with the ids of the later ones.
+fn merge_directory_syncs(orders: Vec<Submission>) -> Vec<(Submission, Vec<CallId>)> {
+    let mut merged: Vec<(Submission, Vec<CallId>)> = Vec::with_capacity(orders.len());
+    let mut first_by_path = BTreeMap::new();
+    for order in orders {
+        let first = match &order.call {
+            FileCall::FsyncDir { path } => {
+                *first_by_path.entry(path.clone()).or_insert(merged.len())
+            }
+            _ => merged.len(),
+        };
+        match merged.get_mut(first) {
+            Some((_, later)) => later.push(order.id),
+            None => merged.push((order, Vec::new())),
+        }
+    }
+    merged
 }
 
 /// The number of threads for a backlog of syncs, including the lane's own.
@@ -352,8 +386,23 @@ mod tests {
     use ottla_driver::{CallDone, CallId, Fd, FileCall, Path};
     use ottla_machine::Dir;
 
-    use super::{Completions, Lane, Submission};
+    use super::{Completions, Lane, Submission, merge_directory_syncs};
     use crate::log_dir::LogDir;
+
+    #[test]
+    fn queued_syncs_of_one_directory_share_a_call() {
+        let orders = (0..).zip(["a", "", "b", "", "a"]).map(|(id, rest)| {
+            let (root, rest) = (Dir(0), rest.into());
+            let path = Path { root, rest };
+            Submission::new(CallId(id), FileCall::FsyncDir { path }, None)
+        });
+        let merged = merge_directory_syncs(orders.collect()).into_iter();
+        let ids: Vec<_> = merged.map(|(first, later)| (first.id.0, later)).collect();
+        assert_eq!(
+            ids,
+            [(0, vec![CallId(4)]), (1, vec![CallId(3)]), (2, vec![])]
+        );
+    }
 
     #[test]
     fn queued_syncs_all_complete_once() {
