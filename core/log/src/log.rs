@@ -68,6 +68,8 @@ pub struct Log {
     /// The state of opening. The log inside it replaces this one when opening finishes.
     pub(crate) opening: Option<Box<Opening>>,
     pub(crate) shutdown: Option<Shutdown>,
+    /// Whether the log is stopping only to be truncated.
+    pub(crate) will_truncate: bool,
 }
 
 impl Log {
@@ -122,6 +124,7 @@ impl Log {
             modified: false,
             opening: None,
             shutdown: None,
+            will_truncate: false,
         };
         match start {
             Start::Absent => log.phase = LogPhase::Open,

@@ -62,6 +62,13 @@ impl Log {
         }
     }
 
+    /// Like [`Log::stop`], but without the indexes and the snapshot if possible, because
+    /// [`Log::open_truncated`] would discard them. They take six consecutive syncs.
+    pub fn stop_for_truncation(&mut self, now: Now, fx: &mut impl Emit) {
+        self.will_truncate = true;
+        self.stop(now, fx);
+    }
+
     /// Defers the removal of dropped segments to the next run, since they are below the log start
     /// offset. Does not wait for a removal in progress, which can be slow.
     fn leave_dropped(&mut self, fx: &mut impl Emit) {
@@ -221,11 +228,19 @@ impl Log {
         if !self.modified {
             return;
         }
-        if let Some(base) = self.active().map(|active| active.base) {
-            self.write_indexes(base);
+        // A shutdown can cancel a truncation, so only files that a clean start rebuilds are omitted.
+        // Neither Ottla nor Kafka detects an outdated index or a missing transaction index.
+        if let Some((base, end)) = self.active().map(|active| (active.base, active.end)) {
+            let is_optional = self.writer.stale_indexes.is_empty()
+                && self.aborted.to_bytes(Offset(base), end).is_empty();
+            if !(self.will_truncate && is_optional) {
+                self.write_indexes(base);
+            }
         }
+        // Without any snapshot, Kafka does not replay the producers after a clean shutdown.
+        let is_optional = self.producers.len() == 0 || !self.snapshots.is_empty();
         let end = self.written;
-        if end > Offset(0) {
+        if end > Offset(0) && !(self.will_truncate && is_optional) {
             let bytes = self.producers.to_bytes();
             let purpose = Purpose::Snapshot(end.0);
             self.rewrites.push(purpose, name(end.0, "snapshot"), bytes);

@@ -62,7 +62,7 @@ impl Partition {
             started: false,
         });
         if let Some(replica) = self.replica_mut() {
-            replica.log_mut().stop(now, fx);
+            replica.log_mut().stop_for_truncation(now, fx);
         }
         let name = &self.dir_name;
         let text = match target {

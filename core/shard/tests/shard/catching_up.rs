@@ -1,12 +1,13 @@
 //! A follower that catches up or truncates must not hold up the partitions whose ISR it is in.
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Machine, Offset};
+use ottla_log::LogPhase;
+use ottla_machine::{DiskOp, LeaderEpoch, Machine, Offset};
 use ottla_shard::limits::OPENING;
 use ottla_shard::{FetchPosition, FetchRound, Fetched, ShardCommand};
 
 use crate::health::Shown;
-use crate::replication::led;
+use crate::replication::{answer, following, give, led};
 use crate::world::{Setting, World, partition};
 
 /// A follower of node 2 for two partitions. It is in the ISR of partition 0 only.
@@ -127,4 +128,32 @@ fn follower_truncates_many_logs_concurrently() {
     }
     assert_eq!(most, count as i64);
     assert!(world.shard.logs().all(|log| log.assigned == Offset(0)));
+}
+
+#[test]
+fn truncation_writes_no_indexes_or_snapshot_and_a_shutdown_can_cancel_it() {
+    let mut world = following(1);
+    give(&mut world, 0, |it| it.records = led(0, 1, &["a"]));
+    give(&mut world, 1, |it| it.records = led(1, 1, &["b"]));
+    answer(&mut world, 2, |it| {
+        it.diverging = Some((LeaderEpoch(1), Offset(1)))
+    });
+    let is_seal = |op: &DiskOp| match op {
+        DiskOp::Rename { to: (_, name), .. } => name.as_str().starts_with("0000"),
+        _ => false,
+    };
+    while world
+        .shard
+        .logs()
+        .any(|log| log.phase != Some(LogPhase::Closed))
+    {
+        assert!(!world.issued().any(is_seal));
+        world.happen();
+        world.settle();
+    }
+    assert!(world.stop(), "the shutdown is clean");
+    let (media, cluster) = world.power_loss();
+    let mut world = World::over(media, cluster, Setting::clean(1)).up();
+    world.pass(2_000);
+    give(&mut world, 2, |_| {});
 }
