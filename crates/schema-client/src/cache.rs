@@ -4,10 +4,11 @@
 //! same key concurrently each make the request.
 
 use std::borrow::Borrow;
-use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use lru::LruCache;
 
 use crate::limits::CACHE_BYTES;
 
@@ -17,24 +18,21 @@ pub struct Cache<K, V> {
 }
 
 struct State<K, V> {
-    entries: HashMap<K, Entry<V>>,
+    entries: LruCache<K, Entry<V>>,
     bytes: usize,
-    uses: u64,
 }
 
 struct Entry<V> {
     value: V,
     bytes: usize,
-    last_use: u64,
     expiry: Option<Instant>,
 }
 
 impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
     pub fn new(capacity: usize) -> Cache<K, V> {
         let state = Mutex::new(State {
-            entries: HashMap::new(),
+            entries: LruCache::unbounded(),
             bytes: 0,
-            uses: 0,
         });
         Cache { capacity, state }
     }
@@ -45,9 +43,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
         K: Borrow<Q>,
     {
         let state = &mut *self.lock();
-        let entry = state.entries.get_mut(key)?;
-        state.uses += 1;
-        entry.last_use = state.uses;
+        let entry = state.entries.get(key)?;
         let is_fresh = entry.expiry.is_none_or(|it| Instant::now() < it);
         is_fresh.then(|| entry.value.clone())
     }
@@ -57,7 +53,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
     where
         K: Borrow<Q>,
     {
-        Some(self.lock().entries.get(key)?.value.clone())
+        Some(self.lock().entries.peek(key)?.value.clone())
     }
 
     /// Stores a value of this size. With `Duration::MAX`, it never expires.
@@ -67,20 +63,18 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
         while self.capacity <= state.entries.len() || CACHE_BYTES < state.bytes + bytes {
             // A scan is cheap next to the request that precedes each insertion. Entries that
             // expire go first, so that unknown ids cannot displace the known ones.
-            let entries = state.entries.iter();
-            let oldest = entries.min_by_key(|(_, it)| (it.expiry.is_none(), it.last_use));
+            let expiring = state.entries.iter().rfind(|it| it.1.expiry.is_some());
+            let oldest = expiring.or_else(|| state.entries.peek_lru());
             let Some((key, _)) = oldest else { break };
             state.remove(&key.clone());
         }
-        state.uses += 1;
         state.bytes += bytes;
         let entry = Entry {
             value,
             bytes,
-            last_use: state.uses,
             expiry: Instant::now().checked_add(ttl),
         };
-        state.entries.insert(key, entry);
+        state.entries.put(key, entry);
     }
 
     fn lock(&self) -> MutexGuard<'_, State<K, V>> {
@@ -90,7 +84,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
 
 impl<K: Hash + Eq, V> State<K, V> {
     fn remove(&mut self, key: &K) {
-        self.bytes -= self.entries.remove(key).map_or(0, |it| it.bytes);
+        self.bytes -= self.entries.pop(key).map_or(0, |it| it.bytes);
     }
 }
 

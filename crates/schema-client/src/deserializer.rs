@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use ottla_schemas::{Format, Schema, Value};
+use ottla_schemas::{BranchNames, Format, Schema, Value};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::model::{Definition, Resolved};
@@ -16,6 +16,7 @@ pub struct Deserializer {
     registry: Registry,
     reader: Option<Arc<Reader>>,
     is_lossless: bool,
+    names: BranchNames,
 }
 
 #[derive(Debug)]
@@ -44,6 +45,7 @@ impl Deserializer {
             registry: registry.clone(),
             reader: None,
             is_lossless: false,
+            names: BranchNames::Never,
         }
     }
 
@@ -52,6 +54,13 @@ impl Deserializer {
     #[must_use]
     pub fn lossless(mut self) -> Deserializer {
         self.is_lossless = true;
+        self
+    }
+
+    /// Returns these values of Avro unions with the names of their branches.
+    #[must_use]
+    pub fn with_branch_names(mut self, names: BranchNames) -> Deserializer {
+        self.names = names;
         self
     }
 
@@ -139,7 +148,7 @@ impl Deserializer {
         let format = writer.schema.format();
         let value = match reader {
             None if self.is_lossless => writer.schema.decode_lossless(payload),
-            _ => writer.schema.decode(payload, reader),
+            _ => writer.schema.decode_named(payload, reader, self.names),
         };
         let value = value.map_err(|error| {
             let context = format!("cannot decode the record with {format} schema {id}");

@@ -53,7 +53,9 @@ impl Registry {
 
     /// Parses a schema, and requests the schemas that it references.
     pub fn parse(&self, definition: &Definition) -> Result<Schema> {
-        Ok(self.parse_with(definition, &[])?.0)
+        let schema = self.parse_with(definition, &[])?.0;
+        let valid = schema.validate().map(|()| schema);
+        valid.map_err(|error| Error::new(ErrorKind::Schema, error))
     }
 
     /// The schemas behind these references and their own, each after those that it references.
@@ -72,7 +74,7 @@ impl Registry {
         }))
     }
 
-    /// Also returns the size of all texts.
+    /// Tolerates the defects of stored schemas, and also returns the size of all texts.
     pub(crate) fn parse_with(
         &self,
         definition: &Definition,
@@ -83,7 +85,7 @@ impl Registry {
             ..Walk::default()
         };
         self.walk(&definition.references, 1, &mut walk)?;
-        let schema = Schema::parse(definition.format, &definition.text, &walk.dependencies);
+        let schema = Schema::parse_stored(definition.format, &definition.text, &walk.dependencies);
         let schema = schema.map_err(|error| Error::new(ErrorKind::Schema, error))?;
         Ok((schema, definition.text.len() + walk.bytes))
     }

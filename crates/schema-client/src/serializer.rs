@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_schemas::{Format, Value};
+use ottla_schemas::{BytesText, Caveats, Format, Value};
 
 use crate::cache::Cache;
 use crate::error::{Error, ErrorKind, Result};
@@ -87,7 +87,13 @@ impl Serializer {
     pub fn new(registry: &Registry, source: Source, options: Options) -> Result<Serializer> {
         let parsed = match &source {
             Source::Register(it) | Source::LookUp(it) if it.references.is_empty() => {
-                Some(registry.resolve(it.clone())?)
+                let resolved = registry.resolve(it.clone())?;
+                // A subject may have an Avro or Protobuf schema with defects, which can encode.
+                if it.format == Format::Json {
+                    let valid = resolved.schema.validate();
+                    valid.map_err(|error| Error::new(ErrorKind::Schema, error))?;
+                }
+                Some(resolved)
             }
             _ => None,
         };
@@ -274,15 +280,55 @@ impl Writer {
 
     /// Like [`Writer::encode`], with this Protobuf message instead of [`Options::message`].
     pub fn encode_as(&self, value: &Value, message: Option<&str>) -> Result<Vec<u8>> {
+        Ok(self.encode_in(value, message, BytesText::Readable)?.0)
+    }
+
+    /// Like [`Writer::encode`], and reports the conversions that the value needed. `message`
+    /// replaces [`Options::message`].
+    pub fn encode_with(
+        &self,
+        value: &Value,
+        message: Option<&str>,
+        bytes: BytesText,
+    ) -> Result<(Vec<u8>, Caveats)> {
+        self.encode_in(value, message.or(self.message.as_deref()), bytes)
+    }
+
+    /// Like [`Writer::encode_with`], for a caller that has a type for binary data. It returns a
+    /// warning about a string that was taken for Base64. With `is_strict`, it rejects that string,
+    /// a time that is finer than its field, and a number that its field would round.
+    pub fn encode_checked(
+        &self,
+        value: &Value,
+        message: Option<&str>,
+        is_strict: bool,
+    ) -> Result<(Vec<u8>, Option<String>)> {
+        let (bytes, caveats) = self.encode_with(value, message, BytesText::Readable)?;
+        match caveats.base64.as_ref().or(caveats.rounded.as_ref()) {
+            Some(caveat) if is_strict => {
+                Err(self.mismatch(format_args!("{caveat}, which a strict serializer rejects")))
+            }
+            _ => Ok((
+                bytes,
+                caveats.base64.map(|it| format!("{it}: pass bytes instead")),
+            )),
+        }
+    }
+
+    fn encode_in(
+        &self,
+        value: &Value,
+        message: Option<&str>,
+        bytes: BytesText,
+    ) -> Result<(Vec<u8>, Caveats)> {
         let mut out = SchemaId::Id(self.id).to_bytes();
-        self.resolved
-            .schema
-            .encode(value, message, &mut out)
-            .map_err(|error| {
-                let (format, id) = (self.format(), self.id);
-                let context = format!("the value does not match {format} schema {id}");
-                Error::new(ErrorKind::Data, error).context(context)
-            })?;
-        Ok(out)
+        let encoded = (self.resolved.schema).encode_with(value, message, bytes, &mut out);
+        Ok((out, encoded.map_err(|error| self.mismatch(error))?))
+    }
+
+    fn mismatch(&self, why: impl fmt::Display) -> Error {
+        let (format, id) = (self.format(), self.id);
+        let context = format!("the value does not match {format} schema {id}");
+        Error::new(ErrorKind::Data, why).context(context)
     }
 }

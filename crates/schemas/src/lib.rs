@@ -6,9 +6,12 @@
 
 mod avro;
 mod budget;
+mod decimal;
+mod defects;
 mod error;
 mod json_schema;
 pub mod limits;
+mod options;
 mod path;
 mod protobuf;
 mod reference;
@@ -16,6 +19,7 @@ mod schema;
 mod value;
 
 pub use error::{Error, Incompatibility};
+pub use options::{BranchNames, BytesText, Caveats, Policy};
 pub use reference::Dependency;
 pub use schema::{Format, Schema};
 pub use value::Value;

@@ -4,9 +4,11 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::avro::Avro;
+use crate::defects::Defects;
 use crate::error::{Error, Incompatibility};
 use crate::json_schema::JsonSchema;
 use crate::limits;
+use crate::options::{BranchNames, BytesText, Caveats, Policy};
 use crate::protobuf::Protobuf;
 use crate::reference::Dependency;
 use crate::value::Value;
@@ -54,7 +56,7 @@ impl FromStr for Format {
     }
 }
 
-/// A valid schema with its references resolved.
+/// A schema with its references resolved.
 #[derive(Debug)]
 pub struct Schema(Parsed);
 
@@ -70,6 +72,17 @@ impl Schema {
     /// indirectly, each after those that it references itself. A Protobuf text is a `.proto` file
     /// or a Base64 `FileDescriptorProto`.
     pub fn parse(format: Format, text: &str, dependencies: &[Dependency]) -> Result<Schema, Error> {
+        let schema = Schema::parse_stored(format, text, dependencies)?;
+        schema.validate().map(|()| schema)
+    }
+
+    /// Like [`Schema::parse`], but leaves out [`Schema::validate`]. Confluent's registry stores
+    /// schemas that fail it, and their records must stay readable.
+    pub fn parse_stored(
+        format: Format,
+        text: &str,
+        dependencies: &[Dependency],
+    ) -> Result<Schema, Error> {
         check_sizes(text, dependencies)?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let schema = Schema(match format {
@@ -81,6 +94,31 @@ impl Schema {
         check_sizes(schema.canonical(), &[])
             .map_err(|error| Error::new(format!("in its canonical form, {error}")))?;
         Ok(schema)
+    }
+
+    /// Rejects the likely mistakes that [`Schema::parse_stored`] tolerates, such as an invalid Avro
+    /// field name or a Protobuf import without a reference.
+    pub fn validate(&self) -> Result<(), Error> {
+        self.defects().serious.clone().map_or(Ok(()), Err)
+    }
+
+    /// Also rejects the violations that tools in common use generate, such as an invalid Avro
+    /// default or an undeclared Protobuf option.
+    pub fn validate_strictly(&self) -> Result<(), Error> {
+        self.validate()?;
+        self.defects().minor.clone().map_or(Ok(()), Err)?;
+        match &self.0 {
+            Parsed::Avro(it) => it.check_defaults(),
+            _ => Ok(()),
+        }
+    }
+
+    fn defects(&self) -> &Defects {
+        match &self.0 {
+            Parsed::Avro(it) => &it.defects,
+            Parsed::Protobuf(it) => it.defects(),
+            Parsed::Json(it) => &it.defects,
+        }
     }
 
     /// The schema's format.
@@ -116,11 +154,28 @@ impl Schema {
     /// `None` if the schema's format has no such output format.
     pub fn formatted(&self, output: &str) -> Option<String> {
         match &self.0 {
-            Parsed::Avro(it) if output.eq_ignore_ascii_case("resolved") => Some(it.resolved()),
+            Parsed::Avro(it) if output.eq_ignore_ascii_case("resolved") => Some(it.resolved(false)),
             Parsed::Protobuf(it) if output.eq_ignore_ascii_case("serialized") => {
                 Some(it.serialized())
             }
             _ => None,
+        }
+    }
+
+    /// The normalized text of an Avro schema with its references inlined.
+    pub fn normalized_resolved(&self) -> Option<String> {
+        match &self.0 {
+            Parsed::Avro(it) => Some(it.resolved(true)),
+            _ => None,
+        }
+    }
+
+    /// Whether the Avro record, the first Protobuf message or the JSON object declares this field.
+    pub fn has_field(&self, name: &str) -> bool {
+        match &self.0 {
+            Parsed::Avro(it) => it.has_field(name),
+            Parsed::Protobuf(it) => it.has_field(name),
+            Parsed::Json(it) => it.has_field(name),
         }
     }
 
@@ -135,9 +190,16 @@ impl Schema {
 
     /// Why this schema cannot read data that was written with `writer`. Empty if it can.
     pub fn incompatibilities(&self, writer: &Schema) -> Vec<Incompatibility> {
+        self.incompatibilities_under(Policy::Strict, writer)
+    }
+
+    /// Like [`Schema::incompatibilities`], under this policy.
+    pub fn incompatibilities_under(&self, policy: Policy, writer: &Schema) -> Vec<Incompatibility> {
         let mut found = match (&self.0, &writer.0) {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.incompatibilities(writer),
-            (Parsed::Json(reader), Parsed::Json(writer)) => reader.incompatibilities(writer),
+            (Parsed::Json(reader), Parsed::Json(writer)) => {
+                reader.incompatibilities(writer, policy)
+            }
             (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => {
                 reader.incompatibilities(writer)
             }
@@ -164,11 +226,23 @@ impl Schema {
         message: Option<&str>,
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
+        self.encode_with(value, message, BytesText::Readable, out)
+            .map(drop)
+    }
+
+    /// Like [`Schema::encode`], and reports the conversions that the value needed.
+    pub fn encode_with(
+        &self,
+        value: &Value,
+        message: Option<&str>,
+        bytes: BytesText,
+        out: &mut Vec<u8>,
+    ) -> Result<Caveats, Error> {
         value.check_depth()?;
         match &self.0 {
-            Parsed::Avro(it) => it.encode(value, out),
+            Parsed::Avro(it) => it.encode(value, bytes, out),
             Parsed::Protobuf(it) => it.encode(value, message, out),
-            Parsed::Json(it) => it.encode(value, out),
+            Parsed::Json(it) => it.encode(value, out).map(|()| Caveats::default()),
         }
     }
 
@@ -187,16 +261,28 @@ impl Schema {
     /// Decodes what follows the schema id in a record that was written with this schema. An Avro
     /// `reader` resolves the value to its own fields and types; the other formats ignore it.
     pub fn decode(&self, payload: &[u8], reader: Option<&Schema>) -> Result<Value, Error> {
+        self.decode_named(payload, reader, BranchNames::Never)
+    }
+
+    /// Like [`Schema::decode`], with the names of the branches of Avro unions.
+    pub fn decode_named(
+        &self,
+        payload: &[u8],
+        reader: Option<&Schema>,
+        names: BranchNames,
+    ) -> Result<Value, Error> {
         match (&self.0, reader.map(|it| &it.0)) {
-            (Parsed::Avro(it), Some(Parsed::Avro(reader))) => it.decode(payload, Some(reader)),
-            (Parsed::Avro(it), _) => it.decode(payload, None),
+            (Parsed::Avro(it), Some(Parsed::Avro(reader))) => {
+                it.read(payload, reader, names, false)
+            }
+            (Parsed::Avro(it), _) => it.read(payload, it, names, false),
             (Parsed::Protobuf(it), _) => it.decode(payload),
             (Parsed::Json(it), _) => it.decode(payload),
         }
     }
 
-    /// Decodes a record to show it as JSON. If the JSON form of an Avro union's value would encode
-    /// as another branch, the value is wrapped in an object that names its type.
+    /// Decodes a record to show it as JSON. If the JSON form of an Avro union's value would not select
+    /// its own branch, the value is wrapped in an object that names its type.
     pub fn decode_lossless(&self, payload: &[u8]) -> Result<Value, Error> {
         match &self.0 {
             Parsed::Avro(it) => it.decode_lossless(payload),

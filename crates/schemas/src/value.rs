@@ -19,6 +19,9 @@ pub enum Value {
     Int(i128),
     /// A floating-point number. In JSON, the special ones are "NaN", "Infinity" and "-Infinity".
     Float(f64),
+    /// The text of a JSON number that neither of those holds exactly, such as
+    /// `12345678901234567.89`.
+    Number(String),
     /// A string, or the name of an enum's symbol.
     String(String),
     /// Binary data. In JSON, it is a Base64 string.
@@ -39,6 +42,9 @@ pub enum Value {
     LocalTimestamp(i128),
     /// A UUID. In JSON, it is a string with hyphens.
     Uuid([u8; 16]),
+    /// An Avro value with the name of its type, which selects the branch of a union that has that
+    /// name. An enum takes a named integer by its name. In JSON, it is an object with one member.
+    Named(String, Box<Value>),
 }
 
 impl Value {
@@ -56,7 +62,7 @@ impl Value {
             Value::Null => "null",
             Value::Bool(_) => "a boolean",
             Value::Int(_) => "an integer",
-            Value::Float(_) => "a number",
+            Value::Float(_) | Value::Number(_) => "a number",
             Value::String(_) => "a string",
             Value::Bytes(_) => "binary data",
             Value::Array(_) => "an array",
@@ -67,6 +73,7 @@ impl Value {
             Value::Timestamp(_) => "a timestamp",
             Value::LocalTimestamp(_) => "a local timestamp",
             Value::Uuid(_) => "a UUID",
+            Value::Named(..) => "a named value",
         }
     }
 
@@ -81,6 +88,10 @@ impl Value {
                 Some((end, _)) => format!("the {noun} {:?}...", &text[..end]),
                 None => format!("the {noun} {text:?}"),
             },
+            Value::Number(text) if text.len() > 60 => {
+                format!("the {noun} {}...", &text[..text.floor_char_boundary(60)])
+            }
+            Value::Named(_, value) => value.describe(),
             _ => format!("the {noun} {}", self.to_json()),
         }
     }
@@ -97,8 +108,18 @@ impl Value {
         match self {
             Value::Array(items) => levels > 0 && items.iter().all(|it| it.fits(levels - 1)),
             Value::Object(members) => levels > 0 && members.iter().all(|it| it.1.fits(levels - 1)),
+            Value::Named(..) => self.unnamed().fits(levels),
             _ => true,
         }
+    }
+
+    /// The value inside any [`Value::Named`].
+    pub(crate) fn unnamed(&self) -> &Value {
+        let mut value = self;
+        while let Value::Named(_, inner) = value {
+            value = inner;
+        }
+        value
     }
 }
 

@@ -9,6 +9,7 @@ use super::types::{Field, Id, Kind, Record, Type};
 use super::{encode, scalar, text};
 use crate::budget::{Budget, VALUE_COST, check_depth};
 use crate::error::Error;
+use crate::options::BranchNames;
 use crate::path::Path;
 use crate::value::Value;
 
@@ -17,7 +18,8 @@ pub struct Decoder<'a> {
     pub reader: &'a [Type],
     pub input: Input<'a>,
     pub budget: &'a mut Budget,
-    /// Whether to wrap the value of a union if its JSON form would select another branch.
+    pub names: BranchNames,
+    /// Whether to wrap the value of a union unless its JSON form selects its own branch.
     pub lossless: bool,
 }
 
@@ -38,7 +40,8 @@ impl<'a> Decoder<'a> {
             (Kind::Union(branches), _) => self.union(branches, reader_id, path),
             (_, Kind::Union(branches)) => {
                 let branch = self.branch(writer, branches, path)?;
-                self.any(writer_id, branch, path)
+                let value = self.any(writer_id, branch, path)?;
+                self.named(branches, branch, value, path)
             }
             (Kind::Record(writer), Kind::Record(reader)) => self.record(writer, reader, path),
             (Kind::Array(writer), Kind::Array(reader)) => self.array(*writer, *reader, path),
@@ -73,7 +76,36 @@ impl<'a> Decoder<'a> {
         if self.lossless && self.is_ambiguous(branches, branch, &value, path)? {
             return Ok(Value::Object(vec![(self.writer[branch].label(), value)]));
         }
-        Ok(value)
+        self.named(branches, branch, value, path)
+    }
+
+    /// Adds the name of the reader's branch, if the caller has asked for it.
+    fn named(
+        &mut self,
+        branches: &[Id],
+        branch: Id,
+        value: Value,
+        path: &Path,
+    ) -> Result<Value, Error> {
+        let (types, own) = (self.reader, &self.reader[branch]);
+        let others = branches.iter().filter(|it| **it != branch);
+        let mut others = others.map(|it| &types[*it].kind);
+        let is_named = match (self.names, &own.kind) {
+            (BranchNames::Never, _) | (_, Kind::Null) => false,
+            (BranchNames::Always, _) => others.any(|it| !matches!(it, Kind::Null)),
+            (BranchNames::Twins, Kind::Record(record)) => {
+                self.budget.spend(branches.len(), path)?;
+                let names = || record.positions.keys();
+                others.any(|it| matches!(it, Kind::Record(it) if it.positions.keys().eq(names())))
+            }
+            (BranchNames::Twins, _) => false,
+        };
+        if !is_named {
+            return Ok(value);
+        }
+        let label = own.label();
+        self.budget.spend(VALUE_COST + label.len(), path)?;
+        Ok(Value::Named(label, value.into()))
     }
 
     fn is_ambiguous(
@@ -211,6 +243,7 @@ impl<'a> Decoder<'a> {
             reader: self.reader,
             input: Input(&bytes),
             budget: self.budget,
+            names: self.names,
             lossless: false,
         };
         decoder.all(field.id, field.id, path)

@@ -1,7 +1,8 @@
 //! Encodes a value in Avro's binary encoding.
 //!
-//! A union tries its plausible branches from the best to the worst. The outcome for each part of
-//! the value is remembered, so that nested unions take polynomial time.
+//! A union tries its plausible branches from the best to the worst, and rejects a value that two
+//! named types accept equally well. The outcome for each part of the value is remembered,
+//! so that nested unions take polynomial time.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +12,24 @@ use super::text::{listed, quoted};
 use super::types::{Field, Id, Kind, Logical, Members, Record, Type};
 use crate::budget::{Budget, VALUE_COST, check_depth};
 use crate::error::Error;
+use crate::options::{BytesText, Caveats};
 use crate::path::Path;
 use crate::value::Value;
 
 /// Appends the encoding of a value. After an error, `out` has an incomplete one.
-pub fn value(types: &[Type], id: Id, value: &Value, out: &mut Vec<u8>) -> Result<(), Error> {
+pub fn value(
+    types: &[Type],
+    id: Id,
+    value: &Value,
+    bytes: BytesText,
+    out: &mut Vec<u8>,
+) -> Result<Caveats, Error> {
     let mut budget = Budget::for_input(size(value));
     let path = Path::root(types[id].root_label());
-    Encoder::new(types, out, &mut budget).any(id, value, &path)
+    let mut encoder = Encoder::new(types, out, &mut budget);
+    encoder.bytes = bytes;
+    encoder.any(id, value, &path)?;
+    Ok(encoder.caveats)
 }
 
 /// The encoding of the default of a field.
@@ -47,8 +58,8 @@ pub fn branch(
 
 /// About the size of a value as JSON.
 fn size(value: &Value) -> usize {
-    8 + match value {
-        Value::String(text) | Value::Decimal(text) => text.len(),
+    8 + match value.unnamed() {
+        Value::String(text) | Value::Decimal(text) | Value::Number(text) => text.len(),
         Value::Bytes(bytes) => bytes.len(),
         Value::Array(items) => items.iter().map(size).sum(),
         Value::Object(members) => members.iter().map(|it| it.0.len() + size(&it.1)).sum(),
@@ -63,10 +74,17 @@ struct Choice<'a> {
     value: &'a Value,
 }
 
+/// How well a branch suits a value, with the lowest as the best.
+type Rank = (usize, usize, usize);
+
 struct Encoder<'a> {
     types: &'a [Type],
     out: &'a mut Vec<u8>,
     budget: &'a mut Budget,
+    bytes: BytesText,
+    caveats: Caveats,
+    /// Whether a union has rejected an ambiguous value. No other branch may then take it instead.
+    is_ambiguous: bool,
     /// Whether the value is a default from the schema, which has its own JSON form.
     in_default: bool,
     /// The outcomes of unions with several plausible branches, by the addresses of the union and
@@ -80,6 +98,9 @@ impl<'a> Encoder<'a> {
             types,
             out,
             budget,
+            bytes: BytesText::Readable,
+            caveats: Caveats::default(),
+            is_ambiguous: false,
             in_default: false,
             outcomes: BTreeMap::new(),
         }
@@ -90,6 +111,11 @@ impl<'a> Encoder<'a> {
         let of = &self.types[id];
         match (&of.kind, value) {
             (Kind::Union(branches), _) => self.union(branches, value, path).map(drop),
+            (Kind::Enum(_), Value::Named(..)) => match symbol(value) {
+                Some(name) => self.scalar(of, &Value::String(name.into()), path),
+                None => self.scalar(of, value.unnamed(), path),
+            },
+            (_, Value::Named(..)) => self.any(id, value.unnamed(), path),
             (Kind::Record(record), Value::Object(members)) => self.record(record, members, path),
             (Kind::Map(id), Value::Object(members)) => self.map(*id, members, path),
             (Kind::Array(id), Value::Array(items)) => self.array(*id, items, path),
@@ -106,10 +132,12 @@ impl<'a> Encoder<'a> {
         };
         self.budget.spend(size(value) + padding, path)?;
         let encoded = match self.in_default {
-            true => scalar::encode_default(of, value, self.out),
-            false => scalar::encode(of, value, self.out),
+            true => scalar::encode_default(of, value, self.out).map(|()| None),
+            false => scalar::encode(of, value, self.bytes, self.out),
         };
-        encoded.map_err(|it| path.error(it))
+        self.caveats
+            .add(encoded.map_err(|it| path.error(it))?, path);
+        Ok(())
     }
 
     fn array(&mut self, id: Id, items: &'a [Value], path: &Path) -> Result<(), Error> {
@@ -207,25 +235,67 @@ impl<'a> Encoder<'a> {
             return self.choose(branches, outcome?, path);
         }
         let choices = self.choices(branches, value, path)?;
-        let (start, mut outcome) = (self.out.len(), None);
-        for &choice in &choices {
-            match self.choose(branches, choice, path) {
-                Err(error) if !self.budget.is_exhausted() => {
-                    self.budget.spend(error.to_string().len(), path)?;
-                    self.out.truncate(start);
-                    outcome.get_or_insert(Err(error));
-                }
-                last => {
-                    outcome = Some(last);
-                    break;
-                }
-            }
-        }
-        let outcome = outcome.unwrap_or_else(|| Err(self.no_branch(branches, value, path)));
-        if choices.len() > 1 && matches!(value, Value::Object(_)) {
+        let outcome = match choices[..] {
+            [] => Err(self.no_branch(branches, value, path)),
+            [(_, only)] => self.choose(branches, only, path),
+            _ => self.best(branches, &choices, path),
+        };
+        if choices.len() > 1 && matches!(value.unnamed(), Value::Object(_)) {
             self.outcomes.insert(key, outcome.clone());
         }
         outcome
+    }
+
+    /// Encodes the first choice that accepts the value. The error is that of the best choice.
+    fn best(
+        &mut self,
+        branches: &[Id],
+        choices: &[(Rank, Choice<'a>)],
+        path: &Path,
+    ) -> Result<Choice<'a>, Error> {
+        let (types, mut first_error) = (self.types, None);
+        let of = |choice: Choice<'_>| &types[branches[choice.index]];
+        for (position, &(rank, choice)) in choices.iter().enumerate() {
+            let before = (self.out.len(), self.caveats.clone());
+            if let Some(error) = self.attempt(branches, choice, path)? {
+                first_error.get_or_insert(error);
+                self.out.truncate(before.0);
+                self.caveats = before.1;
+                continue;
+            }
+            let is_rival = |other: Choice<'_>| {
+                of(choice).name.is_some() && of(other).kind.is_like(&of(choice).kind)
+            };
+            let peers = choices[position + 1..].iter().take_while(|it| it.0 == rank);
+            for &(_, rival) in peers.filter(|it| is_rival(it.1)) {
+                let (end, caveats) = (self.out.len(), self.caveats.clone());
+                if self.attempt(branches, rival, path)?.is_none() {
+                    self.is_ambiguous = true;
+                    return Err(ambiguous(of(choice), of(rival), path));
+                }
+                self.out.truncate(end);
+                self.caveats = caveats;
+            }
+            return Ok(choice);
+        }
+        Err(first_error.expect("there is a choice"))
+    }
+
+    /// Returns why a choice does not accept the value. An error ends the search for a branch.
+    fn attempt(
+        &mut self,
+        branches: &[Id],
+        choice: Choice<'a>,
+        path: &Path,
+    ) -> Result<Option<Error>, Error> {
+        match self.choose(branches, choice, path) {
+            Ok(_) => Ok(None),
+            Err(error) if self.is_ambiguous || self.budget.is_exhausted() => Err(error),
+            Err(error) => {
+                self.budget.spend(error.to_string().len(), path)?;
+                Ok(Some(error))
+            }
+        }
     }
 
     fn choose(
@@ -239,42 +309,50 @@ impl<'a> Encoder<'a> {
         Ok(choice)
     }
 
-    /// The plausible branches, the best first. A wrapper that names a branch precedes the others.
+    /// The plausible branches, the best first. A wrapper that names a branch precedes the others,
+    /// and the name of a [`Value::Named`] excludes the others if any branch has it.
     fn choices(
         &mut self,
         branches: &[Id],
         value: &'a Value,
         path: &Path,
-    ) -> Result<Vec<Choice<'a>>, Error> {
-        let members = match value {
+    ) -> Result<Vec<(Rank, Choice<'a>)>, Error> {
+        let members = match value.unnamed() {
             Value::Object(members) => members.as_slice(),
             _ => &[],
         };
         self.budget
             .spend(branches.len() * (4 + members.len()), path)?;
-        let mut ranked = Vec::new();
+        let (mut named, mut ranked) = (Vec::new(), Vec::new());
         for (index, &id) in branches.iter().enumerate() {
-            let branch = &self.types[id];
+            let (branch, choice) = (&self.types[id], Choice { index, value });
             if self.in_default {
-                ranked.push(((0, 0, 0), Choice { index, value }));
+                ranked.push(((index, 0, 0), choice));
                 continue;
+            }
+            if let Value::Named(name, _) = value {
+                named.extend(wrapper_rank(branch, name).map(|it| ((0, it, 0), choice)));
             }
             if let [(name, value)] = members {
                 let rank = wrapper_rank(branch, name);
                 ranked.extend(rank.map(|it| ((0, it, 0), Choice { index, value })));
             }
-            let rank = rank(branch, value);
-            ranked.extend(rank.map(|it| ((1, it.0, it.1), Choice { index, value })));
+            let rank = match (&branch.kind, symbol(value)) {
+                (Kind::Enum(_), Some(_)) => Some((0, 0)),
+                _ => rank(branch, value.unnamed()),
+            };
+            ranked.extend(rank.map(|it| ((1, it.0, it.1), choice)));
         }
-        ranked.sort_by_key(|it| it.0);
-        Ok(ranked.into_iter().map(|it| it.1).collect())
+        let mut choices = if named.is_empty() { ranked } else { named };
+        choices.sort_by_key(|it| it.0);
+        Ok(choices)
     }
 
     fn no_branch(&self, branches: &[Id], value: &Value, path: &Path) -> Error {
         let labels = listed(branches.iter().map(|it| self.types[*it].label()));
         let rounds =
             |number| (branches.iter()).any(|it| would_round(&self.types[*it].kind, number));
-        match value {
+        match value.unnamed() {
             Value::Int(number) if rounds(*number) => path.error(format_args!(
                 "the union ({labels}) would round the integer {number}: to allow that, write \
                  {number}.0"
@@ -286,6 +364,24 @@ impl<'a> Encoder<'a> {
             _ => path.expected(&format!("one of the union's types ({labels})"), value),
         }
     }
+}
+
+fn ambiguous(first: &Type, second: &Type, path: &Path) -> Error {
+    let (first, second) = (first.label(), second.label());
+    path.error(format_args!(
+        "the value fits both {first} and {second}: name its branch, as in {{{second:?}: ...}}"
+    ))
+}
+
+/// The name of a named integer, such as a member of Python's `IntEnum` inside the name of its class.
+fn symbol(mut value: &Value) -> Option<&str> {
+    while let Value::Named(name, inner) = value {
+        if matches!(**inner, Value::Int(_)) {
+            return Some(name);
+        }
+        value = inner;
+    }
+    None
 }
 
 /// How well the only member of an object names a branch: 0 for the full name, 1 for the simple one.
@@ -328,7 +424,7 @@ fn rank(branch: &Type, value: &Value) -> Option<(usize, usize)> {
         | (Value::Time(_), Kind::Long, Some(L::Time(_)))
         | (Value::Timestamp(_), _, Some(L::Timestamp(_)))
         | (Value::LocalTimestamp(_), _, Some(L::LocalTimestamp(_))) => 0,
-        (Value::Decimal(_), ..) if is_decimal => 0,
+        (Value::Decimal(_) | Value::Number(_), ..) if is_decimal => 0,
         (Value::Int(_), Kind::Int | Kind::Long, _)
         | (Value::Float(_), Kind::Float, _)
         | (Value::String(_), _, Some(_))
@@ -339,9 +435,9 @@ fn rank(branch: &Type, value: &Value) -> Option<(usize, usize)> {
             Some(_),
         )
         | (Value::Uuid(_), Kind::String, _) => 1,
-        (Value::Int(_) | Value::Decimal(_), Kind::Double, _)
+        (Value::Int(_) | Value::Decimal(_) | Value::Number(_), Kind::Double, _)
         | (Value::String(_), Kind::Bytes | Kind::Fixed(_), _) => 2,
-        (Value::Int(_) | Value::Decimal(_), Kind::Float, _) => 3,
+        (Value::Int(_) | Value::Decimal(_) | Value::Number(_), Kind::Float, _) => 3,
         (Value::String(text), Kind::Float | Kind::Double, _) if is_special(text) => 1,
         (Value::Int(_) | Value::Float(_), ..) if is_decimal => 4,
         (Value::Float(_), Kind::Int | Kind::Long, _) => 5,

@@ -5,10 +5,10 @@
 
 mod binary;
 mod compatibility;
-mod decimal;
 mod decode;
 mod encode;
-mod library;
+mod logical;
+mod names;
 mod parse;
 mod print;
 mod scalar;
@@ -18,7 +18,9 @@ mod text;
 mod types;
 
 use crate::budget::Budget;
+use crate::defects::Defects;
 use crate::error::{Error, Incompatibility};
+use crate::options::{BranchNames, BytesText, Caveats};
 use crate::path::Path;
 use crate::reference::Dependency;
 use crate::value::Value;
@@ -35,6 +37,7 @@ pub struct Avro {
     /// The types before this one come from dependencies.
     first_own: Id,
     canonical: String,
+    pub defects: Defects,
 }
 
 impl Avro {
@@ -53,6 +56,7 @@ impl Avro {
             root,
             first_own,
             canonical: String::new(),
+            defects: parser.defects,
         };
         schema.canonical = schema.print(first_own, false);
         // The canonical text defines a type at its first use, so it can be deeper than the source.
@@ -81,8 +85,27 @@ impl Avro {
         self.print(self.first_own, true)
     }
 
-    pub fn resolved(&self) -> String {
-        self.print(0, false)
+    pub fn resolved(&self, normalize: bool) -> String {
+        self.print(0, normalize)
+    }
+
+    /// Checks that the default of each field matches the field's type.
+    pub fn check_defaults(&self) -> Result<(), Error> {
+        let mut budget = Budget::for_input(self.canonical.len());
+        for owner in &self.types[self.first_own..] {
+            let Kind::Record(record) = &owner.kind else {
+                continue;
+            };
+            let path = Path::root(owner.root_label());
+            for field in record.fields.iter().filter(|it| it.default.is_some()) {
+                encode::default(&self.types, field, &path.field(&field.name), &mut budget)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn has_field(&self, name: &str) -> bool {
+        matches!(&self.types[self.root].kind, Kind::Record(it) if it.positions.contains_key(name))
     }
 
     pub fn record_name(&self) -> Option<String> {
@@ -98,26 +121,33 @@ impl Avro {
         matches!(self.types[self.root].kind, Kind::Bytes)
     }
 
-    pub fn encode(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), Error> {
+    pub fn encode(
+        &self,
+        value: &Value,
+        bytes: BytesText,
+        out: &mut Vec<u8>,
+    ) -> Result<Caveats, Error> {
         let start = out.len();
-        let encoded = encode::value(&self.types, self.root, value, out);
-        encoded.inspect_err(|_| out.truncate(start))?;
+        let encoded = encode::value(&self.types, self.root, value, bytes, out);
+        let caveats = encoded.inspect_err(|_| out.truncate(start))?;
         if self.is_raw() {
             let contents = Input(&out[start..]).bytes()?.len();
             out.drain(start..out.len() - contents);
         }
-        Ok(())
-    }
-
-    pub fn decode(&self, payload: &[u8], reader: Option<&Avro>) -> Result<Value, Error> {
-        self.read(payload, reader.unwrap_or(self), false)
+        Ok(caveats)
     }
 
     pub fn decode_lossless(&self, payload: &[u8]) -> Result<Value, Error> {
-        self.read(payload, self, true)
+        self.read(payload, self, BranchNames::Never, true)
     }
 
-    fn read(&self, payload: &[u8], reader: &Avro, lossless: bool) -> Result<Value, Error> {
+    pub fn read(
+        &self,
+        payload: &[u8],
+        reader: &Avro,
+        names: BranchNames,
+        lossless: bool,
+    ) -> Result<Value, Error> {
         let mut prefixed = Vec::new();
         if self.is_raw() {
             binary::put_bytes(&mut prefixed, payload);
@@ -127,6 +157,7 @@ impl Avro {
             reader: &reader.types,
             input: Input(if self.is_raw() { &prefixed } else { payload }),
             budget: &mut Budget::for_input(payload.len()),
+            names,
             lossless,
         };
         let path = Path::root(reader.types[reader.root].root_label());

@@ -8,9 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::library;
+use super::logical;
+use super::names::{check_name, check_namespace, is_valid};
 use super::text::{self, quoted};
-use super::types::{Field, Id, Kind, Members, Name, Record, Type};
+use super::types::{Enum, Field, Id, Kind, Members, Name, Record, Type};
+use crate::defects::Defects;
 use crate::error::Error;
 use crate::path::Path;
 use crate::value::Value;
@@ -36,6 +38,8 @@ const FORWARD_REFERENCES: usize = 5_000;
 pub struct Parser {
     pub types: Vec<Type>,
     pub has_forward_references: bool,
+    /// The defects of the last schema.
+    pub defects: Defects,
     names: BTreeMap<Name, Id>,
     /// The names that were used and are not defined yet, with the error if they never are.
     undefined: BTreeMap<Id, Error>,
@@ -47,12 +51,13 @@ impl Parser {
     /// Adds the types of one schema, and returns its root.
     pub fn add(&mut self, schema: &str) -> Result<Id, Error> {
         let json = text::read(schema)?;
+        self.defects = Defects::default();
         let name = match &json {
             Value::Object(members) => string(members, "name"),
             _ => None,
         };
         let root = name.and_then(|it| it.rsplit('.').next());
-        let root = root.filter(|it| library::check_name(it, "name").is_ok());
+        let root = root.filter(|it| is_valid(it));
         let root = root.unwrap_or_default().to_owned();
         let id = self.any(json, &"".into(), &Path::root(&root))?;
         match self.undefined.pop_first() {
@@ -164,7 +169,7 @@ impl Parser {
         path: &Path,
     ) -> Result<Id, Error> {
         let here = |error| path.error(error);
-        let (name, aliases) = names(keyword, &members, enclosing).map_err(here)?;
+        let (name, aliases) = names(keyword, &members, enclosing, path, &mut self.defects)?;
         let known = self.names.get(&name).copied();
         let id = known.unwrap_or_else(|| self.reserve(name.clone()));
         let is_first = known.is_none() || self.undefined.remove(&id).is_some();
@@ -172,7 +177,7 @@ impl Parser {
             return Err(here(redefined(&name)));
         }
         let kind = match keyword {
-            "enum" => enumeration(&mut members).map_err(here)?,
+            "enum" => enumeration(&mut members, path, &mut self.defects)?,
             "fixed" => fixed(&mut members).map_err(here)?,
             _ => {
                 let fields = take(&mut members, "fields", "the record").map_err(here)?;
@@ -212,7 +217,7 @@ impl Parser {
                 return Err(path.expected("an object for each field", &definition));
             };
             let name = required_string(&members, "name", "each field").map_err(here)?;
-            library::check_name(&name, "field name").map_err(here)?;
+            check_name(&name, "field name", path, &mut self.defects)?;
             let path = path.field(&name);
             if positions.insert(name.clone(), position).is_some() {
                 return Err(path.error("the record has two fields with this name: rename one"));
@@ -309,33 +314,55 @@ fn names(
     keyword: &str,
     members: &Members,
     enclosing: &Arc<str>,
+    path: &Path,
+    defects: &mut Defects,
 ) -> Result<(Name, Vec<Name>), Error> {
-    let text = required_string(members, "name", &format!("the {keyword}"))?;
+    let here = |error| path.error(error);
+    let text = required_string(members, "name", &format!("the {keyword}")).map_err(here)?;
     let namespace = string(members, "namespace").map_or_else(|| enclosing.clone(), Arc::from);
     let name = Name::new(&text, &namespace);
-    library::check_name(&name.simple, "name")?;
+    check_name(&name.simple, "name", path, defects)?;
     if !Arc::ptr_eq(&name.namespace, enclosing) {
-        library::check_namespace(&name.namespace)?;
+        check_namespace(&name.namespace, path, defects)?;
     }
     if name.namespace.is_empty() && Kind::primitive(&name.simple).is_some() {
-        return Err(Error::new(format!(
+        return Err(path.error(format_args!(
             "{name} is the name of a primitive type: rename the {keyword}"
         )));
     }
-    let aliases = strings(members, "aliases")?.into_iter();
+    let aliases = strings(members, "aliases").map_err(here)?.into_iter();
     let aliases = distinct(aliases.map(|it| Name::new(&it, &name.namespace)).collect());
     for alias in &aliases {
-        library::check_name(&alias.simple, "alias")?;
+        check_name(&alias.simple, "alias", path, defects)?;
     }
     Ok((name, aliases))
 }
 
-fn enumeration(members: &mut Members) -> Result<Kind, Error> {
+fn enumeration(members: &mut Members, path: &Path, defects: &mut Defects) -> Result<Kind, Error> {
+    let here = |error| path.error(error);
     let default = string(members, "default").map(String::from);
     remove(members, "default");
-    let symbols = strings(members, "symbols")?;
-    take(members, "symbols", "the enum")?;
-    Ok(Kind::Enum(library::enumeration(symbols, default)?))
+    let symbols = strings(members, "symbols").map_err(here)?;
+    take(members, "symbols", "the enum").map_err(here)?;
+    let mut positions = BTreeMap::new();
+    for (position, symbol) in symbols.iter().enumerate() {
+        check_name(symbol, "symbol", path, defects)?;
+        if positions.insert(symbol.clone(), position).is_some() {
+            let symbol = quoted(symbol);
+            return Err(path.error(format_args!("the enum has {symbol} twice: remove one")));
+        }
+    }
+    if let Some(default) = default.as_ref().filter(|it| !positions.contains_key(*it)) {
+        let default = quoted(default);
+        return Err(path.error(format_args!(
+            "the enum's default, {default}, is not one of its symbols: add it or change it"
+        )));
+    }
+    Ok(Kind::Enum(Enum {
+        symbols,
+        positions,
+        default,
+    }))
 }
 
 fn fixed(members: &mut Members) -> Result<Kind, Error> {
@@ -350,7 +377,7 @@ fn fixed(members: &mut Members) -> Result<Kind, Error> {
 fn with_properties(kind: Kind, mut properties: Members) -> Type {
     properties.retain(|it| !RESERVED.contains(&it.0.as_str()));
     Type {
-        logical: library::logical_type(&kind, &properties),
+        logical: logical::parse(&kind, &properties),
         properties,
         ..Type::of(kind)
     }

@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 
 use super::binary::{self, Input, malformed, put_bytes, put_long};
-use super::decimal::Decimal;
 use super::text::{listed, quoted};
 use super::types::{Enum, Kind, Logical, Type};
+use crate::decimal::Decimal;
 use crate::error::Error;
+use crate::options::{BytesText, Caveat};
 use crate::value::Value;
 
 const DAY_NS: i128 = 86_400_000_000_000;
@@ -18,30 +19,43 @@ pub fn expected(what: &str, found: &Value) -> Error {
     Error::new(format!("expected {what}, found {}", found.describe()))
 }
 
-pub fn encode(of: &Type, value: &Value, out: &mut Vec<u8>) -> Result<(), Error> {
+/// Appends the encoding of a value, and returns the conversion that it needed.
+pub fn encode(
+    of: &Type,
+    value: &Value,
+    text: BytesText,
+    out: &mut Vec<u8>,
+) -> Result<Option<Caveat>, Error> {
+    let mut caveat = None;
     match (&of.kind, value) {
         (Kind::Null, Value::Null) => {}
         (Kind::Boolean, Value::Bool(it)) => out.push((*it).into()),
         (Kind::Boolean, _) => return Err(expected("a boolean", value)),
-        (Kind::Int | Kind::Long, _) => put_integer(&of.kind, integer(of.logical, value)?, out)?,
-        (Kind::Float, _) => {
-            let number = value.to_float()?;
-            if number.is_finite() && (number as f32).is_infinite() {
-                return Err(Error::new(format!(
-                    "{number:e} is out of range for a float"
-                )));
-            }
-            out.extend((number as f32).to_le_bytes());
+        (Kind::Int | Kind::Long, _) => {
+            let (number, is_truncated) = logical_integer(of.logical, value)?;
+            caveat = is_truncated.then_some(Caveat::Truncated);
+            put_integer(&of.kind, number, out)?;
         }
-        (Kind::Double, _) => out.extend(value.to_float()?.to_le_bytes()),
-        (Kind::Bytes, _) => put_bytes(out, &bytes(of, value)?),
-        (Kind::Fixed(size), _) => match bytes(of, value)? {
-            bytes if bytes.len() == *size => out.extend_from_slice(&bytes),
-            bytes => {
-                let found = bytes.len();
-                return Err(Error::new(format!("expected {size} bytes, found {found}")));
+        (Kind::Float | Kind::Double, _) => {
+            let is_narrow = matches!(of.kind, Kind::Float);
+            let (number, is_rounded) = value.to_binary_float(is_narrow)?;
+            caveat = is_rounded.then_some(Caveat::Rounded);
+            match is_narrow {
+                true => out.extend((number as f32).to_le_bytes()),
+                false => out.extend(number.to_le_bytes()),
             }
-        },
+        }
+        (Kind::Bytes | Kind::Fixed(_), Value::String(string)) if text == BytesText::Latin1 => {
+            put_binary(&of.kind, &latin1(string, value)?, out)?;
+        }
+        (Kind::Bytes | Kind::Fixed(_), _) => {
+            caveat = match (value, of.logical) {
+                (Value::String(string), None) if !string.is_empty() => Some(Caveat::Base64),
+                (Value::String(_), Some(_)) => Some(Caveat::Parsed),
+                _ => None,
+            };
+            put_binary(&of.kind, &bytes(of, value)?, out)?;
+        }
         (Kind::String, _) => {
             if of.logical == Some(Logical::Uuid) {
                 value.to_uuid()?;
@@ -54,27 +68,42 @@ pub fn encode(of: &Type, value: &Value, out: &mut Vec<u8>) -> Result<(), Error> 
         (Kind::Enum(symbols), _) => put_long(out, position(symbols, value)? as i64),
         (kind, _) => return Err(expected(kind.name(), value)),
     }
+    Ok(caveat)
+}
+
+fn put_binary(kind: &Kind, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+    match (kind, bytes.len()) {
+        (Kind::Fixed(size), found) if *size != found => {
+            return Err(Error::new(format!("expected {size} bytes, found {found}")));
+        }
+        (Kind::Fixed(_), _) => out.extend_from_slice(bytes),
+        _ => put_bytes(out, bytes),
+    }
     Ok(())
+}
+
+fn latin1(text: &str, value: &Value) -> Result<Vec<u8>, Error> {
+    let bytes: Result<Vec<_>, _> = text.chars().map(u8::try_from).collect();
+    bytes.map_err(|_| expected("characters up to \\u00FF", value))
 }
 
 /// Encodes a default from a schema. Defaults ignore logical types, and have one character for each
 /// byte. As in Java, the default of a fixed type is padded or truncated to its size.
 pub fn encode_default(of: &Type, json: &Value, out: &mut Vec<u8>) -> Result<(), Error> {
-    let latin1 = |text: &str| {
-        let bytes: Result<Vec<_>, _> = text.chars().map(u8::try_from).collect();
-        bytes.map_err(|_| expected("characters up to \\u00FF", json))
-    };
     match (&of.kind, json) {
-        (Kind::Int | Kind::Long, _) => put_integer(&of.kind, integer(None, json)?, out)?,
+        (Kind::Int | Kind::Long, _) => put_integer(&of.kind, integer(json)?, out)?,
         (Kind::String, Value::String(text)) => put_bytes(out, text.as_bytes()),
-        (Kind::Bytes, Value::String(text)) => put_bytes(out, &latin1(text)?),
+        (Kind::Bytes, Value::String(text)) => put_bytes(out, &latin1(text, json)?),
         (Kind::Fixed(size), Value::String(text)) => {
             let end = out.len() + size;
-            out.extend(latin1(text)?);
+            out.extend(latin1(text, json)?);
             out.resize(end, 0);
         }
         (Kind::String | Kind::Bytes | Kind::Fixed(_), _) => return Err(expected("a string", json)),
-        _ => encode(of, json, out)?,
+        (Kind::Float | Kind::Double, Value::Int(it)) => {
+            return encode_default(of, &Value::Float(*it as f64), out);
+        }
+        _ => _ = encode(of, json, BytesText::Latin1, out)?,
     }
     Ok(())
 }
@@ -90,18 +119,25 @@ fn position(symbols: &Enum, value: &Value) -> Result<usize, Error> {
     })
 }
 
-fn integer(logical: Option<Logical>, value: &Value) -> Result<i128, Error> {
-    Ok(match (logical, value) {
-        (_, Value::Int(number)) => *number,
-        (_, Value::Float(it)) if it.fract() == 0.0 && it.abs() < EXACT_FLOAT => *it as i128,
-        (Some(Logical::Date), _) => value.to_date()?.into(),
-        (Some(Logical::Time(unit)), _) => (value.to_time()? * 1_000 / unit).into(),
-        (Some(Logical::Timestamp(unit)), _) => value.to_timestamp()?.div_euclid(unit.into()),
-        (Some(Logical::LocalTimestamp(unit)), _) => {
-            value.to_local_timestamp()?.div_euclid(unit.into())
-        }
-        _ => return Err(expected("an integer", value)),
-    })
+fn integer(value: &Value) -> Result<i128, Error> {
+    match value {
+        Value::Int(number) => Ok(*number),
+        Value::Float(it) if it.fract() == 0.0 && it.abs() < EXACT_FLOAT => Ok(*it as i128),
+        _ => Err(expected("an integer", value)),
+    }
+}
+
+/// The integer for a value, and whether that drops a fraction of the logical type's unit.
+fn logical_integer(logical: Option<Logical>, value: &Value) -> Result<(i128, bool), Error> {
+    let (ns, unit) = match logical.filter(|_| !matches!(value, Value::Int(_) | Value::Float(_))) {
+        Some(Logical::Date) => (value.to_date()?.into(), 1),
+        Some(Logical::Time(unit)) => (value.to_time_ns()?, unit),
+        Some(Logical::Timestamp(unit)) => (value.to_timestamp()?, unit),
+        Some(Logical::LocalTimestamp(unit)) => (value.to_local_timestamp()?, unit),
+        _ => (integer(value)?, 1),
+    };
+    let unit = i128::from(unit);
+    Ok((ns.div_euclid(unit), ns % unit != 0))
 }
 
 fn put_integer(kind: &Kind, number: i128, out: &mut Vec<u8>) -> Result<(), Error> {
@@ -145,7 +181,7 @@ fn bytes<'a>(of: &Type, value: &'a Value) -> Result<Cow<'a, [u8]>, Error> {
 fn duration(value: &Value) -> Option<Vec<u8>> {
     let mut out = Vec::new();
     for name in DURATION_FIELDS {
-        let number = integer(None, value.get(name)?).ok()?;
+        let number = integer(value.get(name)?).ok()?;
         out.extend(u32::try_from(number).ok()?.to_le_bytes());
     }
     matches!(value, Value::Object(it) if it.len() == DURATION_FIELDS.len()).then_some(out)

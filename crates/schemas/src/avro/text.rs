@@ -24,7 +24,7 @@ pub fn read(text: &str) -> Result<Value, Error> {
         true => Error::new(error.to_string()),
         false => Error::new(format!("the Avro schema is not valid JSON: {error}")),
     })?;
-    value.restore_integers(&text);
+    value.restore_numbers(&text, false);
     Ok(value)
 }
 

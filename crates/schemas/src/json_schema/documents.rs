@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::ptr;
 
 use super::graph::shorten;
+use super::number::reduced;
 use crate::error::Error;
 use crate::value::Value;
 
@@ -240,6 +241,12 @@ pub fn comparable(mut value: Value) -> Value {
             // 1e30 equals the integer with those digits, although the nearest float does not.
             Value::Float(it) if it.fract() == 0.0 && it.abs() < 2e38 => {
                 *value = it.to_string().parse().map_or(Value::Float(*it), Value::Int);
+            }
+            Value::Number(_) => {
+                *value = reduced(value);
+                if matches!(value, Value::Float(_)) {
+                    integers(value);
+                }
             }
             Value::Array(items) => items.iter_mut().for_each(integers),
             Value::Object(members) => members.iter_mut().for_each(|it| integers(&mut it.1)),

@@ -4,6 +4,7 @@
 //! checks run. Both count their steps, because references let a short schema describe exponential
 //! work. The validator crates have no such bound, which is why this module does not use one.
 
+mod backtracking;
 mod compatibility;
 mod compile;
 mod documents;
@@ -16,23 +17,28 @@ mod validate;
 
 use self::documents::Documents;
 use self::graph::Graph;
+use crate::defects::Defects;
 use crate::error::{Error, Incompatibility};
+use crate::options::Policy;
+use crate::path::Path;
 use crate::reference::Dependency;
 use crate::value::Value;
 
-/// A valid JSON schema.
+/// A JSON schema.
 #[derive(Debug)]
 pub struct JsonSchema {
     canonical: String,
     title: Option<String>,
-    graph: Graph,
+    /// Decoding needs no graph, so records stay readable if their schema does not compile.
+    graph: Result<Graph, Error>,
+    pub defects: Defects,
 }
 
 impl JsonSchema {
     /// Parses a schema. A `$ref` can only point into `text` or `dependencies`.
     pub fn parse(text: &str, dependencies: &[Dependency]) -> Result<JsonSchema, Error> {
         let root = Value::from_json(text.as_bytes())?;
-        let canonical = root.clone().into_exact_json(text, |_| ());
+        let canonical = root.to_json();
         let title = root.get("title").and_then(Value::to_text).map(String::from);
         let mut sources = vec![("", documents::comparable(root))];
         for Dependency { name, text } in dependencies {
@@ -40,10 +46,16 @@ impl JsonSchema {
                 .map_err(|error| Error::new(format!("the reference {name:?}: {error}")))?;
             sources.push((name, documents::comparable(value)));
         }
+        let graph = Documents::index(&sources).and_then(|it| compile::compile(&it));
+        let defects = Defects {
+            serious: graph.as_ref().err().cloned(),
+            minor: None,
+        };
         Ok(JsonSchema {
             canonical,
             title,
-            graph: compile::compile(&Documents::index(&sources)?)?,
+            graph,
+            defects,
         })
     }
 
@@ -54,8 +66,19 @@ impl JsonSchema {
 
     /// Compact JSON, with the members of every object sorted by name.
     pub fn normalized(&self) -> String {
-        let root = Value::from_json(self.canonical.as_bytes()).expect("it was parsed before");
-        root.into_exact_json(&self.canonical, documents::sort)
+        let mut root = self.root();
+        documents::sort(&mut root);
+        root.to_json()
+    }
+
+    /// Whether the root schema declares this property.
+    pub fn has_field(&self, name: &str) -> bool {
+        let root = self.root();
+        root.get("properties").and_then(|it| it.get(name)).is_some()
+    }
+
+    fn root(&self) -> Value {
+        Value::from_json(self.canonical.as_bytes()).expect("it was parsed before")
     }
 
     /// The schema's title.
@@ -64,8 +87,17 @@ impl JsonSchema {
     }
 
     /// Why this schema may reject a value that `writer` allows.
-    pub fn incompatibilities(&self, writer: &JsonSchema) -> Vec<Incompatibility> {
-        compatibility::check(&self.graph, &writer.graph, self.name())
+    pub fn incompatibilities(&self, writer: &JsonSchema, policy: Policy) -> Vec<Incompatibility> {
+        match (&self.graph, &writer.graph) {
+            (Ok(reader), Ok(writer)) => compatibility::check(reader, writer, self.name(), policy),
+            (Err(error), _) | (_, Err(error)) => vec![Incompatibility {
+                kind: "SCHEMA_INVALID",
+                path: Path::root(self.name()).to_string(),
+                reason: format!(
+                    "one of the schemas is invalid ({error}): set the compatibility level to NONE"
+                ),
+            }],
+        }
     }
 
     /// Validates the value's JSON form, and appends it.
@@ -73,7 +105,9 @@ impl JsonSchema {
         // Consumers see the text, in which dates and bytes are strings.
         let text = value.to_json();
         let plain = documents::comparable(Value::from_json(text.as_bytes())?);
-        validate::validate(&self.graph, &plain, text.len(), self.name())?;
+        let invalid = |error| Error::new(format!("the schema is invalid: {error}"));
+        let graph = self.graph.as_ref().map_err(invalid)?;
+        validate::validate(graph, &plain, text.len(), self.name())?;
         out.extend_from_slice(text.as_bytes());
         Ok(())
     }

@@ -1,8 +1,9 @@
 //! The regular expressions of `pattern` and `patternProperties`.
 //!
 //! JSON Schema uses ECMAScript's syntax. This module translates it for `regex-lite`, which never
-//! backtracks. Lookaheads directly after a leading `^` become expressions of their own. A pattern
-//! that needs backtracking is valid in a schema, and is an error only when a value reaches it.
+//! backtracks. Lookaheads directly after a leading `^` become expressions of their own. Other
+//! lookarounds and backreferences go to `backtracking`. A pattern that neither can evaluate is
+//! valid in a schema, and is an error only when a value reaches it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,6 +12,8 @@ use std::str::Chars;
 
 use regex_lite::{Regex, RegexBuilder};
 use unicode_general_category::get_general_category;
+
+use super::backtracking::Program;
 
 /// The memory for the compiled patterns of one schema.
 const TOTAL_BYTES: usize = 32 << 20;
@@ -31,10 +34,17 @@ const NOT_SPACE: &str = concat!(
 pub struct Pattern {
     /// The pattern as the schema has it.
     pub source: String,
-    /// Expressions with the result that each must have, or why the pattern cannot be evaluated.
-    parts: Result<Vec<(Regex, bool)>, &'static str>,
+    /// The error is why the pattern cannot be evaluated.
+    matcher: Result<Matcher, &'static str>,
     /// The steps for each byte of a text.
     rate: usize,
+}
+
+#[derive(Debug)]
+enum Matcher {
+    /// Expressions with the result that each must have.
+    Linear(Vec<(Regex, bool)>),
+    Backtracking(Program),
 }
 
 impl PartialEq for Pattern {
@@ -45,9 +55,12 @@ impl PartialEq for Pattern {
 
 impl Pattern {
     /// Whether the pattern occurs in `text`. The error is what prevents evaluating the pattern.
-    pub fn matches(&self, text: &str) -> Result<bool, &'static str> {
-        let parts = self.parts.as_ref().map_err(|it| *it)?;
-        Ok(parts.iter().all(|it| it.0.is_match(text) == it.1))
+    /// Backtracking reduces `steps` by its work beyond [`Pattern::cost`].
+    pub fn matches(&self, text: &str, steps: &mut usize) -> Result<bool, &'static str> {
+        match self.matcher.as_ref().map_err(|it| *it)? {
+            Matcher::Linear(parts) => Ok(parts.iter().all(|it| it.0.is_match(text) == it.1)),
+            Matcher::Backtracking(program) => program.is_match(text, steps),
+        }
     }
 
     /// The steps that matching `text` counts as.
@@ -59,6 +72,7 @@ impl Pattern {
 enum Problem {
     Invalid(String),
     Unsupported(&'static str),
+    NeedsBacktracking,
 }
 
 const TOO_LARGE: Problem = Problem::Unsupported("it exceeds the size limit for patterns");
@@ -74,20 +88,38 @@ impl Patterns {
     /// Compiles a pattern. The error describes its invalid syntax.
     pub fn compile(&mut self, source: &str) -> Result<Pattern, String> {
         let before = self.bytes;
-        let parts = match self.parts(source) {
-            Ok(parts) => Ok(parts),
+        let matcher = match self.parts(source) {
+            Ok(parts) => Ok(Matcher::Linear(parts)),
+            Err(Problem::NeedsBacktracking) => self.program(source).map(Matcher::Backtracking),
             Err(Problem::Unsupported(why)) => Err(why),
             Err(Problem::Invalid(why)) => return Err(why),
         };
-        let mut rate = parts.as_ref().map_or(0, |_| (self.bytes - before) / 4096);
+        let mut rate = match matcher {
+            Ok(Matcher::Linear(_)) => (self.bytes - before) / 4096,
+            _ => 0,
+        };
         if is_narrow(source) {
             rate = rate.min(source.len());
         }
         Ok(Pattern {
             source: source.into(),
             rate: 1 + rate,
-            parts,
+            matcher,
         })
+    }
+
+    /// Registries hold such patterns without a check of their syntax, so none is invalid.
+    fn program(&mut self, source: &str) -> Result<Program, &'static str> {
+        let translated = self
+            .translate(source, true)
+            .map_err(|problem| match problem {
+                Problem::Unsupported(why) => why,
+                _ => "it has a syntax error",
+            })?;
+        let mut available = TOTAL_BYTES.saturating_sub(self.bytes);
+        let program = Program::compile(&translated, &mut available);
+        self.bytes = self.bytes.max(TOTAL_BYTES - available);
+        program
     }
 
     fn parts(&mut self, source: &str) -> Result<Vec<(Regex, bool)>, Problem> {
@@ -113,7 +145,7 @@ impl Patterns {
         if self.bytes > TOTAL_BYTES {
             return Err(TOO_LARGE);
         }
-        let translated = self.translate(source)?;
+        let translated = self.translate(source, false)?;
         for size in SIZES {
             self.bytes += size;
             match RegexBuilder::new(&translated).size_limit(size).build() {
@@ -125,13 +157,21 @@ impl Patterns {
         Err(TOO_LARGE)
     }
 
-    fn translate(&mut self, source: &str) -> Result<String, Problem> {
+    fn translate(&mut self, source: &str, backtracks: bool) -> Result<String, Problem> {
         let mut out = String::new();
         let mut chars = source.chars().peekable();
         let mut in_class = false;
+        // Capture groups cost memory during a match, and only backreferences need them.
+        let group = if backtracks { "(" } else { "(?:" };
         while let Some(it) = chars.next() {
             let ahead = |text: &str| chars.clone().take(text.len()).eq(text.chars());
             match it {
+                '\\' if !in_class && matches!(chars.clone().next(), Some('1'..='9')) => {
+                    if !backtracks {
+                        return Err(Problem::NeedsBacktracking);
+                    }
+                    out.push(it);
+                }
                 '\\' => self.escape(&mut chars, in_class, &mut out)?,
                 '[' | '&' | '~' if in_class => out.extend(['\\', it]),
                 '-' if in_class && (out.ends_with('-') || ahead("\\w") || ahead("\\d")) => {
@@ -147,13 +187,15 @@ impl Patterns {
                 }
                 _ if in_class => out.push(it),
                 '(' if ["?=", "?!", "?<=", "?<!", "?>"].into_iter().any(ahead) => {
-                    return Err(Problem::Unsupported("it needs lookaround"));
+                    if !backtracks {
+                        return Err(Problem::NeedsBacktracking);
+                    }
+                    out.push(it);
                 }
-                // Capture groups cost memory during a match.
-                '(' if !ahead("?") => out.push_str("(?:"),
+                '(' if !ahead("?") => out.push_str(group),
                 '(' if ahead("?<") || ahead("?P<") => {
                     chars.find(|it| *it == '>');
-                    out.push_str("(?:");
+                    out.push_str(group);
                 }
                 '{' if !chars.peek().is_some_and(char::is_ascii_digit) => out.push_str(r"\{"),
                 '.' => out.push_str(r"[^\n\r\u2028\u2029]"),
@@ -241,7 +283,11 @@ fn plain_escape(
         'c' if chars.peek().is_some_and(char::is_ascii_alphabetic) => {
             chars.next().map_or(0, u32::from) % 32
         }
-        '1'..='9' | 'k' => return Err(Problem::Unsupported("it uses a backreference")),
+        '1'..='9' | 'k' => {
+            return Err(Problem::Unsupported(
+                "it uses a named backreference or an octal escape",
+            ));
+        }
         'u' if chars.next_if(|it| "dD".contains(*it)).is_some() => {
             if !chars.peek().is_some_and(|it| ('0'..='7').contains(it)) {
                 return Err(Problem::Unsupported("it uses a UTF-16 surrogate"));

@@ -427,7 +427,7 @@ impl<'a> Validator<'a> {
     fn matches(&mut self, index: usize, text: &str, path: &Path<'_>) -> Result<bool, Stop> {
         let pattern = &self.graph.patterns[index];
         self.spend(pattern.cost(text), path)?;
-        pattern.matches(text).map_err(|why| {
+        pattern.matches(text, &mut self.steps).map_err(|why| {
             Stop::Undecided(path.error(format_args!(
                 "cannot check the pattern {}, because {why}: simplify the pattern",
                 shorten(&pattern.source)

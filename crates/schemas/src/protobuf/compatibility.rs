@@ -6,9 +6,10 @@
 use std::collections::{HashSet, VecDeque};
 
 use prost_reflect::{
-    Cardinality, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor, Syntax,
+    Cardinality, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor,
 };
 
+use super::conflicts::is_proto3;
 use super::layout::real_oneof;
 use crate::error::Incompatibility;
 use crate::limits::INCOMPATIBILITIES;
@@ -212,7 +213,7 @@ fn family(kind: &Kind) -> Kind {
 
 /// The label as it is written in the text.
 fn label(field: &FieldDescriptor) -> Option<&'static str> {
-    let proto2 = field.parent_file().syntax() == Syntax::Proto2;
+    let proto2 = !is_proto3(&field.parent_file());
     match field.cardinality() {
         Cardinality::Repeated => Some("repeated"),
         Cardinality::Required => Some("required"),

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use prost_reflect::{EnumDescriptor, Kind, MessageDescriptor};
 
+use super::conflicts::declared;
 use super::field::Field;
 use super::well_known::{NULL_VALUE, WellKnown, packed_type};
 use super::wire::{self, Record, read_fixed, read_key, read_record, read_varint, unzigzag};
@@ -91,17 +92,18 @@ impl Decoder {
         path: Path<'_>,
     ) -> Result<Members, Error> {
         let mut members = Vec::new();
-        let mut declared = descriptor.fields().peekable();
+        let mut fields = descriptor.fields().peekable();
         let groups = records.chunk_by(|a, b| a.number == b.number);
         for group in groups.map(Some).chain([None]) {
             let number = group.map_or(u32::MAX, |it| it[0].number);
             while (special || self.default_bytes > 0)
-                && let Some(absent) = declared.next_if(|it| it.number() <= number)
+                && let Some(absent) = fields.next_if(|it| it.number() <= number)
             {
                 if absent.number() < number {
+                    let absent = Field::from(absent);
                     let mut cost = size_of::<(String, Value)>() + absent.name().len();
-                    if !absent.supports_presence() {
-                        let (name, value) = (absent.name().to_owned(), self.absent(&absent.into()));
+                    if !absent.has_presence() {
+                        let (name, value) = (absent.name().to_owned(), self.absent(&absent));
                         cost += text_bytes(&value);
                         members.push((name, value));
                     }
@@ -274,9 +276,9 @@ impl Decoder {
                 let positions = || values.map(|(index, it)| (it.number(), index)).collect();
                 let entry = self.first_names.entry(descriptor.full_name().into());
                 let first = entry.or_insert_with(positions)[&number];
-                Value::String(proto.value[first].name().into())
+                Value::String(declared(proto.value[first].name()).into())
             }
-            Some(value) => Value::String(value.name().into()),
+            Some(value) => Value::String(declared(value.name()).into()),
             None => Value::Int(number.into()),
         }
     }

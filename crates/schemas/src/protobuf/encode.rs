@@ -4,41 +4,49 @@
 
 use std::collections::{HashMap, HashSet};
 
-use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, Syntax};
+use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
+use super::conflicts::{declared, is_proto3, value_by_name};
 use super::field::Field;
-use super::well_known::{NULL_VALUE, WellKnown, packed_type};
+use super::well_known::{NULL_VALUE, WellKnown, expand_decimal, packed_type};
 use super::wire::{self, prefix_length, write_bytes, write_key, write_varint, zigzag};
 use crate::error::Error;
+use crate::options::{Caveat, Caveats};
 use crate::path::Path;
 use crate::value::Value;
 
 type Outcome = Result<(), Error>;
-/// The required fields of the messages so far, by name. Finding them takes a pass over all fields.
-pub type Required = HashMap<String, Vec<FieldDescriptor>>;
+
+/// What the encoder gathers while it encodes one record.
+#[derive(Default)]
+pub struct Context {
+    /// The required fields of the messages so far, by name. Finding them takes a pass over all fields.
+    required: HashMap<String, Vec<FieldDescriptor>>,
+    pub caveats: Caveats,
+}
 
 pub fn message(
     descriptor: &MessageDescriptor,
     value: &Value,
     path: Path<'_>,
-    required: &mut Required,
+    context: &mut Context,
     out: &mut Vec<u8>,
 ) -> Outcome {
-    let mut expanded = None;
+    let mut expanded = expand_decimal(descriptor, value).map_err(|it| path.error(it))?;
     if let Some(special) = WellKnown::of(descriptor) {
         special.check_exact(value).map_err(|it| path.error(it))?;
         if let Some(holder) = special
             .holder(value)
             .and_then(|it| Field::by_name(descriptor, it))
         {
-            return field(&holder, value, path, required, out);
+            return field(&holder, value, path, context, out);
         } else if special == WellKnown::Any && *value != Value::Object(Vec::new()) {
-            return any(descriptor, value, path, required, out);
+            return any(descriptor, value, path, context, out);
         }
         expanded = special.expand(value).map_err(|it| path.error(it))?;
     }
     match expanded.as_ref().unwrap_or(value) {
-        Value::Object(members) => fields(descriptor, &mut members.iter(), path, required, out),
+        Value::Object(members) => fields(descriptor, &mut members.iter(), path, context, out),
         _ => Err(path.expected("an object", value)),
     }
 }
@@ -47,7 +55,7 @@ fn fields(
     descriptor: &MessageDescriptor,
     members: &mut dyn Iterator<Item = &(String, Value)>,
     path: Path<'_>,
-    required: &mut Required,
+    context: &mut Context,
     out: &mut Vec<u8>,
 ) -> Outcome {
     let mut present = Vec::new();
@@ -61,9 +69,9 @@ fn fields(
         }
     }
     present.sort_by_key(|it| it.0.number());
-    check_presence(descriptor, &present, path, required)?;
+    check_presence(descriptor, &present, path, context)?;
     for (it, value) in &present {
-        field(it, value, path.field(it.name()), required, out)?;
+        field(it, value, path.field(it.name()), context, out)?;
     }
     Ok(())
 }
@@ -82,7 +90,7 @@ fn check_presence(
     descriptor: &MessageDescriptor,
     present: &[(Field, &Value)],
     path: Path<'_>,
-    required: &mut Required,
+    context: &mut Context,
 ) -> Outcome {
     if let Some(pair) = present
         .windows(2)
@@ -100,8 +108,8 @@ fn check_presence(
         let problem = format!("{first} and {second} are in the same oneof: set only one of them");
         return Err(path.error(problem));
     }
-    if descriptor.parent_file().syntax() == Syntax::Proto2 {
-        let required = required.entry(descriptor.full_name().into());
+    if !is_proto3(&descriptor.parent_file()) {
+        let required = context.required.entry(descriptor.full_name().into());
         let find = || descriptor.fields().filter(|it| it.is_required()).collect();
         let is_missing = |field: &&FieldDescriptor| {
             let found = present.binary_search_by_key(&field.number(), |it| it.0.number());
@@ -119,14 +127,14 @@ fn field(
     field: &Field,
     value: &Value,
     path: Path<'_>,
-    required: &mut Required,
+    context: &mut Context,
     out: &mut Vec<u8>,
 ) -> Outcome {
     if let Some(entry) = field.map_entry() {
-        return map(field.number(), &entry, value, path, required, out);
+        return map(field.number(), &entry, value, path, context, out);
     } else if !field.is_repeated() {
         let start = out.len();
-        let body = element(field, value, path, required, out)?;
+        let body = element(field, value, path, context, out)?;
         // The encoding of every default value, and of nothing else, is all zeros.
         if !field.has_presence() && out[body..].iter().all(|it| *it == 0) {
             out.truncate(start);
@@ -140,12 +148,14 @@ fn field(
         write_key(field.number(), wire::DELIMITED, out);
         let start = out.len();
         for (index, item) in items.iter().enumerate() {
-            scalar(&field.kind, item, out).map_err(|it| path.index(index).error(it))?;
+            let path = path.index(index);
+            let caveat = scalar(&field.kind, item, out).map_err(|it| path.error(it))?;
+            context.caveats.add(caveat, &path);
         }
         prefix_length(start, out);
     } else {
         for (index, item) in items.iter().enumerate() {
-            element(field, item, path.index(index), required, out)?;
+            element(field, item, path.index(index), context, out)?;
         }
     }
     Ok(())
@@ -156,7 +166,7 @@ fn map(
     entry: &(Field, Field),
     value: &Value,
     path: Path<'_>,
-    required: &mut Required,
+    context: &mut Context,
     out: &mut Vec<u8>,
 ) -> Outcome {
     let Value::Object(members) = value else {
@@ -171,11 +181,11 @@ fn map(
         };
         write_key(number, wire::DELIMITED, out);
         let start = out.len();
-        element(&entry.0, &key, path, required, out)?;
+        element(&entry.0, &key, path, context, out)?;
         if !keys.insert(out[start..].to_vec()) {
             return Err(path.error("the map has this key twice"));
         }
-        element(&entry.1, value, path, required, out)?;
+        element(&entry.1, value, path, context, out)?;
         prefix_length(start, out);
     }
     Ok(())
@@ -186,20 +196,21 @@ fn element(
     field: &Field,
     value: &Value,
     path: Path<'_>,
-    required: &mut Required,
+    context: &mut Context,
     out: &mut Vec<u8>,
 ) -> Result<usize, Error> {
     let wire_type = field.wire_type();
     write_key(field.number(), wire_type, out);
     let start = out.len();
     if let Kind::Message(descriptor) = &field.kind {
-        message(descriptor, value, path, required, out)?;
+        message(descriptor, value, path, context, out)?;
         match wire_type {
             wire::GROUP => write_key(field.number(), wire::GROUP_END, out),
             _ => prefix_length(start, out),
         }
     } else {
-        scalar(&field.kind, value, out).map_err(|it| path.error(it))?;
+        let caveat = scalar(&field.kind, value, out).map_err(|it| path.error(it))?;
+        context.caveats.add(caveat, &path);
     }
     Ok(start)
 }
@@ -208,7 +219,7 @@ fn any(
     descriptor: &MessageDescriptor,
     value: &Value,
     path: Path<'_>,
-    required: &mut Required,
+    context: &mut Context,
     out: &mut Vec<u8>,
 ) -> Outcome {
     let (Value::Object(members), Some(Value::String(url))) = (value, value.get("@type")) else {
@@ -226,11 +237,11 @@ fn any(
                 &packed,
                 &mut members.iter().filter(|it| it.0 != "@type"),
                 path,
-                required,
+                context,
                 out,
             )?;
         }
-        (Some(packed), Some(inner)) => message(&packed, inner, path.field("value"), required, out)?,
+        (Some(packed), Some(inner)) => message(&packed, inner, path.field("value"), context, out)?,
         (Some(_), None) => return Err(path.error("expected only \"@type\" and \"value\"")),
         (None, Some(inner)) => {
             let bytes = inner
@@ -253,15 +264,17 @@ fn any(
     Ok(())
 }
 
-fn scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Outcome {
+/// Appends the encoding of a value, and returns the conversion that it needed.
+fn scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Result<Option<Caveat>, Error> {
+    let mut caveat = None;
     match kind {
-        Kind::Double => out.extend(float(value)?.to_le_bytes()),
-        Kind::Float => {
-            let wide = float(value)?;
-            if wide.is_finite() && !(wide as f32).is_finite() {
-                return Err(expected("a number in the range of float", value));
+        Kind::Double | Kind::Float => {
+            let (number, is_rounded) = float(value, *kind == Kind::Float)?;
+            caveat = is_rounded.then_some(Caveat::Rounded);
+            match kind {
+                Kind::Float => out.extend((number as f32).to_le_bytes()),
+                _ => out.extend(number.to_le_bytes()),
             }
-            out.extend((wide as f32).to_le_bytes());
         }
         Kind::Int32 => write_varint(integer::<i32>(kind, value)? as u64, out),
         Kind::Int64 => write_varint(integer::<i64>(kind, value)? as u64, out),
@@ -283,25 +296,27 @@ fn scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Outcome {
             }
             (_, Some(text)) => write_bytes(text.as_bytes(), out),
         },
-        Kind::Bytes => write_bytes(&value.to_bytes()?, out),
+        Kind::Bytes => {
+            caveat = matches!(value, Value::String(it) if !it.is_empty()).then_some(Caveat::Base64);
+            write_bytes(&value.to_bytes()?, out);
+        }
         Kind::Enum(descriptor) => write_varint(enum_number(descriptor, value)? as u64, out),
         Kind::Message(_) => unreachable!("a message is not a scalar"),
     }
-    Ok(())
+    Ok(caveat)
 }
 
 fn expected(what: &str, value: &Value) -> Error {
     Error::new(format!("expected {what}, found {}", value.describe()))
 }
 
-fn float(value: &Value) -> Result<f64, Error> {
-    if let Value::String(text) = value
-        && let Ok(number) = text.parse::<f64>()
-        && number.is_finite()
-    {
-        return Ok(number);
+fn float(value: &Value, is_narrow: bool) -> Result<(f64, bool), Error> {
+    match value {
+        Value::String(text) if text.parse().is_ok_and(f64::is_finite) => {
+            Value::Number(text.clone()).to_binary_float(is_narrow)
+        }
+        _ => value.to_binary_float(is_narrow),
     }
-    value.to_float()
 }
 
 fn integer<T: TryFrom<i128>>(kind: &Kind, value: &Value) -> Result<T, Error> {
@@ -319,10 +334,10 @@ fn integer<T: TryFrom<i128>>(kind: &Kind, value: &Value) -> Result<T, Error> {
 }
 
 fn enum_number(descriptor: &EnumDescriptor, value: &Value) -> Result<i32, Error> {
-    let open = descriptor.parent_file().syntax() == Syntax::Proto3;
+    let open = is_proto3(&descriptor.parent_file());
     let number = match value {
         Value::Null if descriptor.full_name() == NULL_VALUE => Some(0),
-        Value::String(name) => descriptor.get_value_by_name(name).map(|it| it.number()),
+        Value::String(name) => value_by_name(descriptor, name).map(|it| it.number()),
         Value::Int(number) => {
             let number = i32::try_from(*number).ok();
             number.filter(|it| open || descriptor.get_value(*it).is_some())
@@ -333,7 +348,7 @@ fn enum_number(descriptor: &EnumDescriptor, value: &Value) -> Result<i32, Error>
         let mut names: Vec<_> = descriptor
             .values()
             .take(10)
-            .map(|it| it.name().to_owned())
+            .map(|it| declared(it.name()).to_owned())
             .collect();
         names.extend((descriptor.values().len() > names.len()).then(|| "...".into()));
         let what = format!(

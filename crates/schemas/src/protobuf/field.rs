@@ -2,8 +2,9 @@
 
 use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
-use prost_reflect::{ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor, Syntax};
+use prost_reflect::{ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
+use super::conflicts::is_proto3;
 use super::wire;
 
 pub struct Field {
@@ -92,7 +93,10 @@ impl Field {
     /// Whether an unset field differs from one with the default value.
     pub fn has_presence(&self) -> bool {
         match &self.descriptor {
-            Descriptor::Field(it) => it.supports_presence(),
+            Descriptor::Field(it) => {
+                let is_explicit = self.oneof().is_some() || self.kind.as_message().is_some();
+                it.supports_presence() && (is_explicit || !is_proto3(&it.parent_file()))
+            }
             Descriptor::Extension(it) => it.supports_presence(),
         }
     }
@@ -112,7 +116,7 @@ impl Field {
             Descriptor::Extension(it) => it.parent_file(),
         };
         let option = self.proto().options.as_ref().and_then(|it| it.packed);
-        self.is_packable() && option.unwrap_or(file.syntax() == Syntax::Proto3)
+        self.is_packable() && option.unwrap_or(is_proto3(&file))
     }
 
     pub fn is_packable(&self) -> bool {

@@ -5,14 +5,17 @@
 
 mod builtin;
 mod compatibility;
+mod conflicts;
 mod decode;
 mod descriptor;
 mod encode;
 mod field;
+mod hyphens;
 mod indexes;
 mod layout;
 mod link;
 mod names;
+mod opaque;
 mod options;
 mod print;
 mod scan;
@@ -28,8 +31,10 @@ use base64::engine::general_purpose::STANDARD;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use self::link::{Linked, Visibility};
+use crate::defects::Defects;
 use crate::error::{Error, Incompatibility};
 use crate::limits::{SCHEMA_BYTES, VALUE_DEPTH};
+use crate::options::Caveats;
 use crate::path::Path;
 use crate::reference::Dependency;
 use crate::value::Value;
@@ -45,7 +50,7 @@ pub struct Protobuf {
 impl Protobuf {
     pub fn parse(text: &str, dependencies: &[Dependency]) -> Result<Protobuf, Error> {
         let mut linked = Linked::new(text, dependencies)?;
-        let canonical = print::print(&linked, false);
+        let mut canonical = print::print(&linked, false);
         if canonical.len() > SCHEMA_BYTES {
             return Err(Error::new(format!(
                 "as formatted .proto text, the schema exceeds the limit of {SCHEMA_BYTES} bytes: \
@@ -54,11 +59,16 @@ impl Protobuf {
         }
         if canonical != text {
             let invalid = |it| Error::new(format!("the schema has no valid .proto form: {it}"));
-            let stored = Linked::new(&canonical, dependencies).map_err(invalid)?;
+            let mut stored = Linked::new(&canonical, dependencies).map_err(invalid)?;
             if let Some(name) = first_difference(linked.file.messages(), stored.file.messages()) {
                 let problem = format!("{name} has a misplaced group or map entry");
                 return Err(invalid(Error::new(problem)));
             }
+            // Two spellings of one option's name are the same option only in the printed text.
+            if !stored.opaque.is_empty() {
+                canonical = print::print(&stored, false);
+            }
+            stored.defects = linked.defects;
             linked = stored;
         }
         Ok(Protobuf {
@@ -70,6 +80,15 @@ impl Protobuf {
 
     pub fn canonical(&self) -> &str {
         &self.canonical
+    }
+
+    pub fn defects(&self) -> &Defects {
+        &self.linked.defects
+    }
+
+    pub fn has_field(&self, name: &str) -> bool {
+        let first = self.messages.messages().next();
+        first.is_some_and(|it| it.get_field_by_name(name).is_some())
     }
 
     pub fn normalized(&self) -> String {
@@ -96,23 +115,27 @@ impl Protobuf {
         value: &Value,
         message: Option<&str>,
         out: &mut Vec<u8>,
-    ) -> Result<(), Error> {
+    ) -> Result<Caveats, Error> {
         let message = indexes::find(&self.messages, message)?;
-        let start = out.len();
+        let (start, mut context) = (out.len(), encode::Context::default());
         indexes::write(&message, out);
         let result = match value {
             Value::Bytes(bytes) => decode::validate(&message, bytes).map(|()| out.extend(bytes)),
-            _ => {
-                let (path, mut required) = (Path::root(message.name()), encode::Required::new());
-                encode::message(&message, value, path, &mut required, out)
-            }
+            _ => encode::message(
+                &message,
+                value,
+                Path::root(message.name()),
+                &mut context,
+                out,
+            ),
         };
         // A level of a `Struct` is two messages, so a deep value can exceed the decoder's limit.
         let result = result.and_then(|()| match value.fits(VALUE_DEPTH / 3) {
             true => Ok(()),
             false => self.decode(&out[start..]).map(drop),
         });
-        result.inspect_err(|_| out.truncate(start))
+        result.inspect_err(|_| out.truncate(start))?;
+        Ok(context.caveats)
     }
 
     pub fn decode(&self, payload: &[u8]) -> Result<Value, Error> {

@@ -5,6 +5,7 @@ use std::fmt::Write;
 
 use prost_reflect::{DynamicMessage, FileDescriptor, Kind, Value};
 
+use super::conflicts::declared;
 use super::names::Names;
 use super::wire::read_record;
 use crate::limits::SCHEMA_BYTES;
@@ -92,7 +93,7 @@ pub fn constants(value: &Value, kind: &Kind) -> Vec<String> {
             // Among aliases, the first one is the canonical name.
             let values = kind.as_enum().map(|it| &it.enum_descriptor_proto().value);
             let found = values.and_then(|it| it.iter().find(|it| it.number() == *number));
-            found.map_or_else(|| number.to_string(), |it| it.name().into())
+            found.map_or_else(|| number.to_string(), |it| declared(it.name()).into())
         }
         Value::Message(message) => aggregate(message),
         Value::List(items) => return bounded(&mut items.iter().flat_map(|it| constants(it, kind))),

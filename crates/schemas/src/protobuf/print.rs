@@ -9,9 +9,10 @@ use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::Label;
 use prost_reflect::{
     DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor,
-    OneofDescriptor, ServiceDescriptor, Syntax, Value,
+    OneofDescriptor, ServiceDescriptor, Value,
 };
 
+use super::conflicts::{declared, is_proto3};
 use super::layout::{Item, Scope, camel_case};
 use super::link::{Linked, Visibility};
 use super::names::Names;
@@ -49,6 +50,7 @@ struct Printer<'a> {
 /// A field or an extension.
 struct Declaration<'a> {
     proto: &'a FieldDescriptorProto,
+    path: &'a [i32],
     kind: Kind,
     options: DynamicMessage,
     default: Option<Value>,
@@ -60,11 +62,20 @@ impl Printer<'_> {
         !self.normalize && self.out.len() > SCHEMA_BYTES
     }
 
-    fn assignments(&self, options: &DynamicMessage, scope: &str) -> Vec<String> {
-        match self.is_too_long() {
-            true => Vec::new(),
-            false => assignments(options, &self.names, scope),
+    /// The options of the element at `path`.
+    fn assignments(&self, options: &DynamicMessage, path: &[i32], scope: &str) -> Vec<String> {
+        if self.is_too_long() {
+            return Vec::new();
         }
+        [assignments(options, &self.names, scope), self.opaque(path)].concat()
+    }
+
+    /// The options that are not interpreted, in the order of their names. The values of a repeated
+    /// option keep their order.
+    fn opaque(&self, path: &[i32]) -> Vec<String> {
+        let mut found = self.linked.opaque.get(path).cloned().unwrap_or_default();
+        found.sort_by(|a, b| a.split(' ').next().cmp(&b.split(' ').next()));
+        found
     }
 
     fn line(&mut self, section: &'static str, text: &str) {
@@ -104,7 +115,7 @@ impl Printer<'_> {
     }
 
     fn is_proto3(&self) -> bool {
-        self.linked.file.syntax() == Syntax::Proto3
+        is_proto3(&self.linked.file)
     }
 
     fn file(&mut self) {
@@ -129,7 +140,7 @@ impl Printer<'_> {
                 &format!("import {modifier}{};", quote(name.as_bytes())),
             );
         }
-        self.options(&file.options(), package);
+        self.options(&file.options(), &[], package);
         let scope = Scope {
             message: None,
             messages: file.messages().collect(),
@@ -145,8 +156,8 @@ impl Printer<'_> {
         }
     }
 
-    fn options(&mut self, options: &DynamicMessage, scope: &str) {
-        for assignment in self.assignments(options, scope) {
+    fn options(&mut self, options: &DynamicMessage, path: &[i32], scope: &str) {
+        for assignment in self.assignments(options, path, scope) {
             self.line("option", &format!("option {assignment};"));
         }
     }
@@ -170,7 +181,7 @@ impl Printer<'_> {
             .iter()
             .map(|it| (it.start(), it.end() - 1));
         self.reserved(ranges.collect(), &proto.reserved_name, MAX_FIELD_NUMBER);
-        self.options(&message.options(), message.full_name());
+        self.options(&message.options(), message.path(), message.full_name());
         self.extension_ranges(message);
         let scope = Scope {
             message: Some(message),
@@ -200,9 +211,10 @@ impl Printer<'_> {
         let ranges = message.descriptor_proto().extension_range.iter();
         for (index, it) in self.sorted((0..).zip(ranges), |it| it.1.start()) {
             let options = self.range_options.get(&[message.path(), &[index]].concat());
-            let options = options.map(|it| self.assignments(it, message.full_name()));
+            let path = [message.path(), &[5, index]].concat();
+            let options = options.map(|it| self.assignments(it, &path, message.full_name()));
             let range = range(it.start(), it.end() - 1, MAX_FIELD_NUMBER);
-            let options = brackets(&options.unwrap_or_default());
+            let options = brackets(&options.unwrap_or_else(|| self.opaque(&path)));
             self.line("extensions", &format!("extensions {range}{options};"));
         }
     }
@@ -242,7 +254,7 @@ impl Printer<'_> {
             fields = self.sorted(fields.into_iter(), FieldDescriptor::number);
         }
         self.block("oneof", &format!("oneof {}", oneof.name()), |it| {
-            it.options(&oneof.options(), oneof.full_name());
+            it.options(&oneof.options(), oneof.path(), oneof.full_name());
             for field in &fields {
                 it.field(field, declaring, true);
             }
@@ -253,6 +265,7 @@ impl Printer<'_> {
         let proto = field.field_descriptor_proto();
         let declaration = Declaration {
             proto,
+            path: field.path(),
             kind: field.kind(),
             options: field.options(),
             default: proto.default_value.is_some().then(|| field.default_value()),
@@ -269,6 +282,7 @@ impl Printer<'_> {
         let proto = field.field_descriptor_proto();
         let declaration = Declaration {
             proto,
+            path: field.path(),
             kind: field.kind(),
             options: field.options(),
             default: proto.default_value.is_some().then(|| field.default_value()),
@@ -303,7 +317,7 @@ impl Printer<'_> {
                 quote(proto.json_name().as_bytes())
             ));
         }
-        options.extend(self.assignments(&field.options, scope));
+        options.extend(self.assignments(&field.options, field.path, scope));
         let tail = format!("= {}{}", proto.number(), brackets(&options));
         match field.kind.as_message().filter(|_| declaring.contains(name)) {
             Some(entry) if entry.is_map_entry() => {
@@ -332,12 +346,12 @@ impl Printer<'_> {
         self.block("type", &format!("enum {}", enumeration.name()), |it| {
             let ranges = proto.reserved_range.iter().map(|it| (it.start(), it.end()));
             it.reserved(ranges.collect(), &proto.reserved_name, i32::MAX);
-            it.options(&enumeration.options(), scope);
+            it.options(&enumeration.options(), enumeration.path(), scope);
             for (_, value) in values {
-                let options = brackets(&it.assignments(&value.options(), scope));
+                let options = brackets(&it.assignments(&value.options(), value.path(), scope));
                 it.line(
                     "value",
-                    &format!("{} = {}{options};", value.name(), value.number()),
+                    &format!("{} = {}{options};", declared(value.name()), value.number()),
                 );
             }
         });
@@ -345,7 +359,7 @@ impl Printer<'_> {
 
     fn service(&mut self, service: &ServiceDescriptor) {
         let scope = service.full_name();
-        self.options(&service.options(), scope);
+        self.options(&service.options(), service.path(), scope);
         for method in self.sorted(service.methods(), |it| it.name().to_owned()) {
             let side = |message, stream| {
                 let name = self.type_name(&Kind::Message(message), scope);
@@ -355,10 +369,12 @@ impl Printer<'_> {
             let output = side(method.output(), method.is_server_streaming());
             let head = format!("rpc {} {input} returns {output}", method.name());
             let options = method.options();
-            if self.assignments(&options, scope).is_empty() {
+            if self.assignments(&options, method.path(), scope).is_empty() {
                 self.line("rpc", &format!("{head};"));
             } else {
-                self.block("rpc", &head, |it| it.options(&options, scope));
+                self.block("rpc", &head, |it| {
+                    it.options(&options, method.path(), scope)
+                });
             }
         }
     }

@@ -41,11 +41,11 @@ pub fn scan(text: &str) -> Result<String, Error> {
     Ok(out)
 }
 
-fn is_word(character: char) -> bool {
+pub fn is_word(character: char) -> bool {
     character.is_ascii_alphanumeric() || character == '_'
 }
 
-fn token_length(rest: &str) -> Result<usize, &'static str> {
+pub fn token_length(rest: &str) -> Result<usize, &'static str> {
     let first = rest.chars().next().unwrap_or_default();
     if first == '#' || rest.starts_with("//") {
         Ok(rest.find('\n').unwrap_or(rest.len()))

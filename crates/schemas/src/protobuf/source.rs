@@ -6,6 +6,7 @@ use prost::Message;
 use prost_reflect::prost_types::{FileDescriptorProto, SourceCodeInfo};
 
 use super::descriptor::check_options;
+use super::hyphens;
 use super::scan::{EDITIONS, error_at, scan};
 use crate::error::Error;
 
@@ -30,16 +31,22 @@ impl Source {
 
     fn from_text(text: &str) -> Result<Source, Error> {
         let text = scan(text)?;
+        let escaped = hyphens::escape(&text);
+        let (is_escaped, text) = (escaped.is_some(), escaped.unwrap_or(text));
         let parsed = protox_parse::parse("", &text).map_err(|error| {
             let offset = error.span().map_or(text.trim_end().len(), |it| it.start);
-            let mut message = error.to_string();
+            let mut message = hyphens::original(&error.to_string());
             // The parser reports an invalid import path with the message for another error.
             if message == "invalid group name" && text[offset..].starts_with(['"', '\'']) {
                 message = "invalid import path: use a relative path without . or .. in it".into();
             }
             error_at(&text, offset, message)
         });
-        parsed.map(Source::from)
+        let mut file = parsed?;
+        if is_escaped {
+            hyphens::restore(&mut file);
+        }
+        Ok(Source::from(file))
     }
 
     fn from_descriptor(bytes: Vec<u8>) -> Result<Source, Error> {

@@ -3,8 +3,8 @@
 //! The linker trusts its input to come from `protoc`. These checks reject what would make it panic
 //! or use unbounded memory, and what `protoc` and the clients' runtimes would reject later.
 
-use std::cell::Cell;
-use std::collections::{HashMap, HashSet};
+use std::cell::{Cell, RefCell};
+use std::collections::HashSet;
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
@@ -12,8 +12,9 @@ use prost_reflect::prost_types::{
 };
 
 use super::descriptor::{can_replace, standard_options};
-use super::layout::camel_case;
+use super::scan::is_word;
 use super::source::Source;
+use crate::defects::Defects;
 use crate::error::Error;
 use crate::limits::{PROTOBUF_DEPTH, PROTOBUF_NAME_BYTES, PROTOBUF_RANGES};
 
@@ -36,12 +37,14 @@ pub struct Findings {
     pub uses_meta: bool,
     /// The number of extensions that the file declares.
     pub extensions: usize,
+    pub defects: Defects,
 }
 
 pub fn validate(source: &Source) -> Result<Findings, Error> {
     let mut validator = Validator {
         source,
         uses_meta: Cell::new(false),
+        defects: RefCell::default(),
         declared_entries: HashSet::new(),
         extensions: source.file.extension.len(),
     };
@@ -73,6 +76,7 @@ pub fn validate(source: &Source) -> Result<Findings, Error> {
         declared_entries: validator.declared_entries,
         uses_meta: validator.uses_meta.get(),
         extensions: validator.extensions,
+        defects: validator.defects.into_inner(),
     })
 }
 
@@ -86,6 +90,7 @@ struct Element {
 struct Validator<'a> {
     source: &'a Source,
     uses_meta: Cell<bool>,
+    defects: RefCell<Defects>,
     declared_entries: HashSet<String>,
     extensions: usize,
 }
@@ -106,22 +111,31 @@ impl Validator<'_> {
         let path = [&parent.path[..], &step].concat();
         let dot = if parent.full_name.is_empty() { "" } else { "." };
         let full_name = format!("{}{dot}{name}", parent.full_name);
-        let start = name.starts_with(|it: char| it.is_ascii_alphabetic() || it == '_');
-        let problem = if full_name.len() > PROTOBUF_NAME_BYTES {
-            format!("exceeds the limit of {PROTOBUF_NAME_BYTES} bytes: shorten it")
-        } else if !start
-            || !name
-                .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || it == b'_')
-        {
-            "is invalid: use letters, digits and underscores".into()
-        } else {
-            let element = Element { full_name, path };
-            return self.options(&element, options).map(|()| element);
+        let error = |problem: &str| {
+            let shown = &full_name[..full_name.floor_char_boundary(100)];
+            (self.source).error(&path, format!("the name {shown:?} {problem}"))
         };
-        let shown = &full_name[..full_name.floor_char_boundary(100)];
-        let message = format!("the name {shown:?} {problem}");
-        Err(self.source.error(&path, message))
+        if full_name.len() > PROTOBUF_NAME_BYTES {
+            let limit = format!("exceeds the limit of {PROTOBUF_NAME_BYTES} bytes: shorten it");
+            return Err(error(&limit));
+        }
+        let is_start = name.starts_with(|it: char| it.is_ascii_alphabetic() || it == '_');
+        if !is_start || !name.chars().all(is_word) {
+            let invalid = || error("is invalid: use letters, digits and underscores");
+            // Kafka Connect derives a package from the name of a server, such as `shop-db.2024`.
+            let is_package = path == [2, 0];
+            let is_readable = (is_start
+                || is_package && !dot.is_empty() && name.starts_with(is_word))
+                && name.chars().all(|it| is_word(it) || it == '-');
+            let defects = &mut *self.defects.borrow_mut();
+            match is_readable {
+                true if is_package => defects.minor.get_or_insert_with(invalid),
+                true => defects.serious.get_or_insert_with(invalid),
+                false => return Err(invalid()),
+            };
+        }
+        let element = Element { full_name, path };
+        self.options(&element, options).map(|()| element)
     }
 
     /// An uninterpreted option contains text, which has not been scanned if it is in a descriptor.
@@ -165,22 +179,10 @@ impl Validator<'_> {
         self.map_entry(&this, message)?;
         self.message_ranges(&this, message)?;
         let reserved: HashSet<_> = message.reserved_name.iter().map(String::as_str).collect();
-        let mut json_names = HashMap::new();
         for (index, field) in (0..).zip(&message.field) {
             let element = self.field(&this, [2, index], field)?;
             if reserved.contains(field.name()) {
                 return Err(self.error(&element, "the name is reserved: rename the field"));
-            }
-            // The linker explains proto3's stricter rule itself.
-            let json_name = field.json_name.clone();
-            let json_name = json_name.unwrap_or_else(|| camel_case(field.name()));
-            if let Some(other) = json_names.insert(json_name, field.name())
-                && other != field.name()
-                && self.source.file.syntax() != "proto3"
-            {
-                let advice = "rename one of them, or give it another json_name option";
-                let problem = format!("the field has the same JSON name as {other}: {advice}");
-                return Err(self.error(&element, problem));
             }
         }
         for (index, nested) in (0..).zip(&message.nested_type) {
@@ -292,10 +294,13 @@ impl Validator<'_> {
             .iter()
             .map(String::as_str)
             .collect();
+        let mut names = HashSet::new();
         for (index, value) in (0..).zip(&enumeration.value) {
             let element = self.enter(&this, [2, index], value.name(), options!(value))?;
             if reserved.contains(value.name()) {
                 return Err(self.error(&element, "the name is reserved: rename the value"));
+            } else if !names.insert(value.name()) {
+                return Err(self.error(&element, "the enum has this name twice: rename one"));
             }
         }
         Ok(())

@@ -6,6 +6,7 @@
 use prost_reflect::MessageDescriptor;
 
 use super::layout::camel_case;
+use crate::decimal::Decimal;
 use crate::error::Error;
 use crate::value::Value;
 
@@ -69,7 +70,7 @@ impl WellKnown {
             (WellKnown::Wrapper(name), _) => name,
             (WellKnown::Json, Value::Null) => "null_value",
             (WellKnown::Json, Value::Bool(_)) => "bool_value",
-            (WellKnown::Json, Value::Int(_) | Value::Float(_)) => "number_value",
+            (WellKnown::Json, Value::Int(_) | Value::Float(_) | Value::Number(_)) => "number_value",
             (WellKnown::Json, Value::Array(_)) => "list_value",
             (WellKnown::Json, Value::Object(_)) => "struct_value",
             (WellKnown::Json, _) => "string_value",
@@ -80,11 +81,10 @@ impl WellKnown {
     /// A `Value` holds every number as a double, which would change a large id.
     pub fn check_exact(self, value: &Value) -> Result<(), Error> {
         match (self, value) {
-            (WellKnown::Json, &Value::Int(it))
-                if it as f64 as i128 != it && (it as f64).to_string() != it.to_string() =>
-            {
+            (WellKnown::Json, Value::Int(_)) if value.is_rounded_by(value.to_float()?) => {
                 Err(Error::new(format!(
-                    "google.protobuf.Value would round {it} to a double: write it as a string"
+                    "google.protobuf.Value would round {} to a double: write it as a string",
+                    value.to_json()
                 )))
             }
             _ => Ok(()),
@@ -155,6 +155,19 @@ impl WellKnown {
         };
         special.unwrap_or(Value::Object(fields))
     }
+}
+
+/// The fields of a `confluent.type.Decimal` for a number or its text, or `None` for anything else.
+pub fn expand_decimal(message: &MessageDescriptor, value: &Value) -> Result<Option<Value>, Error> {
+    if message.full_name() != "confluent.type.Decimal" || matches!(value, Value::Object(_)) {
+        return Ok(None);
+    }
+    let decimal = Decimal::from_value(value)?;
+    Ok(Some(Value::Object(vec![
+        ("value".into(), Value::Bytes(decimal.to_bytes())),
+        ("precision".into(), Value::Int(decimal.precision() as i128)),
+        ("scale".into(), Value::Int(decimal.scale.into())),
+    ])))
 }
 
 /// The message that an `Any` with this type URL contains, if the schema declares or imports it.

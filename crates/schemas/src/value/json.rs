@@ -4,19 +4,20 @@ use std::fmt;
 
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::value::RawValue;
 
 use super::{Value, too_deep};
 use crate::error::Error;
 use crate::limits;
 
 impl Value {
-    /// Parses JSON, and keeps the order of members. A number that is not a 128-bit integer becomes
-    /// a [`Value::Float`]. Duplicate members and nesting beyond [`limits::VALUE_DEPTH`] are errors.
+    /// Parses JSON, and keeps the order of members. No number is rounded. Duplicate members and
+    /// nesting beyond [`limits::VALUE_DEPTH`] are errors.
     pub fn from_json(text: &[u8]) -> Result<Value, Error> {
         let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
         let parsed = serde_json::from_slice::<Value>(text);
         let mut value = parsed.map_err(|error| Error::new(format!("invalid JSON: {error}")))?;
-        value.restore_integers(text);
+        value.restore_numbers(text, true);
         Ok(value)
     }
 
@@ -38,6 +39,11 @@ impl Serialize for Value {
                 _ => serializer.serialize_i128(*it),
             },
             Value::Float(it) if it.is_finite() => serializer.serialize_f64(*it),
+            Value::Number(text) => match serde_json::from_str::<&RawValue>(text) {
+                Ok(number) => number.serialize(serializer),
+                Err(_) => serializer.serialize_str(text),
+            },
+            Value::Named(name, value) => serializer.collect_map([(name, value)]),
             Value::Array(items) => serializer.collect_seq(items),
             Value::Object(members) => serializer.collect_map(members.iter().map(|(k, v)| (k, v))),
             _ => serializer.serialize_str(&self.to_text().expect("the other variants are text")),
@@ -149,6 +155,18 @@ mod tests {
         let large = "9".repeat(38);
         let text = format!(r#"{{"1\"2":[true,-1.5,1e+30,{large}],"b":-9223372036854775809}}"#);
         assert_eq!(Value::from_json(text.as_bytes()).unwrap().to_json(), text);
+    }
+
+    #[test]
+    fn numbers_that_a_float_would_round_keep_their_text() {
+        let text =
+            r#"[12345678901234567.89,0.1,-1.000000000000000001E+2,1e-400,0.30000000000000004]"#;
+        let Value::Array(items) = Value::from_json(text.as_bytes()).unwrap() else {
+            panic!("it is an array");
+        };
+        let exact = items.iter().map(|it| matches!(it, Value::Number(_)));
+        assert!(exact.eq([true, false, true, true, false]));
+        assert_eq!(Value::Array(items).to_json(), text);
     }
 
     #[test]

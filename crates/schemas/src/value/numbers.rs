@@ -8,41 +8,40 @@ use super::Value;
 const LARGE: f64 = 9e18;
 
 impl Value {
-    /// Makes the integers of up to 128 bits exact. The value was parsed from `json`.
-    pub(crate) fn restore_integers(&mut self, json: &[u8]) {
+    /// Makes the integers of up to 128 bits exact, and with `all` every other number too. The value
+    /// was parsed from `json`.
+    pub(crate) fn restore_numbers(&mut self, json: &[u8], all: bool) {
         let (mut literals, mut skipped) = (literals(json), 0);
-        self.for_each_number(&mut |number| match *number {
-            Value::Float(rounded) if rounded.abs() > LARGE => {
-                let range = literals.nth(std::mem::take(&mut skipped));
-                let exact = range.and_then(|it| str::from_utf8(&json[it]).ok()?.parse().ok());
-                // The literal is another one if the parser has dropped a duplicate member.
-                if let Some(exact) = exact.filter(|it: &i128| *it as f64 == rounded) {
-                    *number = Value::Int(exact);
-                }
+        self.for_each_number(&mut |number| {
+            let Value::Float(rounded) = *number else {
+                skipped += 1;
+                return;
+            };
+            let range = literals.nth(std::mem::take(&mut skipped));
+            let Some(literal) = range.and_then(|it| str::from_utf8(&json[it]).ok()) else {
+                return;
+            };
+            // The literal is another one if the parser has dropped a duplicate member.
+            let is_same = |it: &i128| rounded.abs() > LARGE && *it as f64 == rounded;
+            if let Some(exact) = literal.parse().ok().filter(is_same) {
+                *number = Value::Int(exact);
+            } else if all && !survives(literal, rounded) {
+                *number = Value::Number(literal.into());
             }
-            _ => skipped += 1,
         });
     }
 
-    /// Compact JSON in which every number has all the digits that it has in `json`, from which the
-    /// value was parsed. `rearrange` may reorder the members, and sees placeholders for numbers.
-    pub(crate) fn into_exact_json(mut self, json: &str, rearrange: fn(&mut Value)) -> String {
-        let (mut written, mut texts) = (literals(json.as_bytes()), Vec::new());
-        self.for_each_number(&mut |number| {
-            let printed = number.to_json();
-            let literal = written.next().map(|it| &json[it]);
-            let longer = literal.filter(|it| digits(it) != digits(&printed));
-            *number = Value::Int(texts.len() as i128);
-            texts.push(longer.map_or(printed, String::from));
-        });
-        rearrange(&mut self);
-        let (template, mut out, mut end) = (self.to_json(), String::new(), 0);
-        for range in literals(template.as_bytes()) {
-            let index: usize = template[range.clone()].parse().expect("it is an index");
-            out.extend([&template[end..range.start], &texts[index]]);
-            end = range.end;
+    /// Whether the value is a number that `float` only approximates. An integer or a text survives
+    /// if it is the shortest form in which the float prints, or if the float is that integer.
+    pub(crate) fn is_rounded_by(&self, float: f64) -> bool {
+        match self {
+            Value::Int(it) => float as i128 != *it && !survives(&it.to_string(), float),
+            Value::Float(it) => !it.is_nan() && *it != float,
+            Value::Number(text) | Value::Decimal(text) => {
+                text.contains(|it: char| it.is_ascii_digit()) && !survives(text, float)
+            }
+            _ => false,
         }
-        out + &template[end..]
     }
 
     fn for_each_number(&mut self, visit: &mut dyn FnMut(&mut Value)) {
@@ -76,8 +75,19 @@ fn literals(json: &[u8]) -> impl Iterator<Item = Range<usize>> {
     })
 }
 
+/// Whether the float that is nearest to a number prints with the same digits.
+fn survives(number: &str, float: f64) -> bool {
+    (number.len() <= 15 && float.is_normal())
+        || digits(number) == digits(&format!("{float:e}"))
+        // If two shortest forms are equally near, JSON writers may choose the other one.
+        || digits(number) == digits(&Value::Float(float).to_json())
+}
+
 /// The significant digits of a number.
 fn digits(number: &str) -> String {
     let mantissa = number.split(['e', 'E']).next().unwrap_or(number);
-    mantissa.replace(['-', '.'], "").trim_matches('0').into()
+    mantissa
+        .replace(['+', '-', '.'], "")
+        .trim_matches('0')
+        .into()
 }

@@ -47,13 +47,34 @@ impl Value {
         let number = match self {
             Value::Float(it) => Some(*it),
             Value::Int(it) => Some(*it as f64),
-            Value::Decimal(text) => text.parse().ok(),
+            Value::Decimal(text) | Value::Number(text) => text.parse().ok(),
             Value::String(text) if matches!(&**text, "NaN" | "Infinity" | "-Infinity") => {
                 text.parse().ok()
             }
             _ => None,
         };
         self.or_expected(number, "a number")
+    }
+
+    /// The nearest `double`, or with `is_narrow` the nearest `float`, and whether it is another
+    /// number. An integer or a decimal must fit a `double`, because its digits are meant exactly.
+    pub(crate) fn to_binary_float(&self, is_narrow: bool) -> Result<(f64, bool), Error> {
+        let wide = self.to_float()?;
+        let is_rounded = self.is_rounded_by(wide);
+        if is_rounded && matches!(self, Value::Int(_) | Value::Decimal(_)) {
+            return Err(Error::new(format!(
+                "a floating-point field would round {}: to allow that, pass a floating-point number",
+                self.describe()
+            )));
+        } else if !is_narrow || !wide.is_finite() {
+            return Ok((wide, is_rounded));
+        }
+        let narrow = wide as f32;
+        if narrow.is_infinite() {
+            return Err(Error::new(format!("{wide:e} is out of range for a float")));
+        }
+        let is_exact = f64::from(narrow) == wide || format!("{narrow:e}").parse() == Ok(wide);
+        Ok((narrow.into(), is_rounded || !is_exact))
     }
 
     /// Binary data, or Base64 in the standard or URL-safe alphabet with optional padding.
@@ -89,6 +110,15 @@ impl Value {
             _ => None,
         };
         self.or_expected(us, "a time of day such as \"23:59:59.5\"")
+    }
+
+    /// A time of day, as nanoseconds since midnight.
+    pub(crate) fn to_time_ns(&self) -> Result<i128, Error> {
+        let exact = match self {
+            Value::String(text) => parse_time(text),
+            _ => None,
+        };
+        exact.map_or_else(|| Ok(i128::from(self.to_time()?) * 1000), Ok)
     }
 
     /// A timestamp with an offset, as nanoseconds since the epoch.

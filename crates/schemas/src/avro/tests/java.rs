@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::{encoded, unhex};
 use crate::avro::{Avro, binary, text};
-use crate::value::Value;
+use crate::{Format, Schema, Value};
 
 const SAMPLE: &str = include_str!("../../../../../tests/vectors/avro-1.12.1/pairs.jsonl");
 
@@ -52,7 +52,8 @@ fn replay(case: &Case) -> Result<(), String> {
     let parse = |text: &str| Avro::parse(text, &[]).map_err(|it| it.to_string());
     let Some(canonical) = &case.canonical else {
         // A generated schema can have an invalid default, which only Java rejects.
-        let is_accepted = parse(&case.reader).is_ok();
+        let parsed = Schema::parse(Format::Avro, &case.reader, &[]);
+        let is_accepted = parsed.is_ok_and(|it| it.validate_strictly().is_ok());
         let has_default = case.writer.is_some() && case.reader.contains("default");
         return same("accepted", is_accepted && !has_default, false);
     };

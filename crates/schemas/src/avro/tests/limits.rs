@@ -40,7 +40,7 @@ fn long_chain_of_named_types_needs_no_deep_stack() {
     let (writer, reader) = (ending(&old, ""), ending(&new, ""));
     let found = reader.incompatibilities(&writer);
     assert!(found[0].path.ends_with(".f0.x") && found[0].path.len() < 100);
-    assert_contains(writer.resolved(), "\"R0\"");
+    assert_contains(writer.resolved(false), "\"R0\"");
     assert_contains(writer.decode(&[], None).unwrap_err(), "limit of 100 levels");
     let forward: Vec<_> = old.into_iter().rev().collect();
     assert_contains(

@@ -2,14 +2,22 @@
 
 mod evolution;
 mod java;
-mod library;
 mod limits;
 mod reports;
 mod schemas;
 mod values;
 
 use super::Avro;
+use crate::error::Error;
+use crate::options::{BranchNames, BytesText};
 use crate::value::Value;
+use crate::{Format, Schema};
+
+impl Avro {
+    fn decode(&self, payload: &[u8], reader: Option<&Avro>) -> Result<Value, Error> {
+        self.read(payload, reader.unwrap_or(self), BranchNames::Never, false)
+    }
+}
 
 /// Parses a schema that has single quotes in place of double ones.
 fn schema(text: &str) -> Avro {
@@ -17,7 +25,7 @@ fn schema(text: &str) -> Avro {
 }
 
 fn rejection(text: &str) -> String {
-    let parsed = Avro::parse(&text.replace('\'', "\""), &[]);
+    let parsed = Schema::parse(Format::Avro, &text.replace('\'', "\""), &[]);
     parsed.map(drop).unwrap_err().to_string()
 }
 
@@ -36,9 +44,9 @@ fn unhex(text: &str) -> Vec<u8> {
 
 fn encoded(schema: &Avro, value: &Value) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
-    let result = schema.encode(value, &mut out);
+    let result = schema.encode(value, BytesText::Readable, &mut out);
     assert!(result.is_ok() || out.is_empty());
-    result.map(|()| out).map_err(|it| it.to_string())
+    result.map(|_| out).map_err(|it| it.to_string())
 }
 
 #[track_caller]

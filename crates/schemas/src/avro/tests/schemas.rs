@@ -2,7 +2,7 @@
 
 use super::{assert_contains, record, rejection, schema};
 use crate::avro::Avro;
-use crate::reference::Dependency;
+use crate::{Dependency, Format, Schema};
 
 fn dependency(name: &str, text: &str) -> Dependency {
     let (name, text) = (name.into(), text.replace('\'', "\""));
@@ -29,7 +29,7 @@ fn referenced_types_stay_names_until_resolved() {
     };
     assert_eq!(order.canonical(), expected("'Address'"));
     let address = "{'name':'country','type':{'type':'enum','name':'Country','namespace':'geo','symbols':['DE']}}";
-    assert_eq!(order.resolved(), expected(&record("Address", address)));
+    assert_eq!(order.resolved(false), expected(&record("Address", address)));
     assert_eq!(order.record_name().unwrap(), "shop.Order");
     let union = Avro::parse(r#"["shop.Address", "geo.Country"]"#, &dependencies).unwrap();
     assert_eq!(union.canonical(), r#"["shop.Address","geo.Country"]"#);
@@ -54,11 +54,74 @@ fn normalization_sorts_properties_and_aliases() {
 }
 
 #[test]
-fn schemas_in_existing_registries_are_accepted() {
-    schema(&record(
-        "db-1.2024.Value",
-        "{'name':'a','type':'string','default':null}",
-    ));
+fn stored_schema_with_defects_is_usable() {
+    for (text, is_serious, expected) in [
+        (
+            record("db-1.2024.Value", ""),
+            false,
+            "not a valid namespace",
+        ),
+        (
+            record("shop.Order$.Line", ""),
+            false,
+            "not a valid namespace",
+        ),
+        (record(".shop.Line", ""), false, "not a valid namespace"),
+        (
+            "{'type':'record','name':'R','aliases':['a-b'],'fields':[]}".into(),
+            false,
+            "not a valid alias",
+        ),
+        (
+            record("R", "{'name':'a','type':'string','default':null}"),
+            false,
+            "R.a: expected a string",
+        ),
+        (
+            record("R", "{'name':'a-b','type':'int'}"),
+            true,
+            "not a valid field name",
+        ),
+        (record("Order$Line", ""), true, "not a valid name"),
+        (
+            "{'type':'enum','name':'E','symbols':['2 days']}".into(),
+            true,
+            "not a valid symbol",
+        ),
+    ] {
+        let parse = |text: &str| Schema::parse_stored(Format::Avro, text, &[]).unwrap();
+        let stored = parse(&text.replace('\'', "\""));
+        assert_eq!(parse(stored.canonical()).canonical(), stored.canonical());
+        assert_eq!(stored.validate().is_err(), is_serious, "{text}");
+        assert_contains(stored.validate_strictly().unwrap_err(), expected);
+    }
+}
+
+#[test]
+fn properties_of_every_type_are_part_of_the_text() {
+    for text in [
+        "{'type':'string','avro.java.string':'String'}",
+        "{'type':'long','connect.name':'io.debezium.time.MicroTimestamp'}",
+        "{'type':'map','values':'int','b':1,'a':2}",
+    ] {
+        assert_eq!(schema(text).canonical(), text.replace('\'', "\""));
+    }
+}
+
+#[test]
+fn invalid_logical_type_is_ignored() {
+    for text in [
+        "{'type':'long','logicalType':'date'}",
+        "{'type':'int','logicalType':'timestamp-millis'}",
+        "{'type':'bytes','logicalType':'uuid'}",
+        "{'type':'bytes','logicalType':'decimal'}",
+        "{'type':'bytes','logicalType':'decimal','precision':2,'scale':3}",
+        "{'type':'bytes','logicalType':'decimal','precision':2,'scale':-1}",
+        "{'type':'fixed','name':'F','size':11,'logicalType':'duration'}",
+    ] {
+        let parsed = schema(text);
+        assert_eq!(parsed.types[parsed.root].logical, None, "{text}");
+    }
 }
 
 #[test]
@@ -80,7 +143,7 @@ fn errors_name_the_field_and_the_problem() {
         ),
         (
             "'type':{'type':'enum','name':'E','symbols':['X','X']}",
-            "Order.a: Duplicate enum symbol X",
+            "Order.a: the enum has \"X\" twice",
         ),
         (
             "'type':{'type':'fixed','name':'Order','size':1}",

@@ -2,7 +2,7 @@
 
 use super::{assert_contains, encoded, json, record, schema, unhex};
 use crate::avro::Avro;
-use crate::value::Value;
+use crate::{BranchNames, BytesText, Value};
 
 /// A type, a value as JSON, and the bytes that fastavro writes for it.
 #[rustfmt::skip]
@@ -88,7 +88,7 @@ fn decimals_accept_every_exact_spelling() {
 fn bytes_schema_has_no_length_prefix() {
     let (raw, value) = (schema("'bytes'"), Value::Bytes(vec![7; 200]));
     let mut out = vec![1];
-    raw.encode(&value, &mut out).unwrap();
+    raw.encode(&value, BytesText::Readable, &mut out).unwrap();
     assert_eq!(out, [vec![1], vec![7; 200]].concat());
     assert_eq!(raw.decode(&out[1..], None), Ok(value));
 }
@@ -137,7 +137,7 @@ fn lossless_decoding_wraps_only_ambiguous_values() {
         event("n.Deleted")
     ));
     for (hex, plain, lossless) in [
-        ("0002", "{'id':1}", "{'id':1}"),
+        ("0002", "{'id':1}", "{'n.Created':{'id':1}}"),
         ("0202", "{'id':1}", "{'n.Deleted':{'id':1}}"),
         ("040261", "'a'", "'a'"),
         ("060261", "'YQ=='", "{'bytes':'YQ=='}"),
@@ -224,11 +224,23 @@ fn errors_name_the_field() {
 #[test]
 fn json_number_is_never_rounded_to_a_long_or_a_decimal() {
     let decimal = schema("{'type':'bytes','logicalType':'decimal','precision':38,'scale':2}");
-    let bytes = encoded(&decimal, &json("100000000000000000001")).unwrap();
-    let exact = Value::Decimal("100000000000000000001.00".into());
-    assert_eq!(decimal.decode(&bytes, None), Ok(exact));
-    let error = encoded(&decimal, &json("1000000000000000000.01")).unwrap_err();
-    assert_contains(error, "may have been rounded");
+    for number in ["100000000000000000001.00", "1000000000000000000.01"] {
+        let exact = Value::Decimal(number.into());
+        let bytes = encoded(&decimal, &json(number)).unwrap();
+        assert_eq!(decimal.decode(&bytes, None), Ok(exact));
+    }
+    let error = encoded(&decimal, &json("99999999999999.9999")).unwrap_err();
+    assert_contains(error, "2 digits after the point");
+    assert!(encoded(&schema("'int'"), &json("1.000000000000000001")).is_err());
+    for value in [
+        json("9007199254740993"),
+        Value::Decimal("1.000000000000000001".into()),
+    ] {
+        assert_contains(
+            encoded(&schema("'double'"), &value).unwrap_err(),
+            "would round",
+        );
+    }
     assert!(encoded(&schema("'long'"), &json("9007199254740993.0")).is_err());
 }
 
@@ -261,5 +273,66 @@ fn union_never_rounds_an_integer() {
         "{'float':3000000001}",
     ] {
         assert_eq!(encoded_field("['int','float']", value).unwrap()[0], 2);
+    }
+}
+
+#[test]
+fn union_never_guesses_between_two_named_types() {
+    let event = |name| record(name, "{'name':'id','type':'int'}");
+    let symbols = |name| format!("{{'type':'enum','name':'{name}','symbols':['A','{name}']}}");
+    let (created, deleted, x, y) = (
+        event("n.Created"),
+        event("n.Deleted"),
+        symbols("X"),
+        symbols("Y"),
+    );
+    let union = schema(&format!(
+        "[{created},{deleted},{{'type':'map','values':'int'}},{x},{y}]"
+    ));
+    let named = |name: &str, value| Value::Named(name.into(), Box::new(value));
+    for (value, expected) in [
+        (json("{'id':1}"), "fits both n.Created and n.Deleted"),
+        (named("Other", json("{'id':1}")), "fits both"),
+        (json("'A'"), "fits both X and Y"),
+        (named("Deleted", json("{'di':1}")), "no such field"),
+    ] {
+        assert_contains(encoded(&union, &value).unwrap_err(), expected);
+    }
+    for (value, hex) in [
+        (named("Deleted", json("{'id':1}")), "0202"),
+        (json("'Y'"), "0802"),
+        (named("Y", named("A", json("7"))), "0800"),
+    ] {
+        assert_eq!(encoded(&union, &value), Ok(unhex(hex)));
+    }
+    let read = |hex, names| union.read(&unhex(hex), &union, names, false).unwrap();
+    assert_eq!(
+        read("0202", BranchNames::Twins),
+        named("n.Deleted", json("{'id':1}"))
+    );
+    assert_eq!(read("0800", BranchNames::Twins), json("'A'"));
+    assert_eq!(read("0800", BranchNames::Always), named("Y", json("'A'")));
+}
+
+#[test]
+fn conversions_are_reported_only_for_the_chosen_branch() {
+    let millis = "{'type':'long','logicalType':'timestamp-millis'}";
+    let (a, b) = (
+        "{'name':'x','type':'bytes'},{'name':'y','type':'int'}",
+        "{'name':'x','type':'string'},{'name':'y','type':'string'}",
+    );
+    let union = format!("[{},{}]", record("A", a), record("B", b));
+    for (kind, value, expected) in [
+        ("'bytes'", "'test'", [true, false, false]),
+        (DECIMAL, "'09'", [false, true, false]),
+        (millis, "'1970-01-01T00:00:00.0001Z'", [false, false, true]),
+        (millis, "'1970-01-01T00:00:00.001Z'", [false; 3]),
+        ("'float'", "16777217", [false, false, true]),
+        ("'float'", "0.1", [false; 3]),
+        (&union, "{'x':'test','y':''}", [false; 3]),
+    ] {
+        let found = schema(kind).encode(&json(value), BytesText::Readable, &mut Vec::new());
+        let found = found.map(|it| [it.base64, it.parsed, it.rounded].map(|it| it.is_some()));
+        assert_eq!(found, Ok(expected), "{kind} {value}");
     }
 }

@@ -6,6 +6,7 @@ use super::scalars::written_types;
 use super::{Checker, Findings};
 use crate::json_schema::graph::{ANYTHING, Graph, Id, Node, Rules, Types, list};
 use crate::json_schema::validate::allows;
+use crate::options::Policy;
 use crate::path::Path;
 use crate::value::Value;
 
@@ -229,7 +230,8 @@ impl Checker<'_> {
             .iter()
             .enumerate()
         {
-            if self.follow(self.reader, ours.1[index]) == ANYTHING {
+            let is_exempt = index == 0 && self.policy == Policy::Lenient;
+            if is_exempt || self.follow(self.reader, ours.1[index]) == ANYTHING {
                 continue;
             }
             if !self.reads(ours.1[index], theirs.1[index], path) {

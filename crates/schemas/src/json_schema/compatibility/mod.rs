@@ -16,6 +16,7 @@ use std::rc::Rc;
 use super::graph::{ANYTHING, Graph, Id, NOTHING, Node, Rules, Types};
 use crate::error::Incompatibility;
 use crate::limits;
+use crate::options::Policy;
 use crate::path::Path;
 
 /// The steps of one check. A step compares one pair of subschemas, names or values.
@@ -25,14 +26,25 @@ const DEPTH: usize = 300;
 /// The steps that a finding counts as, in addition to the length of its path.
 const FINDING_STEPS: usize = 4;
 
+/// The findings that [`Policy::Lenient`] allows.
+const LENIENT: [&str; 6] = [
+    "ADDITIONAL_PROPERTIES_NARROWED",
+    "ADDITIONAL_PROPERTIES_REMOVED",
+    "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+    "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+    "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+    "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+];
+
 /// Why `reader` may reject a value of `writer`. Paths start with `name`.
-pub fn check(reader: &Graph, writer: &Graph, name: &str) -> Vec<Incompatibility> {
+pub fn check(reader: &Graph, writer: &Graph, name: &str, policy: Policy) -> Vec<Incompatibility> {
     if reader == writer {
         return Vec::new();
     }
     let mut checker = Checker {
         reader,
         writer,
+        policy,
         swapped: false,
         steps: STEPS,
         depth: 0,
@@ -75,6 +87,7 @@ type Pair = (Id, Id, Types, bool);
 struct Checker<'a> {
     reader: &'a Graph,
     writer: &'a Graph,
+    policy: Policy,
     swapped: bool,
     steps: usize,
     depth: usize,
@@ -202,6 +215,9 @@ impl Checker<'_> {
     }
 
     fn report_ranked(&mut self, rank: usize, kind: &'static str, path: &Path<'_>, reason: &str) {
+        if self.policy == Policy::Lenient && LENIENT.contains(&kind) {
+            return;
+        }
         if self.steps > 0 && self.found.len() < limits::INCOMPATIBILITIES {
             let (path, reason) = (path.to_string(), String::from(reason));
             self.spend(FINDING_STEPS + (path.len() + reason.len()) / 32);

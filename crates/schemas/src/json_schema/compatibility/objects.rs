@@ -85,7 +85,9 @@ impl Checker<'_> {
         for (pattern, id) in &rules.pattern_properties {
             let pattern = &graph.patterns[*pattern];
             if self.spend(pattern.cost(name))
-                && pattern.matches(name).unwrap_or(assumed && !declared)
+                && pattern
+                    .matches(name, &mut self.steps)
+                    .unwrap_or(assumed && !declared)
             {
                 ids.push(*id);
             }

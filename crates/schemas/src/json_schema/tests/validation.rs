@@ -1,7 +1,7 @@
 //! Validation of values, and its limits.
 
 use super::{chain, check, json, parse, rows};
-use crate::Value;
+use crate::{Format, Schema, Value};
 
 /// A schema, a valid value, an invalid value, and its error.
 const KEYWORDS: &str = "
@@ -11,6 +11,9 @@ const KEYWORDS: &str = "
     {'maximum':9007199254740992} | 9007199254740992 | 9007199254740993 | (root): expected at most 9007199254740992, found 9007199254740993
     {@4,'minimum':1,'exclusiveMinimum':true} | 1.5 | 1 | (root): expected more than 1, found 1
     {'maximum':5,'exclusiveMaximum':5} | 4 | 5 | (root): expected less than 5, found 5
+    {'maximum':1} | 0.9999999999999999999 | 1.000000000000000001 | (root): expected at most 1, found 1000000000000000001e-18
+    {'multipleOf':0.01} | 12345678901234567.89 | 12345678901234567.891 | (root): 12345678901234567891e-3 is not a multiple of 0.01
+    {'type':'integer'} | 9007199254740993.0 | 1.000000000000000001 | (root): expected an integer, found the number 1000000000000000001e-18
     {'multipleOf':0.01} | 19.99 | 0.005 | (root): 0.005 is not a multiple of 0.01
     {'maxLength':1} | '😀' | 'ab' | (root): expected at most 1 characters, found 2
     {'pattern':'^a'} | 'ab' | 'ba' | (root): 'ba' does not match the pattern ^a
@@ -49,6 +52,11 @@ fn patterns_have_ecmascript_syntax() {
         ^\p{L}[\p{L}\s]*$ | Éa b | é1
         ^(?!x)(?=.*\d).{3}$ | a1b | x1b
         ^\u00e9\/\<{a}[^]$ | é/<{a}! | é/<{a}
+        ^-?(?:\d+|(?=.{1,5}$)\d+\.\d\d)$ | 12.50 | 123.50
+        ^P(?!.*W)(?=\d|T\d)(\d+D)?(T(?=\d)(\d+H)?)?$ | P1DT2H | P1DT
+        ^(?=a)b|c | xc | b
+        (?<![a-é])(?<=\d{2})\b-x+?$ | é12-xx | é1-xx
+        ^(?<q>[*_])(?:.*)*\1$ | *é* | *é_
         ^[^\S]$ | \u00a0 | a";
     for [pattern, valid, invalid] in rows(table) {
         let schema = parse(&format!("{{'pattern':{pattern:?}}}"));
@@ -59,12 +67,17 @@ fn patterns_have_ecmascript_syntax() {
 }
 
 #[test]
-fn pattern_never_backtracks() {
+fn work_of_a_pattern_is_bounded() {
     let text = format!("'{}!'", "a".repeat(2_000));
     assert!(check(&parse("{'pattern':'^(a+)+$'}"), &text).contains("does not match"));
-    for pattern in [r"(a)\1", "a(?=b)", "^(?=a)b|c", "((a{999}){999}){999}"] {
+    for pattern in [
+        r"^(a+)+\1$",
+        "a(?=b",
+        "(?=a)(a{999}){999}",
+        "((a{999}){999}){999}",
+    ] {
         let schema = parse(&format!("{{'not':{{'pattern':{pattern:?}}}}}"));
-        let error = check(&schema, "'a'");
+        let error = check(&schema, &text);
         assert!(error.contains("cannot check the pattern"), "{error}");
     }
 }
@@ -98,6 +111,29 @@ fn encoding_validates_the_json_form_and_keeps_the_order() {
     assert_eq!(out, json("{'z':'1970-01-01','a':'AA=='}").as_bytes());
     assert!(schema.decode(br#"{"a":1}"#, None).is_ok());
     assert!(schema.decode(b"{", None).is_err());
+}
+
+#[test]
+fn record_keeps_the_digits_of_its_numbers() {
+    let text = br#"{"total":12345678901234567.89,"rate":-1.000000000000000001e-7}"#;
+    let (schema, mut out) = (parse("{}"), Vec::new());
+    schema
+        .encode(&schema.decode(text, None).unwrap(), None, &mut out)
+        .unwrap();
+    assert_eq!(out, text);
+}
+
+#[test]
+fn stored_schema_that_does_not_compile_still_decodes() {
+    let text = r#"{"$ref":"other.json"}"#;
+    let stored = Schema::parse_stored(Format::Json, text, &[]).unwrap();
+    assert!(stored.validate().is_err());
+    assert_eq!(stored.decode(b"1", None), Ok(Value::Int(1)));
+    assert!(check(&stored, "1").starts_with("the schema is invalid"));
+    assert_eq!(
+        parse("{}").incompatibilities(&stored)[0].kind,
+        "SCHEMA_INVALID"
+    );
 }
 
 #[test]

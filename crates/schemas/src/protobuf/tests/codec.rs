@@ -112,10 +112,7 @@ fn invalid_values_name_the_field() {
             "M.i: expected an integer in the range of int32",
         ),
         (r#"{"u":1e19}"#, "M.u: expected an integer"),
-        (
-            r#"{"f":1e39}"#,
-            "M.f: expected a number in the range of float",
-        ),
+        (r#"{"f":1e39}"#, "M.f: 1e39 is out of range for a float"),
         (r#"{"i":1,"b":true}"#, "i and b are in the same oneof"),
         (
             r#"{"snake_case":"","snakeCase":""}"#,

@@ -4,6 +4,7 @@ mod codec;
 mod evolution;
 mod parsing;
 mod printing;
+mod stored;
 
 use crate::{Dependency, Error, Format, Schema};
 

@@ -147,8 +147,8 @@ fn invalid_text_is_reported_with_its_position() {
         ("import 'a';", "the file imports itself"),
         ("import 'bad';", "import \"bad\": line 2, column 9"),
         (
-            "\noption (nope) = 1;",
-            "line 2, column 1: name 'nope' is not defined",
+            "\noption nope = 1;",
+            "line 2, column 1: option field 'nope' is not defined",
         ),
     ] {
         assert_fails(parse_with(text, &files), expected);

@@ -1,5 +1,5 @@
-//! Converts between decimal text and Avro's unscaled integers, which are big-endian two's
-//! complement. Nothing is rounded.
+//! Converts between decimal text and the unscaled integers of Avro and of Confluent's Protobuf
+//! type, which are big-endian two's complement. Nothing is rounded.
 
 use crate::error::Error;
 use crate::value::Value;
@@ -28,7 +28,9 @@ fn too_long() -> Error {
 impl Decimal {
     pub fn from_value(value: &Value) -> Result<Decimal, Error> {
         let parsed = match value {
-            Value::Decimal(text) | Value::String(text) => Decimal::parse(text),
+            Value::Decimal(text) | Value::Number(text) | Value::String(text) => {
+                Decimal::parse(text)
+            }
             Value::Int(number) => Decimal::parse(&number.to_string()),
             Value::Float(number) => Decimal::parse(&format!("{number:e}")),
             _ => None,
@@ -50,6 +52,26 @@ impl Decimal {
             }
             Some(it) => Ok(it),
         }
+    }
+
+    /// The number of digits in the unscaled integer.
+    pub fn precision(&self) -> usize {
+        self.digits.len().max(1)
+    }
+
+    /// The unscaled integer without trailing zeros, if it fits, and the power of ten that scales it.
+    pub fn reduced(&self) -> Option<(i128, i64)> {
+        let digits = self.digits.trim_end_matches('0');
+        let magnitude: i128 = format!("0{digits}").parse().ok()?;
+        let exponent = (self.digits.len() - digits.len()) as i64 - self.scale;
+        Some((
+            if self.is_negative {
+                -magnitude
+            } else {
+                magnitude
+            },
+            exponent,
+        ))
     }
 
     /// The digits with the zeros before the point, which may stand for digits that a float lost.

@@ -1,0 +1,75 @@
+//! The options of encoding, decoding and comparing, and what an encoder reports besides errors.
+
+use crate::error::Error;
+use crate::path::Path;
+
+/// What a string means in an Avro `bytes` or `fixed` field.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BytesText {
+    /// Base64, or the text of a decimal or a UUID.
+    #[default]
+    Readable,
+    /// One character for each byte, whatever the logical type, as in Avro's JSON encoding.
+    Latin1,
+}
+
+/// Which values of Avro unions a decoder returns as a [`Value::Named`](crate::Value::Named).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BranchNames {
+    /// None.
+    #[default]
+    Never,
+    /// A record whose union has another record with the same field names.
+    Twins,
+    /// Every value but null, if the union has at least two other branches than null.
+    Always,
+}
+
+/// Confluent's `compatibilityPolicy`. It affects only JSON Schema.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Policy {
+    /// The reader must allow every value that the writer allows.
+    #[default]
+    Strict,
+    /// A property that only one side declares never conflicts with the other side's content model.
+    Lenient,
+}
+
+/// The conversions with which a value was encoded, and which a strict caller may reject. Each
+/// describes the first field that needed it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Caveats {
+    /// A string for binary data was decoded as Base64.
+    pub base64: Option<Error>,
+    /// A string for the bytes of an Avro decimal or UUID was parsed as its text.
+    pub parsed: Option<Error>,
+    /// A time was truncated to the field's unit, or a number was rounded to its floating-point type.
+    pub rounded: Option<Error>,
+}
+
+/// The conversion that one scalar needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caveat {
+    Base64,
+    Parsed,
+    Truncated,
+    Rounded,
+}
+
+impl Caveats {
+    pub(crate) fn add(&mut self, caveat: Option<Caveat>, path: &Path) {
+        let (slot, message) = match caveat {
+            None => return,
+            Some(Caveat::Base64) => (&mut self.base64, "the string is decoded as Base64"),
+            Some(Caveat::Parsed) => (
+                &mut self.parsed,
+                "the string is parsed as text, not as bytes",
+            ),
+            Some(Caveat::Truncated) => {
+                (&mut self.rounded, "the time is finer than the field's unit")
+            }
+            Some(Caveat::Rounded) => (&mut self.rounded, "the field's type rounds the number"),
+        };
+        slot.get_or_insert_with(|| path.error(message));
+    }
+}
