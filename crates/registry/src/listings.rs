@@ -1,6 +1,6 @@
 //! The routes that return lists, with their filters and pagination.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_web::{ApiError, Request, Response};
 use serde::Serialize;
@@ -27,11 +27,14 @@ fn page<T, R: Serialize>(
     Ok(request.reply(&page.map(show).collect::<Vec<_>>()))
 }
 
+fn prefix(request: &Request) -> &str {
+    let prefix = request.query("subjectPrefix").unwrap_or_default();
+    prefix.strip_prefix(":*:").unwrap_or(unqualified(prefix))
+}
+
 /// The versions that `subjectPrefix` selects, grouped by subject.
 fn by_subject<'a>(request: &'a Request, state: &'a State) -> Vec<Vec<&'a Version>> {
-    let prefix = request.query("subjectPrefix").unwrap_or_default();
-    let prefix = prefix.strip_prefix(":*:").unwrap_or(unqualified(prefix));
-    let all: Vec<_> = state.with_prefix(prefix).collect();
+    let all: Vec<_> = state.with_prefix(prefix(request)).collect();
     all.chunk_by(|a, b| a.subject == b.subject)
         .map(<[_]>::to_vec)
         .collect()
@@ -59,18 +62,32 @@ pub fn subjects(request: &Request, state: &State) -> Reply {
 
 pub fn schemas(request: &Request, state: &State) -> Reply {
     let (is_listed, latest_only) = (filter(request)?, request.flag("latestOnly")?);
-    let versions = by_subject(request, state)
-        .into_iter()
-        .flat_map(|mut versions| {
-            versions.retain(|it| is_listed(it.deleted));
-            versions.split_off(if latest_only {
-                versions.len().saturating_sub(1)
-            } else {
-                0
-            })
-        });
-    page(request, versions, |it| {
-        SchemaResponse::of(request, &it.entry).at(request, it)
+    let (mut subjects, mut aliases) = (by_subject(request, state), BTreeMap::<_, Vec<_>>::new());
+    if request.flag("aliases")? {
+        for (alias, subject) in state
+            .aliases()
+            .filter(|it| it.0.starts_with(prefix(request)))
+        {
+            aliases.entry(subject).or_default().push(alias.to_owned());
+        }
+        let others = aliases.keys().filter(|it| !it.starts_with(prefix(request)));
+        subjects.extend(others.map(|it| state.versions(it).collect()));
+        subjects.sort_by_key(|versions| versions.first().map(|it| it.subject.clone()));
+    }
+    let rule_type = request.query("ruleType").filter(|it| !it.is_empty());
+    let has_rule = |version: &&Version| {
+        let rules = version.entry.content.rules.as_ref();
+        rule_type.is_none_or(|name| rules.is_some_and(|it| it.has_type(name)))
+    };
+    let versions = subjects.into_iter().flat_map(|mut versions| {
+        versions.retain(|it| is_listed(it.deleted));
+        let older = versions.len().saturating_sub(1);
+        versions.split_off(if latest_only { older } else { 0 })
+    });
+    page(request, versions.filter(has_rule), |it| {
+        let mut response = SchemaResponse::of(request, &it.entry).at(request, it);
+        response.aliases = aliases.get(&*it.subject).cloned().unwrap_or_default();
+        response
     })
 }
 

@@ -24,6 +24,8 @@ pub struct SchemaResponse {
     pub max_id: Option<i32>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     deleted: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub aliases: Vec<String>,
 }
 
 /// Whether the caller may be a Java client that rejects unknown fields.
@@ -45,6 +47,7 @@ impl SchemaResponse {
             content: Content::clone(&entry.content),
             max_id: None,
             deleted: false,
+            aliases: Vec::new(),
         }
     }
 

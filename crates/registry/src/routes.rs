@@ -51,6 +51,18 @@ fn only(request: &Request, method: Method) -> Result<(), ApiError> {
     }
 }
 
+/// Rejects the parameters of Confluent's API that would change a result and are not implemented.
+fn reject_unsupported(request: &Request) -> Result<(), ApiError> {
+    let mut names = ["associationType", "findTags", "lifecycle", "resourceType"].into_iter();
+    match names.find(|it| request.query(it).is_some_and(|it| !it.is_empty())) {
+        Some(name) => Err(ApiError::new(
+            400,
+            format!("The parameter {name} is not supported: leave it out"),
+        )),
+        None => Ok(()),
+    }
+}
+
 async fn require_admin(request: &Request) -> Result<(), ApiError> {
     request
         .caller
@@ -102,6 +114,10 @@ impl Registry {
 
     pub async fn respond(&self, request: &Request) -> Reply {
         let path = request.path();
+        // Serializers send these parameters to `/associations`, and expect it to be missing.
+        if matches!(path[..], ["schemas" | "subjects", ..]) {
+            reject_unsupported(request)?;
+        }
         let constant = |value: Value| only(request, Method::GET).map(|()| request.reply(&value));
         match path[..] {
             [] => Ok(request.reply(&json!({}))),
@@ -392,7 +408,8 @@ impl Registry {
             }
             Method::DELETE => {
                 require_admin(request).await?;
-                self.decide(move |state, _| settings::delete_mode(state, &scope))
+                let recursive = request.flag("recursive")?;
+                self.decide(move |state, _| settings::delete_mode(state, &scope, recursive))
                     .await?
             }
             _ => return Err(request.method_not_allowed()),

@@ -287,6 +287,83 @@ def test_alias_redirects_requests(registry, name, order):
     assert registry.get(f"/subjects/{name}.alias/versions/latest") == first | {"subject": name}
 
 
+def test_listing_filters_by_rule_type_and_includes_aliases(registry, name, order):
+    rules = {"domainRules": [{"name": "r", "type": "CEL"}]}
+    registry.register(f"{name}.a", order(ID))
+    stored = registry.register(f"{name}.b", order(ID), ruleSet=rules)
+    assert stored["ruleSet"]["domainRules"][0].items() >= {"kind": "TRANSFORM", "mode": "WRITEREAD"}.items()
+    assert registry.register(f"{name}.b", order(ID), ruleSet=rules) == stored
+    registry.put(f"/config/{name}.c", alias=f"{name}.a")
+    assert [it["subject"] for it in registry.get(f"/schemas?subjectPrefix={name}.&ruleType=CEL")] == [f"{name}.b"]
+    assert [(it["subject"], it["aliases"]) for it in registry.get(f"/schemas?subjectPrefix={name}.c&aliases=true")] == [(f"{name}.a", [f"{name}.c"])]
+
+
+def test_recursive_delete_removes_the_modes_of_subjects(own):
+    registry = Registry(own(arguments=WITH_REGISTRY).start())
+    registry.put("/mode/a", mode="READONLY")
+    registry.delete("/mode")
+    assert registry.get("/mode/a") == {"mode": "READONLY"}
+    registry.delete("/mode?recursive=true")
+    assert registry.error("GET", "/mode/a").code == 40409
+
+
+def test_unsupported_fields_are_rejected(registry, name):
+    registry.register(name, proto('import "confluent/meta.proto"; message M { int32 a = 1 [(confluent.field_meta).doc = "d"]; }'))
+    for code, method, path, body in [
+        (42203, "PUT", f"/config/{name}", {"compatibilityPolicy": "LOGICAL"}),
+        (42201, "POST", f"/subjects/{name}/versions", proto("message M {}", schemaTagsToAdd=[{"tags": ["PII"]}])),
+        (42201, "GET", f"/subjects/{name}/versions/1?format=ignore_extensions", None),
+        (400, "GET", f"/subjects/{name}/versions/1?findTags=PII", None),
+    ]:
+        assert registry.error(method, path, body).code == code, path
+
+
+def test_lenient_policy_lets_an_open_schema_gain_an_optional_property(registry, name):
+    def opened(required: list[str], **properties: str) -> dict[str, Any]:
+        return {"schemaType": "JSON", "schema": json.dumps({"properties": {name: {"type": it} for name, it in properties.items()}, "required": required})}
+
+    def accepts(body: dict[str, Any]) -> bool:
+        return bool(registry.post(f"/compatibility/subjects/{name}/versions", body)["is_compatible"])
+
+    registry.register(name, opened([], a="string"))
+    bodies = [opened([], a="string", b="string"), opened(["b"], a="string", b="string"), opened([], a="integer")]
+    for policy, expected in ("lenient", [True, False, False]), ("STRICT", [False] * 3):
+        assert registry.put(f"/config/{name}", compatibilityPolicy=policy)["compatibilityPolicy"] == policy.upper()
+        assert [accepts(it) for it in bodies] == expected
+
+
+def test_reserved_fields_are_enforced_with_validate_fields(registry, name, order):
+    registry.put(f"/config/{name}", validateFields=True)
+    registry.register(name, order(ID), metadata={"properties": {"confluent:reserved": "note, old"}})
+    for body, expected in (order(ID, NOTE), "'note' is in confluent:reserved"), (order(ID) | {"metadata": {"properties": {"confluent:reserved": "note"}}}, "no longer has 'old'"):
+        assert expected in registry.error("POST", f"/subjects/{name}/versions", body).message
+
+
+def test_only_a_subject_that_has_a_defect_may_keep_it(registry, name):
+    first, second = (proto(f'import "missing.proto"; message M {{ {it} }}') for it in ("", "int32 a = 1;"))
+    assert "add a reference" in registry.error("POST", f"/subjects/{name}/versions", first).message
+    registry.put(f"/config/{name}", validateNewSchemas=False)
+    registry.register(name, first)
+    registry.delete(f"/config/{name}")
+    assert registry.register(name, second)["version"] == 2
+    registry.put(f"/config/{name}.strict", validateNewSchemas=True)
+    assert "Order.note" in registry.error("POST", f"/subjects/{name}.strict/versions", avro(NOTE | {"default": None})).message
+
+
+def test_lookup_prefers_the_version_without_a_version_property(registry, name, order):
+    registry.register(name, order(ID))
+    assert registry.register(name, order(ID), version=2)["version"] == 2
+    assert registry.post(f"/subjects/{name}", order(ID))["version"] == 1
+
+
+def test_normalized_lookup_finds_avro_with_inlined_references(registry, name):
+    address = avro(ID, name="Address", z=1, a=2)
+    registry.register(f"{name}.address", address)
+    stored = registry.post(f"/subjects/{name}/versions?normalize=true", avro({"name": "to", "type": "Address"}, z=1, a=2) | {"references": reference("Address", f"{name}.address")})
+    inlined = avro({"name": "to", "type": json.loads(address["schema"])}, z=1, a=2)
+    assert registry.post(f"/subjects/{name}?normalize=true", inlined)["id"] == stored["id"]
+
+
 def test_hostile_schemas_fail_and_open_nothing(registry, name, tmp_path):
     (tmp_path / "local.proto").write_text('syntax = "proto3"; message Local {}')
     with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -365,7 +442,7 @@ def test_topic_of_confluents_registry_is_continued(own):
         registry = Registry(node)
         assert registry.get("/subjects?deleted=true") == ["editions", "orders", "soft"]
         assert registry.get("/subjects") == ["editions", "orders"]
-        assert (registry.get("/config"), registry.get("/mode/frozen")) == ({"compatibilityLevel": "FULL"}, {"mode": "READONLY"})
+        assert (registry.get("/config"), registry.get("/mode/frozen")) == ({"compatibilityLevel": "FULL", "validateNewSchemas": True}, {"mode": "READONLY"})
         assert registry.get("/schemas/ids/22").items() >= editions.items()
         assert [registry.register(*it)["id"] for it in [("editions", editions), ("orders", avro(ID)), ("orders", avro(ID, NOTE))]] == [22, 21, 26]
         written = raw.records(TOPIC, offset=12)[0]

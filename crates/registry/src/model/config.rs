@@ -1,5 +1,6 @@
 //! Compatibility levels, modes and the other settings of a subject or of the whole registry.
 
+use ottla_schemas::Policy;
 use serde::{Deserialize, Serialize};
 
 use super::contract::{Metadata, RuleSet};
@@ -81,10 +82,16 @@ pub struct Config {
     pub normalize: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub validate_fields: Option<bool>,
+    /// Rejects every defect of a new schema if true, and none if false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub validate_new_schemas: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub validate_rules: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compatibility_level: Option<Level>,
+    /// A string, because Confluent's registry may have stored a policy that Ottla lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compatibility_policy: Option<String>,
     /// A metadata property. Only versions with the same value for it are compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compatibility_group: Option<String>,
@@ -99,12 +106,23 @@ pub struct Config {
 }
 
 impl Config {
+    /// The compatibility policy, or `None` if it is unknown.
+    pub fn policy(&self) -> Option<Policy> {
+        match self.compatibility_policy.as_deref() {
+            None | Some("STRICT") => Some(Policy::Strict),
+            Some("LENIENT") => Some(Policy::Lenient),
+            Some(_) => None,
+        }
+    }
+
     /// Fills in what is not set. An alias is never inherited.
     pub fn or(self, global: Config) -> Config {
         Config {
             alias: self.alias,
             normalize: self.normalize.or(global.normalize),
             validate_fields: self.validate_fields.or(global.validate_fields),
+            validate_new_schemas: self.validate_new_schemas.or(global.validate_new_schemas),
+            compatibility_policy: self.compatibility_policy.or(global.compatibility_policy),
             validate_rules: self.validate_rules.or(global.validate_rules),
             compatibility_level: self.compatibility_level.or(global.compatibility_level),
             compatibility_group: self.compatibility_group.or(global.compatibility_group),

@@ -11,6 +11,9 @@ use crate::error::{Code, Result, quoted};
 /// The property that repeats a schema's version, so that each version gets its own id.
 const VERSION_PROPERTY: &str = "confluent:version";
 
+/// The property that lists the field names which no version may use.
+const RESERVED_PROPERTY: &str = "confluent:reserved";
+
 /// Reads `null` as an empty value, because clients send either.
 pub fn or_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
@@ -64,6 +67,14 @@ impl Metadata {
             merged.sensitive.extend(layer.sensitive);
             merged
         })
+    }
+
+    pub fn reserved_fields(&self) -> BTreeSet<&str> {
+        let list = self.properties.get(RESERVED_PROPERTY).map_or("", |it| it);
+        list.split(',')
+            .map(str::trim)
+            .filter(|it| !it.is_empty())
+            .collect()
     }
 
     pub fn has_version(&self) -> bool {
@@ -168,6 +179,38 @@ impl RuleSet {
         })
     }
 
+    /// Fills in the kind and the mode that Confluent's registry gives a rule without them. Stored
+    /// rules stay as they are, because they are part of a GUID.
+    pub fn with_defaults(mut self) -> RuleSet {
+        for rule in self.domain_rules.iter_mut().chain(&mut self.encoding_rules) {
+            rule.mode.get_or_insert_with(|| "WRITEREAD".into());
+        }
+        let all = [
+            &mut self.migration_rules,
+            &mut self.domain_rules,
+            &mut self.encoding_rules,
+        ];
+        for rule in all.into_iter().flatten() {
+            rule.kind.get_or_insert_with(|| "TRANSFORM".into());
+        }
+        self
+    }
+
+    /// Whether any rule has this `type`.
+    pub fn has_type(&self, executor: &str) -> bool {
+        self.all()
+            .any(|it| it.executor.as_deref() == Some(executor))
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Rule> {
+        let all = [
+            &self.migration_rules,
+            &self.domain_rules,
+            &self.encoding_rules,
+        ];
+        all.into_iter().flatten()
+    }
+
     /// Rejects rules that clients could not read back.
     pub fn validate(&self) -> Result<()> {
         let on_records = ["WRITE", "READ", "WRITEREAD"];
@@ -198,12 +241,7 @@ impl RuleSet {
     }
 
     pub(super) fn digest(&self, md5: &mut Md5) {
-        let all = [
-            &self.migration_rules,
-            &self.domain_rules,
-            &self.encoding_rules,
-        ];
-        for rule in all.into_iter().flatten() {
+        for rule in self.all() {
             md5.update(&rule.name);
             let before = [&rule.doc, &rule.kind, &rule.mode, &rule.executor];
             before

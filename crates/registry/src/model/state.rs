@@ -70,6 +70,8 @@ pub struct State {
     highest_id: i32,
     configs: BTreeMap<Scope, Arc<Config>>,
     modes: BTreeMap<Scope, Mode>,
+    /// The keys that another registry has encoded differently, and whose last record has a value.
+    spellings: BTreeSet<(Key, Vec<u8>)>,
 }
 
 impl State {
@@ -249,6 +251,35 @@ impl State {
 
     pub fn highest_id(&self) -> i32 {
         self.highest_id
+    }
+
+    /// Notes the bytes of a record's key. Compaction compares those, so each needs its own tombstone.
+    pub fn note_spelling(&mut self, key: &Key, bytes: &[u8], has_value: bool) {
+        if key.encode() == bytes {
+            return;
+        }
+        let spelling = (key.clone(), bytes.to_vec());
+        match has_value {
+            true => self.spellings.insert(spelling),
+            false => self.spellings.remove(&spelling),
+        };
+    }
+
+    /// The encodings of a key in the log, other than [`Key::encode`], that need a tombstone.
+    pub fn spellings<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a [u8]> {
+        let rest = self.spellings.range((key.clone(), Vec::new())..);
+        rest.take_while(move |it| it.0 == *key).map(|it| &it.1[..])
+    }
+
+    /// Each subject that is an alias, and the subject that it stands for.
+    pub fn aliases(&self) -> impl Iterator<Item = (&str, &str)> {
+        let configs = self.configs.iter();
+        configs.filter_map(|(scope, it)| Some((scope.as_deref()?, it.alias.as_deref()?)))
+    }
+
+    /// The scopes that have a mode of their own.
+    pub fn scopes_with_mode(&self) -> impl Iterator<Item = &Scope> {
+        self.modes.keys()
     }
 
     /// The config that is set for exactly this scope.

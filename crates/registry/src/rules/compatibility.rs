@@ -6,7 +6,7 @@ use super::parser::{Parser, Role};
 use super::request::{Candidate, SchemaRequest};
 use super::select::Selector;
 use crate::error::{Code, Result, quoted};
-use crate::model::{Content, State, Version};
+use crate::model::{Content, Metadata, State, Version};
 
 /// Why the schema is incompatible with one version, or with those that a registration would check.
 pub fn test(
@@ -29,6 +29,7 @@ pub fn test(
         }
     }
     let candidate = Candidate::new(state, parser, subject, request)?;
+    candidate.validate(state, parser, subject, request)?;
     Ok(reasons(state, parser, &candidate, &versions))
 }
 
@@ -40,9 +41,15 @@ pub(super) fn reasons(
     versions: &[&Version],
 ) -> Vec<String> {
     let level = candidate.config.compatibility_level.unwrap_or_default();
-    if !level.is_backward() && !level.is_forward() {
-        return Vec::new();
+    let conflicts = reserved_conflicts(candidate, versions.last().copied());
+    if !conflicts.is_empty() || !level.is_backward() && !level.is_forward() {
+        return conflicts;
     }
+    let Some(policy) = candidate.config.policy() else {
+        return vec![
+            "its compatibilityPolicy is not supported: set it to STRICT or LENIENT".into(),
+        ];
+    };
     let group = |content: &Content| {
         let property = candidate.config.compatibility_group.as_ref()?;
         content.metadata.as_ref()?.properties.get(property).cloned()
@@ -67,7 +74,7 @@ pub(super) fn reasons(
                     format!("version {number} cannot read data written with the new schema: {why}")
                 }
             };
-            match parser.incompatibilities(state, &candidate.parsed, role, &version.entry) {
+            match parser.incompatibilities(state, &candidate.parsed, role, policy, &version.entry) {
                 Ok(reasons) => found.extend(reasons.into_iter().map(describe)),
                 Err(why) => {
                     let advice = "set the level to NONE to register without a check";
@@ -84,4 +91,27 @@ pub(super) fn reasons(
         }
     }
     Vec::new()
+}
+
+/// With `validateFields`, a schema may not use a reserved field name, or end a reservation.
+fn reserved_conflicts(candidate: &Candidate, previous: Option<&Version>) -> Vec<String> {
+    if candidate.config.validate_fields != Some(true) {
+        return Vec::new();
+    }
+    let previous = previous.and_then(|it| it.entry.content.metadata.as_ref());
+    let [own, previous] = [candidate.content.metadata.as_ref(), previous]
+        .map(|it| it.map(Metadata::reserved_fields).unwrap_or_default());
+    let removed = previous.difference(&own);
+    let removed =
+        removed.map(|it| format!("confluent:reserved no longer has {}: add it", quoted(it)));
+    let used = own
+        .iter()
+        .filter(|it| candidate.parsed.schema.has_field(it));
+    let used = used.map(|it| {
+        format!(
+            "the field {} is in confluent:reserved: rename it",
+            quoted(it)
+        )
+    });
+    removed.chain(used).take(INCOMPATIBILITIES).collect()
 }

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 
 use ottla_schemas::limits::{DEPENDENCIES, DEPENDENCY_BYTES, REFERENCE_DEPTH};
-use ottla_schemas::{Dependency, Format, Incompatibility, Schema};
+use ottla_schemas::{Dependency, Format, Incompatibility, Policy, Schema};
 
 use crate::error::{Code, Error, Result, quoted};
 use crate::limits::{CACHE_BYTES, CACHE_ENTRY_BYTES, REMEMBERED};
@@ -33,6 +33,7 @@ pub enum Form {
     Normalized,
     /// An Avro schema with its references inlined.
     Resolved,
+    NormalizedResolved,
 }
 
 /// The role of a new schema in a compatibility check.
@@ -54,6 +55,9 @@ impl Parsed {
     fn form(&self, form: Form) -> Cow<'_, str> {
         match form {
             Form::Resolved => self.schema.formatted("resolved").unwrap_or_default().into(),
+            Form::NormalizedResolved => {
+                self.schema.normalized_resolved().unwrap_or_default().into()
+            }
             _ => self.text(form == Form::Normalized).into(),
         }
     }
@@ -120,7 +124,7 @@ struct Shared {
     hasher: RandomState,
     fingerprints: Mutex<HashMap<(Stored, Form), u64>>,
     /// The checks that have passed, by the new schema's source.
-    compatible: Mutex<HashSet<(u64, Role, Stored)>>,
+    compatible: Mutex<HashSet<(u64, Role, Policy, Stored)>>,
 }
 
 #[derive(Default)]
@@ -152,7 +156,7 @@ impl Parser {
         }
     }
 
-    fn parse_stored(&self, state: &State, entry: &Entry) -> Result<Arc<Parsed>> {
+    pub fn parse_stored(&self, state: &State, entry: &Entry) -> Result<Arc<Parsed>> {
         if self.deadline.is_some_and(|it| it <= Instant::now()) {
             self.has_timed_out.store(true, Ordering::Relaxed);
             return Err(timed_out());
@@ -195,16 +199,17 @@ impl Parser {
         state: &State,
         new: &Parsed,
         role: Role,
+        policy: Policy,
         entry: &Arc<Entry>,
     ) -> Result<Vec<Incompatibility>> {
-        let key = (new.source, role, Stored(Arc::downgrade(entry)));
+        let key = (new.source, role, policy, Stored(Arc::downgrade(entry)));
         if locked(&self.shared.compatible).contains(&key) {
             return Ok(Vec::new());
         }
         let old = self.parse_stored(state, entry)?;
         let found = match role {
-            Role::Reader => new.schema.incompatibilities(&old.schema),
-            Role::Writer => old.schema.incompatibilities(&new.schema),
+            Role::Reader => new.schema.incompatibilities_under(policy, &old.schema),
+            Role::Writer => old.schema.incompatibilities_under(policy, &new.schema),
         };
         if found.is_empty() {
             let mut compatible = locked(&self.shared.compatible);
@@ -248,7 +253,8 @@ impl Parser {
             .map(|(name, text)| Dependency { name, text })
             .collect();
         Ok(Arc::new(Parsed {
-            schema: Schema::parse(source.format, &source.text, &dependencies).map_err(invalid)?,
+            schema: Schema::parse_stored(source.format, &source.text, &dependencies)
+                .map_err(invalid)?,
             source: self.shared.hasher.hash_one(source),
             normalized: OnceLock::new(),
         }))
@@ -264,6 +270,21 @@ impl Parser {
         match content.format {
             Format::Avro if output.eq_ignore_ascii_case("resolved") => {}
             Format::Protobuf if output.eq_ignore_ascii_case("serialized") => {}
+            Format::Protobuf if output.eq_ignore_ascii_case("ignore_extensions") => {
+                let extends = |it: &str| {
+                    let it = it.trim_start();
+                    ["extend ", "extensions ", "option (", "("]
+                        .iter()
+                        .any(|word| it.starts_with(word))
+                        || it.contains("[(")
+                };
+                if self.parse(state, content)?.text(false).lines().any(extends) {
+                    return Err(invalid(
+                        "format=ignore_extensions is not supported: leave it out",
+                    ));
+                }
+                return Ok(None);
+            }
             _ => return Ok(None),
         }
         Ok(self.parse(state, content)?.schema.formatted(output))

@@ -34,6 +34,9 @@ pub fn lookup(
     let found = [true, false]
         .into_iter()
         .find_map(|it| candidate.find(state, parser, &versions, it));
+    if found.is_none() {
+        candidate.validate(state, parser, subject, request)?;
+    }
     found.cloned().ok_or_else(|| schema_not_found(subject))
 }
 
@@ -97,6 +100,7 @@ pub fn register(
     {
         return Ok(Decision::unchanged(existing.clone()));
     }
+    candidate.validate(state, parser, subject, request)?;
     require_mode(state, subject, Mode::ReadWrite)?;
     let reasons = compatibility::reasons(state, parser, &candidate, &live);
     if !reasons.is_empty() {

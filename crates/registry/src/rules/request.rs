@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_schemas::Format;
 use ottla_schemas::limits::{DEPENDENCIES, SCHEMA_BYTES};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::parser::{Form, Parsed, Parser, invalid, missing};
@@ -28,6 +29,10 @@ pub struct SchemaRequest {
     pub id: Option<i32>,
     pub version: Option<i32>,
     pub guid: Option<String>,
+    /// These three ask the registry to edit the schema's text, which it cannot do.
+    pub schema_tags_to_add: Option<Vec<IgnoredAny>>,
+    pub schema_tags_to_remove: Option<Vec<IgnoredAny>>,
+    pub propagate_schema_tags: Option<bool>,
     /// The query parameter of the same name.
     #[serde(skip)]
     pub normalize: bool,
@@ -68,6 +73,15 @@ impl SchemaRequest {
 
     /// The schema as it was sent, with references to the latest version pinned to its number.
     pub(super) fn content(&self, state: &State) -> Result<Content> {
+        let edits = [&self.schema_tags_to_add, &self.schema_tags_to_remove];
+        if edits.into_iter().flatten().any(|it| !it.is_empty())
+            || self.propagate_schema_tags == Some(true)
+        {
+            return Err(invalid(
+                "schemaTagsToAdd, schemaTagsToRemove and propagateSchemaTags are not supported: \
+                 put the tags into the schema's text",
+            ));
+        }
         let format = self.schema_type.as_deref().filter(|it| !it.is_empty());
         let format = format.map_or(Ok(Format::Avro), str::parse).map_err(|_| {
             let name = quoted(format.unwrap_or_default());
@@ -190,7 +204,8 @@ impl Candidate {
             &config.override_metadata,
         ]);
         content.rules =
-            RuleSet::merge([&config.default_rule_set, &rules, &config.override_rule_set]);
+            RuleSet::merge([&config.default_rule_set, &rules, &config.override_rule_set])
+                .map(RuleSet::with_defaults);
         check_contract_size(
             "The metadata with the rules",
             &(&content.metadata, &content.rules),
@@ -204,8 +219,36 @@ impl Candidate {
         })
     }
 
+    /// Rejects a new version with defects. A subject whose latest version has a serious one, from
+    /// another registry, may keep it.
+    pub fn validate(
+        &self,
+        state: &State,
+        parser: &Parser,
+        subject: &str,
+        request: &SchemaRequest,
+    ) -> Result<()> {
+        let is_inherited = || {
+            let latest = state
+                .live(subject)
+                .next_back()
+                .filter(|it| it.entry.content.format == self.content.format);
+            let latest = latest.and_then(|it| parser.parse_stored(state, &it.entry).ok());
+            latest.is_some_and(|it| it.schema.validate().is_err())
+        };
+        let valid = match self.config.validate_new_schemas {
+            Some(true) => self.parsed.schema.validate_strictly(),
+            Some(false) => Ok(()),
+            None => {
+                (self.parsed.schema.validate()).or_else(|it| is_inherited().then_some(()).ok_or(it))
+            }
+        };
+        valid.map_err(|it| request.explain(invalid(it)))
+    }
+
     /// The newest of `versions` that is this schema, with the request's own metadata and rules if
-    /// `as_sent`, or else with the inherited ones.
+    /// `as_sent`, or else with the inherited ones. One with exactly that metadata precedes one that
+    /// also has a version property.
     pub fn find<'a>(
         &self,
         state: &State,
@@ -225,17 +268,19 @@ impl Candidate {
         {
             metadata.set_version(0);
         }
-        let rules = rules.clone().unwrap_or_default();
+        let rules = rules.clone().unwrap_or_default().with_defaults();
         let mut similar = versions.iter().rev().copied().filter(|version| {
             let stored = &version.entry.content;
             stored.format == self.content.format
                 && Metadata::finds(&metadata, &stored.metadata)
-                && stored.rules.clone().unwrap_or_default() == rules
+                && stored.rules.clone().unwrap_or_default().with_defaults() == rules
         });
         let is_identical = |it: &&Version| {
             it.entry.content.text == self.content.text && self.has_references(&it.entry.content)
         };
-        let identical = similar.clone().find(is_identical);
+        let identical = similar.clone().filter(is_identical);
+        let identical =
+            identical.min_by_key(|it| (it.deleted, it.entry.content.metadata != metadata));
         identical.or_else(|| {
             let is_equivalent = self.equivalence(state, parser);
             similar.find(|it| is_equivalent(&it.entry))
@@ -251,18 +296,17 @@ impl Candidate {
     /// Tests whether a stored text is this schema in another layout, as after an import, or is the
     /// same Avro schema with references where this one has their definitions.
     fn equivalence(&self, state: &State, parser: &Parser) -> impl Fn(&Arc<Entry>) -> bool {
-        let [own, canonical] =
-            [&*self.content.text, self.parsed.text(false)].map(|it| (it, parser.fingerprint(it)));
-        let form = match self.normalize {
-            true => Form::Normalized,
-            false => Form::Canonical,
+        let own = (&*self.content.text, parser.fingerprint(&self.content.text));
+        let (form, resolved) = match self.normalize {
+            true => (Form::Normalized, Form::NormalizedResolved),
+            false => (Form::Canonical, Form::Resolved),
         };
         move |stored| match self.has_references(&stored.content) {
             true => parser.has_text(state, stored, form, own),
             false => {
                 stored.content.format == Format::Avro
                     && self.content.references.is_empty()
-                    && parser.has_text(state, stored, Form::Resolved, canonical)
+                    && parser.has_text(state, stored, resolved, own)
             }
         }
     }

@@ -7,7 +7,7 @@ use super::decision::Decision;
 use super::request::check_contract_size;
 use super::select::{subject_not_found, validate_subject};
 use crate::error::{Code, Result, quoted};
-use crate::model::{Config, Key, Level, Mode, Record, Scope, State};
+use crate::model::{Config, Key, Level, Mode, Record, RuleSet, Scope, State};
 
 /// Requests call the level `compatibility`, and responses to GET call it `compatibilityLevel`.
 const LEVEL: &str = "compatibilityLevel";
@@ -72,13 +72,20 @@ pub fn set_config(
     }
     let mut config = Config::deserialize(Value::Object(merged))
         .map_err(|why| Code::InvalidConfig.with(format!("Invalid config: {why}")))?;
+    if changes.contains_key("compatibilityPolicy") {
+        config.compatibility_policy = config
+            .compatibility_policy
+            .map(|it| it.to_ascii_uppercase());
+        let invalid = "Invalid compatibility policy: use STRICT or LENIENT";
+        config
+            .policy()
+            .ok_or_else(|| Code::InvalidConfig.with(invalid))?;
+    }
     config.alias.take_if(|it| it.is_empty());
     config.alias.as_deref().map(validate_subject).transpose()?;
-    for rules in [&config.default_rule_set, &config.override_rule_set]
-        .into_iter()
-        .flatten()
-    {
-        rules.validate()?;
+    for rules in [&mut config.default_rule_set, &mut config.override_rule_set] {
+        rules.as_ref().map(RuleSet::validate).transpose()?;
+        *rules = rules.take().map(RuleSet::with_defaults);
     }
     check_contract_size("The config", &config)?;
     require_writable(state, scope)?;
@@ -135,14 +142,15 @@ pub fn set_mode(state: &State, scope: &Scope, name: &str, force: bool) -> Result
     })
 }
 
-/// Responds with the mode that it removes.
-pub fn delete_mode(state: &State, scope: &Scope) -> Result<Decision<Mode>> {
+/// Responds with the mode that it removes. For the whole registry, `recursive` also removes the
+/// modes of all subjects.
+pub fn delete_mode(state: &State, scope: &Scope, recursive: bool) -> Result<Decision<Mode>> {
     let missing = |_| subject_not_found(scope.as_deref().unwrap_or_default());
     let before = mode(state, scope, false).map_err(missing)?;
-    let tombstone = state
-        .mode(scope)
-        .map(|_| Record::Tombstone(Key::Mode(scope.clone())));
-    Ok(Decision::new(before, tombstone.into_iter().collect()))
+    let scopes = state.scopes_with_mode();
+    let scopes = scopes.filter(|it| *it == scope || recursive && scope.is_none());
+    let tombstones = scopes.map(|it| Record::Tombstone(Key::Mode(it.clone())));
+    Ok(Decision::new(before, tombstones.collect()))
 }
 
 /// The subject that a request for `subject` is about.

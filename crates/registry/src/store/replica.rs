@@ -86,7 +86,8 @@ pub struct Replica {
     pub skipped: Option<(usize, String)>,
     /// The offsets and tokens of the last batches.
     recent: VecDeque<(i64, Option<u64>)>,
-    /// The keys whose last record is void, or is a version that was removed without a tombstone.
+    /// The keys whose last record is void, or that were removed without a tombstone for each of
+    /// their encodings.
     damaged: BTreeSet<Key>,
 }
 
@@ -181,6 +182,10 @@ impl Replica {
                     self.damaged.extend(deleted.map(|it| it.key()));
                 }
                 let state = Arc::make_mut(&mut self.state);
+                state.note_spelling(&key, record.key.unwrap_or_default(), record.value.is_some());
+                if record.value.is_none() && state.spellings(&key).next().is_some() {
+                    self.damaged.insert(key.clone());
+                }
                 let decoded = Record::decode(key, record.value);
                 // Records may carry the id of a schema that this registry cannot read.
                 if decoded.is_err()
@@ -256,12 +261,11 @@ impl Proposal {
             },
         ));
         for record in records.iter().chain([&highest]) {
-            builder.append(
-                now_ms,
-                Some(&record.key().encode()),
-                record.encode_value().as_deref(),
-                &headers,
-            );
+            let (key, value) = (record.key(), record.encode_value());
+            builder.append(now_ms, Some(&key.encode()), value.as_deref(), &headers);
+            for spelling in state.spellings(&key).filter(|_| value.is_none()) {
+                builder.append(now_ms, Some(spelling), None, &headers);
+            }
         }
         Proposal {
             position,

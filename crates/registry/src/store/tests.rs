@@ -13,7 +13,7 @@ use ottla_protocol::Uuid;
 use ottla_record::{Batch, Builder, BuilderSettings, Header, stamp};
 
 use super::replica::{Outcome, PRODUCER_ID, Proposal, Replica, Unreadable};
-use crate::model::{Content, Record, State};
+use crate::model::{Content, Key, Record, State};
 use crate::rules::select::Selector;
 use crate::rules::{Parser, SchemaRequest, delete, register, settings};
 
@@ -383,4 +383,47 @@ fn version_that_confluent_has_cleared_does_not_return_after_compaction() {
     let before = log.replay().state;
     log.compact(log.batches.len(), true);
     assert_eq!(log.replay().state, before);
+}
+
+#[test]
+fn deleted_key_that_confluent_encodes_differently_does_not_return_after_compaction() {
+    let keys = [
+        r#"{"keytype":"MODE","magic":0}"#,
+        r#"{"subject":null,"magic":0,"keytype":"MODE"}"#,
+    ];
+    // An earlier release wrote its tombstone only for its own encoding.
+    for was_deleted_earlier in [false, true] {
+        let mut builder = Builder::new(BuilderSettings::default());
+        for key in keys {
+            builder.append(
+                0,
+                Some(key.as_bytes()),
+                Some(br#"{"mode":"READONLY"}"#),
+                &[],
+            );
+        }
+        if was_deleted_earlier {
+            builder.append(0, Some(&Key::Mode(None).encode()), None, &[]);
+        }
+        let mut log = Log::default();
+        log.append(&builder.finish(), None);
+        log.high_watermark = log.end;
+        let replica = log.replay();
+        let records = match was_deleted_earlier {
+            true => replica.repair().unwrap(),
+            false => {
+                settings::delete_mode(&replica.state, &None, false)
+                    .unwrap()
+                    .records
+            }
+        };
+        log.append(
+            &Proposal::new(&replica.state, replica.position, &records, 1, 0).batch,
+            None,
+        );
+        log.high_watermark = log.end;
+        assert_eq!(log.replay().repair(), None);
+        log.compact(log.batches.len(), true);
+        assert_eq!(log.replay().state.mode(&None), None);
+    }
 }
