@@ -20,6 +20,7 @@ use crate::logging;
 pub(crate) struct NodeApis {
     registry: Option<(BoundApi, Store)>,
     proxy: Option<BoundApi>,
+    avro_json: bool,
     /// The position of the callers' listener.
     listener: usize,
     trust: Vec<(String, String)>,
@@ -55,6 +56,7 @@ impl NodeApis {
         Ok(NodeApis {
             registry: registry.transpose()?,
             proxy: node.apis.proxy.as_ref().map(bind).transpose()?,
+            avro_json: node.apis.avro_json,
             listener: route.client.listener,
             trust: route.trust(node.access()),
         })
@@ -90,7 +92,8 @@ impl NodeApis {
             url: it.url().to_owned(),
             settings: self.trust,
         });
-        let proxy = (self.proxy).map(|bound| ottla_proxy::serve(attach(bound)?, access.clone()));
+        let proxy = (self.proxy)
+            .map(|bound| ottla_proxy::serve(attach(bound)?, access.clone(), self.avro_json));
         Ok(RunningApis {
             access,
             registry,

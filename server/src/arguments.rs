@@ -264,6 +264,10 @@ pub struct Serve {
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
 
+    /// Read Avro bytes and decimals in produce requests as Confluent's REST Proxy does
+    #[arg(long)]
+    pub http_avro_json: bool,
+
     /// Serve the registry and the HTTP API without TLS, for a proxy that terminates it
     #[arg(long)]
     pub http_plaintext: bool,

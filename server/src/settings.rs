@@ -133,6 +133,11 @@ fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
         ),
         ("http", "--http", flags.http.clone()),
         (
+            "http-avro-json",
+            "--http-avro-json",
+            flags.http_avro_json.then(|| "true".to_owned()),
+        ),
+        (
             "http-plaintext",
             "--http-plaintext",
             flags.http_plaintext.then(|| "true".to_owned()),

@@ -106,7 +106,8 @@ impl Backend<'_> {
         let registry = registry.transpose()?;
         let proxy = node.apis.proxy.as_ref().map(|address| {
             let access = registry.as_ref().map(|it| it.1.clone());
-            ottla_proxy::serve(attach(address)?, access).map_err(|why| failed("HTTP API", why))
+            ottla_proxy::serve(attach(address)?, access, node.apis.avro_json)
+                .map_err(|why| failed("HTTP API", why))
         });
         Ok((registry, proxy.transpose()?))
     }

@@ -8,6 +8,7 @@ use ottla_machine::quoted;
 use ottla_web::{ApiError, Caller, RegistryAccess};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::avro::AvroInput;
 use crate::errors::{self, PARTITION_NOT_FOUND, TOPIC_NOT_FOUND};
 use crate::limits;
 use crate::producers::Producers;
@@ -21,6 +22,7 @@ pub struct Backend {
     registry: Option<RegistryAccess>,
     /// Whether the broker creates a missing topic for a producer.
     pub creates_topics: bool,
+    pub avro: Rc<AvroInput>,
     streams: Arc<Semaphore>,
 }
 
@@ -32,10 +34,11 @@ pub struct Clients {
 }
 
 impl Backend {
-    pub fn new(registry: Option<RegistryAccess>, creates_topics: bool) -> Backend {
+    pub fn new(registry: Option<RegistryAccess>, creates_topics: bool, avro: AvroInput) -> Backend {
         Backend {
             registry,
             creates_topics,
+            avro: avro.into(),
             streams: Arc::new(Semaphore::new(limits::STREAMS)),
         }
     }

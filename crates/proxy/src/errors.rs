@@ -74,6 +74,18 @@ pub fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, ApiError> {
     })
 }
 
+/// Reads an optional integer. Like the REST Proxy, it also accepts one in a string.
+pub fn integer<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<i32>, D::Error> {
+    let number = match serde_json::Value::deserialize(input)? {
+        serde_json::Value::Null => return Ok(None),
+        serde_json::Value::String(text) => text.parse().ok(),
+        other => other.as_i64().and_then(|it| it.try_into().ok()),
+    };
+    number
+        .map(Some)
+        .ok_or_else(|| serde::de::Error::custom("expected a 32-bit integer"))
+}
+
 pub fn too_many_records() -> ApiError {
     let most = limits::PRODUCED_RECORDS;
     error(413, format!("a request can have {most} records"))

@@ -4,7 +4,7 @@
 //! | Purpose | Modules |
 //! |---|---|
 //! | Clusters, topics and partitions | `listings` |
-//! | Produce | `produce_v2`, `produce_v3`, `splitter`, `sender`, `producers`, `schemas` |
+//! | Produce | `produce_v2`, `produce_v3`, `splitter`, `sender`, `producers`, `schemas`, `avro` |
 //! | Timestamps in v3 reports | `timestamps` |
 //! | Pages and streams of records | `read`, `reader`, `cursor` |
 //!
@@ -13,6 +13,7 @@
 //! - Every call to Kafka and to the registry uses the caller's own credentials.
 #![forbid(unsafe_code)]
 
+mod avro;
 mod backend;
 mod cursor;
 mod errors;
@@ -31,14 +32,23 @@ mod timestamps;
 use hyper::Method;
 use ottla_web::{Api, ApiError, RegistryAccess, Request, Response, Server, Service};
 
+use avro::AvroInput;
 use backend::Backend;
 pub use cursor::Cursor;
 pub use splitter::Splitter;
 
-/// Starts to serve. Without `registry`, keys and values cannot use schemas.
-pub fn serve(api: Api, registry: Option<RegistryAccess>) -> std::io::Result<Server> {
+/// Starts to serve. Without `registry`, keys and values cannot use schemas. With `avro_json`,
+/// produce requests have Avro's bytes in Avro's own JSON encoding.
+pub fn serve(
+    api: Api,
+    registry: Option<RegistryAccess>,
+    avro_json: bool,
+) -> std::io::Result<Server> {
     let creates_topics = api.creates_topics();
-    api.serve(move |_| Routes(Backend::new(registry.clone(), creates_topics)))
+    api.serve(move |context| {
+        let avro = AvroInput::new(avro_json, context.log.clone());
+        Routes(Backend::new(registry.clone(), creates_topics, avro))
+    })
 }
 
 struct Routes(Backend);

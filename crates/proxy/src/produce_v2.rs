@@ -19,8 +19,10 @@ use crate::sender::{Encoder, Sender, acknowledged};
 #[serde(deny_unknown_fields, expecting = "an object with \"records\"")]
 struct Batch<'a> {
     key_schema: Option<String>,
+    #[serde(default, deserialize_with = "errors::integer")]
     key_schema_id: Option<i32>,
     value_schema: Option<String>,
+    #[serde(default, deserialize_with = "errors::integer")]
     value_schema_id: Option<i32>,
     #[serde(borrow)]
     records: Vec<Record<'a>>,
@@ -33,6 +35,7 @@ struct Record<'a> {
     key: Option<&'a RawValue>,
     #[serde(borrow)]
     value: Option<&'a RawValue>,
+    #[serde(default, deserialize_with = "errors::integer")]
     partition: Option<i32>,
 }
 
@@ -91,7 +94,7 @@ pub async fn produce(
             found.map_err(|why| within(format!("records[{at}]"), why))?;
         }
         let mut encode = |name, encoder: &Encoder, json: Option<&RawValue>| {
-            let bytes = json.map(|it| count(request, &mut total, encoder.encode(it)?));
+            let bytes = json.map(|it| count(request, &mut total, encoder.encode(it, &sender)?));
             let bytes = bytes.transpose();
             bytes.map_err(|why| within(format!("records[{at}].{name}"), why))
         };
@@ -118,7 +121,7 @@ pub async fn produce(
     for it in sent {
         results.add(acknowledged(it).await);
     }
-    let mut response = request.reply(&results);
+    let mut response = sender.warn(request.reply(&results));
     if let Some(error) = &results.error {
         *response.status_mut() = error.status();
     }

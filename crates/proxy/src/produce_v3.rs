@@ -30,6 +30,7 @@ use crate::splitter::Splitter;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Record<'a> {
+    #[serde(default, deserialize_with = "errors::integer")]
     partition_id: Option<i32>,
     headers: Option<Vec<Header>>,
     #[serde(borrow)]
@@ -59,7 +60,9 @@ struct Data<'a> {
     kind: Option<String>,
     subject: Option<String>,
     subject_name_strategy: Option<String>,
+    #[serde(default, deserialize_with = "errors::integer")]
     schema_id: Option<i32>,
+    #[serde(default, deserialize_with = "errors::integer")]
     schema_version: Option<i32>,
     schema: Option<String>,
     #[serde(borrow)]
@@ -145,7 +148,9 @@ pub async fn produce(
         status = status.or(output.report(it, &mut body).await);
     }
     let status = status.unwrap_or(StatusCode::OK);
-    Ok(complete(status, "application/json", body))
+    Ok(input
+        .sender
+        .warn(complete(status, "application/json", body)))
 }
 
 async fn stream(
@@ -293,7 +298,7 @@ impl Input {
             let why = format!("the type {kind} takes no schema or subject");
             return Err(ApiError::new(422, why));
         }
-        let bytes = encoder.encode(json)?;
+        let bytes = encoder.encode(json, &self.sender)?;
         let encoded = Encoded {
             kind,
             size: bytes.len(),

@@ -1,18 +1,21 @@
 //! Converts the keys and values of produce requests to bytes, and hands records to the caller's
 //! producer.
 
+use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use hyper::header::{HeaderValue, WARNING};
 use ottla_client::admin::TopicDescription;
 use ottla_client::{Delivery, ErrorKind, Outgoing, Position};
-use ottla_schema_client::{Value, Writer};
-use ottla_web::{ApiError, Caller};
+use ottla_schema_client::{Format, Value, Writer};
+use ottla_web::{ApiError, Caller, Response};
 use serde_json::value::RawValue;
 
+use crate::avro::AvroInput;
 use crate::backend::{Backend, Clients, describe};
 use crate::errors::{self, DATA_MISMATCH, RETRIABLE, TOPIC_NOT_FOUND};
 use crate::limits;
@@ -32,7 +35,7 @@ pub enum Encoder {
 }
 
 impl Encoder {
-    pub fn encode(&self, json: &RawValue) -> Result<Vec<u8>, ApiError> {
+    pub fn encode(&self, json: &RawValue, sender: &Sender) -> Result<Vec<u8>, ApiError> {
         let string = || {
             let text = serde_json::from_str::<String>(json.get());
             text.map_err(|why| errors::error(422, why))
@@ -44,7 +47,14 @@ impl Encoder {
             Encoder::Schema(writer) => {
                 let value = Value::from_json(json.get().as_bytes());
                 let value = value.map_err(|why| errors::error(DATA_MISMATCH, why))?;
-                writer.encode(&value).map_err(errors::schema)
+                let encoded = writer.encode_with(&value, None, sender.avro.bytes);
+                let (bytes, caveats) = encoded.map_err(errors::schema)?;
+                if writer.format() == Format::Avro
+                    && let Some(warning) = sender.avro.warning(&sender.topic, caveats)
+                {
+                    sender.warning.get_or_init(|| warning);
+                }
+                Ok(bytes)
             }
         }
     }
@@ -69,6 +79,9 @@ pub struct Sender {
     pub description: Option<TopicDescription>,
     producer: Rc<Shared>,
     clients: Rc<Clients>,
+    avro: Rc<AvroInput>,
+    /// The first warning about a record.
+    warning: OnceCell<String>,
     /// The timeout of a record that the producer did not accept, or an outage of the registry.
     stalled: Option<ApiError>,
     /// The last schema that the registry rejected.
@@ -101,6 +114,8 @@ impl Sender {
             description,
             producer: producer.map_err(errors::kafka)?,
             clients,
+            avro: backend.avro.clone(),
+            warning: OnceCell::new(),
             stalled: None,
             rejected: None,
         })
@@ -131,6 +146,17 @@ impl Sender {
             ErrorKind::TimedOut => self.stalled.insert(errors::kafka(why)).clone(),
             _ => errors::kafka(why),
         })
+    }
+
+    /// Adds the warning about the records so far as a header, if there is one.
+    pub fn warn(&self, mut response: Response) -> Response {
+        if let Some(warning) = self.warning.get() {
+            let is_plain = |it: char| matches!(it, ' '..='~') && !matches!(it, '"' | '\\');
+            let text = format!("299 - \"{}\"", warning.replace(|it| !is_plain(it), "?"));
+            let value = HeaderValue::try_from(text).expect("the text is printable ASCII");
+            response.headers_mut().insert(WARNING, value);
+        }
+        response
     }
 
     pub fn is_stalled(&self) -> bool {

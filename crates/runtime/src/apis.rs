@@ -21,6 +21,7 @@ use crate::settings::{Misuse, Settings};
 /// The setting that names a file with the registry's own client settings.
 pub const REGISTRY_CLIENT_CONFIG: &str = "schema-registry-client-config";
 const PLAINTEXT: &str = "http-plaintext";
+const AVRO_JSON: &str = "http-avro-json";
 
 /// The `ssl.*` settings with which a node presents its certificate.
 const IDENTITY: [&str; 6] = [
@@ -51,6 +52,8 @@ pub struct ApiSettings {
     pub proxy: Option<(Address, String)>,
     /// `http-plaintext`: whether both serve HTTP without TLS, on any address.
     pub plaintext: bool,
+    /// `http-avro-json`: whether the HTTP API reads bytes as in Avro's JSON encoding.
+    pub avro_json: bool,
 }
 
 impl ApiSettings {
@@ -68,18 +71,22 @@ impl ApiSettings {
             Ok(path) => Ok((path, it.said(key))),
             Err(why) => Err(it.wrong(key, &why)),
         });
-        let plaintext = find(PLAINTEXT).map(|it| {
-            let parsed = it.value.to_ascii_lowercase().parse();
-            parsed.map_err(|_| it.wrong(PLAINTEXT, "expected true or false"))
-        });
+        let flag = |key| {
+            find(key).map_or(Ok(false), |it| {
+                let parsed = it.value.to_ascii_lowercase().parse();
+                parsed.map_err(|_| it.wrong(key, "expected true or false"))
+            })
+        };
         let apis = ApiSettings {
             registry: address("schema-registry")?,
             registry_client: file.transpose()?,
             proxy: address("http")?,
-            plaintext: plaintext.transpose()?.unwrap_or(false),
+            plaintext: flag(PLAINTEXT)?,
+            avro_json: flag(AVRO_JSON)?,
         };
         for (key, needs, has) in [
             (key, "schema-registry", apis.registry.is_some()),
+            (AVRO_JSON, "http", apis.proxy.is_some()),
             (PLAINTEXT, "schema-registry or http", apis.any().is_some()),
         ] {
             let said = find(key).filter(|_| !has).map(|it| it.said(key));

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ottla_metadata::config::{SHIPPED, Scope, displayed};
 
 /// The keys of Ottla's own flags, as written in a file.
-pub const OWN: [&str; 13] = [
+pub const OWN: [&str; 14] = [
     "data-dir",
     "listen",
     "advertise",
@@ -24,6 +24,7 @@ pub const OWN: [&str; 13] = [
     "schema-registry",
     "schema-registry-client-config",
     "http",
+    "http-avro-json",
     "http-plaintext",
     "log",
 ];

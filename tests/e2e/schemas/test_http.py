@@ -322,6 +322,31 @@ def test_records_with_a_schema_round_trip(api, registry, raw, topic, format):
     assert undecoded["value"].encode() == stored
 
 
+MONEY = {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}
+
+
+def test_avro_bytes_follow_the_setting_and_the_default_warns(api, own, topic):
+    schema = json.dumps({"type": "record", "name": "Row", "fields": [{"name": "data", "type": ["null", "bytes"]}, {"name": "price", "type": MONEY}]})
+    record = {"value": {"data": {"bytes": "paid"}, "price": "09"}}
+    response = api.v2(topic, [record], "avro", value_schema=schema)
+    assert "Row.data" in response.headers["Warning"] and "--http-avro-json" in response.headers["Warning"]
+    assert "Warning" not in api.v2(topic, [{"value": {"price": 1.5}}], "avro", value_schema_id=str(response.json["value_schema_id"])).headers
+    assert api.values(topic) == [{"data": "paid", "price": "9.00"}, {"data": None, "price": "1.50"}]
+
+    proxy = Client.of(own(settings=APIS, arguments=["--http-avro-json"]).start())
+    responses = [proxy.v2("t", [record], "avro", value_schema=schema), proxy.v3("t", {"value": {"data": record["value"]}})]
+    assert not any("Warning" in it.headers for it in responses)
+    assert proxy.values("t") == [{"data": b64(b"paid"), "price": "123.45"}] * 2
+    assert proxy.v2("t", [{"value": {"price": "€"}}], "avro", value_schema=schema).fails(42203, "Row.price")
+
+
+def test_json_schema_record_keeps_its_digits(api, topic):
+    value = b'{"total":12345678901234567.89}'
+    body = b'{"value_schema":"{}","records":[{"value":%s}]}' % value
+    assert api.post(f"/topics/{topic}", body, Content_Type="application/vnd.kafka.jsonschema.v2+json").json
+    assert value in api.get(f"/topics/{topic}/records").body
+
+
 def test_schema_errors_say_what_is_wrong(api, raw, topic):
     def avro(record: dict[str, Any], schema: str = SCHEMAS["avro"]) -> Response:
         return api.v2(topic, [record], "avro", value_schema=schema)
