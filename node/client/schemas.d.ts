@@ -48,6 +48,8 @@ export interface SerializerOptions {
   normalize?: boolean
   /** The full name of the Protobuf message, by default the file's first. */
   message?: string
+  /** Rejects a string for bytes, a time that is finer than its field, and a number that its field would round. */
+  strict?: boolean
 }
 
 export interface DeserializerOptions<T> {
@@ -57,6 +59,10 @@ export interface DeserializerOptions<T> {
   reader?: Schema
   /** A `Date`, the default, has only milliseconds. An RFC 3339 string has the full precision. */
   timestamps?: 'date' | 'string'
+  /** With `'string'`, a number in a JSON record that a `number` would round is a string with all of its digits. */
+  numbers?: 'number' | 'string'
+  /** `'named'` returns `{ [branch]: value }` for an Avro union that has two or more branches besides null. */
+  unions?: 'plain' | 'named'
 }
 
 export interface MessageDeserializerOptions<T> {

@@ -93,8 +93,16 @@ const serializerOptions = object({
   subject: optional(string),
   normalize: optional(boolean),
   message: optional(string),
+  strict: optional(boolean),
 })
-const deserializerOptions = object({ into: optional(callback), reader: optional(schema), message: optional(string), timestamps: oneOf('date', 'string') })
+const deserializerOptions = object({
+  into: optional(callback),
+  reader: optional(schema),
+  message: optional(string),
+  timestamps: oneOf('date', 'string'),
+  numbers: oneOf('number', 'string'),
+  unions: oneOf('plain', 'named'),
+})
 const registerOptions = object({ normalize: optional(boolean) })
 
 class SchemaRegistry {

@@ -79,10 +79,10 @@ class Deserializer {
   #decode
   #requests = new Map()
 
-  constructor(native, { into = (value) => value, message, timestamps }) {
+  constructor(native, { into = (value) => value, message, timestamps, ...forms }) {
     this.#native = native
     this.#decode = (decoder, data, header) =>
-      into(attempt(() => (message === undefined ? fromTagged(decoder.decode(data, header, timestamps !== 'string')) : decoder.message(data, header, message))))
+      into(attempt(() => (message === undefined ? fromTagged(decoder.decode(data, header, timestamps !== 'string'), forms) : decoder.message(data, header, message))))
   }
 
   async deserialize(...given) {

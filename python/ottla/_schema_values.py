@@ -1,25 +1,52 @@
 """Converts the values that the native serializers do not know: dates, decimals, UUIDs and the application's classes."""
 
+import copy
 import dataclasses
 import enum
-import functools
+import ipaddress
 import numbers
-import types
-import typing
-from collections.abc import Callable, Mapping, Sequence, Set
+import pathlib
+from collections.abc import Mapping, Sequence, Set
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
-from typing import Any
+from typing import Any, Self
 from uuid import UUID
 
 from ottla import _arguments as check
+from ottla import _ottla
+from ottla._schema_classes import Record, Symbol, aliases
 
 _EPOCH = datetime(1970, 1, 1)
 _MICROSECOND = timedelta(microseconds=1)
+_TEXTUAL = (pathlib.PurePath, ipaddress.IPv4Address, ipaddress.IPv6Address, ipaddress.IPv4Network, ipaddress.IPv6Network)
 
 
-def lower(value: Any) -> tuple[str, object]:
-    """Returns a logical type and its number or text, or ``"plain"`` and an object of a built-in type."""
+class ExactFloat(float):
+    """A JSON number with more digits than a float has. Printing it or writing it again gives all of them."""
+
+    text: str
+
+    def __new__(cls, text: str) -> Self:
+        self = super().__new__(cls, text)
+        self.text = str(text)
+        return self
+
+    def __repr__(self) -> str:
+        return self.text
+
+
+@dataclasses.dataclass(frozen=True)
+class _Named:
+    """A value and the name of its type, which selects the branch of an Avro union."""
+
+    name: str
+    value: object
+
+
+def lower(value: Any, writer: _ottla.SchemaWriter | None) -> tuple[str, object]:
+    """Returns a logical type and its number or text, ``"named"`` and a name with its value, or ``"plain"`` and an object of a built-in type."""
+    if isinstance(value, ExactFloat):
+        return "number", value.text
     if isinstance(value, datetime):
         offset = value.utcoffset()
         elapsed = datetime.combine(value.date(), value.time()) - _EPOCH - (offset or timedelta())
@@ -34,12 +61,60 @@ def lower(value: Any) -> tuple[str, object]:
         return "decimal", format(value, "f") if value.is_finite() and abs(value.adjusted()) < 10_000 else str(value)
     if isinstance(value, UUID):
         return "uuid", value.int
-    return "plain", _plain(value)
+    if _is_model(value):
+        return "plain", None if writer is None else _dump(value, writer)
+    name, plain = _name(value), _plain(value)
+    if name is None or writer is None or writer.format != "AVRO":
+        return "plain", plain
+    # An enum takes an `IntEnum` by its name, and an integer field takes its value.
+    return "named", (name, _Named(value.name, plain) if isinstance(value, enum.Enum) and isinstance(value, int) and value.name else plain)
+
+
+def snapshot(value: object) -> object:
+    """Copies a value whose schema is still unknown, so that later changes do not affect it."""
+    # This rejects unknown types and cycles.
+    _ottla.SchemaValue(value, None)
+    return _copied(value)
+
+
+def _copied(value: Any) -> object:
+    if value is None or isinstance(value, (str, bytes, int, float, enum.Enum, date, time, Decimal, UUID)):
+        return value
+    if _is_model(value):
+        return copy.deepcopy(value)
+    name, plain = _name(value), _plain(value)
+    if isinstance(plain, dict):
+        plain = {key: _copied(it) for key, it in plain.items()}
+    elif isinstance(plain, list):
+        plain = [_copied(it) for it in plain]
+    return plain if name is None else _Named(name, plain)
+
+
+def _is_model(value: object) -> bool:
+    return hasattr(value, "model_dump") and not isinstance(value, type) and not dataclasses.is_dataclass(value)
+
+
+def _name(value: object) -> str | None:
+    if isinstance(value, _Named):
+        return value.name
+    if isinstance(value, Record | Symbol):
+        return value.branch
+    is_typed = isinstance(value, enum.Enum) or dataclasses.is_dataclass(value) or hasattr(value, "_fields") or _is_model(value)
+    return type(value).__name__ if is_typed else None
 
 
 def _plain(value: Any) -> object:
+    if isinstance(value, _Named):
+        return value.value
+    if isinstance(value, str):
+        return str.__str__(value)
+    if isinstance(value, numbers.Integral):
+        return int(value)
+    # A fraction that a float would round is rejected below.
+    if isinstance(value, numbers.Real) and (not isinstance(value, numbers.Rational) or float(value) == value):
+        return float(value)
     if isinstance(value, enum.Enum):
-        return _symbol(value)
+        return value.value if isinstance(value.value, str) else value.name
     if isinstance(value, bytearray | memoryview):
         return bytes(value)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
@@ -50,15 +125,43 @@ def _plain(value: Any) -> object:
         return dict(value)
     if isinstance(value, Sequence | Set):
         return list(value)
-    if isinstance(value, numbers.Real):
-        return int(value) if isinstance(value, numbers.Integral) else float(value)
-    if hasattr(value, "model_dump") and not isinstance(value, type):
-        return dict(value.model_dump())
+    # Pydantic's URLs have this method.
+    if isinstance(value, _TEXTUAL) or hasattr(value, "unicode_string"):
+        return str(value)
     check.reject("a value for a schema", "a dict, a dataclass, a list, a scalar, a Decimal, a date, a time without a zone or a UUID", value)
 
 
-def _symbol(member: enum.Enum) -> str:
-    return member.value if isinstance(member.value, str) else member.name
+def _dump(model: Any, writer: _ottla.SchemaWriter) -> object:
+    """A model's own JSON schema describes its JSON form, with aliases. A schema that spells the fields the other way gets that spelling."""
+    is_json = writer.format == "JSON" and hasattr(model, "model_dump_json")
+    options: dict[str, object] = {"mode": "json", "by_alias": True} if is_json else {}
+    kind: type = type(model)
+    if pairs := aliases(kind):
+        has_names, has_aliases = (any(map(writer.mentions, it)) for it in zip(*pairs))
+        if has_names != has_aliases and writer.format != "PROTOBUF":
+            options["by_alias"] = has_aliases
+    dumped = model.model_dump(**options)
+    return dumped if is_json else _with_names(model, dumped)
+
+
+def _with_names(original: Any, dumped: object) -> object:
+    """Restores what a model's dump drops: the names of classes, and the fields of named tuples."""
+    if getattr(original, "__pydantic_root_model__", False):
+        return _with_names(original.root, dumped)
+    if isinstance(dumped, list | tuple) and isinstance(original, list | tuple) and len(dumped) == len(original):
+        items = [_with_names(*it) for it in zip(original, dumped)]
+        return _Named(type(original).__name__, dict(zip(original._fields, items))) if hasattr(original, "_fields") else items
+    # The items of two sets cannot be paired.
+    if isinstance(dumped, Set) and isinstance(original, Set) and any(hasattr(it, "_fields") for it in original):
+        return original
+    if not isinstance(dumped, dict):
+        return dumped
+    if isinstance(original, Mapping):
+        return {key: _with_names(original.get(key), it) for key, it in dumped.items()}
+    if (name := _name(original)) is None:
+        return dumped
+    fields: dict[str, str] = {it.serialization_alias: field for field, it in getattr(type(original), "model_fields", {}).items() if field not in dumped}
+    return _Named(name, {key: _with_names(getattr(original, fields.get(key, key), None), it) if isinstance(it, dict | list | tuple | Set) else it for key, it in dumped.items()})
 
 
 def key(value: object) -> str:
@@ -97,33 +200,14 @@ def to_time(microseconds: int) -> time:
     return (_EPOCH + microseconds * _MICROSECOND).time()
 
 
-def converter(into: Any) -> Callable[[Any], object]:
-    """Returns the function that makes the application's object from a decoded value."""
-    if isinstance(into, type) and dataclasses.is_dataclass(into):
-        _field_types(into)
-        return functools.partial(_build, into)
-    function: Callable[[Any], object] = getattr(into, "model_validate", into)
-    return function
+def to_named(branch: str, value: object) -> object:
+    """Only records and symbols need to remember their branch: the types of other values tell it."""
+    if not isinstance(value, dict | str):
+        return value
+    named = Record(value) if isinstance(value, dict) else Symbol(value)
+    named.branch = branch
+    return named
 
 
-@functools.cache
-def _field_types(kind: type) -> dict[str, Any]:
-    hints = typing.get_type_hints(kind)
-    return {field.name: hints[field.name] for field in dataclasses.fields(kind) if field.init}
-
-
-def _build(kind: Any, value: Any) -> object:
-    """Follows the annotations. A dataclass ignores fields that it does not have, as a reader's schema does."""
-    origin, arguments = typing.get_origin(kind), typing.get_args(kind)
-    if origin in (typing.Union, types.UnionType):
-        choices = [it for it in arguments if it is not type(None)]
-        return _build(choices[0], value) if len(choices) == 1 else value
-    if isinstance(value, list) and origin in (list, Sequence):
-        return [_build(arguments[0], it) for it in value] if arguments else value
-    if isinstance(value, dict) and origin in (dict, Mapping):
-        return {int(name) if arguments[0] is int else name: _build(arguments[1], it) for name, it in value.items()} if arguments else value
-    if isinstance(kind, type) and isinstance(value, dict) and dataclasses.is_dataclass(kind):
-        return kind(**{name: _build(hint, value[name]) for name, hint in _field_types(kind).items() if name in value})
-    if isinstance(kind, type) and issubclass(kind, enum.Enum) and value is not None:
-        return kind[value] if value in kind.__members__ else kind(value)
-    return value
+def to_wrapper(branch: str, value: object) -> dict[str, object]:
+    return {branch: value}

@@ -3,6 +3,7 @@
 import base64
 import json
 import re
+import warnings
 from collections.abc import Callable, Mapping
 from typing import Any, Generic, Literal, Self, TypeVar, overload
 
@@ -14,6 +15,8 @@ T = TypeVar("T")
 
 References = Mapping[str, "Schema | tuple[str, int]"]
 """Maps the name of each reference to a schema, or to a registered subject and version. Version -1 is the latest."""
+
+Unions = Literal["plain", "named"]
 
 _BUILT_IN_IMPORTS = ("google/protobuf/", "google/type/", "confluent/")
 _AVRO_PRIMITIVES = ("null", "boolean", "int", "long", "float", "double", "bytes", "string")
@@ -109,6 +112,7 @@ class SchemaRegistry:
         subject: str | None = None,
         normalize: bool = False,
         message: str | None = None,
+        strict: bool = False,
     ) -> "Serializer":
         """Returns a producer's ``key_serializer`` or ``value_serializer``. It makes no request yet.
 
@@ -120,6 +124,7 @@ class SchemaRegistry:
         :param subject: the subject for all topics, instead of a strategy.
         :param normalize: makes the registry normalize `schema`.
         :param message: the full name of the Protobuf message, by default the file's first.
+        :param strict: rejects a `str` for bytes, a time that is finer than its field, and a number that its field would round.
         """
         if sum(it is not None for it in (schema, version, id)) > 1:
             raise TypeError("a serializer takes only one of schema, version= and id=")
@@ -139,30 +144,36 @@ class SchemaRegistry:
             "normalize": check.boolean("normalize", normalize),
             "message": message,
         }
-        return Serializer(self._native, arguments, message)
+        return Serializer(self._native, arguments, message, check.boolean("strict", strict))
 
     @overload
-    def deserializer(self, into: Callable[..., T], *, reader: Schema | None = None) -> "Deserializer[T]": ...
+    def deserializer(self, into: Callable[..., T], *, reader: Schema | None = None, unions: Unions = "plain") -> "Deserializer[T]": ...
     @overload
-    def deserializer(self, into: None = None, *, reader: Schema | None = None) -> "Deserializer[Any]": ...
-    def deserializer(self, into: Any = None, *, reader: Schema | None = None) -> "Deserializer[Any]":
+    def deserializer(self, into: None = None, *, reader: Schema | None = None, unions: Unions = "plain") -> "Deserializer[Any]": ...
+    def deserializer(self, into: Any = None, *, reader: Schema | None = None, unions: Unions = "plain") -> "Deserializer[Any]":
         """Returns a consumer's ``key_deserializer`` or ``value_deserializer``, for records of any format.
 
         :param into: a dataclass, a Pydantic model, a generated Protobuf class, or a function that takes the decoded value.
         :param reader: an Avro schema to which it resolves Avro records.
+        :param unions: ``"named"`` returns ``{branch: value}`` for an Avro union that has two or more branches besides null.
         """
         if isinstance(into, Schema):
             raise TypeError("a deserializer needs no schema, because each record names its own; to resolve records to an Avro schema, pass it as reader=")
         check.optional_function("into", into)
         if reader is not None and _schema("reader", reader).format != "AVRO":
             raise ValueError("reader must be an Avro schema: the other formats have no schema resolution")
+        if unions not in ("plain", "named"):
+            raise ValueError(f"unions must be 'plain' or 'named', not {unions!r}")
         bundle = None if reader is None else reader._bundle()
         if _is_message_class(into):
-            return Deserializer(_ottla.SchemaDeserializer(self._native, bundle, _parser(into), into.DESCRIPTOR.full_name))
+            return Deserializer(_ottla.SchemaDeserializer(self._native, bundle, _parser(into), into.DESCRIPTOR.full_name, unions))
         # Its imports would slow down `import ottla`.
-        from ottla._schema_values import converter
+        from ottla._schema_classes import converter, needs_branches
 
-        return Deserializer(_ottla.SchemaDeserializer(self._native, bundle, None if into is None else converter(into), None))
+        if unions == "named" and needs_branches(into):
+            raise TypeError("a class that has unions selects their branches itself: leave out unions='named'")
+        convert = None if into is None else converter(into)
+        return Deserializer(_ottla.SchemaDeserializer(self._native, bundle, convert, None, "typed" if needs_branches(into) else unions))
 
     def register(self, subject: str, schema: Schema | type[Any], *, normalize: bool = False) -> int:
         """Adds a version unless the subject has this schema already, and returns the schema's id."""
@@ -184,24 +195,24 @@ class SchemaRegistry:
 class Pending:
     """A copy of a value that waits for its schema."""
 
-    def __init__(self, load: _ottla.SchemaLoad[_ottla.SchemaWriter], value: _ottla.SchemaValue, message: str | None) -> None:
-        self.load, self._value, self._message = load, value, message
+    def __init__(self, load: _ottla.SchemaLoad[_ottla.SchemaWriter], encode: Callable[[_ottla.SchemaWriter], bytes]) -> None:
+        self.load, self._encode = load, encode
 
     def wait(self) -> bytes:
         self.load.ended().wait()
-        return self.load.result().encode(self._value, self._message)
+        return self._encode(self.load.result())
 
     async def wait_async(self) -> bytes:
-        return (await _result(self.load)).encode(self._value, self._message)
+        return self._encode(await _result(self.load))
 
 
 class Serializer:
     """The result of `SchemaRegistry.serializer`. Its methods are for use with other Kafka clients."""
 
-    def __init__(self, registry: _ottla.SchemaRegistry, arguments: dict[str, object], message: str | None) -> None:
+    def __init__(self, registry: _ottla.SchemaRegistry, arguments: dict[str, object], message: str | None, is_strict: bool) -> None:
         self._for_keys = _ottla.SchemaSerializer(registry, arguments, True)
         self._for_values = _ottla.SchemaSerializer(registry, arguments, False)
-        self._message = message
+        self._message, self._is_strict, self._has_warned = message, is_strict, False
         self._loads: dict[tuple[str, bool], _ottla.SchemaLoad[_ottla.SchemaWriter]] = {}
 
     def serialize(self, topic: str, value: object, *, is_key: bool = False) -> bytes | None:
@@ -221,15 +232,25 @@ class Serializer:
             if self._message is not None and not f".{message}".endswith(f".{self._message.lstrip('.')}"):
                 raise TypeError(f"the serializer is for the Protobuf message {self._message}, not {message}")
             value = value.SerializeToString()
-        native, copy = self._for_keys if is_key else self._for_values, _ottla.SchemaValue(value)
+        native = self._for_keys if is_key else self._for_values
         if (writer := native.cached(topic)) is not None:
-            return writer.encode(copy, message)
+            return self._encode(writer, value, message)
+        from ottla._schema_values import snapshot
+
+        copy = snapshot(value)
         # Concurrent sends share a request.
         with _runtime.lock:
             self._loads = {name: it for name, it in self._loads.items() if not (it.is_inherited or it.has_ended)}
             if (topic, is_key) not in self._loads:
                 self._loads[topic, is_key] = native.load(topic)
-            return Pending(self._loads[topic, is_key], copy, message)
+            return Pending(self._loads[topic, is_key], lambda writer: self._encode(writer, copy, message))
+
+    def _encode(self, writer: _ottla.SchemaWriter, value: object, message: str | None) -> bytes:
+        data, warning = writer.encode(_ottla.SchemaValue(value, writer), message, self._is_strict)
+        if warning is not None and not self._has_warned:
+            warnings.warn(warning, stacklevel=4)
+            self._has_warned = True
+        return data
 
 
 class Deserializer(Generic[T]):
@@ -279,10 +300,9 @@ def _parser(kind: Any) -> Callable[[bytes], object]:
         try:
             return kind.FromString(data)
         except Exception as cause:
-            error = _ottla.SchemaError(f"cannot decode the record as {kind.DESCRIPTOR.full_name}: {cause}")
-            error.kind, error.code, error.recovery, error.outcome = "schema", None, "fatal", "not-written"
-            error.reason, error.registry_code = "data", None
-            raise error from cause
+            from ottla._schema_classes import data_error
+
+            raise data_error(f"cannot decode the record as {kind.DESCRIPTOR.full_name}: {cause}") from cause
 
     return parse
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use napi::Env;
 use napi::bindgen_prelude::{BufferSlice, Object};
 use napi_derive::napi;
+use ottla::schemas::formats::BranchNames;
 use ottla::schemas::{Deserializer, Resolved, Result, SchemaId};
 
 use super::registry::{SchemaFields, SchemaRegistry, definitions};
@@ -25,7 +26,8 @@ impl SchemaDeserializer {
         registry: &SchemaRegistry,
         reader: Vec<SchemaFields>,
     ) -> napi::Result<SchemaDeserializer> {
-        let mut deserializer = Deserializer::new(&registry.registry);
+        let mut deserializer =
+            Deserializer::new(&registry.registry).with_branch_names(BranchNames::Always);
         if let (Some(reader), referenced) = definitions(reader)? {
             deserializer = deserializer.with_local_reader(reader, referenced);
         }

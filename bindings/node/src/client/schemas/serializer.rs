@@ -1,11 +1,12 @@
 //! Finds the schema for a topic, and encodes values with it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use napi::Env;
-use napi::bindgen_prelude::{BufferSlice, Object};
+use napi::bindgen_prelude::{BufferSlice, Function, JsObjectValue, Object, Unknown};
 use napi_derive::napi;
-use ottla::schemas::{Options, Part, Serializer, Source, Subject, Writer};
+use ottla::schemas::{Format, Options, Part, Serializer, Source, Subject, Writer};
 
 use super::registry::{SchemaFields, SchemaRegistry, definitions};
 use super::request::{js, promise};
@@ -30,12 +31,21 @@ pub struct SerializerOptions {
     pub normalize: bool,
     /// The Protobuf message.
     pub message: Option<String>,
+    /// Whether to reject a value that needs a conversion.
+    pub strict: Option<bool>,
+}
+
+/// What the writers of one serializer share.
+struct Checks {
+    is_strict: bool,
+    has_warned: AtomicBool,
 }
 
 /// A serializer for keys or for values.
 #[napi]
 pub struct SchemaSerializer {
     serializer: Arc<Serializer>,
+    checks: Arc<Checks>,
 }
 
 #[napi]
@@ -69,7 +79,11 @@ impl SchemaSerializer {
         let serializer = Serializer::new(&registry.registry, source, options)
             .map_err(js)?
             .into();
-        Ok(SchemaSerializer { serializer })
+        let checks = Arc::new(Checks {
+            is_strict: given.strict == Some(true),
+            has_warned: AtomicBool::new(false),
+        });
+        Ok(SchemaSerializer { serializer, checks })
     }
 
     /// Encodes a value in tagged JSON, or returns null if the topic's schema needs a request.
@@ -80,20 +94,20 @@ impl SchemaSerializer {
         topic: String,
         json: String,
     ) -> napi::Result<Option<BufferSlice<'a>>> {
-        let writer = self.serializer.try_writer(&topic);
+        let (writer, checks) = (self.serializer.try_writer(&topic), self.checks.clone());
         writer
-            .map(|writer| SchemaWriter { writer }.encode(env, json))
+            .map(|writer| SchemaWriter { writer, checks }.encode(env, json))
             .transpose()
     }
 
     /// Resolves to the topic's [`SchemaWriter`].
     #[napi]
     pub fn load<'a>(&self, env: &'a Env, topic: String) -> napi::Result<Object<'a>> {
-        let serializer = self.serializer.clone();
+        let (serializer, checks) = (self.serializer.clone(), self.checks.clone());
         promise(env, move || {
             serializer
                 .writer(&topic)
-                .map(|writer| SchemaWriter { writer })
+                .map(|writer| SchemaWriter { writer, checks })
         })
     }
 }
@@ -102,6 +116,7 @@ impl SchemaSerializer {
 #[napi]
 pub struct SchemaWriter {
     writer: Arc<Writer>,
+    checks: Arc<Checks>,
 }
 
 #[napi]
@@ -115,7 +130,16 @@ impl SchemaWriter {
     /// Encodes a value in tagged JSON.
     #[napi]
     pub fn encode<'a>(&self, env: &'a Env, json: String) -> napi::Result<BufferSlice<'a>> {
-        let encoded = tagged::parse(&json).and_then(|value| self.writer.encode(&value));
-        BufferSlice::copy_from(env, encoded.map_err(js)?)
+        let value = tagged::parse(&json, self.writer.format() == Format::Avro).map_err(js)?;
+        let encoded = (self.writer).encode_checked(&value, None, self.checks.is_strict);
+        let (bytes, warning) = encoded.map_err(js)?;
+        if let Some(warning) = warning
+            && !self.checks.has_warned.swap(true, Ordering::Relaxed)
+        {
+            let process: Object = env.get_global()?.get_named_property("process")?;
+            let emit: Function<String, Unknown> = process.get_named_property("emitWarning")?;
+            emit.apply(process, warning)?;
+        }
+        BufferSlice::copy_from(env, bytes)
     }
 }

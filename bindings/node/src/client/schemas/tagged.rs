@@ -10,6 +10,8 @@
 //! | `f` | a number that JSON would change | the number |
 //! | `b` | bytes | Base64 |
 //! | `t` | a `Date` | milliseconds since the epoch |
+//! | `n` | a JSON number that a JavaScript number would round | the number |
+//! | `u` | none: it starts the array `[name, value]` | the name of a class or of a union's branch |
 
 use ottla::schemas::{Error, ErrorKind, Result, Value};
 
@@ -18,16 +20,36 @@ const NANOS_PER_MS: i128 = 1_000_000;
 /// The range of a `Date`.
 const MAX_DATE_MS: u128 = 8_640_000_000_000_000;
 
-pub fn parse(json: &str) -> Result<Value> {
+/// Only Avro has a use for names.
+pub fn parse(json: &str, is_avro: bool) -> Result<Value> {
     let mut value = Value::from_json(json.as_bytes()).map_err(invalid)?;
-    untag(&mut value)?;
+    untag(&mut value, is_avro)?;
     Ok(value)
 }
 
-fn untag(value: &mut Value) -> Result<()> {
+fn untag(value: &mut Value, is_avro: bool) -> Result<()> {
     let (tag, text) = match value {
-        Value::Array(items) => return items.iter_mut().try_for_each(untag),
-        Value::Object(members) => return members.iter_mut().try_for_each(|it| untag(&mut it.1)),
+        Value::Array(items) => {
+            let [Value::String(name), inner] = &mut items[..] else {
+                return items.iter_mut().try_for_each(|it| untag(it, is_avro));
+            };
+            let Some(name) = name.strip_prefix("\0u").map(String::from) else {
+                return items.iter_mut().try_for_each(|it| untag(it, is_avro));
+            };
+            untag(inner, is_avro)?;
+            let inner = std::mem::replace(inner, Value::Null);
+            *value = if is_avro {
+                Value::Named(name, inner.into())
+            } else {
+                inner
+            };
+            return Ok(());
+        }
+        Value::Object(members) => {
+            return members
+                .iter_mut()
+                .try_for_each(|it| untag(&mut it.1, is_avro));
+        }
         Value::String(text) => match text.split_at_checked(2) {
             Some(parts) if text.starts_with('\0') => parts,
             _ => return Ok(()),
@@ -40,6 +62,7 @@ fn untag(value: &mut Value) -> Result<()> {
                 .map_err(|_| invalid("a bigint has over 128 bits: pass a string"))?,
         ),
         "\0f" => Value::Float(text.parse().map_err(invalid)?),
+        "\0n" => Value::Number(text.into()),
         "\0b" => Value::Bytes(
             Value::String(text.into())
                 .to_bytes()
@@ -64,6 +87,13 @@ fn tag(value: &mut Value, has_dates: bool) {
         Value::Object(members) => {
             return members.iter_mut().for_each(|it| tag(&mut it.1, has_dates));
         }
+        Value::Named(name, inner) => {
+            let mut inner = std::mem::replace(&mut **inner, Value::Null);
+            tag(&mut inner, has_dates);
+            *value = Value::Array(vec![Value::String(format!("\0u{name}")), inner]);
+            return;
+        }
+        Value::Number(text) => format!("\0n{text}"),
         Value::String(text) if text.starts_with('\0') => format!("\0s{text}"),
         Value::Int(number) if MAX_SAFE_INTEGER < number.unsigned_abs() => format!("\0i{number}"),
         Value::Float(number) if !number.is_finite() => {

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use ottla::schemas::{Deserializer, Registry, Resolved, SchemaId};
+use ottla::schemas::formats::BranchNames;
+use ottla::schemas::{Deserializer, Format, Registry, Resolved, SchemaId};
 use pyo3::prelude::*;
 
 use super::background::Background;
 use super::registry::{Bundle, SchemaRegistry, definitions};
 use super::serializer::SchemaLoad;
-use super::value::to_python;
+use super::value::{has_long_number, to_python};
 use crate::client::call::block;
 use crate::error::schema_exception;
 
@@ -16,10 +17,13 @@ use crate::error::schema_exception;
 #[pyclass(frozen, module = "ottla._ottla")]
 pub struct SchemaDeserializer {
     deserializer: Deserializer,
-    /// Takes the decoded value, or with `message` the encoded message.
+    /// Takes the decoded value, its format, and the text of a JSON record that any parser reads
+    /// exactly. With `message`, it takes the encoded message.
     convert: Option<Py<PyAny>>,
     /// The full name of a generated Protobuf class.
     message: Option<String>,
+    /// Whether the values of unions are wrapped in dicts that name their branches.
+    wraps: bool,
     registry: Registry,
     /// Whether the consumer loads the schemas before it returns records.
     is_preloaded: bool,
@@ -33,8 +37,13 @@ impl SchemaDeserializer {
         reader: Option<Bundle>,
         convert: Option<Py<PyAny>>,
         message: Option<String>,
+        unions: &str,
     ) -> PyResult<Self> {
-        let mut deserializer = Deserializer::new(&registry.0);
+        let names = match unions {
+            "plain" => BranchNames::Twins,
+            _ => BranchNames::Always,
+        };
+        let mut deserializer = Deserializer::new(&registry.0).with_branch_names(names);
         if let Some((reader, referenced)) = reader.map(definitions).transpose()? {
             deserializer = deserializer.with_local_reader(reader, referenced);
         }
@@ -42,6 +51,7 @@ impl SchemaDeserializer {
             deserializer,
             convert,
             message,
+            wraps: unions == "named",
             registry: registry.0.clone(),
             is_preloaded: false,
         })
@@ -53,6 +63,7 @@ impl SchemaDeserializer {
             deserializer: self.deserializer.clone(),
             convert: self.convert.as_ref().map(|it| it.clone_ref(py)),
             message: self.message.clone(),
+            wraps: self.wraps,
             registry: self.registry.clone(),
             is_preloaded: true,
         }
@@ -73,11 +84,22 @@ impl SchemaDeserializer {
             return parse.call1(py, (bytes,));
         }
         let decoded = self.deserializer.decode_with(id, &writer, &payload);
-        let value = to_python(py, &decoded.map_err(schema_exception)?.value)?;
-        match &self.convert {
-            Some(convert) => convert.call1(py, (value,)),
-            None => Ok(value.unbind()),
-        }
+        let decoded = decoded.map_err(schema_exception)?;
+        let value = to_python(py, &decoded.value, self.wraps)?;
+        let Some(convert) = &self.convert else {
+            return Ok(value.unbind());
+        };
+        let is_plain_json = decoded.format == Format::Json
+            && payload.first().is_some_and(u8::is_ascii)
+            && !has_long_number(&decoded.value);
+        convert.call1(
+            py,
+            (
+                value,
+                decoded.format.name(),
+                is_plain_json.then_some(&*payload),
+            ),
+        )
     }
 
     /// The encoded id of the schema, if `decode` would have to request it.

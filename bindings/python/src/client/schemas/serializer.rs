@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla::schemas::{Options, Part, Serializer, Source, Subject, Writer};
+use ottla::schemas::{Options, Part, Serializer, Source, Subject, Value, Writer};
 use pyo3::prelude::*;
 
 use super::background::Background;
@@ -79,12 +79,25 @@ impl SchemaWriter {
         self.0.id
     }
 
-    /// `message` is the type of a generated Protobuf message.
-    fn encode(&self, value: &SchemaValue, message: Option<&str>) -> PyResult<Vec<u8>> {
-        let encoded = match message {
-            Some(_) => self.0.encode_as(&value.0, message),
-            None => self.0.encode(&value.0),
-        };
+    #[getter]
+    fn format(&self) -> &'static str {
+        self.0.format().name()
+    }
+
+    /// Whether the schema's JSON has this string.
+    fn mentions(&self, name: &str) -> bool {
+        let quoted = Value::String(name.into()).to_json();
+        self.0.resolved.schema.canonical().contains(&quoted)
+    }
+
+    /// Returns the record and a warning. `message` is the type of a generated Protobuf message.
+    fn encode(
+        &self,
+        value: &SchemaValue,
+        message: Option<&str>,
+        is_strict: bool,
+    ) -> PyResult<(Vec<u8>, Option<String>)> {
+        let encoded = self.0.encode_checked(&value.0, message, is_strict);
         encoded.map_err(schema_exception)
     }
 }

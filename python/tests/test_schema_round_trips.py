@@ -1,0 +1,265 @@
+"""A dataclass or a Pydantic model is read back as it was written, or is rejected. The generated values are seeded."""
+
+import copy
+import dataclasses
+import enum
+import json
+import pickle
+import random
+import struct
+import types
+import typing
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from fractions import Fraction
+from ipaddress import IPv4Address
+from typing import Annotated, Any, Literal, NamedTuple
+from uuid import UUID
+
+import pydantic
+import pytest
+
+import ottla
+from ottla import Schema, SchemaError, SchemaRegistry
+
+pytestmark = pytest.mark.kafka(schema_registry=True)
+
+SEEDS = range(12)
+VALUES = 15
+
+
+class Color(enum.Enum):
+    """Each value is the name of the other member."""
+
+    RED = "BLUE"
+    BLUE = "RED"
+
+
+class Paint(enum.StrEnum):
+    RED = "RED"
+    WHITE = "WHITE"
+
+
+class State(enum.Enum):
+    NEW = 0
+    PAID = 1
+
+
+class Level(enum.IntEnum):
+    LOW = 1
+    HIGH = 5
+
+
+class Point(NamedTuple):
+    x: int
+    y: int
+
+
+@dataclass(frozen=True)
+class Created:
+    id: int
+
+
+@dataclass(frozen=True)
+class Deleted:
+    id: int
+
+
+def record(name: str, **fields: object) -> dict[str, Any]:
+    return {"type": "record", "name": name, "fields": [{"name": field, "type": it} for field, it in fields.items()]}
+
+
+def logical(kind: str, name: str, **more: int) -> dict[str, Any]:
+    return {"type": kind, "logicalType": name, **more}
+
+
+def symbols(name: str, *all: str) -> dict[str, Any]:
+    return {"type": "enum", "name": name, "symbols": all}
+
+
+def text(rng: random.Random) -> str:
+    return "".join(rng.choices(["a", "test", "0", "\0", '"', "\\", "é", "😀", "NaN"], k=rng.randrange(4)))
+
+
+def double(rng: random.Random) -> float:
+    number: float = struct.unpack("d", rng.randbytes(8))[0]
+    return number if abs(number) < float("inf") else 0.1
+
+
+def moment(rng: random.Random) -> datetime:
+    return datetime(1, 1, 2) + timedelta(microseconds=rng.randrange(315_000_000_000 * 10**6))
+
+
+class Kind(NamedTuple):
+    """An annotation, its Avro type, its Protobuf type if it has one, and a generator of its values."""
+
+    hint: Any
+    avro: Any
+    protobuf: str | None
+    make: Callable[[random.Random], object]
+
+
+def member(kind: type[enum.Enum]) -> Callable[[random.Random], object]:
+    return lambda rng: rng.choice(list(kind))
+
+
+SCALARS = [
+    Kind(bool, "boolean", "bool", lambda rng: rng.random() < 0.5),
+    Kind(int, "long", "sint64", lambda rng: rng.randrange(-(2**63), 2**63) >> rng.randrange(64)),
+    Kind(float, "double", "double", double),
+    Kind(str, "string", "string", text),
+    Kind(bytes, "bytes", "bytes", lambda rng: text(rng).encode()),
+    Kind(Decimal, logical("bytes", "decimal", precision=38, scale=18), "confluent.type.Decimal", lambda rng: Decimal(f"{rng.randrange(-(10**38) + 1, 10**38)}E-18")),
+    Kind(UUID, logical("string", "uuid"), "string", lambda rng: UUID(int=rng.getrandbits(128))),
+    Kind(date, logical("int", "date"), "string", lambda rng: moment(rng).date()),
+    Kind(time, logical("long", "time-micros"), "string", lambda rng: moment(rng).time()),
+    Kind(datetime, logical("long", "timestamp-micros"), "google.protobuf.Timestamp", lambda rng: moment(rng).replace(tzinfo=UTC)),
+    Kind(datetime, logical("long", "local-timestamp-micros"), "string", moment),
+    Kind(IPv4Address, "string", "string", lambda rng: IPv4Address(rng.getrandbits(32))),
+    Kind(Color, symbols("Color", "RED", "BLUE"), "string", member(Color)),
+    Kind(State, symbols("State", "NEW", "PAID"), "State", member(State)),
+    Kind(Level, symbols("Level", "LOW", "HIGH"), "int32", member(Level)),
+    Kind(Point, record("Point", x="int", y="int"), None, lambda rng: Point(rng.randrange(9), rng.randrange(9))),
+]
+# Only Avro stores which member of such a union a value is.
+UNIONS = [
+    Kind(Created | Deleted, [record("Created", id="long"), record("Deleted", id="long")], None, lambda rng: rng.choice([Created(1), Deleted(1)])),
+    Kind(Color | Paint | str, [symbols("Color", "RED", "BLUE"), symbols("Paint", "RED", "WHITE"), "string"], None, lambda rng: rng.choice([*Color, *Paint, "text"])),
+    Kind(str | Decimal | int, ["string", logical("bytes", "decimal", precision=4, scale=1), "long"], None, lambda rng: rng.choice(["1.5", Decimal("1.5"), 15])),
+]
+PROTOBUF_HEAD = 'syntax = "proto3"; import "google/protobuf/timestamp.proto"; import "confluent/type/decimal.proto"; enum State { NEW = 0; PAID = 1; }'
+
+
+def wrapped(kind: Kind, rng: random.Random) -> Kind:
+    """The kind itself, or an optional value, a collection or a dict of it."""
+    hint, avro, protobuf, make = kind
+
+    def collection(of: Any, *more: object) -> Kind:
+        annotation = types.GenericAlias(of, (hint, *more))
+        return Kind(annotation, {"type": "array", "items": avro}, protobuf and f"repeated {protobuf}", lambda rng: of(make(rng) for _ in range(rng.randrange(3))))
+
+    branches = ["null", *avro] if isinstance(avro, list) else ["null", avro]
+    return rng.choice([
+        kind,
+        Kind(hint | None, branches, protobuf and f"optional {protobuf}", lambda rng: rng.choice([None, make(rng)])),
+        collection(list),
+        collection(tuple, ...),
+        # Pydantic cannot dump a set of dataclasses.
+        collection(list if hint == Created | Deleted else frozenset),
+        Kind(types.GenericAlias(dict, (int, hint)), {"type": "map", "values": avro}, protobuf and f"map<int32, {protobuf}>", lambda rng: {rng.randrange(-9, 9): make(rng)}),
+    ])
+
+
+def camel(name: str) -> str:
+    return name.replace("_", "X")
+
+
+@pytest.mark.parametrize("format", ["avro", "protobuf", "json"])
+@pytest.mark.parametrize("style", ["dataclass", "model"])
+def test_generated_classes_round_trip(kafka: ottla.Broker, style: str, format: str) -> None:
+    registry = SchemaRegistry(kafka)
+    for seed in SEEDS:
+        rng = random.Random(seed)
+        kinds = [wrapped(it, rng) for it in SCALARS + (UNIONS if format == "avro" else []) if it.protobuf or format != "protobuf"]
+        fields = {f"field_{number}": it for number, it in enumerate(kinds, 1)}
+        if style == "dataclass":
+            row: Any = dataclasses.make_dataclass("Row", [(name, it.hint) for name, it in fields.items()])
+        else:
+            definitions: dict[str, Any] = {name: (it.hint, pydantic.Field(None, alias=camel(name))) for name, it in fields.items()}
+            row = pydantic.create_model("Row", **definitions)
+        declarations = "".join(f"{it.protobuf} field_{number} = {number}; " for number, it in enumerate(kinds, 1))
+        schema = {
+            "avro": Schema.avro(record("Row", **{name: it.avro for name, it in fields.items()})),
+            "protobuf": Schema.protobuf(f"{PROTOBUF_HEAD} message Row {{ {declarations} }}"),
+            "json": Schema.json(row.model_json_schema() if style == "model" else {"type": "object"}),
+        }[format]
+        serializer, deserializer = registry.serializer(schema, strict=True), registry.deserializer(row)
+        for _ in range(VALUES):
+            value = row(**{name if style == "dataclass" else camel(name): it.make(rng) for name, it in fields.items()})
+            read = deserializer.deserialize(serializer.serialize(f"t{seed}", value))
+            assert vars(read) == vars(value), f"seed {seed}"
+
+
+EVENT = Schema.avro(record("Event", change=[record("shop.Created", id="long"), record("shop.Deleted", id="long")]))
+
+
+def test_record_that_fits_two_branches_needs_a_name(kafka: ottla.Broker) -> None:
+    registry = SchemaRegistry(kafka)
+    serializer = registry.serializer(EVENT)
+    data = serializer.serialize("t", {"change": Deleted(7)})
+    assert registry.deserializer(unions="named").deserialize(data) == {"change": {"shop.Deleted": {"id": 7}}}
+    plain = registry.deserializer().deserialize(data)
+    assert plain == {"change": {"id": 7}}
+    assert [serializer.serialize("t", it) for it in (plain, pickle.loads(pickle.dumps(plain)))] == [data, data]
+    with pytest.raises(SchemaError, match=r"fits both shop\.Created and shop\.Deleted"):
+        serializer.serialize("t", {"change": {"id": 7}})
+
+
+def test_classes_that_a_json_record_cannot_tell_apart_are_an_error(kafka: ottla.Broker) -> None:
+    registry = SchemaRegistry(kafka)
+    data = registry.serializer(Schema.json("{}")).serialize("t", {"change": {"id": 7, "kind": "b"}})
+    with pytest.raises(SchemaError, match="fits both Created and Deleted"):
+        registry.deserializer(dataclasses.make_dataclass("Event", [("change", Created | Deleted)])).deserialize(data)
+    a, b = (dataclasses.make_dataclass(name, [("id", int), ("kind", hint)]) for name, hint in [("A", Literal["a"]), ("B", Literal["b"])])
+    event: Any = registry.deserializer(dataclasses.make_dataclass("Event", [("change", a | b)])).deserialize(data)
+    assert event.change == b(7, "b")
+
+
+def test_models_in_a_union_keep_their_classes(kafka: ottla.Broker) -> None:
+    created, deleted = (pydantic.create_model(name, id=(int, ...)) for name in ("Created", "Deleted"))
+    event, registry = pydantic.create_model("Event", change=(created | deleted, ...)), SchemaRegistry(kafka)
+    for value in event(change=deleted(id=7)), event(change=created(id=7)):
+        assert registry.deserializer(event).deserialize(registry.serializer(EVENT).serialize("t", value)) == value
+
+
+class Job(pydantic.BaseModel, strict=True):
+    total_cents: int = pydantic.Field(0, alias="totalCents")
+    url: pydantic.HttpUrl
+    timeout: timedelta
+    price: Annotated[Decimal, pydantic.Field(max_digits=10, decimal_places=2)]
+
+
+@pytest.mark.parametrize(("by_alias", "key"), [(True, "totalCents"), (False, "total_cents")])
+def test_model_is_written_with_the_names_of_its_json_schema(kafka: ottla.Broker, by_alias: bool, key: str) -> None:
+    registry = SchemaRegistry(kafka)
+    job = Job(totalCents=500, url=pydantic.HttpUrl("https://example.com/a"), timeout=timedelta(seconds=1.5), price=Decimal("12.50"))
+    data = registry.serializer(Schema.json(Job.model_json_schema(by_alias))).serialize("t", job) or b""
+    assert json.loads(data[5:])[key] == 500
+    assert registry.deserializer(Job).deserialize(data) == job
+
+
+def test_long_json_number_keeps_its_digits(kafka: ottla.Broker) -> None:
+    registry, number = SchemaRegistry(kafka), "12345678901234567.89"
+    serializer = registry.serializer(Schema.json("{}"))
+    data = (serializer.serialize("t", {}) or b"")[:5] + f'{{"total":{number}}}'.encode()
+    plain = typing.cast(dict[str, float], registry.deserializer().deserialize(data))
+    assert plain["total"] * 1.0 == float(number)
+    assert serializer.serialize("t", copy.deepcopy(plain)) == data
+    for row in dataclasses.make_dataclass("Row", [("total", Decimal)]), pydantic.create_model("Row", total=(Decimal, ...)):
+        assert vars(registry.deserializer(row).deserialize(data)) == {"total": Decimal(number)}
+
+
+def test_value_that_would_change_is_rejected(kafka: ottla.Broker) -> None:
+    registry = SchemaRegistry(kafka)
+    serializer = registry.serializer(Schema.avro({"type": "map", "values": "double"}))
+    values: list[object] = [{"a": 2**53 + 1}, {"a": Decimal("1.000000000000000001")}, {"a": Fraction(1, 3)}, {1: 0.5, "1": 0.25}]
+    for value in values:
+        with pytest.raises((SchemaError, TypeError), match=r"would round|not Fraction|two keys"):
+            serializer.serialize("t", value)
+
+
+def test_strict_serializer_rejects_the_conversions_that_others_make(kafka: ottla.Broker) -> None:
+    registry = SchemaRegistry(kafka)
+    schema = Schema.avro(record("Row", data="bytes", at=logical("long", "timestamp-millis"), ratio="float"))
+    exact = {"data": b"test", "at": datetime(2026, 1, 31, tzinfo=UTC), "ratio": 0.1}
+    changes: list[dict[str, object]] = [{"data": "test"}, {"at": datetime(2026, 1, 31, microsecond=1, tzinfo=UTC)}, {"ratio": 1 / 3}]
+    lenient, strict = registry.serializer(schema), registry.serializer(schema, strict=True)
+    assert strict.serialize("t", exact) == lenient.serialize("t", exact)
+    with pytest.warns(UserWarning, match=r"Row\.data: the string is decoded as Base64") as warned:
+        assert all(lenient.serialize("t", exact | it) for it in changes * 2)
+    assert len(warned) == 1
+    for change in changes:
+        with pytest.raises(SchemaError, match=f"Row.{next(iter(change))}: .* strict"):
+            strict.serialize("t", exact | change)
