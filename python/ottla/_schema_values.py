@@ -160,8 +160,8 @@ def _with_names(original: Any, dumped: object) -> object:
         return {key: _with_names(original.get(key), it) for key, it in dumped.items()}
     if (name := _name(original)) is None:
         return dumped
-    fields: dict[str, str] = {it.serialization_alias: field for field, it in getattr(type(original), "model_fields", {}).items() if field not in dumped}
-    return _Named(name, {key: _with_names(getattr(original, fields.get(key, key), None), it) if isinstance(it, dict | list | tuple | Set) else it for key, it in dumped.items()})
+    fields = {it.serialization_alias: field for field, it in getattr(type(original), "model_fields", {}).items() if field not in dumped}
+    return _Named(name, {key: _with_names(getattr(original, str(fields.get(key, key)), None), it) if isinstance(it, dict | list | tuple | Set) else it for key, it in dumped.items()})
 
 
 def key(value: object) -> str:
