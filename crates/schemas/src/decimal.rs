@@ -59,7 +59,7 @@ impl Decimal {
         self.digits.len().max(1)
     }
 
-    /// The unscaled integer without trailing zeros, if it fits, and the power of ten that scales it.
+    /// The unscaled integer without trailing zeros, if it fits, and its power of ten.
     pub fn reduced(&self) -> Option<(i128, i64)> {
         let digits = self.digits.trim_end_matches('0');
         let magnitude: i128 = format!("0{digits}").parse().ok()?;

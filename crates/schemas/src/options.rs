@@ -43,7 +43,7 @@ pub struct Caveats {
     pub base64: Option<Error>,
     /// A string for the bytes of an Avro decimal or UUID was parsed as its text.
     pub parsed: Option<Error>,
-    /// A time was truncated to the field's unit, or a number was rounded to its floating-point type.
+    /// A time was truncated to the field's unit, or a number was rounded to the field's type.
     pub rounded: Option<Error>,
 }
 

@@ -281,8 +281,8 @@ impl Schema {
         }
     }
 
-    /// Decodes a record to show it as JSON. If the JSON form of an Avro union's value would not select
-    /// its own branch, the value is wrapped in an object that names its type.
+    /// Decodes a record to show it as JSON. If the JSON form of an Avro union's value would not
+    /// select its own branch, the value is wrapped in an object that names its type.
     pub fn decode_lossless(&self, payload: &[u8]) -> Result<Value, Error> {
         match &self.0 {
             Parsed::Avro(it) => it.decode_lossless(payload),

@@ -253,7 +253,7 @@ impl State {
         self.highest_id
     }
 
-    /// Notes the bytes of a record's key. Compaction compares those, so each needs its own tombstone.
+    /// Notes the bytes of a record's key. Compaction compares those, so each needs a tombstone.
     pub fn note_spelling(&mut self, key: &Key, bytes: &[u8], has_value: bool) {
         if key.encode() == bytes {
             return;

@@ -373,7 +373,7 @@ fn ambiguous(first: &Type, second: &Type, path: &Path) -> Error {
     ))
 }
 
-/// The name of a named integer, such as a member of Python's `IntEnum` inside the name of its class.
+/// The name of a named integer, such as Python's `IntEnum` inside the name of its class.
 fn symbol(mut value: &Value) -> Option<&str> {
     while let Value::Named(name, inner) = value {
         if matches!(**inner, Value::Int(_)) {

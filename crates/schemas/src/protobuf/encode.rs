@@ -20,7 +20,7 @@ type Outcome = Result<(), Error>;
 /// What the encoder gathers while it encodes one record.
 #[derive(Default)]
 pub struct Context {
-    /// The required fields of the messages so far, by name. Finding them takes a pass over all fields.
+    /// The required fields of the messages so far, by name. Finding them scans all fields.
     required: HashMap<String, Vec<FieldDescriptor>>,
     pub caveats: Caveats,
 }
