@@ -8,6 +8,8 @@
 //!   active broker is left.
 //! - Leader balance: each new partition is led by an active broker that leads the fewest partitions
 //!   of the topic.
+//! - Failover spread: the second replica leads while the first is down, so it varies among the
+//!   partitions of one leader, within a topic and from one topic to the next.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,7 +47,8 @@ pub(crate) fn spread(
     if !image.brokers().any(|broker| broker.is_active()) {
         return error("All brokers are currently fenced or in controlled shutdown.".to_owned());
     }
-    let mut placer = Placer::new(image, rng, switch);
+    let other_topics = image.topic_count() - usize::from(!existing.is_empty());
+    let mut placer = Placer::new(image, other_topics, rng, switch);
     for partition in existing {
         placer.count(&partition.replicas);
     }
@@ -63,11 +66,15 @@ struct Placer<'a> {
     racks_are_even: bool,
     leaders: BTreeMap<NodeId, usize>,
     followers: BTreeMap<NodeId, usize>,
+    /// The number of partitions with each first and second replica.
+    successors: BTreeMap<(NodeId, NodeId), usize>,
+    /// Makes topics with few partitions start their followers at different distances.
+    first_shift: usize,
     switch: Switch,
 }
 
 impl<'a> Placer<'a> {
-    fn new(image: &'a Image, rng: &mut Rng, switch: Switch) -> Placer<'a> {
+    fn new(image: &'a Image, first_shift: usize, rng: &mut Rng, switch: Switch) -> Placer<'a> {
         let mut racks: BTreeMap<&str, Vec<&Broker>> = BTreeMap::new();
         let mut fenced: Vec<&Broker> = Vec::new();
         for broker in image.brokers() {
@@ -93,6 +100,8 @@ impl<'a> Placer<'a> {
             racks_are_even: racks.values().all(|brokers| brokers.len() == largest),
             leaders: BTreeMap::new(),
             followers: BTreeMap::new(),
+            successors: BTreeMap::new(),
+            first_shift,
             switch,
         }
     }
@@ -104,6 +113,25 @@ impl<'a> Placer<'a> {
                 *self.followers.entry(*follower).or_default() += 1;
             }
         }
+        if let [leader, successor, ..] = replicas {
+            *self.successors.entry((*leader, *successor)).or_default() += 1;
+        }
+    }
+
+    /// The other active brokers, in the order in which they become followers of `active[leader]`.
+    /// The order shifts with each round of leaders, so a complete round loads all brokers equally.
+    fn others(&self, leader: usize) -> Vec<&'a Broker> {
+        let mut others: Vec<&Broker> = rotated(&self.active, leader).collect();
+        let leader = others.remove(0);
+        let mut starts: Vec<usize> = (0..others.len()).collect();
+        if others.iter().any(|it| rack(it) != rack(leader)) {
+            starts.retain(|at| rack(others[*at]) != rack(leader));
+        }
+        let round = self.leaders.get(&leader.id).copied().unwrap_or(0);
+        if let Some(at) = (self.first_shift + round).checked_rem(starts.len()) {
+            others.rotate_left(starts[at]);
+        }
+        others
     }
 
     /// Places one partition. Ties go to the next broker in a rotation that advances with `turn`.
@@ -112,16 +140,17 @@ impl<'a> Placer<'a> {
             .map(|at| at % self.active.len())
             .min_by_key(|at| self.leaders.get(&self.active[*at].id))
             .expect("the caller checked that a broker is active");
-        let candidates = rotated(&self.active, leader).chain(rotated(&self.fenced, turn));
-        let mut candidates: Vec<&Broker> = candidates.collect();
-        let mut chosen = vec![candidates.remove(0)];
+        let mut candidates = self.others(leader);
+        candidates.extend(rotated(&self.fenced, turn));
+        let mut chosen = vec![self.active[leader]];
         let mut in_rack = BTreeMap::from([(rack(chosen[0]), 1_usize)]);
         while chosen.len() < replicas {
             let cost = |at: &usize| {
                 let broker = candidates[*at];
                 let in_rack = in_rack.get(rack(broker));
                 plant!(self.switch, "placement-ignores-racks" => let in_rack = None);
-                let load = self.followers.get(&broker.id);
+                let inherited = self.successors.get(&(chosen[0].id, broker.id));
+                let load = Some((self.followers.get(&broker.id), inherited));
                 let load = load.filter(|_| !self.racks_are_even && broker.is_active());
                 (in_rack.is_some(), !broker.is_active(), in_rack, load)
             };
@@ -131,7 +160,12 @@ impl<'a> Placer<'a> {
             *in_rack.entry(rack(broker)).or_default() += 1;
             chosen.push(broker);
         }
-        let chosen: Vec<NodeId> = chosen.iter().map(|broker| broker.id).collect();
+        let mut chosen: Vec<NodeId> = chosen.iter().map(|broker| broker.id).collect();
+        // Racks and loads may have chosen the same followers as before.
+        let inherited = |at: &usize| self.successors.get(&(chosen[0], chosen[*at]));
+        if let Some(successor) = (1..replicas).min_by_key(inherited) {
+            chosen.swap(1, successor);
+        }
         self.count(&chosen);
         chosen
     }

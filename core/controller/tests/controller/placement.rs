@@ -142,3 +142,62 @@ fn equal_racks_share_replicas_exactly() {
     create(&mut world, 12, 3);
     assert_eq!(imbalance(&brokers, &assignment(world.image()).concat()), 0);
 }
+
+/// The second replicas of the partitions that `leader` leads, in all topics.
+fn successors(image: &Image, leader: NodeId) -> Vec<NodeId> {
+    let partitions = image.topics().flat_map(|it| it.partitions.iter());
+    let led = partitions.filter(|it| it.replicas[0] == leader);
+    led.map(|it| it.replicas[1]).collect()
+}
+
+#[test]
+fn partitions_of_one_leader_fail_over_to_all_brokers_that_may_follow_it() {
+    let layouts: [&[&str]; 5] = [
+        &[""; 3],
+        &[""; 5],
+        &["a", "b", "c"],
+        &["a", "a", "b", "b", "c", "c"],
+        &["a", "a", "a", "b", "b"],
+    ];
+    for (racks, factor) in layouts.iter().flat_map(|it| [(it, 2), (it, 3)]) {
+        let mut world = World::fresh(&[]);
+        let brokers = || (1..).map(NodeId).zip(racks.iter().copied());
+        for (id, rack) in brokers() {
+            register(&mut world, id, Some(rack).filter(|it| !it.is_empty()), true);
+        }
+        create(&mut world, 24 * racks.len() as i32, factor);
+        for (leader, own) in brokers() {
+            let others = brokers().filter(|it| it.0 != leader && (own.is_empty() || it.1 != own));
+            let others: Vec<NodeId> = others.map(|it| it.0).collect();
+            let found = successors(world.image(), leader);
+            let allowed = if racks.len() == 5 && !own.is_empty() {
+                6
+            } else {
+                1
+            };
+            assert!(
+                imbalance(&others, &found) <= allowed,
+                "{racks:?}, {factor} replicas, leader {leader}: {found:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn topics_with_one_partition_fail_over_to_all_brokers() {
+    let mut world = World::fresh(&[]);
+    for id in 1..=4 {
+        register(&mut world, NodeId(id), None, true);
+    }
+    let topic = |number| NewTopic {
+        partitions: 1,
+        replication_factor: 3,
+        ..NewTopic::with_defaults(&format!("t{number}"))
+    };
+    let results = world.create((0..120).map(topic).collect());
+    assert!(results.iter().all(|it| it.1.is_ok()));
+    for leader in (1..=4).map(NodeId) {
+        let found = BTreeSet::from_iter(successors(world.image(), leader));
+        assert_eq!(found.len(), 3, "leader {leader}: {found:?}");
+    }
+}
