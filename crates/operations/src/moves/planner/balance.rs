@@ -77,11 +77,7 @@ pub(super) fn leaders(placement: &mut Placement<'_>, scope: Scope) -> bool {
     level(placement.targets.clone(), counts, |from, to, wanted| {
         let can_change = |&it: &usize| {
             let replicas = &placement.entries[it].replicas;
-            let in_scope = || match scope {
-                Scope::Changed => replicas.iter().any(|node| placement.is_new(it, *node)),
-                Scope::All => placement.is_healthy(it),
-            };
-            replicas[0] == from && replicas.contains(&to) && in_scope()
+            replicas[0] == from && replicas.contains(&to) && placement.can_reorder(it, scope)
         };
         let partitions = placement.nodes[from].partitions.iter().copied();
         let chosen = sample(&partitions.filter(can_change).collect::<Vec<_>>(), wanted);
@@ -218,12 +214,12 @@ fn by_size(
     sized.collect()
 }
 
-fn average_bytes(placement: &Placement<'_>) -> i128 {
+pub(super) fn average_bytes(placement: &Placement<'_>) -> i128 {
     let targets = placement.targets.iter();
     let total: i128 = targets.map(|it| placement.nodes[*it].bytes).sum();
     total / placement.targets.len().max(1) as i128
 }
 
-fn tolerance(placement: &Placement<'_>) -> i128 {
+pub(super) fn tolerance(placement: &Placement<'_>) -> i128 {
     (average_bytes(placement) * TOLERANCE_PERCENT / 100).max(MIN_TOLERANCE_BYTES)
 }

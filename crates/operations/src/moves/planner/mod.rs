@@ -2,8 +2,8 @@
 //!
 //! The planner first makes the changes that the goal requires. It then improves the placement
 //! until no step helps, in this order of priority: rack spread, disks over their limit, replica
-//! counts, bytes, preferred leaders. Whether a step helps depends only on the placement, so a
-//! second plan after the first has been applied is empty.
+//! counts, bytes, preferred leaders, their successors. Whether a step helps depends only on the
+//! placement, so a second plan after the first has been applied is empty.
 //!
 //! A partition with a lagging or stopped replica changes only if the goal requires it, because the
 //! broker may only be restarting. A partition without a leader cannot be copied, and is never moved.
@@ -11,6 +11,7 @@
 mod balance;
 mod placement;
 mod requirements;
+mod successors;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +23,9 @@ use ottla_machine::quoted;
 use self::placement::{Placement, Scope};
 use super::layout::{Layout, Move};
 use super::safety::{self, Limits};
+
+/// Spreading successors can let an earlier step help again. It takes a few rounds to settle.
+const MAX_ROUNDS: usize = 20;
 
 /// What a plan should achieve.
 #[derive(Clone, Debug, Default)]
@@ -69,10 +73,15 @@ pub fn plan(layout: &Layout, goal: &Goal) -> Result<Vec<Move>, Error> {
 }
 
 fn improve(placement: &mut Placement<'_>, scope: Scope) {
-    while (scope == Scope::All && requirements::spread_over_racks(placement))
-        || balance::relieve_disks(placement, scope)
-        || balance::replica_counts(placement, scope)
-        || balance::bytes(placement, scope)
-    {}
-    while balance::leaders(placement, scope) {}
+    for _ in 0..MAX_ROUNDS {
+        while (scope == Scope::All && requirements::spread_over_racks(placement))
+            || balance::relieve_disks(placement, scope)
+            || balance::replica_counts(placement, scope)
+            || balance::bytes(placement, scope)
+        {}
+        while balance::leaders(placement, scope) {}
+        if !successors::spread(placement, scope) {
+            return;
+        }
+    }
 }

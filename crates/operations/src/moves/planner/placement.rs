@@ -166,20 +166,33 @@ impl<'a> Placement<'a> {
         !before.replicas.contains(&self.nodes[node].id)
     }
 
-    /// The partitions that can move between two nodes without losing a rack, smallest first.
-    pub fn candidates(&self, from: usize, to: usize, scope: Scope) -> Vec<usize> {
-        let same_rack = self.nodes[from].rack == self.nodes[to].rack;
-        let can_move = |&it: &usize| {
-            let in_scope = match scope {
-                Scope::Changed => self.is_new(it, from),
-                Scope::All => self.is_healthy(it),
-            };
-            in_scope
-                && self.is_vacant(it, to)
-                && (same_rack || self.in_rack_of(it, to) == 0 || 1 < self.in_rack_of(it, from))
+    /// Whether the order of the partition's replicas may change.
+    pub fn can_reorder(&self, partition: usize, scope: Scope) -> bool {
+        let mut replicas = self.entries[partition].replicas.iter();
+        match scope {
+            Scope::Changed => replicas.any(|node| self.is_new(partition, *node)),
+            Scope::All => self.is_healthy(partition),
+        }
+    }
+
+    /// Whether a replica can move between two nodes without losing a rack.
+    pub fn can_move(&self, partition: usize, from: usize, to: usize, scope: Scope) -> bool {
+        let in_scope = match scope {
+            Scope::Changed => self.is_new(partition, from),
+            Scope::All => self.is_healthy(partition),
         };
+        in_scope
+            && self.is_vacant(partition, to)
+            && (self.nodes[from].rack == self.nodes[to].rack
+                || self.in_rack_of(partition, to) == 0
+                || 1 < self.in_rack_of(partition, from))
+    }
+
+    /// The partitions that can move between two nodes, smallest first.
+    pub fn candidates(&self, from: usize, to: usize, scope: Scope) -> Vec<usize> {
         let partitions = self.nodes[from].partitions.iter().copied();
-        let mut candidates: Vec<usize> = partitions.filter(can_move).collect();
+        let movable = partitions.filter(|it| self.can_move(*it, from, to, scope));
+        let mut candidates: Vec<usize> = movable.collect();
         candidates.sort_by_key(|it| self.entries[*it].bytes);
         candidates
     }
@@ -188,9 +201,9 @@ impl<'a> Placement<'a> {
         let to_move = |entry: &Entry<'_>| {
             let to: Vec<i32> = entry.replicas.iter().map(|it| self.nodes[*it].id).collect();
             let from = &entry.before.replicas;
-            // The order of the followers alone is not worth a move.
+            // Only the preferred leader and its successor have a position that matters.
             let is_same = to.len() == from.len()
-                && to.first() == from.first()
+                && to.iter().take(2).eq(from.iter().take(2))
                 && to.iter().all(|it| from.contains(it));
             (!is_same).then(|| Move {
                 id: entry.id.clone(),

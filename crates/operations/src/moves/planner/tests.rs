@@ -193,6 +193,36 @@ fn growing_to_three_replicas_spreads_the_leaders_of_each_topic() {
 }
 
 #[test]
+fn followers_in_a_ring_are_spread_over_all_brokers() {
+    for (brokers, factor) in [(3, 2), (3, 3), (4, 2), (5, 3), (7, 3)] {
+        let mut layout = cluster(&mut rng(0), [brokers, brokers, 0], 36 * brokers, factor);
+        for (partition, index) in layout.partitions.values_mut().zip(0..) {
+            let ring = (index..index + factor).map(|it| (it % brokers) as i32);
+            partition.replicas = ring.collect();
+            partition.isr.clone_from(&partition.replicas);
+            partition.bytes = (100 + index / brokers) * MIB;
+        }
+        let moves = plan(&layout, &Goal::default()).unwrap();
+        let after = layout.after(&moves);
+        let context = format!("{brokers} brokers, {factor} replicas");
+        assert_balanced(&after, &context);
+        assert!(factor < brokers || copies(&moves) == 0, "{context}");
+        assert_eq!(plan(&after, &Goal::default()).unwrap(), [], "{context}");
+        let share = 36 / (brokers as usize - 1);
+        for pair in (0..brokers * brokers).map(|it| [(it / brokers) as i32, (it % brokers) as i32])
+        {
+            let partitions = after.partitions.values();
+            let count = partitions.filter(|it| it.replicas[..2] == pair).count();
+            let is_fair = count.abs_diff(share) <= share / 2;
+            assert!(
+                is_fair || pair[0] == pair[1],
+                "{context}: {count} on {pair:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn full_disk_is_relieved() {
     let layout = cluster(&mut rng(0), [4, 4, 0], 100, 2);
     let mut layout = layout.after(&plan(&layout, &Goal::default()).unwrap());
