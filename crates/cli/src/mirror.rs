@@ -7,8 +7,8 @@ use clap::{ArgGroup, Args};
 use indicatif::ProgressBar;
 use ottla_client::Blocking;
 use ottla_operations::mirror::{
-    Action, Cutover, Event, Failure, GroupStatus, Mirror, Options, Pattern, SCHEMAS_TOPIC,
-    SchemaCopy, SchemaCutover,
+    Action, Cutover, Event, Failure, Mirror, Options, Pattern, SCHEMAS_TOPIC, SchemaCopy,
+    SchemaCutover,
 };
 use ottla_operations::units::{bytes, count};
 
@@ -84,7 +84,7 @@ pub(crate) struct Arguments {
     /// Distinguishes mirrors of different topics [default: the source's cluster id]
     #[arg(long)]
     name: Option<String>,
-    /// Continue after the source has deleted records that were not copied
+    /// Skip records that the source has deleted, or that a compacted topic rejects for lack of a key
     #[arg(long)]
     skip_lost: bool,
     /// Copy this topic from its start, after it was deleted on the target
@@ -250,6 +250,11 @@ fn report_schemas(cutover: &SchemaCutover, cx: &Context) -> Result {
         cx.out
             .warn(format!("the target registry ignores {setting}"));
     }
+    for difference in &cutover.kept_differences {
+        cx.out.warn(format!(
+            "the registries differ in {difference}; the target keeps its own"
+        ));
+    }
     let versions = count(cutover.versions, "schema version");
     cx.out.line(format!(
         "Verified {versions} in {}.",
@@ -309,8 +314,7 @@ fn report(cutover: &Cutover, cx: &Context) -> Result {
         [it.group.clone(), it.status.describe().into()]
     });
     cx.out.section(&groups)?;
-    let mut statuses = cutover.groups.iter().map(|it| it.status);
-    match statuses.all(|it| matches!(it, GroupStatus::Exact | GroupStatus::Early)) {
+    match cutover.groups.iter().all(|it| it.status.is_success()) {
         true => Ok(()),
         false => Err(
             Error::failed("the records are right, but some groups were not translated")

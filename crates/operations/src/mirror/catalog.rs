@@ -24,6 +24,13 @@ pub(super) enum Step<'a> {
     Delete(&'a Version),
 }
 
+impl<'a> Step<'a> {
+    pub(super) fn version(self) -> &'a Version {
+        let (Step::Import(version) | Step::Delete(version)) = self;
+        version
+    }
+}
+
 fn key(version: &Version) -> Key {
     (version.subject.clone(), version.version)
 }
@@ -89,7 +96,8 @@ impl Catalog {
                 let (name, other) = (name(ours), theirs.id);
                 return Err(Failure::stop(
                     format!("{name} has schema id {id} on the source, and {other} on the target"),
-                    "If the target does not need it, delete it with `ottla schema delete --permanent`.",
+                    "Records on the target may need its version. Only if none does, remove it with \
+                     `ottla schema delete --permanent`.",
                 ));
             }
         }
@@ -116,6 +124,13 @@ impl Catalog {
             }
         }
         steps.extend(last.into_iter().rev());
+        steps
+    }
+
+    /// The steps that add the versions that `target` does not have, and change no others.
+    pub(super) fn additions(&self, target: &Catalog) -> Vec<Step<'_>> {
+        let mut steps = self.steps(target);
+        steps.retain(|it| !target.0.contains_key(&key(it.version())));
         steps
     }
 

@@ -1,10 +1,12 @@
 //! The calls that a mirror makes to either cluster. Each error names its cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use ottla_client::admin::{AdminCall, ListPartitionOffsets, Results};
+use ottla_client::admin::{
+    AdminCall, DescribeCluster, ListFencedBrokers, ListPartitionOffsets, Results,
+};
 use ottla_client::{
     Admin, Consumer, ConsumerRecord, Error, ErrorCode, Polled, Start, TopicPartition,
 };
@@ -64,6 +66,16 @@ impl Side {
             }
         }
         Ok(found)
+    }
+
+    /// The number of registered brokers. Before Kafka 4.0, only the running ones are known.
+    pub(super) async fn broker_count(&self) -> Result<usize> {
+        let fenced = match self.admin.run(ListFencedBrokers {}).await {
+            Err(error) if error.is(ErrorCode::UnsupportedVersion) => Vec::new(),
+            result => self.check(result)?,
+        };
+        let running = self.run(DescribeCluster::default()).await?.brokers;
+        Ok(BTreeSet::from_iter(running.iter().chain(&fenced).map(|it| it.id)).len())
     }
 
     /// `Latest` is the high watermark, so it includes open transactions.

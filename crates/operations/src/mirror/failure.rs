@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ottla_client::{Error, ErrorCode, ErrorKind};
+use ottla_client::{Error, ErrorCode, ErrorKind, TopicPartition};
 
 pub(super) type Result<T = ()> = std::result::Result<T, Failure>;
 
@@ -14,6 +14,17 @@ pub struct Failure {
     /// What the operator can do, if the message does not say.
     pub advice: Option<String>,
     pub(super) is_transient: bool,
+    pub(super) scope: Scope,
+}
+
+/// The object that a failure concerns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    Mirror,
+    /// This topic differs between the clusters.
+    Topic(String),
+    /// The target rejects a record of this partition. The others can continue.
+    Partition(TopicPartition),
 }
 
 impl Failure {
@@ -22,6 +33,19 @@ impl Failure {
             message: message.into(),
             advice: Some(advice.into()),
             is_transient: false,
+            scope: Scope::Mirror,
+        }
+    }
+
+    /// A topic cannot be continued, because it has changed in one of the clusters.
+    pub(super) fn diverged(topic: &str, message: impl Into<String>) -> Failure {
+        let advice = format!(
+            "If clients use the topic on the target, leave it out. Only if the target has no \
+             records that you need, delete it there and add --recopy {topic}."
+        );
+        Failure {
+            scope: Scope::Topic(topic.to_owned()),
+            ..Failure::stop(message, advice)
         }
     }
 
@@ -30,6 +54,7 @@ impl Failure {
             message: message.into(),
             advice: None,
             is_transient: true,
+            scope: Scope::Mirror,
         }
     }
 
@@ -60,6 +85,7 @@ impl Failure {
             message: format!("{side}: {error}").replace("; seek past the batch to skip it", ""),
             advice: is_legacy.then(|| advice.into()),
             is_transient: !is_permanent,
+            scope: Scope::Mirror,
         }
     }
 }

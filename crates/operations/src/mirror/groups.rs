@@ -39,11 +39,21 @@ pub enum GroupStatus {
     Skips,
     /// The group has an offset on the target in a partition where it has none on the source.
     StaleOnTarget,
+    /// Clients have moved to the target since an earlier cutover, and the group was not changed.
+    Moved,
     /// It is a share group, whose state cannot be copied.
     ShareGroup,
 }
 
 impl GroupStatus {
+    /// Whether the group can run on the target.
+    pub fn is_success(self) -> bool {
+        matches!(
+            self,
+            GroupStatus::Exact | GroupStatus::Early | GroupStatus::Moved
+        )
+    }
+
     /// Completes a sentence that starts with the group's name.
     pub fn describe(self) -> &'static str {
         match self {
@@ -53,8 +63,9 @@ impl GroupStatus {
             GroupStatus::UsedOnTarget => "has its own offsets on the target, and is left unchanged",
             GroupStatus::Skips => "would skip records that the target has already deleted",
             GroupStatus::StaleOnTarget => {
-                "has offsets on the target that the source lacks: delete it on the target"
+                "has offsets on the target that the source lacks: delete those if they are obsolete"
             }
+            GroupStatus::Moved => "has moved to the target, and is left unchanged",
             GroupStatus::ShareGroup => "is a share group, whose offsets are not copied",
         }
     }
@@ -150,6 +161,7 @@ pub(super) async fn plan(
     let source_starts = source.offsets(used.clone(), Start::Earliest).await?;
     let starts = target.offsets(used, Start::Earliest).await?;
     let copied: BTreeSet<_> = session.partitions().cloned().collect();
+    let has_moved = session.topics.values().any(|it| it.is_in_use);
     let (state, mut changes) = (&mut session.state, Changes::default());
     for (group, offsets) in &groups.offsets {
         let mut status = GroupStatus::Exact;
@@ -175,6 +187,10 @@ pub(super) async fn plan(
             status = GroupStatus::Skips;
         } else if current[group].keys().any(is_stale) {
             status = GroupStatus::StaleOnTarget;
+        }
+        let was_cut_over = |id| state.partitions[id].cutover.is_some();
+        if has_moved && !status.is_success() && offsets.keys().all(was_cut_over) {
+            status = GroupStatus::Moved;
         }
         changes.statuses.insert(group.clone(), status);
     }

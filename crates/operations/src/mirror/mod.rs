@@ -22,7 +22,7 @@ mod verify;
 
 pub use failure::Failure;
 pub use groups::{GroupReport, GroupStatus};
-pub use options::{Event, Options, Pattern, SCHEMAS_TOPIC};
+pub use options::{Event, Options, Pattern, SCHEMAS_TOPIC, STATE_TOPIC_PREFIX};
 pub use registries::{SchemaChanges, SchemaCutover};
 pub use run::{Cutover, Mirror};
 pub use schema_copy::SchemaCopy;

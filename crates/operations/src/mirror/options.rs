@@ -9,6 +9,9 @@ use regex_lite::Regex;
 /// the target, which a mirror cannot always know of.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
 
+/// The start of the name of a topic with a mirror's progress.
+pub const STATE_TOPIC_PREFIX: &str = "__ottla_mirror_";
+
 /// A regular expression that has to match a whole name.
 #[derive(Clone, Debug)]
 pub struct Pattern(Regex);
@@ -43,7 +46,8 @@ pub struct Options {
     pub replication_factor: Option<i16>,
     /// Configs of new topics, which replace those of the source.
     pub configs: BTreeMap<String, String>,
-    /// Whether to continue after retention has deleted records that were not copied.
+    /// Whether to continue without the records that retention has deleted before they were copied,
+    /// and without those that a compacted topic rejects because they have no key.
     pub skip_lost: bool,
     /// Topics to copy from their start if one of the clusters has recreated them.
     pub recopy: Vec<String>,

@@ -6,6 +6,8 @@
 //! Invariants:
 //! - Nothing is written before the comparison has found no conflict.
 //! - A target that equals the source is not written, even if two URLs lead to one registry.
+//! - A target that has left import mode with a copy in it is *live*: clients may use it. It only
+//!   gains the versions that it is missing, and keeps its modes, levels and deletions.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,7 +17,7 @@ use ottla_schema_client::{Config, Definition, Error, ErrorKind, Format, Registry
 use serde::Serialize;
 
 use super::catalog::{Catalog, Step, name};
-use super::failure::{Failure, Result};
+use super::failure::{Failure, Result, Scope};
 use crate::schemas::{if_served, optional};
 use crate::units::count;
 
@@ -35,6 +37,9 @@ pub struct SchemaChanges {
     /// Whether the pass has put the target into import mode.
     #[serde(skip)]
     pub(super) has_locked: bool,
+    /// Whether the target is live.
+    #[serde(skip)]
+    pub(super) is_live: bool,
     /// The source's schema ids.
     #[serde(skip)]
     pub(super) ids: Vec<i32>,
@@ -65,6 +70,8 @@ pub struct SchemaCutover {
     pub extra_versions: usize,
     /// The settings other than levels that the target has not stored.
     pub ignored_settings: Vec<String>,
+    /// The differences that a target keeps because it was cut over before.
+    pub kept_differences: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -105,6 +112,7 @@ fn failure(side: &str, error: &Error) -> Failure {
         message: format!("{side} registry: {error}"),
         advice,
         is_transient: error.is_retriable(),
+        scope: Scope::Mirror,
     }
 }
 
@@ -122,11 +130,19 @@ impl Registries {
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn compare(&self) -> Result<(Catalog, Catalog)> {
+    pub(super) fn compare(&self) -> Result<(Catalog, Catalog)> {
         let source = on_source(Catalog::read(&self.source))?;
         let target = on_target(Catalog::read(&self.target))?;
         source.check_conflicts(&target, |ours, theirs| self.is_same(ours, theirs))?;
         Ok((source, target))
+    }
+
+    fn is_live(&self, source: &Catalog, target: &Catalog) -> Result<bool> {
+        let has_copy = match source.0.is_empty() {
+            true => !target.0.is_empty(),
+            false => source.0.keys().any(|it| target.0.contains_key(it)),
+        };
+        Ok(has_copy && on_target(self.target.mode(None, false))?.as_deref() != Some(IMPORT))
     }
 
     /// Registries of different makers store the same schema with different layouts.
@@ -157,13 +173,16 @@ impl Registries {
     /// The changes that [`Registries::copy`] would make.
     pub(super) fn plan(&self) -> Result<SchemaChanges> {
         let (source, target) = self.compare()?;
-        let steps = source.steps(&target);
+        let (steps, changed_levels) = match self.is_live(&source, &target)? {
+            true => (source.additions(&target), 0),
+            false => (source.steps(&target), self.levels(&source)?.len()),
+        };
         let imports = steps.iter().filter(|it| matches!(it, Step::Import(_)));
         let imported_versions = imports.count();
         Ok(SchemaChanges {
             imported_versions,
             deleted_versions: steps.len() - imported_versions,
-            changed_levels: self.levels(&source)?.len(),
+            changed_levels,
             ..SchemaChanges::default()
         })
     }
@@ -173,25 +192,17 @@ impl Registries {
         let (source, target) = self.compare()?;
         let mut changes = SchemaChanges {
             ids: source.0.values().map(|it| it.id).collect(),
+            is_live: self.is_live(&source, &target)?,
             ..SchemaChanges::default()
         };
+        if changes.is_live {
+            return self.add_missing(&source, &target, changes);
+        }
         let mut opened = BTreeSet::new();
         for step in source.steps(&target) {
-            let (Step::Import(version) | Step::Delete(version)) = step;
-            let subject = &version.subject;
-            if (version.deleted || target.0.contains_key(&(subject.clone(), version.version)))
-                && self.has_changed(version)?
-            {
-                return Err(Failure::retry(format!(
-                    "source registry: {} has just changed",
-                    name(version)
-                )));
-            }
-            changes.has_locked |= self.open(Some(subject), &mut opened)?;
-            self.apply(step, &mut changes).map_err(|mut it| {
-                it.message = format!("cannot copy {}: {}", name(version), it.message);
-                it
-            })?;
+            self.confirm(step.version(), &target)?;
+            changes.has_locked |= self.open(Some(&step.version().subject), &mut opened)?;
+            self.apply(step, &mut changes)?;
         }
         // This comes last, because deleting a subject's last version deletes its configuration.
         if with_levels {
@@ -204,6 +215,78 @@ impl Registries {
         Ok(changes)
     }
 
+    /// The pass for a live target. Only a new subject gets the source's configuration.
+    fn add_missing(
+        &self,
+        source: &Catalog,
+        target: &Catalog,
+        mut changes: SchemaChanges,
+    ) -> Result<SchemaChanges> {
+        let mut configured = target.subjects();
+        for step in source.additions(target) {
+            let subject = step.version().subject.as_str();
+            self.confirm(step.version(), target)?;
+            self.while_importing(subject, || {
+                if self.remove_alias(subject)? {
+                    configured.remove(subject);
+                }
+                self.apply(step, &mut changes)?;
+                match configured.contains(subject) {
+                    true => Ok(()),
+                    false => self.configure(
+                        Some(subject),
+                        on_source(self.source.config(Some(subject), false))?,
+                    ),
+                }
+            })?;
+        }
+        Ok(changes)
+    }
+
+    /// Puts one subject of a live target into import mode, only for the duration of `work`.
+    fn while_importing(&self, subject: &str, work: impl FnOnce() -> Result) -> Result {
+        self.writable_mode()?;
+        let mode = on_target(self.target.mode(Some(subject), false))?;
+        on_target(self.target.set_mode(Some(subject), IMPORT, true))?;
+        let result = work();
+        result.and(on_target(match mode.filter(|it| it != IMPORT) {
+            Some(mode) => self.target.set_mode(Some(subject), &mode, true),
+            None => optional(self.target.delete_mode(subject)).map(drop),
+        }))
+    }
+
+    /// The target's global mode. Fails if it is read-only.
+    fn writable_mode(&self) -> Result<Option<String>> {
+        match on_target(self.target.mode(None, false))? {
+            Some(mode) if mode.starts_with("READONLY") => {
+                let advice =
+                    "If it is the right one, run `ottla schema mode --set READWRITE` on it.";
+                Err(Failure::stop("the target registry is read-only", advice))
+            }
+            mode => Ok(mode),
+        }
+    }
+
+    /// An alias would redirect imports and deletions to another subject. Returns whether the subject
+    /// had one, and has lost its configuration with it.
+    fn remove_alias(&self, subject: &str) -> Result<bool> {
+        let has_alias = has_alias(&on_target(self.target.config(Some(subject), false))?);
+        if has_alias {
+            on_target(self.target.delete_config(Some(subject)))?;
+        }
+        Ok(has_alias)
+    }
+
+    /// Fails if a step would delete or revive a version on the strength of a wrong listing.
+    fn confirm(&self, version: &Version, target: &Catalog) -> Result {
+        let exists = (target.0).contains_key(&(version.subject.clone(), version.version));
+        if (version.deleted || exists) && self.has_changed(version)? {
+            let why = format!("source registry: {} has just changed", name(version));
+            return Err(Failure::retry(why));
+        }
+        Ok(())
+    }
+
     /// Whether the source contradicts its listing, which can miss a live version between two pages
     /// or be out of date. An alias redirects the request, so the listing has to do for its subject.
     fn has_changed(&self, version: &Version) -> Result<bool> {
@@ -214,6 +297,13 @@ impl Registries {
     }
 
     fn apply(&self, step: Step<'_>, changes: &mut SchemaChanges) -> Result {
+        self.write(step, changes).map_err(|mut it| {
+            it.message = format!("cannot copy {}: {}", name(step.version()), it.message);
+            it
+        })
+    }
+
+    fn write(&self, step: Step<'_>, changes: &mut SchemaChanges) -> Result {
         match step {
             Step::Import(version) => {
                 let id = on_target(self.target.import(version))?;
@@ -240,31 +330,17 @@ impl Registries {
     /// Makes the target accept imports, and only those: a registration would take an id that the
     /// source may assign next. Returns whether it has changed the global mode.
     fn open(&self, subject: Option<&str>, opened: &mut BTreeSet<Option<String>>) -> Result<bool> {
-        let mut has_locked = false;
-        if opened.insert(None) {
-            match on_target(self.target.mode(None, false))?.as_deref() {
-                Some(IMPORT) => {}
-                Some(mode) if mode.starts_with("READONLY") => {
-                    let advice =
-                        "If it is the right one, run `ottla schema mode --set READWRITE` on it.";
-                    return Err(Failure::stop("the target registry is read-only", advice));
-                }
-                // Without `force`, Confluent's registry purges its soft-deleted subjects.
-                _ => {
-                    has_locked =
-                        on_target(self.target.set_mode(None, IMPORT, true)).map(|()| true)?
-                }
-            }
+        let has_locked = opened.insert(None) && self.writable_mode()?.as_deref() != Some(IMPORT);
+        if has_locked {
+            // Without `force`, Confluent's registry purges its soft-deleted subjects.
+            on_target(self.target.set_mode(None, IMPORT, true))?;
         }
         if let Some(subject) = subject.filter(|it| opened.insert(Some((*it).to_owned()))) {
             if on_target(self.target.mode(Some(subject), false))?.is_some_and(|it| it != IMPORT) {
                 on_target(self.target.delete_mode(subject))?;
             }
-            // An alias would redirect imports and deletions to another subject. The comparison of
-            // the levels restores the configuration.
-            if has_alias(&on_target(self.target.config(Some(subject), false))?) {
-                on_target(self.target.delete_config(Some(subject)))?;
-            }
+            // The comparison of the levels restores the configuration.
+            self.remove_alias(subject)?;
         }
         Ok(has_locked)
     }
@@ -302,7 +378,7 @@ impl Registries {
 
     /// Keeps the target from assigning the ids that the source has deleted permanently, because
     /// records may still have them. The API can raise the highest id only through an import.
-    fn reserve_ids(&self, source: &Catalog, target: &Catalog) -> Result {
+    fn reserve_ids(&self, source: &Catalog, target: &Catalog, is_live: bool) -> Result {
         let id = on_source(highest_id(&self.source, source))?;
         let is_behind = on_target(highest_id(&self.target, target))? < id;
         // An interrupted cutover may have left the placeholder.
@@ -314,8 +390,7 @@ impl Registries {
         if target.subjects().contains(PLACEHOLDER) {
             remove()?;
         }
-        if is_behind {
-            self.open(None, &mut BTreeSet::new())?;
+        let reserve = || {
             let text = format!(r#"{{"type":"fixed","name":"Reserved{id}","size":1}}"#);
             on_target(self.target.import(&Version {
                 subject: PLACEHOLDER.into(),
@@ -325,31 +400,43 @@ impl Registries {
                 deleted: false,
                 definition: Definition::new(Format::Avro, text),
             }))?;
-            remove()?;
+            remove()
+        };
+        match (is_behind, is_live) {
+            (false, _) => Ok(()),
+            (true, true) => self.while_importing(PLACEHOLDER, reserve),
+            (true, false) => self
+                .open(None, &mut BTreeSet::new())
+                .and_then(|_| reserve()),
         }
-        Ok(())
     }
 
     /// Verifies the copy, gives the subjects their modes, and ends the target's import mode.
     pub(super) fn finish(&self) -> Result<SchemaCutover> {
         self.memory().equivalent.clear();
         let (source, target) = self.compare()?;
-        let step = source.steps(&target).into_iter().next();
-        let version = step.map(|(Step::Import(it) | Step::Delete(it))| name(it));
-        let level = self
-            .levels(&source)?
-            .pop()
-            .map(|it| format!("the configuration of {}", scope(it.0.as_deref())));
-        if let Some(difference) = version.or(level) {
+        let is_live = self.is_live(&source, &target)?;
+        let versions = source.steps(&target).into_iter();
+        let mut differences: Vec<_> = versions.map(|it| name(it.version())).collect();
+        let levels = self.levels(&source)?.into_iter();
+        differences
+            .extend(levels.map(|it| format!("the configuration of {}", scope(it.0.as_deref()))));
+        let difference = match is_live {
+            true => (source.additions(&target).first()).map(|it| name(it.version())),
+            false => differences.first().cloned(),
+        };
+        if let Some(difference) = difference {
             return Err(Failure::stop(
                 format!("the registries differ in {difference}"),
                 "Stop the clients that change the source registry, and run the cutover again.",
             ));
         }
-        self.reserve_ids(&source, &target)?;
+        self.reserve_ids(&source, &target, is_live)?;
         for subject in source.subjects() {
             let ours = on_source(if_served(self.source.mode(Some(subject), false)))?.flatten();
-            if ours != on_target(self.target.mode(Some(subject), false))? {
+            let theirs = on_target(self.target.mode(Some(subject), false))?;
+            // An interrupted pass may have left a subject of a live target in import mode.
+            if ours != theirs && (!is_live || theirs.as_deref() == Some(IMPORT)) {
                 on_target(match ours {
                     Some(mode) => self.target.set_mode(Some(subject), &mode, true),
                     None => self.target.delete_mode(subject),
@@ -367,6 +454,7 @@ impl Registries {
             versions: source.0.len(),
             extra_versions: extra.count(),
             ignored_settings: self.memory().ignored.iter().cloned().collect(),
+            kept_differences: differences,
         })
     }
 }

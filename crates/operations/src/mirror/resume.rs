@@ -1,8 +1,9 @@
 //! Finds where the copy of each partition continues, and checks that continuing is safe.
 //!
-//! Invariant: a target partition has no committed records but those that the saved progress lists.
+//! Invariant: a target partition has no committed records but those that the saved progress lists,
+//! unless its topic has been cut over. The mirror never writes to a topic that has other records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use ottla_client::{ConsumerRecord, TopicPartition};
@@ -11,7 +12,8 @@ use super::clusters::{Ranges, Side};
 use super::failure::{Failure, Result};
 use super::options::Options;
 use super::state::{Copied, Stamp, State};
-use super::topics::TopicPlan;
+use super::topics::{Action, TopicPlan};
+use crate::units;
 
 /// The id of every topic before Kafka 2.8.
 const NO_TOPIC_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
@@ -32,14 +34,15 @@ pub(super) async fn inspect(
     dry_run: bool,
 ) -> Result<BTreeMap<TopicPartition, (Copied, i64)>> {
     let all: Vec<_> = plans.iter().flat_map(TopicPlan::ids).collect();
-    let existing = plans
-        .iter()
-        .flat_map(|it| it.ids().take(it.target_partitions));
+    let existing = plans.iter().flat_map(|plan| {
+        let exists = |id: &TopicPartition| (id.partition as usize) < plan.target_partitions;
+        plan.ids().filter(exists)
+    });
     let existing: Vec<_> = existing.collect();
     let (sources, targets) = (source.ranges(&all).await?, target.ranges(&existing).await?);
     let (mut found, mut unaccounted) = (BTreeMap::new(), Ranges::new());
     let mut tails = BTreeMap::new();
-    for plan in plans {
+    for plan in plans.iter_mut() {
         for id in plan.ids().collect::<Vec<_>>() {
             let (ours, theirs) = (&sources[&id], targets.get(&id).cloned().unwrap_or(0..0));
             let (copied, known_end) = match saved(&id, plan, state, options)? {
@@ -64,23 +67,81 @@ pub(super) async fn inspect(
             found.insert(id, (copied, theirs.end));
         }
     }
-    // These offsets may hold markers and aborted records, which a committed read does not see.
-    let reject = |record: &ConsumerRecord| {
-        let (id, offset) = (record.topic_partition(), record.offset());
-        Err(Failure::stop(
-            format!(
-                "{id} on the target has a record at offset {offset} that this mirror did not write"
-            ),
-            format!(
-                "Stop the other writer. Then leave the topic out, or delete it on the target and \
-                 add --recopy {}.",
-                id.topic
-            ),
-        ))
+    let was_cut_over = |topic: &str| {
+        let first = found.range(TopicPartition::new(topic, 0)..).next();
+        first.is_some_and(|(id, it)| *id.topic == *topic && it.0.cutover.is_some())
     };
-    target.read(unaccounted, reject, drop).await?;
+    let written = find_writers(target, unaccounted, was_cut_over).await?;
+    for plan in plans {
+        let was_cut_over = was_cut_over(&plan.topic);
+        let has_grown = plan.partitions < plan.target_partitions;
+        plan.is_in_use = was_cut_over && (has_grown || written.contains(&plan.topic));
+        if plan.is_in_use {
+            (plan.ids()).try_for_each(|id| check_idle(&id, &found[&id].0, sources[&id].end))?;
+            tails.retain(|id, _| *id.topic != plan.topic);
+            plan.action = Action::Keep;
+        } else if has_grown {
+            let (name, ours, theirs) = (&plan.topic, plan.partitions, plan.target_partitions);
+            let why = format!(
+                "topic {name} has {theirs} partitions on the target and {ours} on the source, so \
+                 keys would map to other partitions"
+            );
+            return Err(Failure::diverged(name, why));
+        } else if !was_cut_over || 0 < plan.lag {
+            plan.check_timestamps()?;
+        }
+    }
     check_tails(source, tails).await?;
     Ok(found)
+}
+
+/// The topics that have committed records in `ranges`. It fails for one that was not cut over.
+async fn find_writers(
+    target: &Side,
+    mut ranges: Ranges,
+    was_cut_over: impl Fn(&str) -> bool,
+) -> Result<BTreeSet<String>> {
+    let mut topics = BTreeSet::new();
+    loop {
+        let mut written = None;
+        // These offsets may hold markers and aborted records, which a committed read does not see.
+        let reject = |record: &ConsumerRecord| {
+            let (id, offset) = (record.topic_partition(), record.offset());
+            written = Some(id.topic.to_string());
+            let why = format!(
+                "{id} on the target has a record at offset {offset} that this mirror did not write"
+            );
+            Err(Failure::diverged(&id.topic, why))
+        };
+        let result = target.read(ranges.clone(), reject, drop).await;
+        let Some(topic) = written.filter(|it| was_cut_over(it)) else {
+            return result.map(|()| topics);
+        };
+        ranges.retain(|id, _| *id.topic != topic);
+        topics.insert(topic);
+    }
+}
+
+/// Fails if the source has grown since the cutover of a topic that clients use on the target.
+fn check_idle(id: &TopicPartition, copied: &Copied, end: i64) -> Result {
+    if copied.cutover.is_some_and(|it| it.end == end) {
+        return Ok(());
+    }
+    let time = copied
+        .cutover
+        .map(|it| format!(" at {}", units::time(it.time_ms)));
+    let (topic, index, next) = (&id.topic, id.partition, copied.next);
+    Err(Failure::stop(
+        format!(
+            "{id} has changed in both clusters since its cutover{}",
+            time.unwrap_or_default()
+        ),
+        format!(
+            "Move its remaining producers to the target, and leave the topic out. To bring over \
+             the records that were not copied, pipe `ottla consume {topic} -p {index} --from {next} \
+             --until end --json` on the source into `ottla produce {topic} --json` on the target."
+        ),
+    ))
 }
 
 /// What the source must still have from the last copied record to where the copy continues: that
@@ -105,8 +166,8 @@ impl Tail {
 /// Finds a source partition that was truncated, and has since grown past the copied records.
 async fn check_tails(source: &Side, mut tails: BTreeMap<TopicPartition, Tail>) -> Result {
     let replaced = |id: &TopicPartition, offset: i64| {
-        lost_records(
-            id,
+        Failure::diverged(
+            &id.topic,
             format!(
                 "the source has lost records: offset {offset} of {id} has changed since it was copied"
             ),
@@ -130,12 +191,6 @@ async fn check_tails(source: &Side, mut tails: BTreeMap<TopicPartition, Tail>) -
     }
 }
 
-fn lost_records(id: &TopicPartition, why: String) -> Failure {
-    let topic = &id.topic;
-    let advice = format!("Delete the topic on the target and add --recopy {topic}.");
-    Failure::stop(why, advice)
-}
-
 /// The saved progress of a partition, if it belongs to the current topics.
 fn saved(
     id: &TopicPartition,
@@ -151,12 +206,12 @@ fn saved(
     match changed {
         None => Ok(Some(copied.clone())),
         Some(_) if options.recopy.contains(topic) => Ok(None),
-        Some(side) => Err(Failure::stop(
+        Some(side) => Err(Failure::diverged(
+            topic,
             format!(
                 "topic {topic} has been deleted or recreated on the {} since it was mirrored",
                 ["source", "target"][side]
             ),
-            format!("To copy it from its start, delete it on the target and add --recopy {topic}."),
         )),
     }
 }
@@ -175,7 +230,7 @@ fn check(
     if let Some((side, end, known)) = ends.into_iter().find(|it| it.1 < it.2) {
         let why =
             format!("the {side} has lost records: {id} ends at offset {end} instead of {known}");
-        return Err(lost_records(id, why));
+        return Err(Failure::diverged(&id.topic, why));
     }
     if copied.next < source.start {
         let (first, last) = (copied.next, source.start - 1);

@@ -1,17 +1,17 @@
 //! Runs a mirror: one session after another until it is dropped, fails or has cut over.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use ottla_client::admin::{DescribeCluster, DescribeGroup, DescribeGroups};
-use ottla_client::{Admin, Start};
+use ottla_client::{Admin, Start, TopicPartition};
 use ottla_machine::quoted;
 use serde::Serialize;
 
 use super::clusters::{Offsets, Side};
-use super::failure::{Failure, Result};
+use super::failure::{Failure, Result, Scope};
 use super::groups::{self, GroupReport, GroupStatus, Refined, SourceGroups};
-use super::options::{Event, Observer, Options, SCHEMAS_TOPIC};
+use super::options::{Event, Observer, Options, SCHEMAS_TOPIC, STATE_TOPIC_PREFIX};
 use super::registries::SchemaCutover;
 use super::resume::inspect;
 use super::schema_copy::SchemaCopy;
@@ -34,7 +34,7 @@ const DRAIN_STALL: Duration = Duration::from_secs(90);
 /// The result of a cutover that found the copy to be right.
 #[derive(Clone, Debug, Serialize)]
 pub struct Cutover {
-    /// The number of topics.
+    /// The number of topics that were compared. Those that clients use on the target are not.
     pub topics: usize,
     /// The number of source records that were compared.
     pub records: u64,
@@ -58,6 +58,8 @@ struct Memory {
     bytes: u64,
     failures: u32,
     statuses: BTreeMap<String, GroupStatus>,
+    /// The partitions with a record that the target rejects.
+    held: BTreeSet<TopicPartition>,
 }
 
 impl Mirror {
@@ -95,7 +97,7 @@ impl Mirror {
         let random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0);
         let (pid, time) = (std::process::id(), units::time(units::now_ms()));
         Ok(Mirror(Setup {
-            state_topic: format!("__ottla_mirror_{name}"),
+            state_topic: format!("{STATE_TOPIC_PREFIX}{name}"),
             owner: Owner {
                 process: format!("process {pid}, started {time}, id {random:x}"),
                 source: id,
@@ -142,7 +144,8 @@ impl Mirror {
             false => State::default(),
         };
         let mut plans = topics::plan(setup.sides(), &selected, &setup.options).await?;
-        inspect(setup.sides(), &mut plans, &state, &setup.options, true).await?;
+        let found = inspect(setup.sides(), &mut plans, &state, &setup.options, true).await;
+        found.map_err(|it| state.advise(it))?;
         Ok(plans)
     }
 
@@ -174,6 +177,19 @@ impl Mirror {
         loop {
             let failure = match self.attempt(cuts_over, memory, observer).await {
                 Err(failure) if failure.is_transient => failure,
+                Err(Failure {
+                    scope: Scope::Partition(id),
+                    message,
+                    advice,
+                    ..
+                }) if !cuts_over => {
+                    let advice = advice.unwrap_or_default();
+                    observer(Event::Warning(format!(
+                        "{id} is no longer copied, but the other partitions are: {message}. {advice}"
+                    )));
+                    memory.held.insert(id);
+                    continue;
+                }
                 result => return result,
             };
             memory.failures += 1;
@@ -194,13 +210,29 @@ impl Mirror {
         memory: &mut Memory,
         observer: Observer<'_>,
     ) -> Result<Cutover> {
+        // Neither the topics nor the registry change before both have been checked.
+        if let Some(schemas) = &self.0.schemas {
+            schemas.check().await?;
+        }
+        let mut session =
+            Session::open(&self.0, &mut memory.was_owner, memory.held.clone()).await?;
+        let result = self.drive(&mut session, cuts_over, memory, observer).await;
+        result.map_err(|failure| session.state.advise(failure))
+    }
+
+    async fn drive(
+        &self,
+        session: &mut Session<'_>,
+        cuts_over: bool,
+        memory: &mut Memory,
+        observer: Observer<'_>,
+    ) -> Result<Cutover> {
+        session.follow_topics(observer).await?;
         self.follow_schemas(observer).await?;
-        let session = &mut Session::open(&self.0, &mut memory.was_owner).await?;
         if cuts_over {
             return cut_over(session, memory, observer).await;
         }
         loop {
-            session.follow_topics(observer).await?;
             follow_groups(session, memory, observer).await?;
             let refreshed = Instant::now();
             while refreshed.elapsed() < REFRESH_INTERVAL {
@@ -214,6 +246,7 @@ impl Mirror {
                 }
                 result => result?,
             }
+            session.follow_topics(observer).await?;
         }
     }
 
@@ -226,7 +259,7 @@ impl Mirror {
 }
 
 async fn copy(session: &mut Session<'_>, memory: &mut Memory, observer: Observer<'_>) -> Result {
-    let [records, bytes, lag] = session.copy().await?;
+    let [records, bytes, lag] = session.copy(observer).await?;
     if 0 < records {
         memory.failures = 0;
     }
@@ -292,15 +325,13 @@ async fn follow_groups(
     Ok(())
 }
 
-async fn cut_over(
+/// Copies every partition up to its current end, and returns the ends.
+async fn drain(
     session: &mut Session<'_>,
     memory: &mut Memory,
     observer: Observer<'_>,
-) -> Result<Cutover> {
+) -> Result<Offsets> {
     let source = &session.setup.source;
-    session.follow_topics(observer).await?;
-    let groups = pin_groups(session).await?;
-    check_groups_stopped(source, &groups).await?;
     let ends = source.offsets(session.partitions(), Start::Latest).await?;
     let (mut left, mut progressed) = (i64::MAX, Instant::now());
     loop {
@@ -321,6 +352,28 @@ async fn cut_over(
         }
         copy(session, memory, observer).await?;
     }
+    for plan in session.topics.values() {
+        if let Some(index) = plan.offline.first() {
+            return Err(Failure {
+                advice: Some(
+                    "Start its brokers or leave its topic out, and cut over again.".into(),
+                ),
+                ..Failure::retry(format!("{}-{index} has no leader", plan.topic))
+            });
+        }
+    }
+    Ok(ends)
+}
+
+async fn cut_over(
+    session: &mut Session<'_>,
+    memory: &mut Memory,
+    observer: Observer<'_>,
+) -> Result<Cutover> {
+    let [source, target] = session.setup.sides();
+    let groups = pin_groups(session).await?;
+    check_groups_stopped(source, &groups).await?;
+    let ends = drain(session, memory, observer).await?;
     check_ends(session, &ends).await?;
     let verified = verify(session, &groups.offsets, observer).await?;
     check_ends(session, &ends).await?;
@@ -337,10 +390,16 @@ async fn cut_over(
         None => None,
     };
     let mut changes = groups::plan(session, &groups, &verified.refined).await?;
-    session.save(std::mem::take(&mut changes.entries)).await?;
+    // A repeated cutover leaves the configs as the target's operator has set them since.
+    let plans = session.topics.values();
+    let due = plans.filter(|it| it.ids().any(|id| session.is_handover_due(&id)));
+    topics::restore_append_time(target, due, observer).await?;
+    let mut entries = session.hand_over();
+    entries.append(&mut changes.entries);
+    session.save(entries).await?;
     Ok(Cutover {
-        groups: changes.commit(&session.setup.target).await?,
-        topics: session.topics.len(),
+        groups: changes.commit(target).await?,
+        topics: session.topics.values().filter(|it| !it.is_in_use).count(),
         records: verified.records,
         expired: verified.expired,
         schemas,

@@ -38,6 +38,7 @@ struct State {
     checked: HashSet<SchemaId>,
     highest_id: i32,
     due: Option<Instant>,
+    was_live: bool,
     events: Vec<Event>,
 }
 
@@ -73,6 +74,11 @@ impl SchemaCopy {
     /// Checks for conflicts, and returns what a run would change. It changes nothing.
     pub async fn plan(&self) -> Result<SchemaChanges> {
         self.call(Registries::plan).await
+    }
+
+    /// Fails if the registries conflict. It changes nothing.
+    pub(super) async fn check(&self) -> Result {
+        self.call(|it| it.compare().map(drop)).await
     }
 
     /// Copies only the registry, until a failure that waiting cannot fix.
@@ -143,6 +149,11 @@ impl SchemaCopy {
         state.highest_id = changes.ids.iter().copied().max().unwrap_or(0);
         if changes.has_locked {
             let note = "The target registry accepts only imports until the cutover.";
+            state.events.push(Event::Note(note.to_owned()));
+        }
+        if !std::mem::replace(&mut state.was_live, changes.is_live) && changes.is_live {
+            let note = "The target registry has a copy and accepts registrations, so clients may \
+                        use it. It only gets the versions that it is missing.";
             state.events.push(Event::Note(note.to_owned()));
         }
         let note = changes.describe().map(|it| format!("Copied {it}."));

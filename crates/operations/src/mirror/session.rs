@@ -16,11 +16,11 @@ use ottla_client::{
 };
 
 use super::clusters::{Offsets, POLL_RECORDS, Side};
-use super::failure::{Failure, Result};
+use super::failure::{Failure, Result, Scope};
 use super::options::{Event, Observer, Options};
 use super::resume::{inspect, is_replaced};
 use super::schema_copy::SchemaCopy;
-use super::state::{Entry, Key, Owner, Stamp, State};
+use super::state::{Copied, Entry, Handover, Key, Owner, Stamp, State};
 use super::topics::{self, Action, TopicPlan};
 
 /// A transaction ends after this many bytes, or this long after it began to collect records.
@@ -81,6 +81,13 @@ pub(super) struct Session<'a> {
     pub(super) pinned: BTreeMap<TopicPartition, Vec<i64>>,
     /// For each partition that is being copied, the target offset of its next record.
     expected: Offsets,
+    /// The partitions that are left out, because the target has rejected one of their records.
+    held: BTreeSet<TopicPartition>,
+    /// The source offsets that those partitions have left.
+    held_lag: u64,
+    /// By partition, the first offset and the number of the records without a key that were skipped
+    /// since the last report.
+    skipped: BTreeMap<TopicPartition, (i64, usize)>,
     /// The last lag. It is an estimate until every partition has been fetched.
     lag: u64,
     producer: Producer,
@@ -89,7 +96,11 @@ pub(super) struct Session<'a> {
 
 impl<'a> Session<'a> {
     /// Fences all earlier producers of this mirror, loads the progress and claims it.
-    pub(super) async fn open(setup: &'a Setup, was_owner: &mut bool) -> Result<Session<'a>> {
+    pub(super) async fn open(
+        setup: &'a Setup,
+        was_owner: &mut bool,
+        held: BTreeSet<TopicPartition>,
+    ) -> Result<Session<'a>> {
         let target = &setup.target;
         topics::ensure_state_topic(target, &setup.state_topic, &setup.options).await?;
         // A process that has been replaced should not disturb its successor.
@@ -109,6 +120,9 @@ impl<'a> Session<'a> {
             topics: BTreeMap::new(),
             pinned: BTreeMap::new(),
             expected: Offsets::new(),
+            held,
+            held_lag: 0,
+            skipped: BTreeMap::new(),
             lag: 0,
             producer,
             consumer: setup.source.consumer()?,
@@ -127,12 +141,19 @@ impl<'a> Session<'a> {
         self.expected.keys()
     }
 
-    /// Starts to copy new topics and partitions, and stops copying deleted ones. Returns whether
-    /// there were any.
+    /// Those of them whose topics no client has changed on the target.
+    pub(super) fn unused_partitions(&self) -> impl Iterator<Item = &TopicPartition> + Clone {
+        self.partitions()
+            .filter(|id| !self.topics[&*id.topic].is_in_use)
+    }
+
+    /// Starts to copy the partitions that are new or have got a leader, and stops copying those that
+    /// are deleted or have lost it. Returns whether there were any.
     pub(super) async fn follow_topics(&mut self, observer: Observer<'_>) -> Result<bool> {
         let setup = self.setup;
         let mut selected = topics::select(&setup.source, &setup.options).await?;
         let existing = topics::list(&setup.target).await?;
+        self.measure_held(&selected).await?;
         let deleted = self
             .topics
             .extract_if(.., |name, _| !selected.contains_key(name));
@@ -147,7 +168,9 @@ impl<'a> Session<'a> {
             let ids = [&*it.id, existing.get(name).map_or("", |it| &it.id)];
             let known = self.topics.get(name);
             known.is_none_or(|known| {
-                known.partitions < it.partitions.len() || known.topic_ids != ids
+                known.partitions < it.partitions.len()
+                    || known.topic_ids != ids
+                    || known.offline != topics::offline(it, existing.get(name))
             })
         });
         if selected.is_empty() && deleted.is_empty() {
@@ -164,10 +187,20 @@ impl<'a> Session<'a> {
         .await?;
         topics::apply(&setup.target, &mut plans).await?;
         for plan in plans {
-            announce(&plan, observer);
+            announce(&plan, &self.state, observer);
+            for index in &plan.offline {
+                (self.expected).remove(&TopicPartition::new(plan.topic.as_str(), *index));
+            }
             self.lag += plan.lag;
             self.topics.insert(plan.topic.clone(), plan);
         }
+        self.resume(found).await?;
+        Ok(true)
+    }
+
+    /// Continues each partition from its progress, and at the target offset that is given with it.
+    async fn resume(&mut self, mut found: BTreeMap<TopicPartition, (Copied, i64)>) -> Result {
+        found.retain(|id, _| !self.held.contains(id));
         let mut changed = BTreeSet::new();
         for (id, (mut copied, expected)) in found.clone() {
             copied.topic_ids = self.topics[&*id.topic].topic_ids.clone();
@@ -184,8 +217,40 @@ impl<'a> Session<'a> {
             Some((copied, _)) => (id.clone(), Start::Offset(copied.next)),
             None => (id.clone(), Start::Committed),
         };
-        (setup.source).check(self.consumer.assign(self.partitions().map(start)))?;
-        Ok(true)
+        (self.setup.source).check(self.consumer.assign(self.partitions().map(start)))
+    }
+
+    async fn measure_held(&mut self, source: &topics::Topics) -> Result {
+        let has_leader = |id: &&TopicPartition| {
+            let topic = source.get(&*id.topic);
+            let partition = topic.and_then(|it| it.partitions.get(id.partition as usize));
+            partition.is_some_and(|it| it.leader.is_some())
+        };
+        let held = self.held.iter().filter(has_leader);
+        let ends = self.setup.source.offsets(held, Start::Latest).await?;
+        let lag = |(id, end): (_, &i64)| end.abs_diff(self.state.partitions[id].next);
+        self.held_lag = ends.iter().map(lag).sum();
+        Ok(())
+    }
+
+    /// Notes that a cutover has verified the partitions. Returns the records that save this.
+    pub(super) fn hand_over(&mut self) -> Vec<Entry> {
+        let mut changed = BTreeSet::from_iter(self.unused_partitions().cloned());
+        let time_ms = crate::units::now_ms();
+        changed.retain(|id| self.is_handover_due(id));
+        for (id, it) in &mut self.state.partitions {
+            if changed.contains(id) {
+                let end = it.next;
+                it.cutover = Some(Handover { time_ms, end });
+            }
+        }
+        self.entries(changed)
+    }
+
+    /// Whether no cutover has covered all that was copied of a partition.
+    pub(super) fn is_handover_due(&self, id: &TopicPartition) -> bool {
+        let copied = &self.state.partitions[id];
+        copied.cutover.is_none_or(|it| it.end != copied.next)
     }
 
     /// Commits changes of the state. This fails if another process has taken over.
@@ -230,7 +295,7 @@ impl<'a> Session<'a> {
     }
 
     /// Copies the records that arrive within a moment. Returns their number and size, and the lag.
-    pub(super) async fn copy(&mut self) -> Result<[u64; 3]> {
+    pub(super) async fn copy(&mut self, observer: Observer<'_>) -> Result<[u64; 3]> {
         let source = &self.setup.source;
         let (batch, error) = self.collect().await;
         let (mut positions, mut lag) = (Offsets::new(), Some(0));
@@ -244,18 +309,26 @@ impl<'a> Session<'a> {
                 None => return Err(Failure::retry(format!("source: {id} has started again"))),
             }
         }
-        let (records, mut bytes) = (batch.len() as u64, 0);
+        let (mut records, mut bytes) = (batch.len() as u64, 0);
         if !positions.is_empty() {
             bytes = self.commit(&batch, positions).await?;
+        }
+        for (id, (first, number)) in std::mem::take(&mut self.skipped) {
+            records -= number as u64;
+            let number = crate::units::count(number, "record");
+            observer(Event::Warning(format!(
+                "skipped {number} without a key in {id}, from offset {first} on, because the \
+                 target's topic is compacted"
+            )));
         }
         self.lag = lag.unwrap_or(self.lag.saturating_sub(records));
         match error {
             Some(error) if error.message().contains("was truncated") => Err(Failure::stop(
                 format!("the source has lost records that were copied: {error}"),
-                "The copy now differs from the source. Delete the topic on the target and use --recopy.",
+                "The target may now have their only copy. Save them before you copy the topic again.",
             )),
             Some(error) => Err(Failure::of(source.role, &error)),
-            None => Ok([records, bytes, self.lag]),
+            None => Ok([records, bytes, self.lag + self.held_lag]),
         }
     }
 
@@ -281,6 +354,16 @@ impl<'a> Session<'a> {
 
     async fn commit(&mut self, batch: &Batch, positions: Offsets) -> Result<u64> {
         self.check_source_ids(&positions).await?;
+        for id in positions.keys() {
+            let plan = &self.topics[&*id.topic];
+            if plan.is_in_use {
+                // The next session explains it.
+                return Err(Failure::retry(format!(
+                    "source: {id} has grown since its cutover"
+                )));
+            }
+            plan.check_timestamps()?;
+        }
         if let Some(schemas) = &self.setup.schemas {
             schemas.cover(batch).await?;
         }
@@ -333,10 +416,17 @@ impl<'a> Session<'a> {
         if offset < copied.next {
             return Err(Failure::retry(format!("source: {id} has started again")));
         }
+        (copied.last, copied.next) = (Some(Stamp::of(record)), offset + 1);
+        if self.topics[&*id.topic].rejects(record.key()) {
+            if !self.setup.options.skip_lost {
+                return Err(without_key(id, offset));
+            }
+            self.skipped.entry(id.clone()).or_insert((offset, 0)).1 += 1;
+            return Ok(Ok(()));
+        }
         let expected = self.expected.get_mut(id).expect("it is being copied");
         copied.map.push(offset, *expected);
-        copied.last = Some(Stamp::of(record));
-        (copied.next, *expected) = (offset + 1, *expected + 1);
+        *expected += 1;
         let headers: Vec<_> = record.headers().collect();
         let outgoing = Outgoing {
             key: record.key(),
@@ -400,6 +490,7 @@ impl<'a> Session<'a> {
             .find(|it| is_named(it.0))
             .map(|(id, it)| (id, it.largest));
         let culprit = culprit.or(record.map(|it| (it.topic_partition(), (size(it), it.offset()))));
+        let blamed = culprit.map(|it| Scope::Partition(it.0.clone()));
         let is_large = error.is(ErrorCode::MessageTooLarge)
             || error.is(ErrorCode::RecordListTooLarge)
             || error.message().contains("max.request.size");
@@ -415,6 +506,9 @@ impl<'a> Session<'a> {
             ),
             _ => None,
         };
+        if let Some(scope) = blamed.filter(|_| failure.advice.is_some()) {
+            failure.scope = scope;
+        }
         failure
     }
 }
@@ -423,7 +517,27 @@ fn size(record: &ConsumerRecord) -> usize {
     crate::records::size(record) as usize
 }
 
-fn announce(plan: &TopicPlan, observer: Observer<'_>) {
+fn without_key(id: &TopicPartition, offset: i64) -> Failure {
+    let why = format!(
+        "the record at offset {offset} of {id} has no key, which the target's topic rejects \
+         because it is compacted"
+    );
+    let advice = "Add --skip-lost to leave out such records, as compaction would. To keep them, \
+                  set cleanup.policy=delete on the target's topic until the cutover.";
+    Failure {
+        scope: Scope::Partition(id.clone()),
+        ..Failure::stop(why, advice)
+    }
+}
+
+fn announce(plan: &TopicPlan, state: &State, observer: Observer<'_>) {
+    if let Some(ms) = state.cutover_ms(&plan.topic).filter(|_| plan.is_in_use) {
+        let (topic, time) = (&plan.topic, crate::units::time(ms));
+        return observer(Event::Note(format!(
+            "Topic {topic} was cut over at {time}. Clients use it on the target, so it is left \
+             unchanged."
+        )));
+    }
     let partitions = crate::units::count(plan.partitions, "partition");
     let (topic, factor) = (&plan.topic, plan.replication_factor);
     match plan.action {

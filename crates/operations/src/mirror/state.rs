@@ -3,7 +3,7 @@
 //! | key | value | written |
 //! |---|---|---|
 //! | `owner` | the process that runs the mirror, and the source's id | every few seconds |
-//! | `partition` | topic ids, the next source offset, the last record's stamp, the newest runs | with each change |
+//! | `partition` | topic ids, the next source offset, the last record's stamp, the newest runs, the last cutover | with each change |
 //! | `history` | the older runs | after [`HEAD_RUNS`] new ones |
 //! | `group` | the offsets that the mirror has committed for a group | before it commits them |
 
@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::clusters::Side;
-use super::failure::{Failure, Result};
+use super::failure::{Failure, Result, Scope};
 use super::offset_map::{OffsetMap, Stored};
 
 /// The most runs that each transaction writes again.
@@ -75,6 +75,14 @@ impl Stamp {
     }
 }
 
+/// A cutover that has verified a partition. Since then, clients may write to it on the target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Handover {
+    pub(super) time_ms: i64,
+    /// The end offset that the source had.
+    pub(super) end: i64,
+}
+
 #[derive(Serialize, Deserialize)]
 struct Head {
     topic_ids: [String; 2],
@@ -82,6 +90,8 @@ struct Head {
     last: Option<Stamp>,
     history: usize,
     runs: Vec<Stored>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cutover: Option<Handover>,
 }
 
 /// The progress of one partition.
@@ -94,6 +104,7 @@ pub(super) struct Copied {
     /// The last record that was copied.
     pub(super) last: Option<Stamp>,
     pub(super) map: OffsetMap,
+    pub(super) cutover: Option<Handover>,
     /// The number of runs in the `history` record. It never has the last run, which can grow.
     history: usize,
 }
@@ -105,6 +116,7 @@ impl Copied {
             next: source,
             last: None,
             map: OffsetMap::new(source, target),
+            cutover: None,
             history: 0,
         }
     }
@@ -129,6 +141,7 @@ impl Copied {
             last: self.last,
             history: self.history,
             runs: self.map.store(self.history),
+            cutover: self.cutover,
         })));
     }
 }
@@ -153,8 +166,8 @@ impl State {
             ranges.values_mut().for_each(|it| it.end = stable);
         }
         let corrupt = |why: String| {
-            let advice = "Only the mirror may write to that topic. Delete it and the copied topics, \
-                          and mirror again.";
+            let advice = "Only the mirror may write to that topic. Unless clients have moved to the \
+                          target, start again with another --name and empty topics there.";
             Failure::stop(
                 format!("the mirror's progress in topic {topic} is corrupt: {why}"),
                 advice,
@@ -183,6 +196,26 @@ impl State {
         })
     }
 
+    /// The time of a topic's last cutover.
+    pub(super) fn cutover_ms(&self, topic: &str) -> Option<i64> {
+        let first = self.partitions.get(&TopicPartition::new(topic, 0))?;
+        Some(first.cutover?.time_ms)
+    }
+
+    /// After its cutover, a topic must not be copied again: the target has the only new records.
+    pub(super) fn advise(&self, mut failure: Failure) -> Failure {
+        if let Scope::Topic(topic) = &failure.scope
+            && let Some(ms) = self.cutover_ms(topic)
+        {
+            failure.advice = Some(format!(
+                "Topic {topic} was cut over at {}, so clients may use it on the target. Leave it \
+                 out of the mirror.",
+                crate::units::time(ms)
+            ));
+        }
+        failure
+    }
+
     fn decode(values: &BTreeMap<Key, Vec<u8>>) -> std::result::Result<State, String> {
         fn parse<T: DeserializeOwned>(value: &[u8]) -> std::result::Result<T, String> {
             serde_json::from_slice(value).map_err(|why| why.to_string())
@@ -208,6 +241,7 @@ impl State {
                         topic_ids: head.topic_ids,
                         next: head.next,
                         last: head.last,
+                        cutover: head.cutover,
                         history: head.history,
                     };
                     state.partitions.insert(id, copied);
@@ -239,5 +273,15 @@ mod tests {
         }
         values.remove(&Key::History(id));
         assert!(State::decode(&values).is_err());
+    }
+
+    #[test]
+    fn progress_of_an_earlier_release_loads_without_a_cutover() {
+        let head = r#"{"topic_ids":["a","b"],"next":3,"last":null,"history":0,"runs":[[0,0,3,0]]}"#;
+        let id = TopicPartition::new("orders", 0);
+        let values = BTreeMap::from([(Key::Partition(id.clone()), head.into())]);
+        let state = State::decode(&values).unwrap();
+        assert_eq!(state.partitions[&id].next, 3);
+        assert_eq!(state.cutover_ms("orders"), None);
     }
 }

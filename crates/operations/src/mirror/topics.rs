@@ -1,18 +1,18 @@
 //! Decides which topics to copy, and creates them on the target.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use ottla_client::TopicPartition;
 use ottla_client::admin::{
-    ConfigEntry, CreatePartitions, CreateTopic, CreateTopics, DescribeCluster,
+    AlterResourceConfigs, ConfigEntry, CreatePartitions, CreateTopic, CreateTopics,
     DescribeResourceConfigs, ListTopics, Resource, TopicDescription,
 };
 use serde::Serialize;
 
 use super::clusters::Side;
 use super::failure::{Failure, Result};
-use super::options::Options;
+use super::options::{Event, Observer, Options};
 
 /// These decide which records a topic keeps, so they are copied even if they are broker defaults.
 const ALWAYS_COPIED: [&str; 6] = [
@@ -35,6 +35,7 @@ const COPIED_IF_SET: [&str; 8] = [
     "segment.ms",
 ];
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const APPEND_TIME: &str = "LogAppendTime";
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) type Topics = BTreeMap<String, TopicDescription>;
@@ -74,11 +75,41 @@ pub struct TopicPlan {
     pub(super) target_partitions: usize,
     #[serde(skip)]
     pub(super) is_compacted: bool,
+    /// Whether the target's topic gets `LogAppendTime` at the cutover, like the source's.
+    #[serde(skip)]
+    pub(super) wants_append_time: bool,
+    /// The partitions that wait, because they have no leader in one of the clusters.
+    #[serde(skip)]
+    pub(super) offline: BTreeSet<i32>,
+    /// Whether clients have changed the target's topic since its cutover.
+    #[serde(skip)]
+    pub(super) is_in_use: bool,
 }
 
 impl TopicPlan {
+    /// The partitions that have a leader.
     pub(super) fn ids(&self) -> impl Iterator<Item = TopicPartition> {
-        (0..self.partitions as i32).map(|index| TopicPartition::new(self.topic.as_str(), index))
+        let online = (0..self.partitions as i32).filter(|it| !self.offline.contains(it));
+        online.map(|index| TopicPartition::new(self.topic.as_str(), index))
+    }
+
+    /// Whether the target rejects a record because it has no key.
+    pub(super) fn rejects(&self, key: Option<&[u8]>) -> bool {
+        key.is_none() && compacts(&self.configs)
+    }
+
+    /// Fails unless the target keeps the timestamps of the records.
+    pub(super) fn check_timestamps(&self) -> Result {
+        if (self.configs.get(TIMESTAMP_TYPE)).is_some_and(|it| it == "CreateTime") {
+            return Ok(());
+        }
+        Err(Failure::stop(
+            format!(
+                "topic {} would replace the records' timestamps on the target",
+                self.topic
+            ),
+            "Unless clients have moved there, set message.timestamp.type=CreateTime on it.",
+        ))
     }
 
     /// Whether the target's retention may have deleted a record with this timestamp.
@@ -114,6 +145,19 @@ pub(super) async fn select(source: &Side, options: &Options) -> Result<Topics> {
     Ok(topics)
 }
 
+/// The source's partitions that have no leader in one of the clusters.
+pub(super) fn offline(
+    source: &TopicDescription,
+    target: Option<&TopicDescription>,
+) -> BTreeSet<i32> {
+    let theirs = target.into_iter().flat_map(|it| &it.partitions);
+    let all = source.partitions.iter().chain(theirs);
+    let offline = all.filter(|it| it.leader.is_none()).map(|it| it.partition);
+    offline
+        .filter(|it| (*it as usize) < source.partitions.len())
+        .collect()
+}
+
 async fn configs(
     side: &Side,
     names: impl Iterator<Item = &String>,
@@ -132,7 +176,7 @@ pub(super) async fn plan(
     options: &Options,
 ) -> Result<Vec<TopicPlan>> {
     let existing = list(target).await?;
-    let brokers = target.run(DescribeCluster::default()).await?.brokers.len();
+    let brokers = target.broker_count().await?;
     let ours = configs(source, topics.keys()).await?;
     let theirs = configs(
         target,
@@ -141,13 +185,22 @@ pub(super) async fn plan(
     .await?;
     let plan = |topic: &TopicDescription| {
         let resource = Resource::Topic(topic.name.clone());
-        let plan = new_topic(topic, &ours[&resource], brokers, options);
-        match existing.get(&topic.name) {
-            Some(existing) => existing_topic(plan, existing, &theirs[&resource]),
-            None => check_timestamps(plan),
+        let mut plan = new_topic(topic, &ours[&resource], brokers, options);
+        let existing = existing.get(&topic.name);
+        if let Some(existing) = existing {
+            adapt_to(&mut plan, existing, &theirs[&resource]);
         }
+        plan.offline = offline(topic, existing);
+        let warn = |it| {
+            format!(
+                "{}-{it} has no leader, and is copied once it has one",
+                topic.name
+            )
+        };
+        plan.warnings.extend(plan.offline.iter().map(warn));
+        plan
     };
-    topics.values().map(plan).collect()
+    Ok(topics.values().map(plan).collect())
 }
 
 fn replicas(topic: &TopicDescription) -> usize {
@@ -166,6 +219,7 @@ fn new_topic(
     options: &Options,
 ) -> TopicPlan {
     let (mut configs, mut skipped) = (BTreeMap::new(), Vec::new());
+    let mut wants_append_time = false;
     for it in entries {
         let (name, is_set) = (it.name.as_str(), it.source == "topic");
         match &it.value {
@@ -174,7 +228,9 @@ fn new_topic(
             {
                 configs.insert(name.to_owned(), value.clone());
             }
-            Some(value) if name == TIMESTAMP_TYPE && value == "CreateTime" => {}
+            Some(value) if name == TIMESTAMP_TYPE => {
+                wants_append_time = value == APPEND_TIME && !options.configs.contains_key(name);
+            }
             _ if is_set && !options.configs.contains_key(name) => skipped.push(name),
             _ => {}
         }
@@ -201,22 +257,14 @@ fn new_topic(
         warnings: Vec::from_iter((!skipped.is_empty()).then_some(warning)),
         topic_ids: [topic.id.clone(), String::new()],
         target_partitions: 0,
+        wants_append_time,
+        offline: BTreeSet::new(),
+        is_in_use: false,
     }
 }
 
-fn existing_topic(
-    mut plan: TopicPlan,
-    existing: &TopicDescription,
-    entries: &[ConfigEntry],
-) -> Result<TopicPlan> {
+fn adapt_to(plan: &mut TopicPlan, existing: &TopicDescription, entries: &[ConfigEntry]) {
     let (name, ours, theirs) = (&plan.topic, plan.partitions, existing.partitions.len());
-    if ours < theirs {
-        let why =
-            format!("topic {name} has {theirs} partitions on the target and {ours} on the source");
-        let advice =
-            "Keys would map to other partitions. Delete the target's topic, or leave it out.";
-        return Err(Failure::stop(why, advice));
-    }
     plan.warnings.clear();
     let wanted = std::mem::take(&mut plan.configs);
     for it in entries.iter().filter(|it| wanted.contains_key(&it.name)) {
@@ -237,25 +285,40 @@ fn existing_topic(
     plan.is_compacted |= compacts(&plan.configs);
     (plan.replication_factor, plan.target_partitions) = (replicas(existing), theirs);
     plan.topic_ids[1] = existing.id.clone();
-    check_timestamps(plan)
 }
 
-fn check_timestamps(plan: TopicPlan) -> Result<TopicPlan> {
-    if plan
-        .configs
-        .get(TIMESTAMP_TYPE)
-        .is_some_and(|it| it == "CreateTime")
-    {
-        return Ok(plan);
+/// Gives topics the source's `LogAppendTime`, with which the copy would have lost its timestamps.
+pub(super) async fn restore_append_time(
+    target: &Side,
+    plans: impl Iterator<Item = &TopicPlan>,
+    observer: Observer<'_>,
+) -> Result {
+    let config = BTreeMap::from([(TIMESTAMP_TYPE.to_owned(), Some(APPEND_TIME.to_owned()))]);
+    let names: Vec<_> = plans
+        .filter(|it| it.wants_append_time)
+        .map(|it| &it.topic)
+        .collect();
+    let changes = names
+        .iter()
+        .map(|it| (Resource::Topic((*it).clone()), config.clone()));
+    let call = AlterResourceConfigs {
+        changes: changes.collect(),
+        validate_only: false,
+    };
+    let mut errors = target.run(call).await?.split().1;
+    let setting = format!("{TIMESTAMP_TYPE}={APPEND_TIME}");
+    for topic in names {
+        observer(match errors.remove(&Resource::Topic(topic.clone())) {
+            None => Event::Note(format!(
+                "Topic {topic} now has {setting}, as on the source."
+            )),
+            Some(error) => Event::Warning(format!(
+                "topic {topic} has {setting} on the source: set it on the target before producers \
+                 start, because the mirror cannot ({error})"
+            )),
+        });
     }
-    let why = format!(
-        "topic {} would replace the records' timestamps on the target",
-        plan.topic
-    );
-    Err(Failure::stop(
-        why,
-        "Use message.timestamp.type=CreateTime until the cutover.",
-    ))
+    Ok(())
 }
 
 /// Creates the missing topics and partitions, and notes the ids of the new topics.
@@ -300,7 +363,7 @@ pub(super) async fn apply(target: &Side, plans: &mut [TopicPlan]) -> Result {
 /// Creates the topic for the mirror's progress, or checks that it still keeps every key.
 pub(super) async fn ensure_state_topic(target: &Side, name: &str, options: &Options) -> Result {
     if !list(target).await?.contains_key(name) {
-        let brokers = target.run(DescribeCluster::default()).await?.brokers.len();
+        let brokers = target.broker_count().await?;
         let configs = [
             ("cleanup.policy", "compact"),
             ("max.message.bytes", "8388608"),

@@ -109,6 +109,9 @@ impl Partition<'_> {
         now: i64,
         result: &mut Verified,
     ) -> Result {
+        if self.topic.rejects(record.key()) {
+            return Ok(());
+        }
         let (id, mut digest) = (record.topic_partition(), Digest::of(record));
         result.records += u64::from(side == SOURCE);
         let may_be_deleted = || {
@@ -207,13 +210,7 @@ fn difference(id: &TopicPartition, offsets: [Option<i64>; 2], detail: &str) -> F
         }
         [None, None] => return Failure::retry(format!("{id} changed during the comparison")),
     };
-    Failure::stop(
-        format!("the copy of {id} is wrong: {what}"),
-        format!(
-            "Do not switch clients. Delete the topic on the target and add --recopy {}.",
-            id.topic
-        ),
-    )
+    Failure::diverged(&id.topic, format!("the copy of {id} is wrong: {what}"))
 }
 
 /// Compares all partitions of a session that has copied everything, and stops at a difference.
@@ -224,8 +221,8 @@ pub(super) async fn verify(
 ) -> Result<Verified> {
     let sides = session.setup.sides();
     let mut ranges = [
-        sides[SOURCE].ranges(session.partitions()).await?,
-        sides[TARGET].ranges(session.partitions()).await?,
+        sides[SOURCE].ranges(session.unused_partitions()).await?,
+        sides[TARGET].ranges(session.unused_partitions()).await?,
     ];
     let mut partitions = align(session, &mut ranges).await?;
     for (id, offset) in groups.values().flatten() {
@@ -275,7 +272,7 @@ async fn align<'a>(
     ranges: &mut [Ranges; 2],
 ) -> Result<BTreeMap<TopicPartition, Partition<'a>>> {
     let (mut partitions, mut heads) = (BTreeMap::new(), [Ranges::new(), Ranges::new()]);
-    for id in session.partitions() {
+    for id in session.unused_partitions() {
         let (copied, topic) = (&session.state.partitions[id], &session.topics[&*id.topic]);
         let (ours, theirs) = (
             ranges[SOURCE][id].start..copied.next,
