@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use ottla_client::admin::{AdminCall, ClusterDescription, PartitionDescription};
 use ottla_client::{Admin, Blocking, ErrorKind, Recovery, TopicPartition};
 use ottla_operations::connection::{Connection, Probe};
+use ottla_operations::reset::Reader;
 use ottla_operations::selection::{self, Selection};
 use ottla_operations::units;
 use ottla_schema_client::Registry;
@@ -87,6 +88,15 @@ impl Context {
     /// The settings for more clients of that cluster.
     pub fn connection(&self) -> Result<&Connection> {
         Ok(&self.cluster()?.connection)
+    }
+
+    /// Reads records to find a position by its time, for as long as that takes.
+    pub(crate) fn reader(&self) -> Result<Reader> {
+        let consumer = self.connection()?.consumer();
+        Ok(Reader {
+            consumer,
+            limit: None,
+        })
     }
 
     /// The admin client of that cluster.

@@ -161,7 +161,7 @@ fn reset(arguments: Reset, cx: &Context) -> Result {
     let target = match (arguments.to, &arguments.from_file) {
         (Some(position), _) => Target::To(position),
         (_, Some(file)) => {
-            let offsets = reset::parse_offsets(&input::read_text(file)?);
+            let offsets = ottla_operations::offsets_file::parse(&input::read_text(file)?);
             Target::Offsets(offsets.map_err(|(line, why)| input::at(file, line, why))?)
         }
         _ => Target::Shift(arguments.shift.unwrap_or_default()),
@@ -173,7 +173,7 @@ fn reset(arguments: Reset, cx: &Context) -> Result {
         target,
     };
     review_and_apply(
-        &reset::plan(cx.admin()?, &request).wait()?,
+        &reset::plan(cx.admin()?, cx.reader()?, &request).wait()?,
         arguments.confirm,
         cx,
     )
@@ -203,7 +203,7 @@ fn copy(
         target: Target::Offsets(offsets),
     };
     review_and_apply(
-        &reset::plan(cx.admin()?, &request).wait()?,
+        &reset::plan(cx.admin()?, cx.reader()?, &request).wait()?,
         confirm.ask_if(!is_new),
         cx,
     )

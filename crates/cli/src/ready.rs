@@ -148,7 +148,7 @@ fn get_readyz(address: &str, timeout: Duration) -> io::Result<(bool, String)> {
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
     match head.split(' ').nth(1) {
         Some("200") => Ok((true, format!("the node at {address} is up"))),
-        Some("503") => Ok((false, body.trim().into())),
+        Some("503") => Ok((false, body.trim().trim_start_matches("not ready: ").into())),
         _ => Err(io::Error::other(
             "it does not serve /readyz; use the node's --metrics address",
         )),

@@ -11,6 +11,7 @@ use ottla_client::{Blocking, ErrorCode};
 use ottla_operations::records::Position;
 use ottla_operations::reset::locate;
 use ottla_operations::selection::Selection;
+use ottla_operations::state_topics;
 use ottla_operations::units::{count, now_ms};
 use serde::Serialize;
 use serde_json::json;
@@ -222,7 +223,8 @@ fn alter(arguments: Alter, cx: &Context) -> Result {
             topics: arguments.topics,
         })?
         .all()?;
-    let resources: Vec<_> = topics.keys().cloned().map(Resource::Topic).collect();
+    let names: Vec<_> = topics.keys().cloned().collect();
+    let resources: Vec<_> = names.iter().cloned().map(Resource::Topic).collect();
     let (mut growths, mut calls) = (Vec::new(), Vec::new());
     for (topic, description) in topics {
         let old = description.partitions.len() as i32;
@@ -247,9 +249,11 @@ fn alter(arguments: Alter, cx: &Context) -> Result {
         }
     }
     let mut changes = configs::plan(&resources, &values, cx)?;
-    let confirm = arguments
-        .confirm
-        .ask_if(!calls.is_empty() || configs::can_delete_records(&values));
+    let is_risky = !calls.is_empty() || configs::can_delete_records(&values);
+    if is_risky {
+        warn_about_state(&names, cx);
+    }
+    let confirm = arguments.confirm.ask_if(is_risky);
     let plan = configs::change_table(changes.iter().chain(&growths));
     if !cx.confirm(
         confirm,
@@ -272,6 +276,13 @@ fn alter(arguments: Alter, cx: &Context) -> Result {
     failures.finish()
 }
 
+fn warn_about_state<'a>(topics: impl IntoIterator<Item = &'a String>, cx: &Context) {
+    let warnings = topics
+        .into_iter()
+        .filter_map(|it| state_topics::warning(it));
+    warnings.for_each(|it| cx.out.warn(it));
+}
+
 fn delete(topics: Vec<String>, if_exists: bool, confirm: Confirm, cx: &Context) -> Result {
     let mut found = cx.run(DescribeTopics { topics })?;
     let is_missing = |it: &ottla_client::Error| it.is(ErrorCode::UnknownTopicOrPartition);
@@ -290,6 +301,7 @@ fn delete(topics: Vec<String>, if_exists: bool, confirm: Confirm, cx: &Context) 
         cx.out.note("No topics to delete.");
         return Ok(());
     }
+    warn_about_state(found.keys(), cx);
     let action = format!("delete {} with all records", count(found.len(), "topic"));
     if !cx.confirm(confirm, &action, &topic_views::summary(found.values(), cx)?)? {
         return Ok(());
@@ -331,7 +343,7 @@ fn trim(arguments: Trim, cx: &Context) -> Result {
         .into_keys()
         .map(|id| (id, arguments.before))
         .collect();
-    let mut located = locate(cx.admin()?, &positions).wait()?;
+    let mut located = locate(cx.admin()?, cx.reader()?, &positions).wait()?;
     // Unlike a reset, this cannot be undone, so a mistyped position must not mean "everything".
     if matches!(arguments.before, Position::Time(ms) if now_ms() < ms) {
         let why = "--before is in the future: use --before end to delete all records";
@@ -367,6 +379,7 @@ fn trim(arguments: Trim, cx: &Context) -> Result {
         .map(|it| it.to_string())
     });
     let total: i64 = located.values().map(|it| it.offset - it.start).sum();
+    warn_about_state([topic], cx);
     let action = format!("delete up to {} of topic {topic}", count(total, "record"));
     if cx.confirm(arguments.confirm, &action, &plan)? {
         let before = located

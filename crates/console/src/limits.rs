@@ -55,3 +55,5 @@ pub const PAGE_ROWS: usize = 50;
 pub const DECODED_HEADERS: usize = 10_000;
 /// How much of a key, value or header a page shows. A download has all of it.
 pub const SHOWN_BYTES: usize = 16 << 10;
+/// How much of all headers of a record a page shows, besides the start of each.
+pub const SHOWN_HEADER_BYTES: usize = 64 << 10;

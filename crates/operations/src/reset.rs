@@ -4,16 +4,17 @@
 //! `auto.offset.reset` does not override it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ottla_client::admin::{
     AlterGroupOffsets, AlterShareGroupOffsets, DescribeGroup, GroupDescription, ListGroupOffsets,
     ListPartitionOffsets, PartitionOffset,
 };
-use ottla_client::{Admin, Error, ErrorCode, ErrorKind, Start, TopicPartition};
+use ottla_client::{Admin, Builder, Consumer, Error, ErrorCode, ErrorKind, Start, TopicPartition};
 use ottla_machine::quoted;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use crate::records::Position;
+use crate::records::{Position, Searches, first_since};
 use crate::selection::{self, Selection};
 use crate::units::count;
 
@@ -42,6 +43,14 @@ pub struct Request {
     pub topics: Vec<Selection>,
     /// The new offsets.
     pub target: Target,
+}
+
+/// Reads records to find a position by its time.
+pub struct Reader {
+    /// The connection settings of the cluster.
+    pub consumer: Builder<Consumer>,
+    /// How long the search may take.
+    pub limit: Option<Duration>,
 }
 
 /// The new offset of one partition.
@@ -87,7 +96,7 @@ impl Plan {
         Err(Error::new(ErrorKind::Kafka, why))
     }
 
-    /// The old offsets as lines for [`parse_offsets`].
+    /// The old offsets as lines for [`crate::offsets_file::parse`].
     pub fn old_offsets(&self) -> Vec<String> {
         let line = |it: &Change| Some(format!("{},{},{}", it.topic, it.partition, it.old_offset?));
         self.changes.iter().filter_map(line).collect()
@@ -122,7 +131,7 @@ pub async fn current(
 }
 
 /// Computes the new offsets without changing anything.
-pub async fn plan(admin: &Admin, request: &Request) -> Result<Plan, Error> {
+pub async fn plan(admin: &Admin, reader: Reader, request: &Request) -> Result<Plan, Error> {
     let (description, old) = current(admin, &request.group).await?.unzip();
     let old = old.unwrap_or_default();
     let share = description
@@ -155,7 +164,7 @@ pub async fn plan(admin: &Admin, request: &Request) -> Result<Plan, Error> {
         Target::Offsets(offsets) => Position::Offset(offsets[id]),
     };
     let positions = partitions.into_iter().map(|id| (id.clone(), position(&id)));
-    let located = locate(admin, &positions.collect()).await?;
+    let located = locate(admin, reader, &positions.collect()).await?;
     let changes = located.into_iter().map(|(id, it)| Change {
         topic: id.topic.to_string(),
         partition: id.partition,
@@ -209,7 +218,7 @@ impl Located {
             Position::End => end,
             Position::Offset(offset) => offset,
             Position::Last(count) => end.saturating_sub_unsigned(count),
-            Position::Time(_) => at_time.filter(|it| *it >= 0).unwrap_or(end),
+            Position::Time(_) => at_time.unwrap_or(end),
         };
         let offset = wanted.clamp(start, end);
         let clamped = offset != wanted && matches!(position, Position::Offset(_));
@@ -225,6 +234,7 @@ impl Located {
 /// Looks up a position in each partition. It fails unless every leader responds.
 pub async fn locate(
     admin: &Admin,
+    reader: Reader,
     positions: &BTreeMap<TopicPartition, Position>,
 ) -> Result<BTreeMap<TopicPartition, Located>, Error> {
     let list = |at| admin.run(ListPartitionOffsets::new(positions.keys().cloned(), at));
@@ -242,70 +252,29 @@ pub async fn locate(
         read_committed: false,
     };
     let times = admin.run(times).await?.all()?;
+    let mut searches = Searches::new();
+    for (id, found) in times {
+        if let (Position::Time(ms), 0..) = (positions[&id], found.offset) {
+            let range = found.offset..ends[&id].offset;
+            searches.insert(id, (ms, range));
+        }
+    }
+    let mut times = Offsets::new();
+    if !searches.is_empty() {
+        let consumer = (reader.consumer)
+            .set("enable.auto.commit", false)
+            .set("auto.offset.reset", "earliest")
+            .set("isolation.level", "read_uncommitted");
+        times = first_since(&consumer.build()?, &searches, reader.limit).await?;
+    }
     let located = positions.iter().map(|(id, position)| {
-        let at_time = times.get(id).map(|it| it.offset);
+        let at_time = times.get(id).copied();
         (
             id.clone(),
             Located::new(*position, starts[id].offset, ends[id].offset, at_time),
         )
     });
     Ok(located.collect())
-}
-
-/// Parses lines that are `TOPIC,PARTITION,OFFSET`, as Kafka's tool exports them, or JSON objects
-/// with those three fields. A header, blank lines and `#` comments are skipped. The error is a
-/// line number and a message.
-pub fn parse_offsets(text: &str) -> Result<Offsets, (usize, String)> {
-    let mut offsets = Offsets::new();
-    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
-        let fields = line
-            .split([',', ';', '\t'])
-            .map(|it| it.trim().trim_matches('"'));
-        let fields: Vec<&str> = fields.collect();
-        let is_header = fields
-            .get(1)
-            .is_some_and(|it| it.eq_ignore_ascii_case("partition"));
-        if is_header || line.starts_with('#') || fields.iter().all(|it| it.is_empty()) {
-            continue;
-        }
-        let entry = match fields[..] {
-            _ if line.starts_with('{') => serde_json::from_str::<Entry>(line).ok(),
-            [topic, partition, offset] => Entry::of(topic, partition, offset),
-            _ => None,
-        };
-        let entry = entry.filter(|it| !it.topic.is_empty() && it.partition >= 0 && it.offset >= 0);
-        let expected = "expected TOPIC,PARTITION,OFFSET or a JSON object with these fields, and \
-                        no negative number";
-        let entry = entry.ok_or_else(|| (number, expected.to_owned()))?;
-        let id = TopicPartition::new(entry.topic, entry.partition);
-        if offsets
-            .insert(id.clone(), entry.offset)
-            .is_some_and(|it| it != entry.offset)
-        {
-            return Err((
-                number,
-                format!("{} has two offsets", quoted(&id.to_string())),
-            ));
-        }
-    }
-    Ok(offsets)
-}
-
-#[derive(Deserialize)]
-struct Entry {
-    topic: String,
-    partition: i32,
-    offset: i64,
-}
-
-impl Entry {
-    fn of(topic: &str, partition: &str, offset: &str) -> Option<Entry> {
-        Some(Entry {
-            topic: topic.into(),
-            partition: partition.parse().ok()?,
-            offset: offset.parse().ok()?,
-        })
-    }
 }
 
 #[cfg(test)]
@@ -321,28 +290,10 @@ mod tests {
             (Position::Last(3), None, (17, false)),
             (Position::Last(u64::MAX), None, (10, false)),
             (Position::Time(0), Some(12), (12, false)),
-            (Position::Time(0), Some(-1), (20, false)),
+            (Position::Time(0), None, (20, false)),
         ] {
             let it = Located::new(position, 10, 20, at_time);
             assert_eq!((it.offset, it.clamped), expected, "{position:?}");
-        }
-    }
-
-    #[test]
-    fn offsets_parse_from_csv_and_json() {
-        let text = "topic,partition,offset\n\n# a\n\"a\"; 0; 7\n,,\n\
-                    {\"topic\":\"b\",\"partition\":1,\"offset\":9,\"lag\":0}";
-        let expected = [
-            (TopicPartition::new("a", 0), 7),
-            (TopicPartition::new("b", 1), 9),
-        ];
-        assert_eq!(parse_offsets(text), Ok(expected.into()));
-        for line in ["a,0", "a,1,-1", "a,0,2", "g,a,0,1", "{}", "a,x,1"] {
-            assert_eq!(
-                parse_offsets(&format!("a,0,1\n{line}")).unwrap_err().0,
-                2,
-                "{line}"
-            );
         }
     }
 }

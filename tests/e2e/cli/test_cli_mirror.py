@@ -11,6 +11,7 @@ import pytest
 from brokers import wait_until
 from commands import Cli
 from confluent_kafka import Consumer, Producer
+from launcher import Cluster
 from stored_records import SECONDS, commit, committed, stored
 
 SETTINGS = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
@@ -252,3 +253,92 @@ def test_compacted_source_is_translated_exactly(pair: Pair, own: Callable[..., A
     assert ahead[0] == ahead[1] and ahead[0][0].key == b"501"
     compact("0=new\n", 10_001)
     pair.cut_over()
+
+
+def test_repeated_cutover_leaves_a_topic_in_use_alone(pair: Pair) -> None:
+    topic = group = pair.topic
+    pair.old("produce", topic, stdin="a\nb\n")
+    commit(pair.source, group, topic, {0: 1})
+    pair.cut_over()
+    pair.new("produce", topic, "-v", "live")
+    commit(pair.target, group, topic, {0: 4})
+    for partitions in (1, 2):
+        pair.new("topic", "alter", topic, "-p", partitions, "--yes")
+        output = pair.cut_over()
+        assert "was cut over at" in output and "has moved to the target" in output
+    pair.old("produce", topic, "-v", "late")
+    output = pair.cut_over(code=1)
+    assert "changed in both clusters" in output and "--from 2" in output and "delete" not in output.lower()
+    pair.old("topic", "delete", topic, "--yes")
+    pair.old("produce", topic, "-v", "again")
+    assert "--recopy" not in pair.cut_over(code=1)
+    assert [it.value for it in stored(pair.target, topic)[0]] == [b"a", b"b", b"live"]
+    assert committed(pair.target, group, topic) == {0: 4}
+
+
+def test_times_select_the_same_records_in_copied_history(pair: Pair) -> None:
+    topic, start = pair.topic, 1_700_000_000_000
+    pair.old("topic", "create", topic, "-c", "retention.ms=-1")
+    # Each cutover leaves a marker that is newer than all records.
+    for times in ([0, 1], [2, 5, 3], [6, 7]):
+        pair.old("produce", topic, "--json", stdin="".join(f'{{"value":"{it}","timestamp":{start + it}}}\n' for it in times))
+        pair.cut_over()
+    for cli in (pair.old, pair.new):
+        assert cli("consume", topic, "--from", f"@{start + 4}", "--until", f"@{start + 7}").split() == ["5", "3", "6"]
+        assert cli("consume", topic, "--from", f"@{start + 8}", "--until", "end") == ""
+        cli("group", "reset", topic, "--topic", topic, "--to", f"@{start + 6}", "--yes")
+        assert cli("consume", topic, "--group", topic, "--until", f"@{start + 7}") == "6\n"
+        cli("topic", "trim", topic, "--before", f"@{start + 7}", "--yes")
+        assert cli("consume", topic, "--until", "end") == "7\n"
+
+
+def test_rejected_record_stops_only_its_partition(pair: Pair) -> None:
+    topic = pair.topic
+    pair.old("topic", "create", topic, "-p", 3)
+    pair.old("produce", topic, "-p", 0, "-v", "no key")
+    pair.old("topic", "alter", topic, "-c", "cleanup.policy=compact", "--yes")
+    for partition, value in enumerate(["first", "x" * 2000, "good"]):
+        pair.old("produce", topic, "-p", partition, "-k", "k", "-v", value)
+    pair.command += ["-c", "max.message.bytes=1000", "-z", "none"]
+    mirror = pair.start()
+    expected = [f"offset 0 of {topic}-0 has no key", f"{topic}-1 is no longer copied", "Copied 1 record", "lag 3"]
+    eventually(lambda: all(it in pair.logs[mirror].read_text() for it in expected), "the warnings")
+    pair.await_value("good")
+    pair.new("topic", "alter", topic, "-c", "max.message.bytes=5000", "--yes")
+    assert "--skip-lost" in pair.cut_over(code=1)
+    output = pair.cut_over("--skip-lost")
+    assert f"skipped 1 record without a key in {topic}-0" in output and "Verified 3 records" in output
+
+
+def test_cutover_restores_a_broker_default_of_log_append_time(pair: Pair, own: Callable[..., Any], tmp_path: Path) -> None:
+    source = own(settings={**SETTINGS, "log.message.timestamp.type": "LogAppendTime"}).start()
+    pair = Pair(tmp_path, source, pair.target, pair.topic)
+    pair.old("produce", pair.topic, "-v", "a")
+    assert "LogAppendTime" in pair.cut_over()
+    assert "Verified 1 record" in pair.cut_over()
+    pair.new("produce", pair.topic, "--json", stdin='{"value":"b","timestamp":1000}')
+    copied, new = stored(pair.target, pair.topic)[0]
+    assert [copied] == stored(source, pair.topic)[0] and new.timestamp >= copied.timestamp
+
+
+def test_stopped_broker_delays_only_its_partitions_and_still_counts(pair: Pair, tmp_path: Path) -> None:
+    cluster, topic = Cluster.static(tmp_path), pair.topic
+    try:
+        cluster.start()
+        pair, reverse = Pair(tmp_path, cluster.nodes[1], pair.target, topic), Pair(tmp_path, pair.source, cluster.nodes[1], f"{topic}-2")
+        pair.old("ready", "--cluster", "--brokers", 3, "--wait", "2m")
+        pair.old("topic", "create", topic, "--assignment", "1,3")
+        for partition in (0, 1):
+            pair.old("produce", topic, "-p", partition, "-v", partition)
+        cluster.nodes[3].stop()
+        eventually(lambda: "is down" in pair.old.run("doctor", code=None).stdout, "the broker to be fenced")
+        reverse.old("produce", reverse.topic, "-v", "a")
+        assert reverse.old.json(*reverse.command, "--dry-run")[0]["replication_factor"] == 3
+        mirror = pair.start()
+        eventually(lambda: "Copied 1 record" in pair.logs[mirror].read_text(), "the partition with a leader")
+        assert f"{topic}-1 has no leader" in pair.logs[mirror].read_text()
+        cluster.nodes[3].start()
+        pair.await_value("1")
+    finally:
+        pair.close()
+        cluster.kill()

@@ -232,6 +232,34 @@ def test_records_are_produced_searched_and_resent(browser: Browser) -> None:
     assert browser.get("/topic/download", name="records", record="0:500").status == 404
 
 
+def test_resent_record_keeps_its_partition_unless_the_key_changes(browser: Browser) -> None:
+    browser.perform("/topic/create", name="resent", partitions=2)
+
+    def partition(**fields: object) -> int:
+        return int(re.findall(r"record to partition (\d)", browser.perform("/topic/produce", name="resent", **fields))[0])
+
+    # Another partitioner has put the first key where ours would not.
+    other = 1 - partition(key="a")
+    same = next(key for key in "bcdefgh" if partition(key=key) != other)
+    offset = re.findall(r"at offset (\d+)", browser.perform("/topic/produce", name="resent", key="a", partition=other))[0]
+    page = browser.get("/topic/produce", name="resent", record=f"{other}:{offset}")
+    hidden = dict(re.findall(r'type="hidden" name="(copied-\w+)" value="([^"]*)"', page.body))
+    assert f"--partition {other}" in page.text
+    assert partition(**hidden, key="a", tombstone="on") == other
+    assert partition(**hidden, key=same) != other
+
+
+def test_opened_record_shows_long_headers_and_integers(browser: Browser) -> None:
+    browser.perform("/topic/create", name="dead")
+    record = {"value_base64": "AAAAAAAAACo=", "headers": [{"key": "trace", "value": "at a.B\n" * 1000 + "Caused by: C"}]}
+    browser.perform("/topic/produce", name="dead", json="on", lines=json.dumps(record))
+    text = browser.scan(name="dead").text
+    assert "Caused by: C" in text and "binary, 8 B" in text and "as an integer: 42" in text
+    shown = re.findall(r"\d{4}-\d\d-\d\d [\d:.]+", text)[0]
+    assert "Caused by: C" in browser.scan(name="dead", **{"from": shown}).text
+    assert '"timestamp":-1' in browser.get("/topic/produce", name="dead", record="0:0").text
+
+
 def test_live_tails_are_limited_and_end_with_their_session(broker: Any) -> None:
     browser = Browser(broker.stdout()).log_in()
     browser.perform("/topic/create", name="tailed")

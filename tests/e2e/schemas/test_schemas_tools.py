@@ -318,6 +318,30 @@ def test_mirror_handles_aliases_and_reserves_deleted_ids(pair: list[Site]) -> No
         assert new.get(path) == old.get(path)
 
 
+def test_repeated_cutover_keeps_the_changes_of_a_live_registry(pair: list[Site]) -> None:
+    old, new = pair
+    cutover = ["mirror", "--to-registry", new.url, "--cutover"]
+    for fields in ([ID], [ID, NOTE]):
+        old.register("orders", avro(*fields))
+    old(*cutover)
+    new("schema", "delete", "orders", 1, "--yes")
+    for scope in ([], ["orders"]):
+        new("schema", "compatibility", *scope, "--set", "FULL")
+    old.register("late", '"int"')
+    old("schema", "compatibility", "late", "--set", "NONE")
+    assert "the target keeps its own" in old.run(*cutover).stderr
+    assert [new.get(f"/config{it}")["compatibilityLevel"] for it in ("", "/orders", "/late")] == ["FULL", "FULL", "NONE"]
+    assert new.get("/subjects/orders/versions") == [2]
+    assert new.register("late", '"long"') == 4
+
+
+def test_commands_and_console_warn_before_they_erase_the_registry(ottla: Site, name: str) -> None:
+    ottla.register(name, avro(ID))
+    for command in (["delete"], ["trim", "--before", "end"], ["alter", "-c", "cleanup.policy=delete"]):
+        assert "Schema Registry's only store" in ottla.run("topic", *command, "_schemas", "--dry-run").stderr
+    Browser(ottla.node.stdout()).log_in().sees("Schema Registry's only store", "/topic/delete", name="_schemas")
+
+
 def test_mirror_copies_a_schema_before_its_records(pair: list[Site]) -> None:
     old, new = pair
     old("produce", "orders", "--value-schema", old.file("1.avsc", avro(ID)), "-v", '{"id": 1}')

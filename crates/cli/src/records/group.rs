@@ -29,9 +29,9 @@ pub(super) fn consume(group: &str, query: &Query, printer: &mut Printer, cx: &Co
                     query.topic
                 )));
             }
-            Some(Ends::new(
-                query.offsets(cx.admin()?, &partitions, until).wait()?,
-            ))
+            let reader = query.consumer(cx.connection()?.consumer())?;
+            let ends = query.locate(cx.admin()?, &reader, &partitions, until);
+            Some(Ends::new(ends.wait()?))
         }
         None => None,
     };

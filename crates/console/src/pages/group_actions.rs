@@ -73,7 +73,11 @@ async fn plan(visit: &Visit, id: &str) -> Result<Plan, Problem> {
             .map_err(Problem::invalid)?,
         target: Target::To(to.map_err(Problem::invalid)?),
     };
-    Ok(reset::plan(&visit.monitor().reader(), &request).await?)
+    let reader = reset::Reader {
+        consumer: visit.monitor().consumer(),
+        limit: Some(crate::limits::READ_CALL_TIMEOUT),
+    };
+    Ok(reset::plan(&visit.monitor().reader(), reader, &request).await?)
 }
 
 fn preview(plan: &Plan) -> Markup {

@@ -20,6 +20,9 @@ use crate::view::format::count;
 use crate::visit::Visit;
 
 const SCHEMA_FIELDS: [(Part, &str); 2] = [(Part::Key, "key-schema"), (Part::Value, "value-schema")];
+/// The hidden fields with the key and the partition of the record that the form started with.
+const COPIED_KEY: &str = "copied-key";
+const COPIED_PARTITION: &str = "copied-partition";
 
 pub async fn page(visit: &Visit) -> Result<Response, Problem> {
     let mut visit = visit.clone();
@@ -27,7 +30,7 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
         let record = scan::fetch_one(&visit, EDITED_BYTES).await?;
         let mut fields = visit.fields.clone();
         let copied = Visit::convert(visit.codec(), move |codec| {
-            copy(&codec.export(&record), &mut fields);
+            copy(codec.export(&record), &mut fields);
             fields
         });
         visit.fields = copied.await?;
@@ -112,6 +115,10 @@ fn encode(codec: &Codec, drafts: Vec<Draft>) -> Result<Vec<Draft>, Problem> {
 
 fn form(fields: &Fields, name: &str, has_registry: bool) -> Markup {
     let is_json = fields.has("json");
+    let default_partition = match fields.text(COPIED_PARTITION) {
+        "" => "Chosen by the key".to_owned(),
+        copied => format!("{copied}, unless the key changes"),
+    };
     let tab = |json: &str| link("/topic/produce", &[("name", name), ("json", json)]);
     html! {
         nav.tabs aria-label="Format" {
@@ -124,7 +131,10 @@ fn form(fields: &Fields, name: &str, has_registry: bool) -> Markup {
         } @else {
             .pair {
                 (form::input(fields, "Key", "key", "null", ""))
-                (form::input(fields, "Partition", "partition", "Chosen by the key", ""))
+                (form::input(fields, "Partition", "partition", &default_partition, ""))
+            }
+            @for name in [COPIED_KEY, COPIED_PARTITION] {
+                @if fields.has(name) { input type="hidden" name=(name) value=(fields.raw(name)); }
             }
             (form::text_area(fields, "Value", "value", 8, ""))
             @if has_registry {
@@ -140,7 +150,7 @@ fn form(fields: &Fields, name: &str, has_registry: bool) -> Markup {
 }
 
 /// Fills the form. A record that its fields cannot represent exactly becomes a JSON line.
-fn copy(record: &Record<'_>, fields: &mut Fields) {
+fn copy(mut record: Record<'_>, fields: &mut Fields) {
     let text = |bytes: &[u8], allowed: &str| {
         let text = String::from_utf8(bytes.to_vec()).ok();
         text.filter(|it| !it.contains(|c| shell::is_control(c) && !allowed.contains(c)))
@@ -172,15 +182,26 @@ fn copy(record: &Record<'_>, fields: &mut Fields) {
         let tombstone = if record.value.is_none() { "on" } else { "" };
         let partition = record.partition.to_string();
         fields.add([("key", &*key), ("value", &value), ("headers", &headers)]);
-        // Without the partition, an edited key selects its own.
         fields.add([
             ("tombstone", tombstone),
-            ("partition", if key.is_empty() { &partition } else { "" }),
+            (COPIED_KEY, &key),
+            (COPIED_PARTITION, &partition),
         ]);
     } else {
         let mut line = Vec::new();
-        write_json(record, &mut line);
+        // As in the form, the new record gets the current time. Retention could delete an old one.
+        record.timestamp = -1;
+        write_json(&record, &mut line);
         fields.add([("json", "on"), ("lines", &String::from_utf8_lossy(&line))]);
+    }
+}
+
+/// The field with the record's partition. A copy with the same key stays in its partition, because
+/// its producer may have had another partitioner, and compaction works within a partition.
+fn partition_field(fields: &Fields) -> &'static str {
+    match fields.text("partition").is_empty() && fields.raw("key") == fields.raw(COPIED_KEY) {
+        true => COPIED_PARTITION,
+        false => "partition",
     }
 }
 
@@ -199,7 +220,7 @@ fn draft(fields: &Fields) -> Result<Draft, Problem> {
         key: fields.has("key").then(|| fields.raw("key").into()),
         value: (!fields.has("tombstone")).then(|| fields.lines("value").into()),
         headers,
-        partition: fields.integer("partition", 0)?,
+        partition: fields.integer(partition_field(fields), 0)?,
         ..Draft::default()
     })
 }
@@ -278,12 +299,18 @@ fn command(visit: &Visit, topic: &str) -> String {
             lines => format!("printf '%s\\n' {} | {command}", shell::join(lines.lines())),
         };
     }
-    let given = ["key", "partition", "key-schema", "value-schema"]
-        .into_iter()
-        .filter(|it| fields.has(it));
-    let mut flags: Vec<String> = given
-        .map(|it| format!("--{it}={}", fields.raw(it)))
-        .collect();
+    let flag = |name: &str| {
+        let field = if name == "partition" {
+            partition_field(fields)
+        } else {
+            name
+        };
+        fields
+            .has(field)
+            .then(|| format!("--{name}={}", fields.raw(field)))
+    };
+    let names = ["key", "partition", "key-schema", "value-schema"];
+    let mut flags: Vec<String> = names.into_iter().filter_map(flag).collect();
     let headers = fields
         .raw("headers")
         .lines()

@@ -7,7 +7,7 @@ use ottla_operations::units;
 use ottla_schema_client::SchemaId;
 
 use crate::fields::link;
-use crate::limits::{DECODED_HEADERS, SHOWN_BYTES};
+use crate::limits::{DECODED_HEADERS, SHOWN_BYTES, SHOWN_HEADER_BYTES};
 use crate::view::format::{UNKNOWN, count, printable, printable_lines, size};
 
 /// More than a line of the list can display.
@@ -21,6 +21,7 @@ pub fn row(record: &Record<'_>, can_produce: bool) -> Markup {
     let (second, ms) = (record.timestamp / 1000, record.timestamp % 1000);
     let time = units::time(second * 1000).replace('T', " ");
     let time = format!("{}.{ms:03}", time.trim_end_matches('Z'));
+    let mut budget = SHOWN_HEADER_BYTES;
     html! {
         details.record {
             summary {
@@ -38,7 +39,7 @@ pub fn row(record: &Record<'_>, can_produce: bool) -> Markup {
                         dt { "Headers" }
                         dd { pre {
                             @for header in record.headers.iter().take(SHOWN_HEADERS) {
-                                strong { (line(Some(header.key))) } ": " (line(header.value)) "\n"
+                                strong { (line(Some(header.key))) } ": " (header_value(header.value, &mut budget)) "\n"
                             }
                             @if record.headers.len() > SHOWN_HEADERS {
                                 "… " (count(record.headers.len(), "header"))
@@ -74,15 +75,38 @@ fn line(bytes: Option<&[u8]>) -> Markup {
     }
 }
 
+/// Shows a value as far as the `budget` of the record's headers allows, and at least one line.
+fn header_value(bytes: Option<&[u8]>, budget: &mut usize) -> Markup {
+    let Some(bytes @ [_, ..]) = bytes else {
+        return line(bytes);
+    };
+    let shown = start(bytes, (*budget).clamp(LINE_BYTES, SHOWN_BYTES));
+    *budget = budget.saturating_sub(shown.len());
+    html! {
+        (as_text(shown).map_or_else(|| hex(shown), printable_lines))
+        @if shown.len() < bytes.len() {
+            em.muted { "… (the first " (size(shown.len() as i64)) " of " (size(bytes.len() as i64)) ")" }
+        }
+    }
+}
+
+/// The bytes as a string, unless they are binary. Small integers are valid UTF-8 too.
+fn as_text(bytes: &[u8]) -> Option<&str> {
+    let is_binary = |it: &u8| it.is_ascii_control() && !b"\t\n\r\x1b".contains(it);
+    // A delimiter such as the SOH of FIX messages does not make a long text binary.
+    let is_binary = bytes.contains(&0) || bytes.len() <= 8 && bytes.iter().any(is_binary);
+    str::from_utf8(bytes).ok().filter(|_| !is_binary)
+}
+
 fn part(name: &str, bytes: Option<&[u8]>, form: &Form<'_>) -> Markup {
     let Some(bytes @ [_, ..]) = bytes else {
         return html! { dt { (name) } dd { (line(bytes)) } };
     };
     let shown = start(bytes, SHOWN_BYTES);
-    let (kind, text) = match str::from_utf8(shown).map(|text| (indent_json(text), text)) {
-        Ok((Some(json), _)) => ("JSON", printable_lines(&json)),
-        Ok((None, text)) => ("text", printable_lines(text)),
-        Err(_) => ("binary", hex(shown)),
+    let (kind, text) = match as_text(shown).map(|text| (indent_json(text), text)) {
+        Some((Some(json), _)) => ("JSON", printable_lines(&json)),
+        Some((None, text)) => ("text", printable_lines(text)),
+        None => ("binary", hex(shown)),
     };
     html! {
         dt {
@@ -108,7 +132,12 @@ fn part(name: &str, bytes: Option<&[u8]>, form: &Form<'_>) -> Markup {
     }
 }
 
+/// Hexadecimal bytes, and the number that Kafka's integer serializers would write like this.
 fn hex(bytes: &[u8]) -> String {
     let pairs: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    pairs.join(" ")
+    let int = bytes.try_into().map(i32::from_be_bytes).map(i64::from);
+    match int.or_else(|_| bytes.try_into().map(i64::from_be_bytes)) {
+        Ok(number) => format!("{} (as an integer: {number})", pairs.join(" ")),
+        Err(_) => pairs.join(" "),
+    }
 }

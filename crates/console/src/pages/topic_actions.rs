@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use maud::html;
+use maud::{Markup, html};
 use ottla_client::admin::{AlterConfigs, CreateTopic, DeleteTopic, Resource};
+use ottla_operations::state_topics;
 
 use super::topic;
 use crate::fields::link;
@@ -85,7 +86,7 @@ pub async fn configure(visit: &Visit) -> Result<Response, Problem> {
         form: html! {
             (form::input(fields, &printable(setting), "value", "", ""))
             (form::checkbox(fields, "Use the cluster's default instead", "unset"))
-            @if can_delete { (notice(Tone::Warn, "A change of this setting can delete records immediately.")) }
+            @if can_delete { (notice(Tone::Warn, "A change of this setting can delete records immediately.")) (state_warning(name)) }
         },
         command: visit.command_on(&["topic", "alter"], name, &flags),
         is_destructive: can_delete,
@@ -103,6 +104,12 @@ pub async fn configure(visit: &Visit) -> Result<Response, Problem> {
     action.respond(visit, perform).await
 }
 
+fn state_warning(topic: &str) -> Markup {
+    html! {
+        @if let Some(text) = state_topics::warning(topic) { (notice(Tone::Bad, format!("The {text}."))) }
+    }
+}
+
 pub async fn delete(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
     let name = visit.fields.required("name")?;
     if topic::find(sample, name)?.internal {
@@ -118,6 +125,7 @@ pub async fn delete(visit: &Visit, sample: &Sample) -> Result<Response, Problem>
         identity: &["name"],
         form: html! {
             (notice(Tone::Bad, html! { p { "This deletes " strong { (name) } " and its " (records) ". It cannot be undone." } }))
+            (state_warning(name))
             (form::field("Type the topic's name to confirm", "", html! {
                 input name="typed" required autocomplete="off" autocapitalize="off";
             }))

@@ -162,6 +162,24 @@ fn lagging_voter(
     Some(finding)
 }
 
+fn free_percent(dir: &LogDirDescription) -> Option<i64> {
+    let percent = (i128::from(dir.usable_bytes?) * 100).checked_div(dir.total_bytes?.into())?;
+    Some(percent as i64)
+}
+
+/// Whether a broker with enough disk space could take one of the directory's replicas.
+fn can_move_replicas(now: &Snapshot, dir: &LogDirDescription) -> bool {
+    let has_space = |it: &LogDirDescription| Some(LOW_DISK_PERCENT) <= free_percent(it);
+    let mut targets = (now.log_dirs.iter()).filter(|(_, dirs)| dirs.iter().any(has_space));
+    targets.any(|(target, _)| {
+        dir.replicas.iter().any(|replica| {
+            let topic = now.topics.get(&replica.topic);
+            let partition = topic.and_then(|it| it.partitions.get(replica.partition as usize));
+            partition.is_some_and(|it| !it.replicas.contains(target))
+        })
+    })
+}
+
 fn disk(now: &Snapshot, broker: i32, dir: &LogDirDescription) -> Option<Finding> {
     let path = &dir.path;
     if let Some(error) = &dir.error {
@@ -170,7 +188,7 @@ fn disk(now: &Snapshot, broker: i32, dir: &LogDirDescription) -> Option<Finding>
         return Some(finding.advise("Repair or replace the disk, and restart the broker."));
     }
     let (total, free) = (dir.total_bytes?, dir.usable_bytes?);
-    let percent = (i128::from(free) * 100).checked_div(total.into())? as i64;
+    let percent = free_percent(dir)?;
     let severity = match percent {
         ..FULL_DISK_PERCENT => Critical,
         FULL_DISK_PERCENT..LOW_DISK_PERCENT => Warning,
@@ -189,9 +207,9 @@ fn disk(now: &Snapshot, broker: i32, dir: &LogDirDescription) -> Option<Finding>
     let finding = Finding::new(severity, "disk-full", title)
         .because(format!("{path} has {free} free of {total}."))
         .because_of((!topics.is_empty()).then(|| format!("Largest topics: {}", listed(sizes))));
-    Some(match now.brokers.len() {
-        1 => finding.advise("Add space, lower a topic's retention, or use `ottla topic trim`."),
-        _ => finding
+    Some(match can_move_replicas(now, dir) {
+        false => finding.advise("Add space, lower a topic's retention, or use `ottla topic trim`."),
+        true => finding
             .advise("Add space, lower a topic's retention, or move replicas to other brokers:")
             .fix("cluster rebalance --apply"),
     })

@@ -6,7 +6,7 @@ use ottla_client::TopicPartition;
 use ottla_client::admin::{MemberDescription, PartitionLag};
 use ottla_machine::quoted;
 
-use super::finding::Severity::Warning;
+use super::finding::Severity::{Info, Warning};
 use super::finding::{Finding, listed};
 use super::transactions::owner;
 use crate::snapshot::{Group, STALL_MS, Snapshot};
@@ -139,6 +139,7 @@ fn blocking_transaction<'a>(
 /// offsets of a group that deletes what it has read, as Kafka Streams does.
 fn expired(earlier: &Snapshot, group: &Group) -> Option<Finding> {
     let (mut evidence, mut partitions, mut total) = (Vec::new(), BTreeMap::new(), 0_i64);
+    let mut is_certain = false;
     for (id, it) in group.positions() {
         let start = earlier.offsets.get(&id).map(|it| it.start);
         let Some(start) = start.filter(|start| it.offset < *start) else {
@@ -149,6 +150,7 @@ fn expired(earlier: &Snapshot, group: &Group) -> Option<Finding> {
             it.offset
         ));
         total = total.saturating_add(start - it.offset);
+        is_certain |= NORMAL_LAG < start - it.offset;
         let indexes: &mut Vec<String> = partitions.entry(&it.topic).or_default();
         indexes.push(id.partition.to_string());
     }
@@ -156,14 +158,21 @@ fn expired(earlier: &Snapshot, group: &Group) -> Option<Finding> {
         .iter()
         .map(|(topic, all)| format!("{topic}:{}", all.join(",")));
     let (scopes, name) = (Vec::from_iter(scopes), &group.description.group);
+    let (severity, verb) = match is_certain {
+        true => (Warning, "has missed"),
+        false => (Info, "may have missed"),
+    };
+    let doubt = "One offset can be a transaction marker, which is no record.";
+    let doubt = (!is_certain).then(|| doubt.to_owned());
     let title = format!(
-        "Group {} has missed {}",
+        "Group {} {verb} {}",
         quoted(name),
         count(total, "deleted record")
     );
     (!evidence.is_empty()).then(|| {
-        Finding::new(Warning, "records-missed", title)
+        Finding::new(severity, "records-missed", title)
             .because_of(evidence)
+            .because_of(doubt)
             .advise("With its consumers stopped, continue from the oldest remaining records:")
             .fix("group reset --to earliest")
             .topics(&Vec::from_iter(scopes.iter().map(String::as_str)))

@@ -228,3 +228,38 @@ fn offline_log_directory_is_critical() {
         Severity::Critical
     );
 }
+
+#[test]
+fn rebalance_is_advised_only_if_another_broker_can_take_a_replica() {
+    for (free, replicas, helps) in [(50, 2, true), (1, 2, false), (50, 3, false)] {
+        let mut now = healthy();
+        partition(&mut now).replicas.truncate(replicas);
+        partition(&mut now).isr.truncate(replicas);
+        for (broker, free) in [(1, 1), (2, 1), (3, free)] {
+            let replica = ReplicaDescription {
+                topic: "t".into(),
+                ..ReplicaDescription::default()
+            };
+            let dir = LogDirDescription {
+                total_bytes: Some(100),
+                usable_bytes: Some(free),
+                replicas: Vec::from_iter((broker <= replicas).then_some(replica)),
+                ..LogDirDescription::default()
+            };
+            now.log_dirs.insert(broker as i32, vec![dir]);
+        }
+        let finding = diagnose(&now, &now).findings.remove(0);
+        assert_eq!((finding.name, finding.fix.is_some()), ("disk-full", helps));
+    }
+}
+
+#[test]
+fn one_deleted_offset_may_be_a_marker_and_is_no_problem() {
+    for (committed, is_problem) in [(99, false), (98, true)] {
+        let mut now = with_group(committed);
+        now.overdue.clear();
+        now.offsets.get_mut(&id()).unwrap().start = 100;
+        assert_eq!(names(&now, &now), ["records-missed"]);
+        assert_eq!(diagnose(&now, &now).has_problems(), is_problem);
+    }
+}

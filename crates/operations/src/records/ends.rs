@@ -36,6 +36,11 @@ impl Ends {
         end.is_some_and(|end| record.offset() < *end)
     }
 
+    /// Ends a partition early.
+    pub(crate) fn finish(&mut self, id: &TopicPartition) {
+        self.ends.remove(id);
+    }
+
     /// Call this after each poll. It pauses the complete partitions, and returns the number of
     /// offsets that the assigned partitions have left. Fails if the consumer is stuck.
     pub fn remaining(&mut self, consumer: &Consumer) -> Result<u64, Error> {

@@ -11,6 +11,7 @@ mod position;
 mod record;
 mod scan;
 mod template;
+mod time_search;
 
 pub use codec::Codec;
 pub(crate) use codec::named_schemas;
@@ -22,3 +23,4 @@ pub use record::{Decoded, Draft, Encoding, Form, Record, write_printable};
 pub(crate) use scan::size;
 pub use scan::{Limits, Progress, Query, Scan, Stop};
 pub use template::Template;
+pub(crate) use time_search::{Searches, first_since};

@@ -54,10 +54,31 @@ impl Position {
     }
 }
 
-/// Parses an RFC 3339 time, or a date as midnight UTC, into milliseconds since the epoch.
+/// Rewrites the other accepted forms of a time in RFC 3339.
+fn to_rfc_3339(text: &str) -> String {
+    let Some((date, time)) = text.split_once(['T', ' ']) else {
+        return format!("{text}T00:00:00Z");
+    };
+    let is_clock = |c: char| c.is_ascii_digit() || ":.".contains(c);
+    let (clock, zone) = time.split_at(time.find(|c| !is_clock(c)).unwrap_or(time.len()));
+    let zone = match zone.trim() {
+        // The console shows times like this. In ISO 8601, with a `T`, it would be local time.
+        "" if text.contains(' ') => "Z".to_owned(),
+        "UTC" => "Z".to_owned(),
+        zone => match zone.split_at_checked(3) {
+            Some((hours, "")) => format!("{hours}:00"),
+            Some((hours, minutes)) if minutes.len() == 2 => format!("{hours}:{minutes}"),
+            _ => zone.to_owned(),
+        },
+    };
+    format!("{date}T{clock}{zone}")
+}
+
+/// Parses a time into milliseconds since the epoch. Besides RFC 3339, it accepts a zone such as
+/// `+0100`, and as UTC a date alone or followed by a space and a time.
 pub fn parse_time(text: &str) -> Result<i64, String> {
     let parse = |text: &str| OffsetDateTime::parse(text, &Rfc3339);
-    let time = parse(text).or_else(|_| parse(&format!("{text}T00:00:00Z")));
+    let time = parse(text).or_else(|_| parse(&to_rfc_3339(text)));
     match time.map(|it| it.unix_timestamp_nanos().div_euclid(1_000_000)) {
         Ok(ms @ 0..) => Ok(ms as i64),
         Ok(_) => Err(format!("{} is before 1970", quoted(text))),
@@ -97,6 +118,10 @@ mod tests {
             ("@5", Position::Time(5)),
             ("1970-01-02", Position::Time(86_400_000)),
             ("1970-01-01T01:00:01.5+01:00", Position::Time(1500)),
+            ("1970-01-01T01:00:01.5+0100", Position::Time(1500)),
+            ("1970-01-01 01:00:01 +01", Position::Time(1000)),
+            ("1970-01-01 00:00:01.500", Position::Time(1500)),
+            ("1970-01-01 00:00:01 UTC", Position::Time(1000)),
         ] {
             assert_eq!(Position::parse(text, 10_000_000), Ok(expected), "{text}");
         }

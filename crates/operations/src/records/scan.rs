@@ -16,6 +16,7 @@ use super::codec::Codec;
 use super::ends::Ends;
 use super::filter::Filter;
 use super::position::Position;
+use super::time_search::{Searches, first_since};
 use crate::offload::offload;
 
 /// The longest wait for records. A position that moves past markers does not end a poll.
@@ -23,6 +24,8 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const POLL_RECORDS: usize = 5_000;
 /// How often a live tail looks for new partitions.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+/// A scan with a shorter time limit still gets this long to find a position by its time.
+const MIN_SEARCH_TIME: Duration = Duration::from_secs(10);
 
 type Offsets = BTreeMap<TopicPartition, i64>;
 
@@ -131,9 +134,41 @@ impl Query {
         Ok((online, offline))
     }
 
-    /// Looks up `Start`, `End`, an offset or a time in each partition. `Last` counts
-    /// offsets here, whereas a scan counts records.
-    pub async fn offsets(
+    /// Builds a consumer for [`Query::locate`], which commits nothing.
+    pub fn consumer(&self, builder: Builder<Consumer>) -> Result<Consumer, Error> {
+        builder
+            .set("enable.auto.commit", false)
+            .set("auto.offset.reset", "earliest")
+            .set("isolation.level", self.isolation_level())
+            .build()
+    }
+
+    /// Looks up a position in each partition, and reads with `consumer` to find a time. `Last`
+    /// counts offsets here, whereas a scan counts records.
+    pub async fn locate(
+        &self,
+        admin: &Admin,
+        consumer: &Consumer,
+        partitions: &[TopicPartition],
+        position: Position,
+    ) -> Result<Offsets, Error> {
+        let Position::Time(ms) = position else {
+            return self.offsets(admin, partitions, position).await;
+        };
+        let mut offsets = self.list(admin, partitions, Start::Latest).await?;
+        let mut searches = Searches::new();
+        for (id, found) in self.list(admin, partitions, Start::Timestamp(ms)).await? {
+            if let Some(end) = offsets.get(&id).filter(|_| 0 <= found) {
+                searches.insert(id, (ms, found..found.max(*end)));
+            }
+        }
+        let limit = self.limits.time.map(|it| it.max(MIN_SEARCH_TIME));
+        offsets.extend(first_since(consumer, &searches, limit).await?);
+        Ok(offsets)
+    }
+
+    /// Looks up any position but a time.
+    async fn offsets(
         &self,
         admin: &Admin,
         partitions: &[TopicPartition],
@@ -146,12 +181,10 @@ impl Query {
         };
         let other = match position {
             Position::Start | Position::End => Offsets::new(),
-            Position::Time(ms) => list(Start::Timestamp(ms)).await?,
             _ => list(Start::Earliest).await?,
         };
         for (id, end) in &mut offsets {
             *end = match (position, other.get(id).copied()) {
-                (Position::Time(_), Some(found @ 0..)) => found,
                 (Position::Offset(offset), Some(start)) => offset.min(*end).max(start),
                 (Position::Last(count), Some(start)) => {
                     end.saturating_sub_unsigned(count).max(start)
@@ -191,13 +224,9 @@ impl Scan {
         query: Query,
     ) -> Result<Scan, Error> {
         let (online, offline) = query.partitions(admin).await?;
-        let consumer = consumer
-            .set("enable.auto.commit", false)
-            .set("auto.offset.reset", "earliest")
-            .set("isolation.level", query.isolation_level());
         let mut scan = Scan {
             admin: admin.clone(),
-            consumer: consumer.build()?,
+            consumer: query.consumer(consumer)?,
             query,
             online,
             offline,
@@ -383,7 +412,7 @@ impl Scan {
             Position::Last(count) => self.find_last(count).await,
             _ => {
                 self.query
-                    .offsets(&self.admin, &self.online, position)
+                    .locate(&self.admin, &self.consumer, &self.online, position)
                     .await
             }
         }
