@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::Broker;
 use tokio::sync::Mutex;
 
 use crate::node_control::NodeControl;
@@ -27,6 +28,12 @@ impl Health {
             node,
             querying: Arc::default(),
         }
+    }
+
+    /// Like [`Health::unready`], but accepts a full disk. The replicas of a partition fill their
+    /// disks together, and clients must still find a node to read and delete records.
+    pub(crate) async fn unready_for_reads(&self) -> Result<Option<String>, Unresponsive> {
+        Ok(self.unready().await?.filter(|it| it != Broker::FULL_DISK))
     }
 
     /// Why the node is not ready, or `None` if it is.

@@ -90,6 +90,9 @@ async fn respond(
             ),
         },
         "/healthz" => probe("alive", health.unready().await.map(|_| None)),
+        "/readyz" if request.uri().query() == Some("ignore=full-disk") => {
+            probe("ready", health.unready_for_reads().await)
+        }
         "/readyz" => probe("ready", health.unready().await),
         _ => page(
             StatusCode::NOT_FOUND,

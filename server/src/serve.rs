@@ -16,7 +16,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::apis::NodeApis;
 use crate::arguments::Serve;
 use crate::console::NodeConsole;
+use crate::disk_space::WithDiskSpace;
 use crate::environment;
+use crate::image;
 use crate::logging;
 use crate::settings::{ConfigFile, gather};
 use crate::supervisor::SupervisorSetup;
@@ -44,7 +46,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     getrandom::fill(&mut seed)
         .map_err(|error| Failure::Broken(format!("cannot get a random seed: {error}")))?;
     let node = Node::begin(configuration, seed, Box::new(logging::note))?;
-    let supervisor = setup.start(Arc::new(node.handle()));
+    let supervisor = setup.start(Arc::new(WithDiskSpace::new(&node)));
     let supervisor = supervisor
         .map_err(|error| Failure::Broken(format!("cannot start the signal thread: {error}")))?;
     let apis = apis.start(&node)?;
@@ -118,7 +120,10 @@ fn configure(flags: &Serve) -> Result<Configuration, Misuse> {
     };
     let file = named.map(read).transpose()?;
     let settings = gather(flags, &variables, file.as_ref())?;
-    Configuration::of(&settings)
+    let mut configuration = Configuration::of(&settings)?;
+    let warning = image::warn_of_unused_volume(&settings, &image::VOLUMES);
+    configuration.warnings.extend(warning);
+    Ok(configuration)
 }
 
 /// Lowers the default of `max.connections` in a cluster. The driver accepts connections up to 3/4 of

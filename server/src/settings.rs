@@ -9,7 +9,7 @@ use ottla_metadata::config::{REBALANCE_DELAY, properties};
 use ottla_runtime::settings::{Misuse, Setting, Settings, Source};
 
 use crate::arguments::Serve;
-use crate::environment;
+use crate::{environment, image};
 
 /// A configuration file that was read.
 #[derive(Clone, Debug)]
@@ -32,6 +32,7 @@ pub fn gather(
     }
     add_environment(&mut settings, variables);
     add_flags(&mut settings, flags)?;
+    image::derive_listeners(&mut settings)?;
     add_secret_files(&mut settings, variables);
     Ok(settings)
 }

@@ -19,7 +19,7 @@ use crate::quorum::{self, Quorum};
 use crate::security::{self, Inputs, Security};
 use crate::settings::{Asker, Misuse, OWN, Setting, Settings, Source};
 use crate::threads::Threads;
-use crate::{memory, paths, providers};
+use crate::{memory, paths, providers, zookeeper};
 
 /// The metadata log's directory within a data directory.
 const METADATA_DIR: &str = "__cluster_metadata-0";
@@ -31,6 +31,16 @@ pub enum Data {
     Directories(Vec<PathBuf>),
     /// In memory only.
     Memory,
+}
+
+impl Data {
+    /// Whether no node has stored metadata there yet.
+    fn is_new(&self) -> bool {
+        match self {
+            Data::Directories(dirs) => !dirs.iter().any(|it| it.join(METADATA_DIR).exists()),
+            Data::Memory => true,
+        }
+    }
 }
 
 /// The name of a data directory in logs and responses.
@@ -99,6 +109,7 @@ impl Configuration {
             warn_of_replication_factors(settings, &mut warnings);
         }
         let data = data(settings)?;
+        zookeeper::check(settings, node, data.is_new(), &mut warnings)?;
         warnings.extend(warn_of_unused_metadata_dir(settings));
         let mut configuration = Configuration {
             node,

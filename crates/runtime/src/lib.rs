@@ -28,3 +28,4 @@ mod roles;
 pub mod security;
 pub mod settings;
 pub mod threads;
+mod zookeeper;

@@ -228,6 +228,61 @@ fn removed_kafka_settings_are_reported_with_advice() {
 }
 
 #[test]
+fn brokers_of_a_zookeeper_cluster_do_not_split_silently() {
+    let dir = tempfile::TempDir::new().unwrap();
+    let file = format!(
+        "zookeeper.connect=a:2181\nlog.dirs={}",
+        dir.path().display()
+    );
+    let is_warned = |overrides| {
+        let warnings = properties(&file, overrides).unwrap().warnings;
+        let is_it = |it: &String| it.contains("alone") && it.contains("controller.quorum.voters");
+        warnings.iter().any(is_it)
+    };
+    assert!(is_warned(&["broker.id=1"]));
+    assert!(!is_warned(&[
+        "broker.id=2",
+        "controller.quorum.voters=2@localhost:9093"
+    ]));
+    for setting in ["broker.id=2", "offsets.topic.replication.factor=3"] {
+        refusal(
+            &file,
+            &[setting],
+            &["separate cluster", "controller.quorum.voters"],
+        );
+    }
+    // A node that has run before keeps starting.
+    std::fs::create_dir(dir.path().join("__cluster_metadata-0")).unwrap();
+    assert!(is_warned(&["broker.id=2"]));
+}
+
+#[test]
+fn image_listens_on_the_advertised_listeners() {
+    let bound = |advertised: &str, more: &[(&str, &str)]| {
+        let mut variables = vec![
+            ("KAFKA_ADVERTISED_LISTENERS", advertised),
+            (
+                "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP",
+                "IN:PLAINTEXT,PLAINTEXT:PLAINTEXT",
+            ),
+        ];
+        variables.extend(more);
+        let image = include_str!("../../../deploy/image/ottla.toml");
+        let found = gather("ottla.toml", image, &variables, Serve::default()).unwrap();
+        let listeners = found.listeners.client.into_iter();
+        let listeners = listeners.map(|it| format!("{}>{}", it.bind, it.advertised.unwrap()));
+        listeners.collect::<Vec<_>>().join(" ")
+    };
+    let two = "IN://kafka:29092,PLAINTEXT://localhost:9092";
+    assert_eq!(bound(two, &[]), ":29092>kafka:29092 :9092>localhost:9092");
+    assert_eq!(bound("PLAINTEXT://kafka:9092", &[]), ":9092>kafka:9092");
+    // The host's port 1 may be published as the container's port 1 or 9092.
+    assert_eq!(bound("PLAINTEXT://host:1", &[]), ":1>host:1 :9092>host:1");
+    let explicit = [("KAFKA_LISTENERS", "PLAINTEXT://:2")];
+    assert_eq!(bound("PLAINTEXT://host:1", &explicit), ":2>host:1");
+}
+
+#[test]
 fn properties_file_gets_kafkas_rebalance_delay() {
     let delay = |name: &str, text: &str| {
         let found = gather(name, text, &[], Serve::default()).unwrap();

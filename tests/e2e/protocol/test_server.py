@@ -20,6 +20,7 @@ import pytest
 import brokers
 from brokers import Ottla, clean_environment, wait_until
 from clients import kcat, kcat_records
+from commands import Cli
 from members import find_coordinator
 from wire import Connection, Refused, batch
 
@@ -449,6 +450,23 @@ def relieved(raw, how):
         partitions = [{"partition_index": 0, "offset": -1}]
         answer = raw.ask("DeleteRecords", 2, timeout_ms=10_000, topics=[{"name": "filler", "partitions": partitions}])
         assert answer.topics[0].partitions[0].error_code == 0
+
+
+def test_full_disk_is_measured_and_can_be_ignored_by_a_probe(own, small_disk, tmp_path):
+    address, data = f"127.0.0.1:{brokers.free_port()}", small_disk / "data"
+    node = own(kind=Bare, arguments=["--listen", "127.0.0.1:0", "--data-dir", str(data), "--metrics", address]).start()
+
+    def disk(what):
+        return int(re.search(rf'ottla_disk_{what}_bytes{{dir="{data}"}} (\d+)', get(address, "/metrics")[1])[1])
+
+    assert 32 << 20 < disk("free") < disk("size") == 64 << 20
+    with Connection(node.address, 60) as raw:
+        raw.create("filler")
+        fill(raw, small_disk)
+    assert disk("free") < 2 << 20
+    assert Cli(tmp_path, None)("ready", "--http", address, code=1).startswith("not ready: a log directory is full")
+    assert get(address, "/readyz?ignore=full-disk")[0] == 200
+    assert node.stop() == 0
 
 
 @pytest.mark.parametrize("how", ["deleted", "trimmed", "retained"])

@@ -12,6 +12,9 @@ use crate::metrics::{cluster, lag, partitions};
 use crate::peers::PeerCall;
 
 impl Broker {
+    /// The reason of a node that is ready for everything but writes.
+    pub const FULL_DISK: &str = "a log directory is full; free disk space to resume writes";
+
     /// Why clients should use other nodes for now, or `None` if this node is ready.
     pub fn unready_reason(&self) -> Option<&'static str> {
         let is_starting = matches!(
@@ -41,7 +44,7 @@ impl Broker {
         } else if is_broker && self.image.broker(config.node_id).is_none_or(|it| it.fenced) {
             Some("the broker is fenced; check that its heartbeats reach the active controller")
         } else if self.shard.is_full() {
-            Some("a log directory is full; free disk space to resume writes")
+            Some(Broker::FULL_DISK)
         } else {
             None
         }

@@ -1,0 +1,107 @@
+//! What Kafka's container images do besides mapping variables to settings, so that Ottla's image
+//! can replace them in a compose file.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use ottla_runtime::address::{Address, Named};
+use ottla_runtime::listeners::protocol_map;
+use ottla_runtime::settings::{Misuse, Settings, Source};
+
+const ADVERTISED: &str = "advertised.listeners";
+
+/// Where compose files mount the data volumes of the Apache, Confluent and Bitnami images.
+pub(crate) const VOLUMES: [&str; 4] = [
+    "/var/lib/kafka/data",
+    "/var/lib/kafka",
+    "/bitnami/kafka",
+    "/bitnami",
+];
+
+/// Listens on the names and ports of `KAFKA_ADVERTISED_LISTENERS`, if the only listener is a file's
+/// unnamed `listen` address, as in the image. The listeners bind the host of that address.
+pub(crate) fn derive_listeners(settings: &mut Settings) -> Result<(), Misuse> {
+    let (Some(("listen", listen)), Some((ADVERTISED, advertised))) = (
+        settings.stronger("listen", "listeners")?,
+        settings.stronger("advertise", ADVERTISED)?,
+    ) else {
+        return Ok(());
+    };
+    let is_kafkas =
+        matches!(&advertised.source, Source::Environment(it) if it.starts_with("KAFKA_"));
+    // Reading the listeners reports the values that do not parse.
+    let (true, Source::File(..), Ok(default), Ok(list)) = (
+        is_kafkas,
+        &listen.source,
+        Address::parse(&listen.value),
+        Named::parse_list(&advertised.value),
+    ) else {
+        return Ok(());
+    };
+    let bound = |it: &Named| {
+        let (host, port) = (default.host.clone(), it.address.port);
+        Some(format!(
+            "{}://{}",
+            it.name.as_ref()?,
+            Address { host, port }
+        ))
+    };
+    let Some(derived) = list.iter().map(bound).collect::<Option<Vec<_>>>() else {
+        return Ok(());
+    };
+    let (derived, source) = (derived.join(","), advertised.source.clone());
+    match &list[..] {
+        [] => {}
+        // The advertised port may also be one that is forwarded to the file's, so that stays open.
+        [only] if only.name.as_deref() == Some("PLAINTEXT") => {
+            let map = protocol_map(settings)?.unwrap_or_default();
+            let is_secured = map.get("PLAINTEXT").is_some_and(|it| it.is_secured());
+            if only.address.port != default.port && !is_secured {
+                let both = format!("PLAINTEXT://{0},PLAINTEXT_2://{0}", only.address);
+                settings.set("listen", format!("{derived},{default}"), source.clone());
+                settings.set(ADVERTISED, both, source);
+            }
+        }
+        _ => settings.set("listeners", derived, source),
+    }
+    Ok(())
+}
+
+/// A warning if one of `volumes` is mounted, but the node uses its default data directory.
+pub(crate) fn warn_of_unused_volume(settings: &Settings, volumes: &[&str]) -> Option<String> {
+    let keys = ["data-dir", "log.dirs", "log.dir", "in-memory"];
+    if keys.iter().any(|key| settings.find(key).is_some()) {
+        return None;
+    }
+    let device = |path: &Path| path.metadata().ok().map(|it| it.dev());
+    let is_unused = |path: &&&str| {
+        let path = Path::new(path);
+        let parent = path.parent().and_then(device);
+        let is_used = std::env::current_dir().is_ok_and(|it| it.starts_with(path));
+        device(path).is_some_and(|it| parent != Some(it)) && !is_used
+    };
+    let volume = volumes.iter().find(is_unused)?;
+    Some(format!(
+        "the volume at {volume} is not used, because the data is in ./ottla-data: to use it, set \
+         KAFKA_LOG_DIRS to a directory in it"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mounted_volume_is_reported_unless_a_directory_is_set() {
+        let mut settings = Settings::default();
+        let volumes = [
+            "/missing",
+            concat!(env!("CARGO_MANIFEST_DIR"), "/src"),
+            "/dev",
+        ];
+        let warning = warn_of_unused_volume(&settings, &volumes).unwrap();
+        assert!(warning.contains("volume at /dev "), "{warning}");
+        settings.set("log.dirs", "data".into(), Source::Override);
+        assert_eq!(warn_of_unused_volume(&settings, &volumes), None);
+    }
+}
