@@ -8,15 +8,15 @@ FROM rust:1.95-bookworm AS compile
 WORKDIR /src
 COPY . .
 # With --target, the flags do not apply to procedural macros, which cannot be static.
-RUN RUSTFLAGS="-C target-feature=+crt-static" CARGO_PROFILE_RELEASE_STRIP=symbols \
-    cargo install --locked --path server --target "$(rustc --print host-tuple)" --root /out
+RUN RUSTFLAGS="-C target-feature=+crt-static" \
+    cargo install --locked --profile prebuilt --path server --target "$(rustc --print host-tuple)" --root /out
 
 FROM scratch AS binary
 COPY --from=compile /out/bin/ottla /ottla
 
 FROM alpine:3 AS certificates
 
-# The final stage has no shell to create the data directory.
+# The final stage has no shell to create directories.
 FROM scratch AS empty
 WORKDIR /empty
 
@@ -27,6 +27,13 @@ LABEL org.opencontainers.image.title="Ottla" \
 COPY --from=binary --chmod=755 /ottla /usr/local/bin/ottla
 COPY --from=certificates /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=empty --chown=10001:10001 /empty /var/lib/ottla
+# The compose files of other Kafka images keep their log directories in these.
+COPY --from=empty --chown=10001:10001 /empty /tmp
+COPY --from=empty --chown=10001:10001 /empty /var/lib/kafka
+COPY --from=empty --chown=10001:10001 /empty /var/lib/kafka/data
+COPY --from=empty --chown=10001:10001 /empty /bitnami
+COPY --from=empty --chown=10001:10001 /empty /bitnami/kafka
+COPY --from=empty --chown=10001:10001 /empty /kafka
 COPY --chown=10001:10001 deploy/image/ottla.toml /etc/ottla/
 COPY LICENSE /
 # The commands keep their profiles and the state of partition moves under HOME.

@@ -36,6 +36,37 @@ tests:
           - {labels: '{alertname="OttlaBrokerFenced"}', value: 1}
           - {labels: '{alertname="OttlaPartitionsUnderReplicated"}', value: 1}
 
+  - name: a cluster whose targets fail or disappear is critical, even beside a healthy one
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'up{job="ottla-failed", instance="a"}', values: '1x5 0x25'}
+      - {series: 'up{job="ottla-failed", instance="b"}', values: '1x5 0x25'}
+      - {series: 'up{job="ottla-gone", instance="a"}', values: '1x5 stale'}
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing", severity="critical"})
+        exp_samples:
+          - {labels: '{alertname="OttlaClusterDown", job="ottla-failed"}', value: 1}
+          - {labels: '{alertname="OttlaClusterDown", job="ottla-gone"}', value: 1}
+
+  - name: a disk is reported if it is nearly full or will be within hours
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_disk_size_bytes{job="ottla", instance="a", dir="/low"}', values: '1000x30'}
+      - {series: 'ottla_disk_free_bytes{job="ottla", instance="a", dir="/low"}', values: '100x30'}
+      - {series: 'ottla_disk_size_bytes{job="ottla", instance="a", dir="/filling"}', values: '1000x30'}
+      - {series: 'ottla_disk_free_bytes{job="ottla", instance="a", dir="/filling"}', values: '390-3x30'}
+      - {series: 'ottla_disk_size_bytes{job="ottla", instance="a", dir="/steady"}', values: '1000x30'}
+      - {series: 'ottla_disk_free_bytes{job="ottla", instance="a", dir="/steady"}', values: '300x30'}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, dir) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaDiskFillingUp", dir="/low"}', value: 1}
+          - {labels: '{alertname="OttlaDiskFillingUp", dir="/filling"}', value: 1}
+
   - name: the stale state of a node without the quorum is ignored
     interval: 1m
     input_series:

@@ -12,6 +12,14 @@ groups:
         annotations:
           summary: Prometheus has no Ottla targets.
           description: Check that the nodes exist and that the job's name starts with "ottla".
+      - alert: OttlaClusterDown
+        # The targets of deleted pods disappear, so this remembers each job for a day.
+        expr: group by (job) (last_over_time(up{job=~"ottla.*"}[1d])) unless on (job) up == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} responds to scrapes."
+          description: Start the nodes. If the cluster was removed on purpose, silence this for a day.
       - alert: OttlaNodeDown
         expr: up{job=~"ottla.*"} == 0
         for: 2m
@@ -40,6 +48,16 @@ groups:
         annotations:
           summary: "Fenced brokers: {{ $value }}."
           description: Run `ottla doctor`. Start the broker, or decommission it.
+      - alert: OttlaDiskFillingUp
+        # Retention makes the usage rise and fall, so the trend counts only for a fairly full disk.
+        expr: |
+          ottla_disk_free_bytes / ottla_disk_size_bytes < 0.15
+          or ottla_disk_free_bytes / ottla_disk_size_bytes < 0.4 and predict_linear(ottla_disk_free_bytes[1h], 4 * 3600) < 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free space."
+          description: Add disk space, or lower the retention of the large topics that `ottla topic list` shows.
       - alert: OttlaDiskFull
         expr: ottla_log_dirs_full > 0
         for: 1m

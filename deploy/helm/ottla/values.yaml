@@ -16,8 +16,12 @@ controllers: 3
 config: {}
 # Settings for single nodes, by node id, such as `"0": {broker.rack: zone-a}`.
 nodeConfig: {}
+# The chart exposes the ports that these settings or `extraEnv` enable, such as
+# `schema-registry: ":8081"`. List any that it cannot see here, as `{name: external, port: 9095}`.
+extraPorts: []
 
 storage:
+  # Kubernetes rejects a change of this value; docs/deployment.md explains how to grow the volumes.
   size: 20Gi
   # The default is the cluster's default storage class.
   className: ""
@@ -33,9 +37,18 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+podLabels: {}
+# An existing service account. The pods do not mount its token.
+serviceAccountName: ""
+# Set the ids to null if the platform assigns them, as OpenShift does.
+podSecurityContext:
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
 clusterDomain: cluster.local
 
 # `helm upgrade` first waits this long for all replicas to be in sync, and fails if they are not.
+# Argo CD skips this check.
 upgradeCheck:
   enabled: true
   timeoutSeconds: 240

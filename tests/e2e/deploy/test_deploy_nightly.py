@@ -100,6 +100,12 @@ def test_image_runs_unprivileged_with_its_defaults_and_passes_its_health_check(t
         finally:
             os.killpg(node.pid, signal.SIGTERM)
 
+    for directory in ("/tmp/kraft-combined-logs", "/var/lib/kafka/data", "/bitnami/kafka/data"):
+        with subprocess.Popen(["unshare", "--net", "sh", "-c", script, "sh", *inside, "ottla", "serve", "--data-dir", directory],
+                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, start_new_session=True) as node:
+            assert f"data in {directory}\n" in node.stdout
+            os.killpg(node.pid, signal.SIGTERM)
+
 
 # Compose
 
@@ -162,7 +168,8 @@ def test_chart_is_valid_for_the_oldest_and_newest_kubernetes(tmp_path):
     everything = {**secured_values(), "replicas": 5, "antiAffinity": "preferred", "console": {"enabled": True},
                   "storage": {"className": "fast"}, "imagePullSecrets": [{"name": "pull"}], "nodeSelector": {"disk": "ssd"},
                   "tolerations": [{"operator": "Exists"}], "priorityClassName": "high", "podAnnotations": {"a": 1},
-                  "extraEnv": [{"name": "OTTLA_LOG", "value": "info"}]}
+                  "podLabels": {"a": 1}, "serviceAccountName": "ottla", "podSecurityContext": {"runAsUser": 2000},
+                  "extraPorts": [{"name": "other", "port": 7000}], "extraEnv": [{"name": "OTTLA_LOG", "value": "info"}]}
     run(HELM, "lint", "--strict", CHART, "--set", "image.repository=example/ottla")
     for values, version in itertools.product(({}, everything), ("1.25", "1.37")):
         (tmp_path / "all.yaml").write_text(template(values))
@@ -177,10 +184,30 @@ def test_chart_is_valid_for_the_oldest_and_newest_kubernetes(tmp_path):
     ({"replica": 3}, "ottla", "replica"),
     ({"config": {"log": {"retention": 1}}}, "ottla", "config/log"),
     ({"config": {"node.id": 1}}, "ottla", "cannot set node.id"),
+    ({"podLabels": {"app.kubernetes.io/name": "a"}}, "ottla", "cannot set the label"),
     ({}, "a" * 47, "choose a release name"),
 ])
 def test_chart_rejects_bad_values(values, release, message):
     assert message in template(values, release, code=1)
+
+
+def test_chart_exposes_every_enabled_port():
+    values = {"config": {"schema-registry": ":8081", "console": "0.0.0.0:8080", "controller.listener.names": "CONTROLLER,SECOND",
+                         "listeners": "CLIENT://:9092,OUT://:9095,SECOND://:9096,LOCAL://127.0.0.1:9097"},
+              "nodeConfig": {"1": {"http": ":8083"}}, "extraEnv": [{"name": "OTTLA_HTTP", "value": ":8082"}],
+              "extraPorts": [{"name": "other", "port": 7000}]}
+    specs = {(it["kind"], it["metadata"]["name"]): it.get("spec") for it in parse_yaml(template(values))}
+    public, internal = ({it["port"] for it in rule["ports"]} for rule in specs["NetworkPolicy", "ottla"]["ingress"])
+    bootstrap, nodes = ({it["port"] for it in specs["Service", name]["ports"]} for name in ("ottla", "ottla-nodes"))
+    assert bootstrap == {7000, 8081, 8082, 9092, 9095}
+    assert (public, internal) == (bootstrap | {8080, 8083, 9100}, {9093, 9094, 9096})
+    assert nodes == public | internal
+
+
+def test_platform_can_assign_the_user_id():
+    values = {"podSecurityContext": {"runAsUser": None, "runAsGroup": None, "fsGroup": 2000}}
+    pod = next(it["spec"]["template"]["spec"] for it in parse_yaml(template(values)) if it["kind"] == "StatefulSet")
+    assert "runAsUser" not in pod["securityContext"] and pod["securityContext"]["fsGroup"] == 2000
 
 
 def test_only_changed_settings_restart_the_pods():

@@ -4,17 +4,21 @@
 enableServiceLinks: false
 automountServiceAccountToken: false
 securityContext:
-  runAsNonRoot: true
-  runAsUser: 10001
-  runAsGroup: 10001
-  fsGroup: 10001
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile:
-    type: RuntimeDefault
-{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+  {{- $fixed := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+  {{- mergeOverwrite $fixed (.Values.podSecurityContext | default dict) | toYaml | nindent 2 }}
+{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
 {{- with index $.Values $key }}
 {{ $key }}: {{ toJson . }}
 {{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "ottla.podLabels" -}}
+{{- range $key, $value := .Values.podLabels }}
+{{- if has $key (list "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component") }}
+{{- fail (printf "cannot set the label %s, because the chart selects its pods by it: remove it from podLabels" $key) }}
+{{- end }}
+{{ $key | quote }}: {{ $value | quote }}
 {{- end }}
 {{- end -}}
 

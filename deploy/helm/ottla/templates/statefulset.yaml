@@ -15,7 +15,9 @@ spec:
     matchLabels: {{- include "ottla.nodes" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "ottla.nodes" . | nindent 8 }}
+      labels:
+        {{- include "ottla.nodes" . | nindent 8 }}
+        {{- include "ottla.podLabels" . | indent 8 }}
       annotations:
         # Changed settings restart the pods. Adding a broker does not.
         checksum/settings: {{ print (include "ottla.settings" (list . 0)) (toJson .Values.config) (toJson .Values.nodeConfig) | sha256sum | quote }}
@@ -63,6 +65,9 @@ spec:
             - {name: controller, containerPort: 9093}
             - {name: internal, containerPort: 9094}
             - {name: metrics, containerPort: 9100}
+            {{- range $port, $it := include "ottla.ports" . | fromJson }}
+            - {name: {{ quote $it.name }}, containerPort: {{ $port }}}
+            {{- end }}
           # A started pod is not ready until its replicas are in sync, which makes rollouts and
           # drains wait. As a readiness probe, this could take all pods out of the Service under
           # load. Killing a node does not help it to catch up, so the threshold is years.
@@ -72,8 +77,9 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 30
             failureThreshold: 100000000
+          # The disks of replicas fill together, and clients must still reach a pod to delete data.
           readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+            httpGet: {path: "/readyz?ignore=full-disk", port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
           livenessProbe:

@@ -8,6 +8,8 @@ metadata:
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    # Argo CD would also run the hook before the first sync, when there is no cluster to wait for.
+    argocd.argoproj.io/hook: Skip
 spec:
   backoffLimit: 0
   template:
@@ -15,6 +17,7 @@ spec:
       labels:
         {{- include "ottla.release" . | nindent 8 }}
         app.kubernetes.io/component: upgrade-check
+        {{- include "ottla.podLabels" . | indent 8 }}
     spec:
       {{- include "ottla.pod" . | nindent 6 }}
       restartPolicy: Never
