@@ -42,6 +42,11 @@ impl Error {
         self.0.code()
     }
 
+    /// The topic and partition, if a poll of the [`client`](crate::client) has failed because of one.
+    pub fn partition(&self) -> Option<(&str, i32)> {
+        self.0.partition()
+    }
+
     /// Whether to retry, abort the transaction or give up.
     pub fn recovery(&self) -> Recovery {
         self.0.recovery()

@@ -111,6 +111,8 @@ pub(crate) struct ConsumerConfig {
     pub(crate) protocol: Protocol,
     pub(crate) remote_assignor: Option<String>,
     pub(crate) strategies: Vec<Strategy>,
+    /// Whether the settings leave the assignor to the members that the group already has.
+    pub(crate) follows_group: bool,
     pub(crate) session_timeout_ms: i64,
     pub(crate) heartbeat_interval_ms: i64,
     pub(crate) max_poll_interval_ms: i64,
@@ -206,13 +208,23 @@ impl Values<'_> {
             ("murmur2_random", KeyHash::Murmur2),
             ("consistent_random", KeyHash::Crc32),
         ];
+        if let name @ ("murmur2" | "consistent") = self.text("partitioner") {
+            let advice = format!(
+                "{name}_random, which hashes keys alike but spreads the records without a key"
+            );
+            return Err(self.rejected("partitioner", &advice));
+        }
         Ok(ProducerConfig {
             acks,
             idempotent,
             linger_ms: self.ms("linger.ms", 0)?,
             batch_size: self.bytes("batch.size", 0)?,
             max_request_size: self.bytes("max.request.size", 128)?,
-            delivery_timeout_ms: self.ms("delivery.timeout.ms", 1)?,
+            delivery_timeout_ms: match self.ms("delivery.timeout.ms", 0)? {
+                // librdkafka's value for no limit.
+                0 => i32::MAX.into(),
+                ms => ms,
+            },
             retries,
             max_in_flight: max_in_flight.min(MAX_IN_FLIGHT) as usize,
             compression,
@@ -238,12 +250,15 @@ impl Values<'_> {
         let levels = [("read_committed", true), ("read_uncommitted", false)];
         let acknowledgement_modes = [("implicit", false), ("explicit", true)];
         let acquire_modes = [("record_limit", 1), ("batch_optimized", 0)];
+        let protocol = self.protocol()?;
         Ok(ConsumerConfig {
             group: self.name("group.id")?.map(Arc::from),
             instance_id: self.name("group.instance.id")?.map(String::from),
-            protocol: self.protocol()?,
+            protocol,
             remote_assignor: self.name("group.remote.assignor")?.map(String::from),
             strategies: self.strategies()?,
+            follows_group: protocol != Protocol::Consumer
+                && !self.0.contains_key("partition.assignment.strategy"),
             session_timeout_ms,
             heartbeat_interval_ms,
             max_poll_interval_ms: self.ms("max.poll.interval.ms", 1)?,

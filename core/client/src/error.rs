@@ -2,6 +2,7 @@
 //! written.
 
 use std::fmt;
+use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;
 
@@ -92,6 +93,7 @@ pub struct Error {
     recovery: Recovery,
     outcome: Outcome,
     message: Box<str>,
+    partition: Option<Box<(Arc<str>, i32)>>,
 }
 
 impl Error {
@@ -107,6 +109,7 @@ impl Error {
             recovery,
             outcome: Outcome::NotWritten,
             message: message.into().into(),
+            partition: None,
         }
     }
 
@@ -185,6 +188,18 @@ impl Error {
     /// Replaces the outcome, when this error becomes the cause of another failure.
     pub(crate) fn with_outcome(self, outcome: Outcome) -> Error {
         Error { outcome, ..self }
+    }
+
+    /// Names the partition that a consumer cannot read.
+    pub(crate) fn with_partition(self, topic: Arc<str>, index: i32) -> Error {
+        let partition = Some(Box::new((topic, index)));
+        Error { partition, ..self }
+    }
+
+    /// The topic and partition, if a poll has failed because of one. After `OFFSET_OUT_OF_RANGE`,
+    /// this is the partition to seek.
+    pub fn partition(&self) -> Option<(&str, i32)> {
+        self.partition.as_deref().map(|it| (&*it.0, it.1))
     }
 
     /// Puts a description of the failed operation before the message.

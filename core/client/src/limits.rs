@@ -26,6 +26,10 @@ pub const PRODUCER_STATE_TRUST_MS: i64 = 10_000;
 /// Records without a key move on to the next partition after this many bytes (KIP-794).
 pub const STICKY_BYTES: usize = 16 << 10;
 
+/// A producer that has used more topics than this forgets the metadata of the idle ones, so that
+/// its Metadata requests stay small.
+pub const MAX_IDLE_TOPICS: usize = 1_000;
+
 /// The heartbeat interval while another member is about to start a follow-up rebalance.
 pub const FOLLOW_UP_HEARTBEAT_MS: i64 = 200;
 

@@ -37,9 +37,14 @@ impl Token {
         }
     }
 
-    /// Sets the expiry, in milliseconds since the epoch.
+    /// Sets the expiry, in milliseconds since the epoch. A value that is a thousand times too large
+    /// is corrected. It results if a provider returns milliseconds where seconds are expected, as
+    /// the AWS MSK signer does.
     pub fn expires_at_ms(mut self, ms: i64) -> Token {
-        self.expires_at_ms = Some(ms);
+        // The years 2001 to 2286 in microseconds. The year 9999, which means never, is below them.
+        const MICROSECONDS: std::ops::Range<i64> = 10_i64.pow(15)..10_i64.pow(16);
+        let is_microseconds = MICROSECONDS.contains(&ms);
+        self.expires_at_ms = Some(if is_microseconds { ms / 1000 } else { ms });
         self
     }
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client_core::{
-    self as core, Batch, ConsumerRecord, Error, Offset, Polled, Role, Start, Status, TopicPartition,
+    self as core, Batch, ConsumerRecord, Error, Offset, Polled, Rebalance, Role, Start, Status,
+    TopicPartition,
 };
 
 use crate::builder::Builder;
@@ -166,6 +167,30 @@ impl Consumer {
         })
     }
 
+    /// Reports that the handler of the last poll's change has failed. The next poll returns an
+    /// assignment again. Revoked partitions are given up without an automatic commit.
+    pub fn fail_rebalance(&self, change: Rebalance) -> Result<(), Error> {
+        self.with(|it| {
+            it.fail_rebalance(change);
+            Ok(())
+        })
+    }
+
+    /// Makes the next poll return the last one's change again, because its handler was interrupted.
+    pub fn repeat_rebalance(&self, change: Rebalance) -> Result<(), Error> {
+        self.with(|it| {
+            it.repeat_rebalance(change);
+            Ok(())
+        })
+    }
+
+    /// Returns the next change that a listening member has to handle before [`Consumer::close`]:
+    /// the partitions that it has lost, and then the revocation of the others. Once this has been
+    /// called, polls return no records, and `close` commits only if the last call returned `None`.
+    pub fn rebalance_before_close(&self) -> Result<Option<Rebalance>, Error> {
+        self.with(|it| Ok(it.rebalance_before_close()))
+    }
+
     /// Checks that a poll was empty for `waited` only because there are no records. Fails with a
     /// timeout if the consumer is not ready, or cannot reach a broker that it needs.
     pub fn check_idle(&self, waited: Duration) -> Result<(), Error> {
@@ -231,7 +256,8 @@ impl Consumer {
         self.with(|it| it.seek([(partition.clone(), to)]))
     }
 
-    /// Stops returning the records of assigned partitions.
+    /// Stops returning the records of partitions. Like `resume`, it skips those that a rebalance has
+    /// moved to another member.
     pub fn pause(&self, partitions: &[TopicPartition]) -> Result<(), Error> {
         self.with(|it| it.set_paused(partitions, true))
     }

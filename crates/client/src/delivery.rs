@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_client_core::Error;
 
 use crate::link::Link;
-use crate::state::{Completion, State, locked};
+use crate::state::{Completion, Interest, State, locked};
 
 /// Where a record was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -69,10 +69,11 @@ impl Delivery {
     /// Waits until the record has its result, without taking it. After a timeout, the producer
     /// still tries to deliver the record.
     pub async fn done(&self, timeout: Duration) -> Result<(), Error> {
-        let done = self
-            .link
-            .within(timeout, "deliver the record", |state| Ok(self.check(state)));
-        done.await.map_err(|error| error.unknown_if(true))
+        let (link, interest) = (&self.link, Interest::Batch(self.batch()));
+        let done = link.until_event(interest, timeout, |state| Ok(self.check(state)));
+        let timed_out = || link.timed_out("deliver the record", timeout);
+        let done = done.await.and_then(|it| it.ok_or_else(timed_out));
+        done.map_err(|error| error.unknown_if(true))
     }
 
     fn check(&self, state: &mut State) -> Option<()> {
@@ -108,10 +109,10 @@ impl Future for Delivery {
         if let Some(result) = self.result() {
             return Poll::Ready(result);
         }
-        let mut waiter = self.waiter;
+        let (mut waiter, until) = (self.waiter, (Interest::Batch(self.batch()), None));
         let polled = self
             .link
-            .poll((&mut waiter, context.waker()), None, |state| {
+            .poll((&mut waiter, context.waker()), until, |state| {
                 Ok(self.check(state))
             });
         self.waiter = waiter;

@@ -2,13 +2,12 @@
 //! while the machine computes; the driver performs the effects afterwards.
 
 use std::sync::Arc;
-use std::task::Waker;
 use std::time::Instant;
 
 use ottla_client_core::{Client, Error, ErrorKind, Work};
 use ottla_machine::{Effect, Effects, Event, Inspect, Machine, Now, Output, Time};
 
-use crate::state::{Shared, State, locked};
+use crate::state::{Shared, State, unlock};
 
 pub(crate) struct Hosted {
     shared: Arc<Shared>,
@@ -73,30 +72,22 @@ impl Machine for Hosted {
         let Ok(mut state) = self.shared.lock() else {
             // An application thread has panicked in the machine. Every future now fails.
             self.deadline = None;
-            let waiters = locked(&self.shared.0).take_waiters();
-            return waiters.into_iter().for_each(Waker::wake);
+            return self.shared.wake_all();
         };
         state.is_woken = false;
         let provider = state.settle(now, &mut self.fx);
         let has_progress = forward(&mut self.fx, &mut state, fx);
-        let left = state
-            .alarm
-            .map(|at| at.saturating_duration_since(Instant::now()));
-        let is_closed = state.is_closing && state.client.closed().is_some();
-        let wakes = has_progress || is_closed || left.is_some_and(|left| left.is_zero());
-        let waiters = if wakes {
-            state.take_waiters()
-        } else {
-            Vec::new()
-        };
-        let alarm = left.filter(|_| !wakes).map(|left| now.mono.after(left));
+        let instant = Instant::now();
+        let alarm = state.after_turn(has_progress, instant);
+        let alarm = alarm.map(|at| now.mono.after(at.saturating_duration_since(instant)));
         self.deadline = state.client.deadline().into_iter().chain(alarm).min();
-        if state.is_logging {
-            // The driver writes the messages before the next settle.
+        // The driver writes the messages before the next settle, which also sends the records that
+        // have left the backlog.
+        if state.is_logging || state.client.wants_turn() && state.client.closed().is_none() {
             self.deadline = Some(Time::ZERO);
         }
-        drop(state);
-        waiters.into_iter().chain(provider).for_each(Waker::wake);
+        state.waiters.woken.extend(provider);
+        unlock(state);
     }
 
     fn deadline(&self) -> Option<Time> {
@@ -115,8 +106,12 @@ impl Drop for Hosted {
     fn drop(&mut self) {
         let why = "the client's thread has failed; please report this bug";
         let error = Error::new(ErrorKind::Broken, why);
-        let stopped = self.shared.lock().map(|mut state| state.stop(&error));
-        let waiters = stopped.unwrap_or_else(|_| locked(&self.shared.0).take_waiters());
-        waiters.into_iter().for_each(Waker::wake);
+        match self.shared.lock() {
+            Ok(mut state) => {
+                state.stop(&error);
+                unlock(state);
+            }
+            Err(_) => self.shared.wake_all(),
+        }
     }
 }

@@ -16,7 +16,7 @@ use crate::builder::{Builder, Log};
 use crate::hosted::Hosted;
 use crate::runtime::{Runtime, is_client_thread};
 use crate::security::{self, TokenSupply};
-use crate::state::{Output, Shared, State, locked};
+use crate::state::{Interest, Output, Shared, State, locked, unlock};
 
 /// How long dropping a client that was not closed may block.
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -49,10 +49,10 @@ impl Link {
 
     /// Unlocks the state, and wakes the client's thread if it has work.
     #[inline]
-    fn release(&self, mut state: MutexGuard<'_, State>, needs_turn: bool) {
-        let wakes = (needs_turn || state.client.wants_turn()) && !state.is_woken;
+    fn release(&self, mut state: MutexGuard<'_, State>) {
+        let wakes = (state.needs_turn || state.client.wants_turn()) && !state.is_woken;
         state.is_woken |= wakes;
-        drop(state);
+        unlock(state);
         if wakes {
             self.commands.send(());
         }
@@ -66,7 +66,7 @@ impl Link {
     ) -> Result<T, Error> {
         let mut state = self.lock()?;
         let result = call(&mut state);
-        self.release(state, false);
+        self.release(state);
         result
     }
 
@@ -75,47 +75,41 @@ impl Link {
         &self,
         change: impl FnOnce(&mut State) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let (result, waiters) = self.with(|state| Ok((change(state), state.take_waiters())))?;
-        waiters.into_iter().for_each(Waker::wake);
-        result
+        self.with(|state| {
+            state.waiters.wake(Interest::Progress);
+            change(state)
+        })
     }
 
-    /// Polls once: returns the result of `check`, or else arranges for `waker` to be woken after
-    /// the next change or at the deadline. `waiter` identifies the future, and starts as 0.
+    /// Polls once: returns the result of `check`, or else arranges for `waker` to be woken for its
+    /// interest or at the deadline. `waiter` identifies the future, and starts as 0.
     pub(crate) fn poll<T>(
         &self,
         (waiter, waker): (&mut u64, &Waker),
-        deadline: Option<Instant>,
+        (interest, deadline): (Interest, Option<Instant>),
         check: impl FnOnce(&mut State) -> Result<Option<T>, Error>,
     ) -> Poll<Result<Option<T>, Error>> {
         let mut state = self.lock()?;
+        let old = state.waiters.remove(std::mem::take(waiter));
         let result = check(&mut state);
-        if !matches!(result, Ok(None)) || deadline.is_some_and(|at| at <= Instant::now()) {
-            let old = state.waiters.remove(&std::mem::take(waiter));
-            self.release(state, false);
-            drop(old);
-            return Poll::Ready(result);
+        let waits = matches!(result, Ok(None)) && deadline.is_none_or(|at| Instant::now() < at);
+        if waits {
+            *waiter = state.waiters.insert(interest, deadline, waker.clone());
+            state.set_alarm(deadline);
         }
-        if *waiter == 0 {
-            state.last_waiter += 1;
-            *waiter = state.last_waiter;
-        }
-        let old = state.waiters.insert(*waiter, waker.clone());
-        let is_earlier = deadline.is_some_and(|at| state.alarm.is_none_or(|alarm| at < alarm));
-        if is_earlier {
-            state.alarm = deadline;
-        }
-        self.release(state, is_earlier);
-        // Dropping a waker can run arbitrary code, so it happens outside the lock.
+        self.release(state);
         drop(old);
-        Poll::Pending
+        match waits {
+            true => Poll::Pending,
+            false => Poll::Ready(result),
+        }
     }
 
     /// Removes the waker of a future that is dropped while it waits.
     #[inline]
     pub(crate) fn forget(&self, waiter: u64) {
         if waiter != 0 && !self.runtime.is_inherited() {
-            let old = locked(&self.shared.0).waiters.remove(&waiter);
+            let old = locked(&self.shared.0).waiters.remove(waiter);
             drop(old);
         }
     }
@@ -124,11 +118,31 @@ impl Link {
     pub(crate) async fn until<T>(
         &self,
         timeout: Duration,
+        check: impl FnMut(&mut State) -> Result<Option<T>, Error>,
+    ) -> Result<Option<T>, Error> {
+        self.until_event(Interest::Progress, timeout, check).await
+    }
+
+    /// Like `until`, for a condition that only one kind of event changes.
+    pub(crate) async fn until_event<T>(
+        &self,
+        interest: Interest,
+        timeout: Duration,
         mut check: impl FnMut(&mut State) -> Result<Option<T>, Error>,
     ) -> Result<Option<T>, Error> {
-        let deadline = Instant::now().checked_add(timeout);
+        let until = (interest, Instant::now().checked_add(timeout));
         let mut waiter = OnDrop(0, |id: &mut u64| self.forget(*id));
-        poll_fn(|context| self.poll((&mut waiter.0, context.waker()), deadline, &mut check)).await
+        poll_fn(|context| self.poll((&mut waiter.0, context.waker()), until, &mut check)).await
+    }
+
+    /// Waits without a timeout for a result that is certain to come.
+    pub(crate) async fn result<T>(
+        &self,
+        interest: Interest,
+        mut take: impl FnMut(&mut State) -> Option<T>,
+    ) -> Result<T, Error> {
+        let found = self.until_event(interest, Duration::MAX, |state| Ok(take(state)));
+        Ok(found.await?.expect("the wait has no timeout"))
     }
 
     /// Like `until`, but a timeout is an error that names its cause.
@@ -149,14 +163,7 @@ impl Link {
 
     /// The reason the client is waiting.
     pub(crate) fn cause(&self) -> Option<String> {
-        let Status {
-            waiting,
-            partitions,
-            ..
-        } = self.status().ok()?;
-        // A partition that already has a position cannot be the one that a caller waits for.
-        let partitions = partitions.into_iter().filter(|it| it.position.is_none());
-        waiting.or_else(|| partitions.filter_map(|it| it.waiting).next())
+        self.with(|state| Ok(state.cause())).ok()?
     }
 
     pub(crate) fn status(&self) -> Result<Status, Error> {
@@ -209,14 +216,22 @@ impl Link {
         async move {
             let pending = pending?;
             let (link, ticket) = &pending.0;
-            let take = |state: &mut State| Ok(state.calls.get_mut(ticket).and_then(Option::take));
-            link.within(Duration::MAX, "complete the call", take)
-                .await?
+            let take = |state: &mut State| state.calls.get_mut(ticket)?.take();
+            link.result(Interest::Call(*ticket), take).await?
         }
     }
 
     /// Shuts down in order, and stops after the timeout in any case.
     pub(crate) async fn close(&self, timeout: Duration) -> Result<(), Error> {
+        let flush = Flush::start(self)?;
+        let drained = flush.drain(timeout, "deliver all records").await;
+        let closed = self.shut_down(drained.clone().unwrap_or_default()).await;
+        let undelivered = flush.report();
+        drained.map_err(|it| it.with_recovery(Recovery::Fatal).unknown_if(true))?;
+        undelivered.and(closed)
+    }
+
+    async fn shut_down(&self, timeout: Duration) -> Result<(), Error> {
         self.broadcast(|state| {
             state.is_closing = true;
             state.client.close();
@@ -233,11 +248,69 @@ impl Link {
             .err()
             .filter(|it| it.kind() == ErrorKind::TimedOut);
         let error = error.map_or_else(Error::closed, |it| it.with_recovery(Recovery::Fatal));
-        let mut state = self.lock()?;
-        let (waiters, undelivered) = (state.stop(&error), state.failures.take());
-        self.release(state, true);
-        waiters.into_iter().for_each(Waker::wake);
-        undelivered.and(closed.map_err(|it| error_after_close(it, &error)))
+        self.with(|state| {
+            state.stop(&error);
+            closed.map_err(|it| error_after_close(it, &error))
+        })
+    }
+}
+
+/// A flush, a commit or a close in progress. It covers the records that were sent before it.
+pub(crate) struct Flush<'a> {
+    link: &'a Link,
+    number: u64,
+    /// The number of the first send that it does not wait for.
+    sends: u64,
+}
+
+impl Flush<'_> {
+    pub(crate) fn start(link: &Link) -> Result<Flush<'_>, Error> {
+        let (number, sends) = link.with(|state| {
+            let sends = state.backlog.next;
+            Ok((state.failures.start_flush(sends), sends))
+        })?;
+        Ok(Flush {
+            link,
+            number,
+            sends,
+        })
+    }
+
+    /// Waits until its sends are accepted or have failed. Returns the rest of the timeout.
+    pub(crate) async fn drain(&self, timeout: Duration, what: &str) -> Result<Duration, Error> {
+        let (link, start) = (self.link, Instant::now());
+        let check = |state: &mut State| Ok(state.backlog.is_drained(self.sends).then_some(()));
+        let drained = link.until_event(Interest::SendsBelow(self.sends), timeout, check);
+        (drained.await?).ok_or_else(|| link.timed_out(what, timeout))?;
+        // Whole milliseconds, so that a later error can name the original timeout.
+        Ok(timeout.saturating_sub(Duration::from_millis(start.elapsed().as_millis() as u64)))
+    }
+
+    /// Waits until all its records have their results.
+    pub(crate) async fn deliver(&self, timeout: Duration) -> Result<(), Error> {
+        let (link, what) = (self.link, "deliver all records");
+        let left = self.drain(timeout, what).await?;
+        let batch = link.with(|state| {
+            let batch = state.client.producer().hurry();
+            state.failures.limit_flush(self.number, batch);
+            Ok(batch)
+        })?;
+        let check = |state: &mut State| Ok(state.client.producer().is_flushed(batch).then_some(()));
+        let flushed = link.until_event(Interest::BatchesBelow(batch), left, check);
+        (flushed.await?).ok_or_else(|| link.timed_out(what, timeout))
+    }
+
+    /// Fails if any of its records has failed.
+    pub(crate) fn report(self) -> Result<(), Error> {
+        self.link.with(|state| state.failures.report(self.number))
+    }
+}
+
+impl Drop for Flush<'_> {
+    fn drop(&mut self) {
+        if !self.link.runtime.is_inherited() {
+            locked(&self.link.shared.0).failures.end_flush(self.number);
+        }
     }
 }
 
@@ -287,7 +360,8 @@ impl Owner {
         let rng = Rng::new(seed);
         let tokens = TokenSupply::start(&config.security, builder.tokens, rng.child(2))?;
         let client = Client::new(role, config.clone(), rng);
-        let shared = Arc::new(Shared(Mutex::new(State::new(client, tokens))));
+        let max_block = Duration::from_millis(config.max_block_ms as u64);
+        let shared = Arc::new(Shared(Mutex::new(State::new(client, tokens, max_block))));
         let log = Arc::new(Mutex::new(builder.log));
         let notes = log.clone();
         let setup = Setup {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use ottla_client_core::{Batch, Error, ErrorKind, Outgoing, Recovery, Role, Status};
+use ottla_client_core::{Batch, Error, ErrorKind, Outgoing, Role, Status};
 
 use crate::builder::Builder;
 use crate::consumer::Consumer;
 use crate::delivery::Delivery;
-use crate::link::Owner;
+use crate::link::{Flush, Owner};
 use crate::message::Message;
 use crate::queued_send::QueuedSend;
 use crate::state::State;
@@ -49,13 +49,16 @@ impl Producer {
 
     /// Hands a record to the producer. This waits only for the topic's metadata and for buffer
     /// space, for up to `max.block.ms`. Await the [`Delivery`] for the acknowledgement.
+    ///
+    /// The record takes its place in its topic's order when the future is first polled. Dropping
+    /// the future recalls the record only if it is still waiting.
     pub async fn send(&self, topic: &str, message: impl Into<Message>) -> Result<Delivery, Error> {
-        let message = message.into();
-        let now_ms = Producer::now_ms();
-        self.accept(topic, |state| {
-            message.with_outgoing(now_ms, |record| self.append(state, topic, record))
-        })
-        .await
+        let (message, now_ms) = (message.into(), Producer::now_ms());
+        if let Some(delivery) = message.with_outgoing(now_ms, |it| self.offer(topic, it))? {
+            return Ok(delivery);
+        }
+        let send = message.with_outgoing(now_ms, |it| self.queue(topic, it, false))?;
+        send.accepted().await
     }
 
     /// Like `send`, for a record that borrows its data.
@@ -64,8 +67,10 @@ impl Producer {
         topic: &str,
         record: &Outgoing<'_>,
     ) -> Result<Delivery, Error> {
-        self.accept(topic, |state| self.append(state, topic, record))
-            .await
+        if let Some(delivery) = self.offer(topic, record)? {
+            return Ok(delivery);
+        }
+        self.queue(topic, record, false)?.accepted().await
     }
 
     /// Copies a record that [`Producer::offer`] did not accept. From now on, a commit, a flush and a
@@ -88,7 +93,8 @@ impl Producer {
         offered.ok_or_else(|| self.full(topic))
     }
 
-    /// Hands a record to the producer, or returns `None` if that would have to wait.
+    /// Hands a record to the producer, or returns `None` if it would have to wait, which
+    /// includes waiting behind an earlier send to its topic.
     #[inline]
     pub fn offer(&self, topic: &str, record: &Outgoing<'_>) -> Result<Option<Delivery>, Error> {
         self.0.with(|state| self.append(state, topic, record))
@@ -99,7 +105,7 @@ impl Producer {
     #[inline]
     pub fn enqueue(&self, topic: &str, record: &Outgoing<'_>) -> Result<bool, Error> {
         self.0
-            .with(|state| Ok(state.client.producer().send(topic, record)?.is_some()))
+            .with(|state| Ok(state.offer(topic, record)?.is_some()))
     }
 
     /// Offers many records under one lock, and appends their deliveries to `deliveries`. It stops at
@@ -140,7 +146,7 @@ impl Producer {
         topic: &str,
         record: &Outgoing<'_>,
     ) -> Result<Option<Delivery>, Error> {
-        let queued = state.client.producer().send(topic, record)?;
+        let queued = state.offer(topic, record)?;
         Ok(queued.map(|it| {
             Delivery::new(
                 Arc::clone(&self.0),
@@ -150,38 +156,15 @@ impl Producer {
         }))
     }
 
-    async fn accept(
-        &self,
-        topic: &str,
-        mut append: impl FnMut(&mut State) -> Result<Option<Delivery>, Error>,
-    ) -> Result<Delivery, Error> {
-        if let Some(delivery) = self.0.with(&mut append)? {
-            return Ok(delivery);
-        }
-        self.0
-            .within(self.max_block(), &format!("send to topic {topic}"), append)
-            .await
-    }
-
     /// Waits until every record sent so far has its result. Fails if any record has failed whose
     /// [`Delivery`] has not reported that, or if the open transaction can no longer commit.
+    /// Concurrent flushes each report the failure.
     pub async fn flush(&self, timeout: Duration) -> Result<(), Error> {
+        let flush = Flush::start(&self.0)?;
         self.end_linger()?;
-        let drained = self.0.drain(timeout, "deliver all records").await;
-        let left = drained.map_err(|it| it.unknown_if(true))?;
-        let batch = self.0.with(|state| Ok(state.client.producer().hurry()))?;
-        let is_flushed =
-            |state: &mut State| Ok(state.client.producer().is_flushed(batch).then_some(()));
-        let flushed = self.0.until(left, is_flushed).await;
-        let timed_out = || self.0.timed_out("deliver all records", timeout);
-        flushed
-            .and_then(|it| it.ok_or_else(timed_out))
-            .map_err(|it| it.unknown_if(true))?;
-        self.0.with(|state| {
-            state.client.producer().check_transaction()?;
-            state.failures.take()?;
-            state.backlog.failure.take().map_or(Ok(()), Err)
-        })
+        (flush.deliver(timeout).await).map_err(|it| it.unknown_if(true))?;
+        (self.0).with(|state| state.client.producer().check_transaction())?;
+        flush.report()
     }
 
     /// Stops `flush` and `close` from reporting delivery failures. This is for a binding that reads
@@ -241,11 +224,6 @@ impl Producer {
     /// Delivers the remaining records, aborts an open transaction and closes the connections. It
     /// returns by the timeout, and reports failures as [`Producer::flush`] does.
     pub async fn close(&self, timeout: Duration) -> Result<(), Error> {
-        let drained = self.0.drain(timeout, "deliver all records").await;
-        let left = drained.clone().unwrap_or_default();
-        let closed = self.0.close(left).await;
-        let rejected = self.0.with(|state| Ok(state.backlog.failure.take()))?;
-        drained.map_err(|it| it.with_recovery(Recovery::Fatal).unknown_if(true))?;
-        closed.and(rejected.map_or(Ok(()), Err))
+        self.0.close(timeout).await
     }
 }

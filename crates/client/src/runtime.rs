@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_client_core::{Error, ErrorKind};
-use ottla_io::Host;
+use ottla_io::{Host, Origin};
 
 const THREAD_NAME: &str = "ottla-client";
 
@@ -18,38 +18,39 @@ struct Threads {
     /// `None` only while it is being dropped.
     host: Option<Host>,
     process: u32,
+    origin: Origin,
     is_forked: AtomicBool,
 }
 
 impl Runtime {
     /// Starts the thread.
     pub fn start() -> Result<Runtime, Error> {
-        let host = Host::start(THREAD_NAME).map_err(|why| {
-            Error::new(
-                ErrorKind::Broken,
-                format!("cannot start the client's thread: {why}"),
-            )
-        })?;
+        let failed = |why| {
+            let why = format!("cannot start the client's thread: {why}");
+            Error::new(ErrorKind::Broken, why)
+        };
         Ok(Runtime(Arc::new(Threads {
-            host: Some(host),
+            origin: Origin::current().map_err(failed)?,
+            host: Some(Host::start(THREAD_NAME).map_err(failed)?),
             process: std::process::id(),
             is_forked: AtomicBool::new(false),
         })))
     }
 
-    /// Call this in the child after `fork`. The child has no background thread, and may have
-    /// inherited held locks. All calls on this runtime's clients then fail instead of hanging.
+    /// Call this in a child that was created without running the handlers of `pthread_atfork`, as
+    /// by a raw `clone`. The runtime detects `fork` by itself.
     pub fn mark_forked(&self) {
         self.0.is_forked.store(true, Ordering::Relaxed);
     }
 
-    /// Whether [`Runtime::mark_forked`] has been called.
+    /// Whether this process is a fork of the one that started the runtime. It has no background
+    /// thread and may have inherited held locks, so all calls on the runtime's clients fail.
     #[inline]
     pub fn is_forked(&self) -> bool {
-        self.0.is_forked.load(Ordering::Relaxed)
+        self.0.origin.is_forked() || self.0.is_forked.load(Ordering::Relaxed)
     }
 
-    /// Whether this process is a fork of the one that started the runtime. Takes a system call.
+    /// Like `is_forked`, for any kind of child. Takes a system call.
     pub(crate) fn is_inherited(&self) -> bool {
         self.0.is_inherited()
     }

@@ -2,20 +2,25 @@
 //! results that it has returned, and the futures that wait for it.
 
 mod backlog;
+mod failures;
+mod waiters;
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use ottla_client_core::{Client, Delivered, Error, ErrorKind, Outcome, Reply, Ticket};
+use ottla_client_core::{Client, Error, ErrorKind, Reply, Ticket};
 use ottla_machine::{Effects, Machine, Now};
 
 use crate::security::TokenSupply;
 use backlog::Backlog;
 pub(crate) use backlog::Waiting;
+pub(crate) use failures::Completion;
+use failures::Failures;
+pub(crate) use waiters::Interest;
+use waiters::Waiters;
 
 /// Locks a mutex that is only held to move values, so that poisoning means nothing.
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -24,72 +29,6 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The result of a commit or an admin call.
 pub(crate) type Output = Result<Arc<dyn Any + Send + Sync>, Error>;
-
-/// The results of one batch, shared by the deliveries of its records.
-#[derive(Debug)]
-pub(crate) struct Completion {
-    pub(crate) batch: u64,
-    pub(crate) results: Mutex<Vec<Delivered>>,
-    /// The number of records whose failure the application has seen.
-    pub(crate) seen_failures: AtomicU32,
-}
-
-impl Completion {
-    /// The number of failed records that the application has not seen, and one of the errors.
-    fn unseen(&self) -> Option<(u64, Error)> {
-        let results = locked(&self.results);
-        let mut failed = results.iter().filter(|it| it.result.is_err());
-        let count: u32 = failed.clone().map(|it| it.records.len() as u32).sum();
-        let count = count.saturating_sub(self.seen_failures.load(Ordering::Relaxed));
-        let error = failed.next()?.result.clone().err()?;
-        (0 < count).then_some((count.into(), error))
-    }
-}
-
-/// The delivery failures that `flush` and `close` have to report.
-#[derive(Default)]
-pub(crate) struct Failures {
-    /// Failed batches whose deliveries the application may still look at.
-    batches: Vec<Arc<Completion>>,
-    /// The length at which `batches` is next pruned.
-    prune_at: usize,
-    /// The number of other failed records, and the first error.
-    unseen: Option<(u64, Error)>,
-}
-
-impl Failures {
-    fn push(&mut self, completion: Arc<Completion>) {
-        self.batches.push(completion);
-        if self.prune_at <= self.batches.len() {
-            self.fold(|it| Arc::strong_count(it) == 1);
-            self.prune_at = 2 * self.batches.len() + 16;
-        }
-    }
-
-    fn fold(&mut self, mut matches: impl FnMut(&Arc<Completion>) -> bool) {
-        for (count, error) in self
-            .batches
-            .extract_if(.., |it| matches(it))
-            .filter_map(|it| it.unseen())
-        {
-            let may_be_written = error.outcome() == Outcome::Unknown;
-            let (earlier, first) = self.unseen.take().unwrap_or((0, error));
-            self.unseen = Some((earlier + count, first.unknown_if(may_be_written)));
-        }
-    }
-
-    /// Reports each failure that the application has not seen, once.
-    pub(crate) fn take(&mut self) -> Result<(), Error> {
-        self.fold(|_| true);
-        match self.unseen.take() {
-            None => Ok(()),
-            Some((1, error)) => Err(error.within("1 record was not delivered")),
-            Some((count, error)) => Err(error.within(&format!(
-                "{count} records were not delivered; the first error"
-            ))),
-        }
-    }
-}
 
 pub(crate) struct State {
     pub(crate) client: Client,
@@ -105,11 +44,11 @@ pub(crate) struct State {
     pub(crate) is_ending: bool,
     /// The calls that a future is waiting for.
     pub(crate) calls: BTreeMap<Ticket, Option<Output>>,
-    /// The futures to wake when anything changes, by their ids.
-    pub(crate) waiters: BTreeMap<u64, Waker>,
-    pub(crate) last_waiter: u64,
-    /// The earliest timeout of a waiting future.
-    pub(crate) alarm: Option<Instant>,
+    pub(crate) waiters: Waiters,
+    /// The earliest timeout of a future or a waiting send that the client's thread knows of.
+    alarm: Option<Instant>,
+    /// Whether the client's thread has to take a turn, because there is an earlier timeout.
+    pub(crate) needs_turn: bool,
     /// Whether the client's thread has been asked for a turn and has not taken it yet.
     pub(crate) is_woken: bool,
     /// Whether a consumer's polls end instead of returning records.
@@ -122,18 +61,18 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(crate) fn new(client: Client, tokens: Option<TokenSupply>) -> State {
+    pub(crate) fn new(client: Client, tokens: Option<TokenSupply>, max_block: Duration) -> State {
         State {
             client,
             tokens,
             completions: BTreeMap::new(),
             failures: Failures::default(),
-            backlog: Backlog::default(),
+            backlog: Backlog::new(max_block),
             skips_failures: false,
             calls: BTreeMap::new(),
-            waiters: BTreeMap::new(),
-            last_waiter: 0,
+            waiters: Waiters::default(),
             alarm: None,
+            needs_turn: false,
             is_woken: false,
             is_stopping: false,
             is_logging: false,
@@ -147,13 +86,12 @@ impl State {
         self.completions.entry(batch).or_insert_with(|| {
             Arc::new(Completion {
                 batch,
-                results: Mutex::default(),
-                seen_failures: AtomicU32::new(0),
+                ..Completion::default()
             })
         })
     }
 
-    /// Stores a result. Returns whether the waiting futures have to be woken.
+    /// Stores a result. Returns whether there is progress.
     pub(crate) fn on_reply(&mut self, reply: Reply) -> bool {
         match reply {
             Reply::Progress => return true,
@@ -162,6 +100,7 @@ impl State {
                 if let Some(slot) = self.calls.get_mut(&ticket) {
                     *slot = Some(output);
                 }
+                self.waiters.wake(Interest::Call(ticket));
             }
             Reply::Delivered(delivered) => {
                 let (batch, is_last) = (delivered.batch, delivered.is_last);
@@ -169,24 +108,58 @@ impl State {
                 if is_last
                     && let Some(completion) = self.completions.remove(&batch)
                     && !self.skips_failures
-                    && completion.unseen().is_some()
                 {
-                    self.failures.push(completion);
+                    self.failures.on_completed(completion);
                 }
+                self.waiters.wake(Interest::Batch(batch));
+                let producer = self.client.producer();
+                let is_met =
+                    |it| matches!(it, Interest::BatchesBelow(end) if producer.is_flushed(end));
+                self.waiters.wake_from(Interest::BatchesBelow(0), is_met);
             }
         }
         false
     }
 
-    /// Fails all pending work, and returns the futures to wake after unlocking.
-    pub(crate) fn stop(&mut self, error: &Error) -> Vec<Waker> {
-        self.is_logging = false;
+    /// Acts on the progress of a turn and on the timeouts. Returns the time of the next timeout.
+    pub(crate) fn after_turn(&mut self, has_progress: bool, now: Instant) -> Option<Instant> {
+        if has_progress || self.alarm.is_some_and(|at| at <= now) {
+            self.advance_backlog(now);
+        }
+        if has_progress || self.is_closing && self.client.closed().is_some() {
+            self.waiters.wake(Interest::Progress);
+        }
+        let deadlines = [self.waiters.expire(now), self.backlog.deadline()];
+        (self.alarm, self.needs_turn) = (deadlines.into_iter().flatten().min(), false);
+        self.alarm
+    }
+
+    /// Makes the client's thread take a turn at this time, at the latest.
+    pub(crate) fn set_alarm(&mut self, deadline: Option<Instant>) {
+        if deadline.is_some_and(|at| self.alarm.is_none_or(|alarm| at < alarm)) {
+            (self.alarm, self.needs_turn) = (deadline, true);
+        }
+    }
+
+    /// The reason the client is waiting.
+    pub(crate) fn cause(&self) -> Option<String> {
+        let status = self.client.status();
+        // A partition that already has a position cannot be the one that a caller waits for.
+        let partitions = status.partitions.into_iter();
+        let mut partitions = partitions.filter(|it| it.position.is_none());
+        (status.waiting).or_else(|| partitions.find_map(|it| it.waiting))
+    }
+
+    /// Fails all pending work, and wakes all futures.
+    pub(crate) fn stop(&mut self, error: &Error) {
+        (self.is_logging, self.needs_turn) = (false, true);
         for reply in self.client.stop(error) {
             self.on_reply(reply);
         }
-        let mut waiters = self.take_waiters();
-        waiters.extend(self.tokens.as_ref().and_then(|it| it.requester.close()));
-        waiters
+        self.advance_backlog(Instant::now());
+        self.waiters.wake_all();
+        let provider = self.tokens.as_ref().and_then(|it| it.requester.close());
+        self.waiters.woken.extend(provider);
     }
 
     /// Runs the state machine's turn. Returns the token provider, if it has to be woken.
@@ -201,10 +174,15 @@ impl State {
             .requester
             .request()
     }
+}
 
-    pub(crate) fn take_waiters(&mut self) -> Vec<Waker> {
-        self.alarm = None;
-        std::mem::take(&mut self.waiters).into_values().collect()
+/// Unlocks the state, and then wakes the futures that its changes concern.
+#[inline]
+pub(crate) fn unlock(mut state: MutexGuard<'_, State>) {
+    if !state.waiters.woken.is_empty() {
+        let woken = std::mem::take(&mut state.waiters.woken);
+        drop(state);
+        woken.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -212,6 +190,13 @@ impl State {
 pub(crate) struct Shared(pub(crate) Mutex<State>);
 
 impl Shared {
+    /// Wakes all futures after a panic, which makes each of them fail.
+    pub(crate) fn wake_all(&self) {
+        let mut state = locked(&self.0);
+        state.waiters.wake_all();
+        unlock(state);
+    }
+
     /// Fails if the state machine has panicked, because its state may be inconsistent.
     #[inline]
     pub(crate) fn lock(&self) -> Result<MutexGuard<'_, State>, Error> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_client_core::{Batch, Error, GroupOffsets, Outcome, Recovery};
 
 use crate::consumer::Consumer;
-use crate::link::Owner;
+use crate::link::{Flush, Owner};
 use crate::state::State;
 
 /// How a commit has ended without an error.
@@ -70,6 +70,9 @@ impl Transaction {
         }
         let begin = |state: &mut State| {
             let has_begun = !state.is_ending && state.client.producer().begin_transaction()?;
+            if has_begun {
+                state.backlog.transaction_start = state.backlog.next;
+            }
             Ok(has_begun.then_some(()))
         };
         producer
@@ -106,11 +109,11 @@ impl Transaction {
 
     async fn try_commit(&self) -> Result<(), Error> {
         let (producer, what) = (&self.producer, "commit the transaction");
-        let timeout = producer.drain(producer.api_timeout(), what).await?;
+        let timeout = (Flush::start(producer)?.drain(producer.api_timeout(), what)).await?;
         let offsets = self.input.offsets()?;
         producer.broadcast(|state| {
             state.is_ending = true;
-            state.discard_waiting();
+            state.end_transaction();
             state.client.producer().commit_transaction(offsets)
         })?;
         let result = |state: &mut State| Ok(state.client.producer().transaction_result());
@@ -141,7 +144,7 @@ impl Transaction {
         self.is_ended = true;
         let is_aborted = self.producer.broadcast(|state| {
             state.is_ending = true;
-            state.discard_waiting();
+            state.end_transaction();
             state.client.producer().abort_transaction()
         }) == Ok(true);
         if !is_aborted {

@@ -2,10 +2,11 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
-use std::task::Poll;
+use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -158,7 +159,32 @@ fn begin<M>(
         remains,
     };
     // The loop yields by itself after each turn.
-    spawn_local(unconstrained(Driver::new(machine, resources)));
+    let driver = Driver::new(machine, resources);
+    spawn_local(unconstrained(async {
+        let task = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        let (waker, mut driver) = (Waker::from(Arc::new(TaskWaker(task))), pin!(driver));
+        poll_fn(|_| driver.as_mut().poll(&mut Context::from_waker(&waker))).await
+    }));
+}
+
+/// Wakes a machine's task, even from an exit handler or a static destructor. Those run after the
+/// caller's thread-local storage is destroyed, and Tokio's `LocalSet` panics without it.
+struct TaskWaker(Waker);
+
+impl Wake for TaskWaker {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        match tokio::runtime::Handle::try_current() {
+            Err(error) if error.is_thread_local_destroyed() => {
+                let task = self.0.clone();
+                thread::spawn(move || task.wake());
+            }
+            _ => self.0.wake_by_ref(),
+        }
+    }
 }
 
 fn run(runtime: Runtime, queue: &LaunchQueue, work: Pool) {

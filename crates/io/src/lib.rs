@@ -27,7 +27,7 @@
 //! - Cleanup: when a machine stops, its descriptors are closed, and its threads exit as soon as
 //!   their last calls return.
 //! - No global state: no process-wide state is changed: no signal disposition, hook, logger,
-//!   environment variable or working directory.
+//!   environment variable or working directory. Only [`Origin`] registers a fork handler.
 #![deny(unsafe_code, unsafe_op_in_unsafe_fn)]
 
 mod arena;
@@ -42,6 +42,7 @@ mod error_log;
 #[cfg(not(simulated_network))]
 mod event_thread;
 mod files;
+mod forks;
 mod handle;
 mod host;
 mod io_threads;
@@ -91,6 +92,7 @@ use simulated::{event_thread, listen, stream, timer};
 
 pub use disk_faults::DiskFaults;
 pub use files::{Files, Finished, NoFiles, Range, Threads};
+pub use forks::Origin;
 pub use handle::{CommandSender, FromMachine, Gone, Handle};
 pub use host::{Host, Setup};
 pub use listen::Listener;

@@ -50,7 +50,7 @@ pub const SETTINGS: &[Setting] = settings! {
     "producer" "batch.size" "262144" "The size of a full batch in uncompressed bytes. A batch that a topic rejects as too large is split."
     "producer" "max.request.size" "1048576" "The size limit of a record and of a request."
     "producer" "max.block.ms" "60000" "How long `send` waits for metadata or buffer space."
-    "producer" "delivery.timeout.ms" "120000" "How long a record may take to be acknowledged, including retries."
+    "producer" "delivery.timeout.ms" "120000" "How long a record may take to be acknowledged, including retries. `0` means the maximum, about 24 days."
     "producer" "retries" "2147483647" "The most retries of a batch. Prefer `delivery.timeout.ms`."
     "producer" "max.in.flight.requests.per.connection" "5" "Produce requests in flight per broker. Values above 5 are treated as 5."
     "producer" "compression.type" "none" "`none`, `gzip`, `snappy`, `lz4` or `zstd`."
@@ -60,8 +60,8 @@ pub const SETTINGS: &[Setting] = settings! {
     "producer" "transaction.timeout.ms" "60000" "The coordinator aborts a transaction that stays open for longer."
     "consumer" "group.id" "" "The consumer group, which shares partitions and stores offsets, or the share group."
     "consumer" "group.instance.id" "" "Makes the member static: it keeps its partitions across a restart."
-    "consumer" "group.protocol" "auto" "`consumer` (KIP-848), `classic`, or `auto`, which prefers `consumer`. With `auto`, each of the next three settings selects `classic`."
-    "consumer" "partition.assignment.strategy" "cooperative-sticky,range" "The assignors to offer in the classic protocol, of `cooperative-sticky`, `range` and `roundrobin`."
+    "consumer" "group.protocol" "auto" "`consumer` (KIP-848), `classic`, or `auto`, which prefers `consumer` unless the group has classic members. With `auto`, each of the next three settings selects `classic`."
+    "consumer" "partition.assignment.strategy" "cooperative-sticky,range" "The assignors to offer in the classic protocol, of `cooperative-sticky`, `range` and `roundrobin`. If it is not set, the one that the group already uses comes first."
     "consumer" "session.timeout.ms" "45000" "A member loses its partitions if no heartbeat succeeds for this long. With `consumer`, the coordinator uses its own timeout: set this to the same value."
     "consumer" "heartbeat.interval.ms" "1000" "The interval between heartbeats, which is also how soon a member notices a rebalance. A shorter interval from the coordinator takes precedence."
     "consumer" "group.remote.assignor" "" "The coordinator's assignor, `uniform` or `range`. With `auto`, it selects `consumer`."
@@ -169,6 +169,38 @@ const ALIASES: &[(&str, &str)] = &[
     ("ssl.password", "ssl.key.password"),
 ];
 
+/// What to do instead, by the start of the name of another client's setting.
+const ADVICE: &[(&str, &str)] = &[
+    ("sasl.kerberos.", "Kerberos is not supported"),
+    (
+        "sasl.oauthbearer.config",
+        "pass its values to a token provider, or set sasl.oauthbearer.token.endpoint.url",
+    ),
+    (
+        "enable.auto.offset.store",
+        "there are no stored offsets: set enable.auto.commit=false, and commit the offsets of \
+         processed records",
+    ),
+    (
+        "socket.keepalive.enable",
+        "remove it: the client replaces a connection that is silent for request.timeout.ms",
+    ),
+    (
+        "connections.max.idle.ms",
+        "remove it: the client reconnects when it needs a connection that has been closed",
+    ),
+    (
+        "reconnect.backoff.",
+        "set retry.backoff.ms and retry.backoff.max.ms, which also apply to connections",
+    ),
+    ("socket.timeout.ms", "set request.timeout.ms"),
+    ("queue.buffering.max.", "set buffer.memory, in bytes"),
+    ("queued.m", "set buffer.memory, in bytes"),
+    ("batch.num.messages", "set batch.size, in bytes"),
+    ("topic.metadata.refresh.", "set metadata.max.age.ms"),
+    ("api.version", "remove it: the client negotiates versions"),
+];
+
 /// Looks up a setting by its name or alias, in which `_` may stand for `.`.
 pub(super) fn find(given: &str) -> Result<&'static Setting, Error> {
     let dotted = given.replace('_', ".");
@@ -182,9 +214,10 @@ pub(super) fn find(given: &str) -> Result<&'static Setting, Error> {
     let distances = SETTINGS
         .iter()
         .map(|it| (strsim::levenshtein(it.name, &start), it.name));
-    let advice = match distances.min() {
-        _ if name.starts_with("sasl.kerberos.") => "Kerberos is not supported".to_owned(),
-        Some((..=3, closest)) => format!("did you mean {closest}?"),
+    let advice = ADVICE.iter().find(|it| name.starts_with(it.0));
+    let advice = match (advice, distances.min()) {
+        (Some((_, advice)), _) => (*advice).to_owned(),
+        (_, Some((..=3, closest))) => format!("did you mean {closest}?"),
         _ => "docs/client/settings.md lists all settings".to_owned(),
     };
     Err(Error::invalid(format!(

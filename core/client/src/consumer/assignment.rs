@@ -242,7 +242,9 @@ impl Assignment {
 
     /// Queues an error behind the partition's prefetched records.
     pub(super) fn report(&mut self, slot: usize, error: Error) {
-        self.partitions[slot].has_error = true;
+        let partition = &mut self.partitions[slot];
+        partition.has_error = true;
+        let error = error.with_partition(partition.id.topic.clone(), partition.id.partition);
         self.ready.push_back((slot, Err(error)));
     }
 

@@ -230,7 +230,7 @@ impl Classic {
             }
             return;
         }
-        if !cx.is_due(self.group.backoff.until) {
+        if !cx.is_due(self.group.backoff.until) || !self.group.may_join(cx, node) {
             return;
         }
         let owned = assignment.partitions.iter().map(|(_, it)| it.id.clone());
@@ -242,11 +242,9 @@ impl Classic {
             generation: self.generation,
             synced_generation: self.synced_generation.min(self.generation),
         };
-        self.send(
-            cx,
-            node,
-            requests::join(cx.config, &self.group.name, &member),
-        );
+        let offered = self.group.strategies(&cx.config.consumer.strategies);
+        let call = requests::join(cx.config, &self.group.name, &member, &offered);
+        self.send(cx, node, call);
         (self.state, self.needs_join, self.follow_up_at) = (State::Joining, false, None);
         self.heartbeat
             .iter_mut()
@@ -313,8 +311,9 @@ impl Classic {
         Error::check(joined.error_code, advice, || {
             format!("cannot join group {}", quoted(&self.group.name))
         })?;
-        let mut offered = cx.config.consumer.strategies.iter();
-        let strategy = offered.find(|it| Some(it.name()) == joined.protocol_name.as_deref());
+        let offered = self.group.strategies(&cx.config.consumer.strategies);
+        let strategy =
+            (offered.iter()).find(|it| Some(it.name()) == joined.protocol_name.as_deref());
         let strategy = *strategy.ok_or_else(|| body.malformed("the protocol was not offered"))?;
         // A group of the consumer protocol has no leader. Its coordinator skips epochs, but never
         // moves a partition that the member still claims.

@@ -29,7 +29,7 @@ fn rebalance_timeout_ms(config: &Config) -> i64 {
     config.consumer.max_poll_interval_ms + config.request_timeout_ms
 }
 
-pub(super) fn join(config: &Config, group: &str, member: &Member) -> Call {
+pub(super) fn join(config: &Config, group: &str, member: &Member, offered: &[Strategy]) -> Call {
     let consumer = &config.consumer;
     let protocol = |strategy: &Strategy| {
         let is_cooperative = *strategy == Strategy::CooperativeSticky;
@@ -45,7 +45,7 @@ pub(super) fn join(config: &Config, group: &str, member: &Member) -> Call {
         member_id: owned(&member.id),
         group_instance_id: member.instance_id.as_deref().map(owned),
         protocol_type: PROTOCOL_TYPE.into(),
-        protocols: consumer.strategies.iter().map(protocol).collect(),
+        protocols: offered.iter().map(protocol).collect(),
         reason: None,
     };
     Call::new(request, rebalance_timeout_ms(config))

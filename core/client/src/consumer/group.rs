@@ -1,8 +1,8 @@
 //! A consumer's membership in its group, in either protocol. It runs independently of the
 //! application, so a slow application delays only the partitions whose records it holds.
 //!
-//! With `group.protocol=auto`, the member starts with the consumer protocol, and changes to the
-//! classic one for good if the coordinator rejects it.
+//! With `group.protocol=auto`, the member starts with the consumer protocol. It changes to the
+//! classic one for good if the group has classic members, or if the coordinator rejects it.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -13,10 +13,12 @@ use super::assignment::Assignment;
 use super::classic::Classic;
 use super::membership::{Membership, Subscription};
 use super::modern::Modern;
+use super::survey::{self, Finding, Survey};
 use crate::cluster::{Cluster, Response};
-use crate::config::Protocol;
+use crate::config::{ConsumerConfig, Protocol};
 use crate::context::Context;
 use crate::error::Error;
+use crate::limits::FOLLOW_UP_HEARTBEAT_MS;
 use crate::offsets::{GroupOffsets, Offset, TopicPartition};
 
 #[derive(Debug)]
@@ -46,9 +48,12 @@ impl DerefMut for Group {
 }
 
 impl Group {
-    pub(super) fn new(name: Arc<str>, protocol: Protocol, rng: Rng) -> Group {
-        let group = Membership::new(name);
-        match protocol {
+    pub(super) fn new(name: Arc<str>, config: &ConsumerConfig, rng: Rng) -> Group {
+        let mut group = Membership::new(name);
+        if config.follows_group {
+            group.survey = Survey::Due;
+        }
+        match config.protocol {
             Protocol::Classic => Group::Classic(Box::new(Classic::new(group))),
             _ => Group::Modern(Box::new(Modern::new(group, rng))),
         }
@@ -184,18 +189,60 @@ impl Group {
         assignment: &mut Assignment,
         response: &Response,
     ) {
+        if self.survey == Survey::InFlight(response.id) {
+            return self.on_survey(cx, assignment, response);
+        }
         let modern = match self {
             Group::Classic(it) => return it.on_response(cx, assignment, response),
             Group::Modern(it) => it,
         };
         modern.on_response(cx, assignment, response);
         if let Some(why) = modern.fallback.take() {
-            let mut group = modern.group.clone();
-            let name = quoted(&group.name);
-            cx.info(format!("using the classic protocol in group {name}: {why}"));
-            group.backoff.reset();
-            group.is_leaving = false;
-            *self = Group::Classic(Box::new(Classic::new(group)));
+            self.fall_back(cx, why.message());
         }
+    }
+
+    fn on_survey(
+        &mut self,
+        cx: &mut Context<'_>,
+        assignment: &mut Assignment,
+        response: &Response,
+    ) {
+        let is_modern = matches!(self, Group::Modern(_));
+        // The rebalance may be waiting for a static member to return.
+        let may_wait = is_modern && cx.config.consumer.instance_id.is_none();
+        self.survey = Survey::Due;
+        match survey::finding(&self.name, response) {
+            _ if self.pattern().is_some() => {}
+            Err(error) if error.is_retriable() => return self.back_off(cx, response.node, &error),
+            Ok(Finding::Rebalancing) if may_wait => {
+                self.backoff.reset();
+                self.backoff.until = cx.now.after_ms(FOLLOW_UP_HEARTBEAT_MS);
+                return;
+            }
+            Ok(Finding::Unsupported(error)) => {
+                return self.report(cx, &mut assignment.error, error);
+            }
+            Ok(finding @ (Finding::Rebalancing | Finding::Classic(_))) => {
+                if let Finding::Classic(strategy) = finding {
+                    self.assignor = Some(strategy);
+                }
+                if is_modern {
+                    self.fall_back(cx, "its members use it");
+                }
+            }
+            // Joining reports an error that concerns more than the description.
+            Ok(Finding::Free) | Err(_) => {}
+        }
+        self.survey = Survey::Done;
+    }
+
+    fn fall_back(&mut self, cx: &mut Context<'_>, why: &str) {
+        let mut group = Membership::clone(self);
+        let name = quoted(&group.name);
+        cx.info(format!("using the classic protocol in group {name}: {why}"));
+        group.backoff.reset();
+        group.is_leaving = false;
+        *self = Group::Classic(Box::new(Classic::new(group)));
     }
 }

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use ottla_machine::quoted;
 
 use super::assignment::Assignment;
+use super::survey::Survey;
 use crate::backoff::Backoff;
 use crate::cluster::{Cluster, Key};
+use crate::config::Strategy;
 use crate::context::Context;
 use crate::error::Error;
 use crate::limits::ERROR_BACKOFF_MS;
@@ -61,6 +63,9 @@ pub(super) struct Membership {
     pub(super) is_leaving: bool,
     pub(super) fatal: Option<Error>,
     pub(super) backoff: Backoff,
+    pub(super) survey: Survey,
+    /// The assignor that the survey has found in use.
+    pub(super) assignor: Option<Strategy>,
 }
 
 impl Membership {
@@ -73,7 +78,27 @@ impl Membership {
             is_leaving: false,
             fatal: None,
             backoff: Backoff::default(),
+            survey: Survey::Done,
+            assignor: None,
         }
+    }
+
+    /// Whether the member knows enough about the group to join it. If not, it asks `node`.
+    pub(super) fn may_join(&mut self, cx: &mut Context<'_>, node: i32) -> bool {
+        if self.pattern().is_some() {
+            // A pattern leaves no choice of the protocol.
+            self.survey = Survey::Done;
+        }
+        if self.survey == Survey::Due && cx.is_due(self.backoff.until) {
+            self.survey = Survey::send(cx, node, &self.name);
+        }
+        self.survey == Survey::Done
+    }
+
+    /// The assignors to offer in the classic protocol. The first is the member's vote.
+    pub(super) fn strategies(&self, configured: &[Strategy]) -> Vec<Strategy> {
+        let others = configured.iter().filter(|it| Some(**it) != self.assignor);
+        self.assignor.into_iter().chain(others.copied()).collect()
     }
 
     pub(super) fn is_subscribed(&self) -> bool {

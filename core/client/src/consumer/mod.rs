@@ -18,8 +18,10 @@ mod indexer;
 mod membership;
 mod modern;
 mod positions;
+mod rebalances;
 mod records;
 mod share;
+mod survey;
 mod topic_errors;
 mod turn;
 
@@ -74,6 +76,12 @@ pub struct Consumer {
     waiting_since: Option<Time>,
     /// Whether the application is handling a [`Rebalance`].
     holds_event: bool,
+    /// Whether the first of the assignment's events is one that the application has had before.
+    repeats_event: bool,
+    /// The events that the application has yet to take before `close`, once it has asked for them.
+    last_events: Option<VecDeque<Rebalance>>,
+    /// Whether the application has taken one of those and not finished it.
+    withholds_commits: bool,
     /// Whether a turn is waiting for the application's next poll.
     awaits_poll: bool,
     topic_errors: TopicErrors,
@@ -94,7 +102,7 @@ impl Consumer {
             positions: Positions::default(),
             fetcher: Fetcher::default(),
             committer: Committer::default(),
-            group: (consumer.group.clone()).map(|name| Group::new(name, consumer.protocol, rng)),
+            group: (consumer.group.clone()).map(|name| Group::new(name, consumer, rng)),
             instance_id: consumer.instance_id.clone(),
             auto_commit: consumer.auto_commit && consumer.group.is_some(),
             commit_at: None,
@@ -102,6 +110,9 @@ impl Consumer {
             has_polled: false,
             waiting_since: None,
             holds_event: false,
+            repeats_event: false,
+            last_events: None,
+            withholds_commits: false,
             awaits_poll: false,
             topic_errors: TopicErrors::default(),
             resume_bytes: config.buffer_memory / 2,
@@ -235,15 +246,22 @@ impl Consumer {
         Ok(())
     }
 
-    /// Stops or resumes returning the records of partitions.
+    /// Stops or resumes returning the records of partitions. A group member skips the partitions of
+    /// its topics that it does not own, because a rebalance can take them away at any time.
     pub fn set_paused(
         &mut self,
         partitions: &[TopicPartition],
         is_paused: bool,
     ) -> Result<(), Error> {
         self.begin_change()?;
+        let subscription = self.group.as_ref().and_then(|it| it.subscription.as_ref());
+        let has_moved = |id: &TopicPartition| {
+            self.assignment.get(id).is_none()
+                && subscription.is_some_and(|it| it.may_include(&id.topic))
+        };
         let leases = partitions
             .iter()
+            .filter(|id| !has_moved(id))
             .map(|id| self.owned(id).map(|it| it.lease));
         let leases: BTreeSet<u64> = leases.collect::<Result<_, _>>()?;
         let changes = |it: &Partition| leases.contains(&it.lease) && it.is_paused != is_paused;
@@ -290,12 +308,7 @@ impl Consumer {
         self.check_open()?;
         self.finish();
         self.has_polled = true;
-        if let Some(event) = self
-            .assignment
-            .events
-            .as_mut()
-            .and_then(VecDeque::pop_front)
-        {
+        if let Some(event) = self.next_event() {
             self.holds_event = true;
             return Ok(Some(Polled::Rebalance(event)));
         }
@@ -484,8 +497,9 @@ impl Consumer {
 
     /// Queues an automatic commit of finished records. Returns the number of the last commit.
     fn commit_finished(&mut self, matches: impl Fn(&Partition) -> bool) -> u64 {
+        let commits = self.auto_commit && !self.withholds_commits;
         let partitions = self.assignment.partitions.iter().map(|(_, it)| it);
-        let partitions = partitions.filter(|it| self.auto_commit && matches(it));
+        let partitions = partitions.filter(|it| commits && matches(it));
         let offsets: Vec<_> = partitions
             .filter_map(|it| Some((it.id.clone(), it.lease, it.uncommitted()?)))
             .collect();

@@ -33,6 +33,7 @@ use super::heartbeats::{
     Confirmation, FENCED, Heartbeats, LEAVE_EPOCH, Partitions, by_topic_id, partitions,
 };
 use super::membership::Membership;
+use super::survey::Survey;
 use crate::cluster::{Call, Lane, Request, Response, owned};
 use crate::config::{ConsumerConfig, Protocol};
 use crate::context::Context;
@@ -153,6 +154,10 @@ impl Modern {
         self.heartbeats.reset();
         self.on_outdated();
         self.lookup = None;
+        if cx.config.consumer.follows_group {
+            // Without this member, the group may become a classic one.
+            self.group.survey = Survey::Due;
+        }
         // The commits of the lost partitions have to fail now.
         cx.request_turn();
     }
@@ -176,6 +181,9 @@ impl Modern {
             Ok(None) => return,
             Err(error) => return self.on_error(cx, assignment, -1, error),
         };
+        if !self.group.may_join(cx, node) {
+            return;
+        }
         self.look_up(cx, node);
         let limit_ms = match self.is_awaited {
             true => config.heartbeat_interval_ms.min(FOLLOW_UP_HEARTBEAT_MS),

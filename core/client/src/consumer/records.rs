@@ -5,9 +5,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_record::{RecordHeader, RecordsIter};
+use ottla_record::{Builder, BuilderSettings, HEADER_LEN, RecordHeader, RecordsIter};
 
 use crate::offsets::{Offset, TopicPartition};
+use crate::producer::Outgoing;
 
 /// The place of a key or value in [`Chunk::data`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,6 +145,44 @@ pub struct ConsumerRecord {
 }
 
 impl ConsumerRecord {
+    /// Copies a record's fields into a buffer of its own, as for one that was sent to another
+    /// process. `fields.partition` is ignored.
+    pub fn new(
+        partition: TopicPartition,
+        offset: i64,
+        delivery_count: i16,
+        fields: &Outgoing<'_>,
+    ) -> ConsumerRecord {
+        // The data is an encoded record with only the headers, and then the key and the value.
+        let mut builder = Builder::new(BuilderSettings::default());
+        builder.append(0, None, None, fields.headers);
+        let mut data = builder.finish()[HEADER_LEN..].to_vec();
+        let [key, value] = [fields.key, fields.value].map(|bytes| {
+            let start = data.len() as u32;
+            data.extend_from_slice(bytes.unwrap_or_default());
+            let len = bytes.map_or(-1, |it| it.len() as i32);
+            Span { start, len }
+        });
+        let entry = Entry {
+            offset,
+            timestamp: fields.timestamp,
+            key,
+            value,
+            header_count: fields.headers.len() as u32,
+            leader_epoch: -1,
+            delivery_count,
+            start: 0,
+        };
+        let chunk = Arc::new(Chunk {
+            partition,
+            data: data.into(),
+            entries: vec![entry],
+            next: offset.saturating_add(1).into(),
+            stamps: Stamps::default(),
+        });
+        ConsumerRecord { chunk, index: 0 }
+    }
+
     /// The topic and partition.
     #[inline]
     pub fn topic_partition(&self) -> &TopicPartition {

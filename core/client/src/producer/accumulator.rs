@@ -17,7 +17,7 @@ use super::queue::{Ended, Queue};
 use crate::config::Config;
 use crate::context::{Context, Outputs};
 use crate::error::{Error, Recovery};
-use crate::limits::{CONFIRMED_MS, STICKY_BYTES};
+use crate::limits::{CONFIRMED_MS, MAX_IDLE_TOPICS, STICKY_BYTES};
 use crate::offsets::{TopicPartition, check_topic};
 use crate::reply::{Delivered, Reply};
 
@@ -76,6 +76,7 @@ pub(super) struct Accumulator {
     batch_size: usize,
     max_record: usize,
     budget: usize,
+    creates_topics: bool,
     rng: Rng,
 }
 
@@ -106,11 +107,20 @@ impl Accumulator {
             batch_size: producer.batch_size.min(max_record),
             max_record,
             budget: config.buffer_memory,
+            creates_topics: config.auto_create_topics,
             rng,
         }
     }
 
-    /// Appends a record, or returns `None` if it has to wait for metadata or buffer space.
+    #[inline]
+    pub(super) fn check(&self, topic: &str, record: &Outgoing<'_>) -> Result<(), Error> {
+        match self.max_record < record.max_size() + HEADER_LEN || record.timestamp < 0 {
+            true => Err(self.rejected(topic, record)),
+            false => Ok(()),
+        }
+    }
+
+    /// Appends a checked record, or returns `None` if it has to wait for metadata or buffer space.
     #[inline]
     pub(super) fn append(
         &mut self,
@@ -118,9 +128,6 @@ impl Accumulator {
         record: &Outgoing<'_>,
     ) -> Result<Option<Queued>, Error> {
         let size = record.max_size();
-        if self.max_record < size + HEADER_LEN || record.timestamp < 0 {
-            return Err(self.rejected(name, record));
-        }
         if self.budget < self.used_bytes + size + HEADER_LEN {
             self.wants_turn |= !self.is_full;
             self.is_full = true;
@@ -302,17 +309,19 @@ impl Accumulator {
             .map(|name| &**name)
     }
 
-    /// Whether a topic has been used since the last call. If not, its metadata is forgotten.
+    /// Whether to keep a topic's metadata. Without it, the next record has to wait.
     pub(super) fn retains(&mut self, name: &str) -> bool {
+        // Refreshing an idle topic must not create it again after it has been deleted.
+        let keeps_idle = self.topics.len() <= MAX_IDLE_TOPICS && !self.creates_topics;
         let Some(topic) = self.topics.get_mut(name) else {
             return false;
         };
         let is_active = topic.slots.iter().any(|slot| self.active.contains(slot));
         let is_used = std::mem::take(&mut topic.is_used) || is_active || topic.wanted.is_some();
-        if !is_used {
+        if !is_used && !keeps_idle {
             topic.count = 0;
         }
-        is_used
+        is_used || 0 < topic.count
     }
 }
 

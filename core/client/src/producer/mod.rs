@@ -58,13 +58,20 @@ impl Producer {
     /// Accepts a record, or returns `None` if it has to wait for metadata or buffer space.
     #[inline]
     pub fn send(&mut self, topic: &str, record: &Outgoing<'_>) -> Result<Option<Queued>, Error> {
+        self.check(topic, record)?;
+        let queued = self.records.append(topic, record);
+        self.wants_turn |= self.records.wants_turn;
+        queued
+    }
+
+    /// Fails if `send` would reject the record, whatever the metadata and the buffer's state.
+    #[inline]
+    pub fn check(&self, topic: &str, record: &Outgoing<'_>) -> Result<(), Error> {
         self.check_open()?;
         if let Session::Transactional(transactions) = &self.session {
             transactions.check_open()?;
         }
-        let queued = self.records.append(topic, record);
-        self.wants_turn |= self.records.wants_turn;
-        queued
+        self.records.check(topic, record)
     }
 
     /// Stops lingering, because the application is waiting. Returns the number of the next batch,

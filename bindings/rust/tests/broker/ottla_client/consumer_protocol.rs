@@ -94,7 +94,7 @@ fn only_auto_falls_back_when_the_feature_is_off() -> Outcome {
 }
 
 #[test]
-fn auto_joins_a_classic_group_that_cannot_be_converted() -> Outcome {
+fn auto_joins_a_classic_group_as_a_classic_member() -> Outcome {
     let broker = start(2)?;
     let classic = super::member(&broker, "t").build()?;
     classic.ready(TIMEOUT).wait()?;
@@ -254,5 +254,56 @@ fn transaction_commits_offsets_with_the_member_epoch() -> Outcome {
         assert_eq!(transaction.commit().wait()?, expected);
     }
     assert_eq!(offsets(&broker), [1]);
+    Ok(())
+}
+
+#[test]
+fn new_members_do_not_outvote_the_assignor_of_a_classic_group() -> Outcome {
+    let broker = start(3)?;
+    let first = super::member(&broker, "t");
+    // The default of Kafka's Java client.
+    let first = first.set("partition.assignment.strategy", "range,cooperative-sticky");
+    let mut members = vec![first.build()?];
+    for builder in [super::member(&broker, "t"), auto(&broker)] {
+        broker.wait_for_assignment("g", members.len(), TIMEOUT)?;
+        members.push(builder.build()?);
+    }
+    broker.wait_for_assignment("g", members.len(), TIMEOUT)?;
+    let describe = DescribeGroup { group: "g".into() };
+    assert_eq!(admin(&broker).run(describe).wait()?.protocol, "range");
+    Ok(())
+}
+
+#[test]
+fn pause_and_resume_skip_partitions_that_have_moved() -> Outcome {
+    let broker = start(2)?;
+    let all = [0, 1].map(|index| TopicPartition::new("t", index));
+    let first = member(&broker).build()?;
+    first.ready(TIMEOUT).wait()?;
+    first.pause(&all)?;
+    let second = member(&broker).build()?;
+    until("the handover", || second.assignment().unwrap().len() == 1);
+    (0..2).for_each(|partition| fill(&broker, partition, &numbers(1)));
+    first.pause(&all)?;
+    first.resume(&all)?;
+    assert_eq!(read(&first, 1), ["0"]);
+    assert!(first.resume(&[TopicPartition::new("other", 0)]).is_err());
+    Ok(())
+}
+
+#[test]
+fn failed_assignment_is_not_repeated_for_lost_partitions() -> Outcome {
+    let broker = start(1)?;
+    let builder = member(&broker).set("max.poll.interval.ms", 1_000);
+    let consumer = builder.listen_for_rebalances().build()?;
+    let all = vec![TopicPartition::new("t", 0)];
+    consumer.fail_rebalance(event(&consumer))?;
+    until("the member to leave", || {
+        consumer.assignment().unwrap().is_empty()
+    });
+    assert_eq!(event(&consumer), Rebalance::Lost(all.clone()));
+    assert_eq!(event(&consumer), Rebalance::Assigned(all.clone()));
+    let last = || consumer.rebalance_before_close();
+    assert_eq!([last()?, last()?], [Some(Rebalance::Revoked(all)), None]);
     Ok(())
 }

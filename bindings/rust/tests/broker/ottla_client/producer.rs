@@ -1,5 +1,9 @@
 //! The producer under faults.
 
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use ottla::client::admin::{CreateTopic, DeleteTopic};
@@ -182,4 +186,75 @@ fn threads_share_a_producer_and_keep_their_own_order() -> Outcome {
     values.dedup();
     assert_eq!(values.len(), 3_000);
     Ok(())
+}
+
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::SeqCst);
+    }
+}
+
+#[test]
+fn acknowledgement_does_not_wake_the_futures_of_other_records() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).topic("stuck", 1).start()?;
+    let stuck = Requests::all().topic("stuck");
+    broker.refuse("Produce", "NOT_ENOUGH_REPLICAS", stuck)?;
+    let builder = producer(&broker).set("topic.metadata.propagation.max.ms", 600_000);
+    // A retry must not share a request with the healthy topic.
+    let builder = builder.set("retry.backoff.ms", 600_000);
+    let producer = builder.set("retry.backoff.max.ms", 600_000).build()?;
+    producer.send("t", "first").wait()?.wait()?;
+    let woken = Arc::new(Woken::default());
+    let waker = Waker::from(woken.clone());
+    let context = &mut Context::from_waker(&waker);
+    let delivery = pin!(producer.send("stuck", "v").wait()?);
+    let (flush, send) = (
+        pin!(producer.flush(TIMEOUT)),
+        pin!(producer.send("no", "v")),
+    );
+    assert!(delivery.poll(context).is_pending());
+    assert!(flush.poll(context).is_pending() && send.poll(context).is_pending());
+    until("the rejection", || {
+        let waiting = producer.status().unwrap().partitions[0].waiting.clone();
+        waiting.unwrap().contains("NOT_ENOUGH_REPLICAS")
+    });
+    send_all(&producer, "t", &numbers(3))?;
+    assert!(!woken.0.load(Ordering::SeqCst));
+    assert!(producer.close(Duration::ZERO).wait().is_err());
+    assert!(woken.0.load(Ordering::SeqCst));
+    Ok(())
+}
+
+#[test]
+fn commit_waits_for_a_waiting_send_and_fails_with_it() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    let builder = producer(&broker).set("topic.metadata.propagation.max.ms", 0);
+    let producer = builder.set("transactional.id", "x").build()?;
+    for (topic, commits) in [("missing", false), ("t", true)] {
+        let transaction = producer.begin().wait()?;
+        broker.pause()?;
+        let mut send = pin!(producer.send(topic, "v"));
+        assert!(Blocking::wait_for(send.as_mut(), Duration::ZERO).is_pending());
+        broker.resume()?;
+        assert_eq!(transaction.commit().wait().is_ok(), commits);
+        assert_eq!(send.wait().is_ok(), commits);
+    }
+    assert_eq!(stored(&broker, "t"), ["v"]);
+    Ok(())
+}
+
+#[test]
+fn failures_of_an_application_that_never_flushes_are_all_counted() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    broker.refuse("Produce", "INVALID_RECORD", Requests::all())?;
+    let producer = producer(&broker).build()?;
+    for _ in 0..40 {
+        producer.send("t", "v").wait()?.done(TIMEOUT).wait()?;
+    }
+    let error = producer.flush(TIMEOUT).wait().unwrap_err();
+    assert!(error.message().starts_with("40 records"), "{error}");
+    Ok(producer.close(TIMEOUT).wait()?)
 }

@@ -37,3 +37,11 @@ fn client_logs_in_with_a_password_or_a_token_provider() -> Outcome {
     assert!(error.message().contains("the provider panicked"), "{error}");
     Ok(())
 }
+
+#[test]
+fn token_expiry_in_the_wrong_unit_is_corrected() {
+    let expiry = |ms| ottla::client::Token::new("t").expires_at_ms(ms).expiry_ms();
+    let (soon, year_9999) = (1_800_000_000_000, 253_402_300_799_999);
+    assert_eq!([expiry(soon), expiry(soon * 1000)], [Some(soon); 2]);
+    assert_eq!(expiry(year_9999), Some(year_9999));
+}
