@@ -71,6 +71,8 @@ __all__ = [
     "read_topic",
 ]
 
+KafkaError.partition = None
+
 if TYPE_CHECKING:
     from ottla import aio as aio
 else:

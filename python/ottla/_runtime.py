@@ -1,14 +1,16 @@
 """What all clients of a process share: the native threads, the log, and the cleanup at exit."""
 
+import functools
 import os
 import sys
 import threading
 import time
-import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ottla import _ottla
+from ottla._exit import Finalizer
+from ottla._threads import start_daemon
 from ottla.values import PartitionStatus, Position, Status
 
 if TYPE_CHECKING:
@@ -23,9 +25,36 @@ HURRIED_CLOSE_SECONDS = 5.0
 TOKEN_EXIT_SECONDS = 1.0
 """How long the exit waits for token providers that are still running."""
 
-lock = threading.RLock()
-_runtime: _ottla.Runtime | None = None
-_daemons: "weakref.WeakSet[threading.Thread]" = weakref.WeakSet()
+
+class _Process:
+    """The state that a forked child must not inherit, because it has none of the parent's threads and they may have held locks."""
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()
+        self.runtime: _ottla.Runtime | None = None
+        self.token_threads: dict[object, Callable[[float], object]] = {}
+        """The functions that wait for the end of the running token threads."""
+
+
+# A fork hook would not do: uWSGI forks in C, and runs none.
+_processes: dict[int, _Process] = {}
+
+
+def _process() -> _Process:
+    return _processes.get(os.getpid()) or _processes.setdefault(os.getpid(), _Process())
+
+
+class _Lock:
+    """The reentrant lock of the current process."""
+
+    def __enter__(self) -> None:
+        _process().lock.acquire()
+
+    def __exit__(self, *_: object) -> None:
+        _process().lock.release()
+
+
+lock = _Lock()
 
 
 def logger() -> "Logger":
@@ -37,23 +66,31 @@ def logger() -> "Logger":
 
 def current() -> _ottla.Runtime:
     """Returns the runtime of this process. The first call starts it."""
-    global _runtime
-    with lock:
-        if _runtime is None:
+    state = _process()
+    with state.lock:
+        if state.runtime is None:
             runtime = _ottla.Runtime(Position)
-            thread = threading.Thread(target=_forward_log, args=(runtime, logger().log), name="ottla-client-log", daemon=True)
-            thread.start()
+            join = start_daemon("ottla-client-log", functools.partial(_forward_log, runtime, logger().log))
             # This finalizer is older than those of the clients, so it runs after them at exit.
-            weakref.finalize(sys.modules[__name__], _end_log, runtime, thread)
-            _runtime = runtime
-        return _runtime
+            Finalizer(sys.modules[__name__], functools.partial(_end_log, state, runtime, join))
+            state.runtime = runtime
+            # A later child may get the id of an ancestor that has exited.
+            for ancestor in _processes.keys() - {os.getpid()}:
+                del _processes[ancestor]
+        return state.runtime
 
 
-def start_daemon(thread: threading.Thread) -> None:
+def start_token_thread(serve: Callable[[], None]) -> None:
     """Starts a thread that ends when its client closes. The exit waits briefly for it."""
-    thread.start()
-    with lock:
-        _daemons.add(thread)
+    threads = _process().token_threads
+
+    def run() -> None:
+        try:
+            serve()
+        finally:
+            threads.pop(run, None)
+
+    threads[run] = start_daemon("ottla-token", run)
 
 
 def _forward_log(runtime: _ottla.Runtime, log: Callable[[int, str], None]) -> None:
@@ -63,38 +100,22 @@ def _forward_log(runtime: _ottla.Runtime, log: Callable[[int, str], None]) -> No
             log(level, line)
 
 
-def _end_log(runtime: _ottla.Runtime, thread: threading.Thread) -> None:
+def _end_log(state: _Process, runtime: _ottla.Runtime, join: Callable[[float], object]) -> None:
     """Writes the last lines. A daemon thread that still writes to stderr would abort the interpreter's shutdown."""
-    if runtime is _runtime:
+    if state is _process():
         deadline = time.monotonic() + TOKEN_EXIT_SECONDS
-        with lock:
-            daemons = list(_daemons)
-        for daemon in daemons:
-            daemon.join(max(0, deadline - time.monotonic()))
+        for join_token_thread in list(state.token_threads.values()):
+            join_token_thread(max(0, deadline - time.monotonic()))
         runtime.end_log()
-        thread.join(HURRIED_CLOSE_SECONDS)
-
-
-def _after_fork() -> None:
-    """The child has none of the parent's threads, and they may have held locks."""
-    global lock, _runtime
-    if _runtime is not None:
-        _runtime.mark_forked()
-    lock, _runtime = threading.RLock(), None
-
-
-os.register_at_fork(after_in_child=_after_fork)
+        join(HURRIED_CLOSE_SECONDS)
 
 
 class Lifetime:
-    """Closes a client that is garbage-collected or still open at exit.
-
-    At exit, finalizers run in reverse order, so a client closes before an earlier embedded broker.
-    """
+    """Closes a client that is garbage-collected or still open at exit."""
 
     def __init__(self, client: object, close: _ottla.Call[object]) -> None:
         self._process = os.getpid()
-        self._finalizer = weakref.finalize(client, _finish, close, self._process, type(client).__name__)
+        self._finalizer = Finalizer(client, functools.partial(_finish, close, self._process, type(client).__name__))
 
     @property
     def is_inherited(self) -> bool:
@@ -125,13 +146,13 @@ def transient(kind: str, message: str) -> _ottla.KafkaError:
 
 def flush_at_worker_exit(producer: _ottla.Producer) -> None:
     """A `multiprocessing` worker ends with `os._exit`, which skips `atexit`."""
-    util, process = sys.modules.get("multiprocessing.util"), os.getpid()
+    util, pid = sys.modules.get("multiprocessing.util"), os.getpid()
     if util is None:
         return
 
     def register(producer: _ottla.Producer) -> None:
-        if process == os.getpid():
-            util.Finalize(producer, _finish, (producer._flush(HURRIED_CLOSE_SECONDS), process, type(producer).__name__), exitpriority=0)
+        if pid == os.getpid():
+            util.Finalize(producer, _finish, (producer._flush(HURRIED_CLOSE_SECONDS), pid, type(producer).__name__), exitpriority=0)
 
     if sys.modules["multiprocessing"].parent_process() is not None:
         register(producer)
@@ -140,10 +161,10 @@ def flush_at_worker_exit(producer: _ottla.Producer) -> None:
         util.register_after_fork(producer, register)
 
 
-def _finish(call: _ottla.Call[object], process: int, name: str) -> None:
-    if process == os.getpid():
+def _finish(call: _ottla.Call[object], pid: int, name: str) -> None:
+    if pid == os.getpid():
         try:
-            call.wait()
+            call.block_thread()
         except _ottla.KafkaError as error:
             logger().error("the %s was not closed by the application, and failed to finish: %s", name, error)
 

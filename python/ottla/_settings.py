@@ -1,6 +1,6 @@
 """Collects a client's settings, and runs its token provider on a Python thread."""
 
-import threading
+import functools
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
@@ -56,8 +56,7 @@ class Settings:
             return
         requests = _ottla.TokenRequests()
         yield self.pairs, requests
-        arguments = requests, self._provider, _running_loop() if is_async else None
-        _runtime.start_daemon(threading.Thread(target=_serve, args=arguments, name="ottla-token", daemon=True))
+        _runtime.start_token_thread(functools.partial(_serve, requests, self._provider, _running_loop() if is_async else None))
 
 
 def _text(name: str, value: object) -> str:

@@ -8,6 +8,7 @@ import contextlib
 import functools
 import inspect
 import math
+import sys
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
@@ -16,13 +17,14 @@ from ottla import _arguments as check
 from ottla import _operations, _ottla, _runtime
 from ottla._backlog import Backlog
 from ottla._event_loop import run
+from ottla._loops import AsyncLoop
 from ottla._ottla import Batch, ConsumerRecord, Delivery, KafkaError
 from ottla.admin import BaseAdmin
 from ottla.consumer import BaseConsumer, K, V
 from ottla.producer import BaseProducer, BaseTransaction
 from ottla.schemas import Pending
 from ottla.share_consumer import BaseShareConsumer
-from ottla.values import ArrowTable, Duration, Offsets, TopicPartition
+from ottla.values import ArrowTable, Duration, Headers, Offsets, TopicPartition
 
 __all__ = ["Admin", "Consumer", "Producer", "ShareConsumer", "Transaction"]
 
@@ -31,16 +33,39 @@ T = TypeVar("T")
 Taken = TypeVar("Taken", bound=ConsumerRecord[Any, Any] | Batch[Any, Any])
 
 
+def _coroutine_function(function: T) -> T:
+    """Marks a function that returns a coroutine, so that a mock of it is awaitable."""
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(function)
+    else:
+        vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    return function
+
+
 class Producer(_ottla.AsyncProducer, BaseProducer):
     """See `ottla.Producer`. ``await send(...)`` returns a `Delivery`, and awaiting that returns the record's `Position`."""
 
     _is_async = True
 
-    _queue: tuple[asyncio.AbstractEventLoop, asyncio.Lock] | None = None
-
     @functools.cached_property
     def _backlog(self) -> Backlog:
         return Backlog()
+
+    @_coroutine_function
+    def send(
+        self,
+        topic: str,
+        value: Any,
+        *,
+        key: Any = None,
+        headers: Headers | None = None,
+        timestamp: int | None = None,
+        partition: int | None = None,
+    ) -> Coroutine[Any, Any, Delivery]:
+        """See `ottla.Producer.send`. The call fixes the record's order. Await the `Delivery` too for the acknowledgement."""
+        if self._serializes:
+            return self._serialize_and_send(topic, value, key, headers, timestamp, partition)
+        return self._send_serialized(topic, value, key, headers, timestamp, partition)
 
     async def send_arrow(
         self,
@@ -56,7 +81,7 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
         """See `ottla.Producer.send_arrow`."""
         topic, total = check.string("topic", topic), 0
         rows = self._rows(table, value=value, key=key, headers=headers, timestamp=timestamp, partition=partition)
-        await self._backlog.wait(math.inf)
+        await self._backlog.wait(math.inf, topic)
         while count := await run(self._send_rows(topic, rows)):
             total += count
             await asyncio.sleep(0)
@@ -64,8 +89,9 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
 
     async def flush(self, timeout: Duration | None = None) -> None:
         """See `ottla.Producer.flush`."""
-        seconds = await self._backlog.wait(check.optional_timeout(timeout))
-        await run(self._flush(seconds))
+        seconds = check.optional_timeout(timeout)
+        with self._backlog.reporting(seconds):
+            await run(self._flush(await self._backlog.wait(seconds)))
 
     def transaction(self, batch: Batch[Any, Any] | None = None) -> "Transaction":
         """Returns a transaction for an ``async with`` block. It also commits the offsets of `batch`."""
@@ -75,7 +101,7 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
         """See `ottla.Producer.close`."""
         seconds = check.timeout(timeout)
         if self._lifetime.needs_close:
-            with self._lifetime:
+            with self._lifetime, self._backlog.reporting(seconds):
                 try:
                     seconds = await self._backlog.wait(seconds)
                 except KafkaError:
@@ -92,11 +118,10 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
             await self.close(timeout)
 
     def _serialize_and_send(
-        self, topic: object, value: object, key: object, headers: object, timestamp: object, partition: object
+        self, topic: str, value: object, key: object, headers: object, timestamp: object, partition: object
     ) -> Coroutine[Any, Any, Delivery]:
-        """The native `send` calls this if there is a serializer."""
         key, value = self._start_serializing(check.string("topic", topic), key, value)
-        if not (self._backlog or isinstance(key, Pending) or isinstance(value, Pending)):
+        if not (topic in self._backlog or isinstance(key, Pending) or isinstance(value, Pending)):
             return self._send_serialized(topic, value, key, headers, timestamp, partition)
         # The caller may change its objects once this returns.
         parts = [it if isinstance(it, Pending) else check.data(name, it) for name, it in (("value", value), ("key", key))]
@@ -106,10 +131,10 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
             value, key = [await it.wait_async() if isinstance(it, Pending) else it for it in parts]
             return await self._send_serialized(topic, value, key, pairs, timestamp, partition)
 
-        return self._backlog.add(send)
+        return self._backlog.add(topic, send)
 
     def _try_serialize(self, topic: str, key: object, value: object) -> tuple[object, object]:
-        if self._backlog:
+        if topic in self._backlog:
             raise _runtime.transient("full", f"cannot send to {topic} yet: earlier records are waiting for the Schema Registry")
         return super()._try_serialize(topic, key, value)
 
@@ -117,19 +142,6 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
         """The native `send` continues here to let other tasks run."""
         await asyncio.sleep(0)
         return delivery
-
-    async def _send_queued(self, send: _ottla.Call[Delivery]) -> Delivery:
-        """The native `send` continues here to wait. The lock keeps the order of the calls."""
-        loop = asyncio.get_running_loop()
-        if self._queue is None or self._queue[0] is not loop:
-            self._queue = loop, asyncio.Lock()
-        queue = self._queue[1]
-        try:
-            await asyncio.sleep(0)
-            async with queue:
-                return await run(send)
-        finally:
-            send.cancel()
 
 
 class Transaction(BaseTransaction):
@@ -169,6 +181,7 @@ class Transaction(BaseTransaction):
     def _discard_backlog(self) -> None:
         if self._begun().is_open:
             self._producer._backlog.cancel()
+            self._producer._backlog.forget_failures()
 
     async def __aenter__(self) -> Self:
         return await self.begin()
@@ -194,12 +207,10 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
         """See `ottla.Consumer.poll`."""
         return await self._wait_for(self._batch_taker(max_records), check.optional_timeout(timeout)) or self._concatenate([])
 
-    async def batches(self, *, max_records: int | None = None, idle_timeout: Duration | None = None) -> AsyncIterator[Batch[K, V]]:
+    def batches(self, *, max_records: int | None = None, idle_timeout: Duration | None = None) -> AsyncIterator[Batch[K, V]]:
         """See `ottla.Consumer.batches`."""
-        self._start_loop()
-        while batch := await self.poll(idle_timeout, max_records=max_records):
-            yield batch
-        self._check_idle(check.optional_timeout(idle_timeout))
+        take, seconds = self._batch_taker(max_records), check.optional_timeout(idle_timeout)
+        return AsyncLoop(self._start_loop, lambda: self._wait_for(take, seconds), lambda: self._check_idle(seconds))
 
     async def commit(self, offsets: Offsets | None = None) -> None:
         """See `ottla.Consumer.commit`."""
@@ -218,7 +229,11 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
         seconds = check.timeout(timeout)
         if self._lifetime.needs_close:
             with self._lifetime:
-                await run(self._close(seconds))
+                try:
+                    while rebalance := self._rebalance_before_close():
+                        await self._run_callback(*rebalance)
+                finally:
+                    await run(self._close(seconds))
 
     async def __aenter__(self) -> Self:
         return self
@@ -226,6 +241,10 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         with _runtime.Cleanup("close the consumer", error) as timeout:
             await self.close(timeout)
+
+    async def _run_callback(self, name: str, partitions: list[tuple[str, int]]) -> None:
+        if inspect.isawaitable(result := self._call_back(name, partitions)):
+            await result
 
     async def _next(self) -> ConsumerRecord[K, V]:
         """The native `__anext__` continues here if it has no record, or to let other tasks run."""
@@ -248,8 +267,7 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
                     loaded |= missing
                 elif rebalance := self._rebalance():
                     with self._handling_rebalance():
-                        if inspect.isawaitable(result := self._call_back(*rebalance)):
-                            await result
+                        await self._run_callback(*rebalance)
                 elif self.stopped or not await run(self._readable(max(0, deadline - time.monotonic()))):
                     return None
             return taken
@@ -262,21 +280,17 @@ class ShareConsumer(BaseShareConsumer[K, V]):
     _held: Iterable[ConsumerRecord[K, V]] | None = None
     """The records that wait for their schemas."""
 
-    async def __aiter__(self) -> AsyncIterator[ConsumerRecord[K, V]]:
-        self._start_loop()
-        while (record := await self._wait_for(self._take_record, math.inf)) is not None:
-            yield record
+    def __aiter__(self) -> AsyncIterator[ConsumerRecord[K, V]]:
+        return AsyncLoop(self._start_loop, lambda: self._wait_for(self._take_record, math.inf))
 
     async def poll(self, timeout: Duration | None = None, *, max_records: int | None = None) -> Batch[K, V]:
         """See `ottla.ShareConsumer.poll`."""
         return await self._wait_for(self._batch_taker(max_records), check.optional_timeout(timeout)) or self._empty_batch()
 
-    async def batches(self, *, max_records: int | None = None, idle_timeout: Duration | None = None) -> AsyncIterator[Batch[K, V]]:
+    def batches(self, *, max_records: int | None = None, idle_timeout: Duration | None = None) -> AsyncIterator[Batch[K, V]]:
         """See `ottla.Consumer.batches`."""
-        self._start_loop()
-        while batch := await self.poll(idle_timeout, max_records=max_records):
-            yield batch
-        self._check_idle(check.optional_timeout(idle_timeout))
+        take, seconds = self._batch_taker(max_records), check.optional_timeout(idle_timeout)
+        return AsyncLoop(self._start_loop, lambda: self._wait_for(take, seconds), lambda: self._check_idle(seconds))
 
     async def commit(self) -> dict[TopicPartition, KafkaError]:
         """See `ottla.ShareConsumer.commit`."""

@@ -1,7 +1,6 @@
 """A Kafka broker in this process."""
 
-import threading
-import weakref
+import functools
 from collections.abc import Callable, Iterable, Mapping
 from os import PathLike
 from types import TracebackType
@@ -9,6 +8,8 @@ from typing import Any, Literal, Self
 
 from ottla import _arguments as check
 from ottla import _ottla
+from ottla._exit import Finalizer
+from ottla._threads import start_daemon
 from ottla.kafka import Kafka
 from ottla.values import Duration, Settings, Topics
 
@@ -80,10 +81,9 @@ class Broker(Kafka):
             check.security(tls, users, super_users),
             (check.boolean("console", console), check.boolean("schema_registry", schema_registry), check.boolean("http", http)),
         )
-        forwarding = (self._native, logging.getLogger("ottla").log)
-        threading.Thread(target=_forward_log, args=forwarding, name="ottla-log", daemon=True).start()
+        start_daemon("ottla-log", functools.partial(_forward_log, self._native, logging.getLogger("ottla").log))
         # This also closes a broker that is garbage-collected or still open when the interpreter exits.
-        self._close = weakref.finalize(self, self._native.close)
+        self._close = Finalizer(self, self._native.close)
 
     @property
     def running(self) -> bool:
@@ -158,7 +158,7 @@ class Broker(Kafka):
 
     def close(self) -> None:
         """Shuts the broker down for good and frees its port, memory and directory. Faults do not delay this."""
-        self._close()
+        self._close.run()
 
     def __enter__(self) -> Self:
         return self

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from ottla import _arguments as check
 from ottla import _ottla, _runtime
+from ottla._loops import Loop
 from ottla._ottla import Batch, ConsumerRecord
 from ottla._settings import Settings
 from ottla.schemas import Deserializer, native_deserializers
@@ -63,7 +64,8 @@ class BaseConsumer(_ottla.Consumer[K, V]):
         listens = any(it is not None for it in self._callbacks.values())
         with given.starting(self._is_async) as native:
             self._start(_runtime.current(), native, self._deserializers, listens)
-        self._lifetime = _runtime.Lifetime(self, self._close(_runtime.HURRIED_CLOSE_SECONDS))
+        close = self._close if on_revoked is None else self._close_without_callbacks
+        self._lifetime = _runtime.Lifetime(self, close(_runtime.HURRIED_CLOSE_SECONDS))
         if topics is not None:
             self.subscribe(topics)
         if pattern is not None:
@@ -92,7 +94,7 @@ class BaseConsumer(_ottla.Consumer[K, V]):
         self._seek(check.partition("partition", partition), check.start("to", to))
 
     def pause(self, partitions: Partitions) -> None:
-        """Stops returning the records of assigned partitions."""
+        """Stops returning the records of partitions. Like `resume`, it skips those that a rebalance has moved to another member."""
         self._set_paused(check.partitions("partitions", partitions), True)
 
     def resume(self, partitions: Partitions) -> None:
@@ -116,13 +118,12 @@ class BaseConsumer(_ottla.Consumer[K, V]):
 
     @contextmanager
     def _handling_rebalance(self) -> Iterator[None]:
-        """The next poll repeats a callback that Ctrl-C or a cancellation has interrupted."""
         try:
             yield
-        except Exception:
-            self._end_rebalance()
+        except BaseException as error:
+            self._end_rebalance(error)
             raise
-        self._end_rebalance()
+        self._end_rebalance(None)
 
 
 class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
@@ -139,8 +140,8 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
     :param assign: the ``(topic, partition)`` pairs to read instead, or a mapping of them to their starts.
     :param key_deserializer: converts a key that is not ``None``, when it is first read. It is a function or a `Deserializer`.
     :param value_deserializer: the same for values, such as `json.loads`.
-    :param on_assigned: runs inside a poll, before the first record of new partitions.
-    :param on_revoked: runs inside a poll, while the partitions' offsets can still be committed.
+    :param on_assigned: runs inside a poll, before the first record of new partitions. If it raises, the next poll calls it again.
+    :param on_revoked: runs inside a poll or `close`, while the partitions' offsets can still be committed. If it raises, they are not committed.
     :param on_lost: runs inside a poll, when another member may already own the partitions.
     :param keywords: settings with underscores, such as ``auto_offset_reset="latest"``.
     """
@@ -154,10 +155,8 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
 
         The idle timeout raises a `KafkaError` if the consumer is not ready or cannot reach the cluster.
         """
-        self._start_loop()
-        while batch := self.poll(idle_timeout, max_records=max_records):
-            yield batch
-        self._check_idle(check.optional_timeout(idle_timeout))
+        take, seconds = self._batch_taker(max_records), check.optional_timeout(idle_timeout)
+        return Loop(self._start_loop, lambda: self._wait_for(take, seconds), lambda: self._check_idle(seconds))
 
     def commit(self, offsets: Offsets | None = None) -> None:
         """Commits all records returned so far, or the given offsets of the next records to read."""
@@ -172,11 +171,15 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
         self._ready(check.timeout(timeout)).wait()
 
     def close(self, timeout: Duration = _runtime.CLOSE_SECONDS) -> None:
-        """Commits the finished records and leaves the group. It returns by the timeout."""
+        """Calls `on_revoked`, commits the finished records and leaves the group. The timeout starts after the callback."""
         seconds = check.timeout(timeout)
         if self._lifetime.needs_close:
             with self._lifetime:
-                self._close(seconds).wait()
+                try:
+                    while rebalance := self._rebalance_before_close():
+                        self._run_callback(*rebalance)
+                finally:
+                    self._close(seconds).wait()
 
     def __enter__(self) -> Self:
         return self
@@ -184,6 +187,11 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         with _runtime.Cleanup("close the consumer", error) as timeout:
             self.close(timeout)
+
+    def _run_callback(self, name: str, partitions: list[tuple[str, int]]) -> None:
+        if isinstance(result := self._call_back(name, partitions), Coroutine):
+            result.close()
+            raise TypeError(f"{name} is a coroutine function: use ottla.aio.Consumer")
 
     def _next(self) -> ConsumerRecord[K, V]:
         """The native `__next__` continues here if it has no record."""
@@ -198,9 +206,7 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
             while (taken := take()) is None:
                 if rebalance := self._rebalance():
                     with self._handling_rebalance():
-                        if isinstance(result := self._call_back(*rebalance), Coroutine):
-                            result.close()
-                            raise TypeError(f"{rebalance[0]} is a coroutine function: use ottla.aio.Consumer")
+                        self._run_callback(*rebalance)
                 elif self.stopped or not self._readable(max(0, deadline - time.monotonic())).wait():
                     return None
             return taken

@@ -30,6 +30,7 @@ class BaseProducer(_ottla.Producer):
             if not (serializer is None or isinstance(serializer, schemas.Serializer) or callable(serializer)):
                 check.reject(name, "a function or the result of registry.serializer()", serializer)
         self._serializers = key_serializer, value_serializer
+        self._serializes = self._serializers != (None, None)
         self._tried: dict[str, list[schemas.Pending]] = {}
         """The requests for schemas that `try_send` has started, by topic."""
         self._settings = Settings(servers, settings, keywords)
@@ -41,7 +42,7 @@ class BaseProducer(_ottla.Producer):
 
     def _open(self) -> None:
         with self._settings.starting(self._is_async) as settings:
-            self._start(_runtime.current(), settings, self._serializers != (None, None))
+            self._start(_runtime.current(), settings, self._serializes)
         self._lifetime = _runtime.Lifetime(self, self._close(_runtime.HURRIED_CLOSE_SECONDS))
         _runtime.flush_at_worker_exit(self)
 

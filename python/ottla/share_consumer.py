@@ -7,6 +7,7 @@ from typing import Self, TypeVar
 
 from ottla import _arguments as check
 from ottla import _ottla, _runtime
+from ottla._loops import Loop
 from ottla._ottla import Batch, ConsumerRecord, KafkaError
 from ottla._settings import Settings
 from ottla.consumer import K, V
@@ -78,9 +79,7 @@ class ShareConsumer(BaseShareConsumer[K, V]):
     """
 
     def __iter__(self) -> Iterator[ConsumerRecord[K, V]]:
-        self._start_loop()
-        while (record := self._wait_for(self._take_record, math.inf)) is not None:
-            yield record
+        return Loop(self._start_loop, lambda: self._wait_for(self._take_record, math.inf))
 
     def poll(self, timeout: Duration | None = None, *, max_records: int | None = None) -> Batch[K, V]:
         """Waits for records. The batch is empty after the timeout or `stop`. `max_records` defaults to ``max.poll.records``."""
@@ -88,10 +87,8 @@ class ShareConsumer(BaseShareConsumer[K, V]):
 
     def batches(self, *, max_records: int | None = None, idle_timeout: Duration | None = None) -> Iterator[Batch[K, V]]:
         """See `ottla.Consumer.batches`."""
-        self._start_loop()
-        while batch := self.poll(idle_timeout, max_records=max_records):
-            yield batch
-        self._check_idle(check.optional_timeout(idle_timeout))
+        take, seconds = self._batch_taker(max_records), check.optional_timeout(idle_timeout)
+        return Loop(self._start_loop, lambda: self._wait_for(take, seconds), lambda: self._check_idle(seconds))
 
     def commit(self) -> dict[TopicPartition, KafkaError]:
         """Sends all acknowledgements, and returns the partitions in which some have failed since the last commit.

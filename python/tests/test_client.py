@@ -1,10 +1,14 @@
 """The blocking client's behavior that is specific to Python."""
 
+import copy
+import gc
 import itertools
 import json
 import logging
+import pickle
 import queue
 import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -269,6 +273,8 @@ def test_callbacks_seek_commit_and_raise_inside_the_poll(kafka: ottla.Broker) ->
             kafka.wait_for_assignment("g", members=2)
             second.ready()
             assert [second.position(it) for it in second.assignment()] == [2]
+            with pytest.raises(LookupError, match="1"):
+                first.close()
 
 
 def test_exception_aborts_the_transaction_and_rewinds(kafka: ottla.Broker) -> None:
@@ -307,3 +313,111 @@ def test_transaction_loop_continues_after_a_rebalance(kafka: ottla.Broker) -> No
     # The consumer may read the batch again before a heartbeat reveals the loss.
     assert (results[0], results[-1], lost) == (False, True, [T0])
     assert values(kafka.records("out", count=1, state="committed")) == [b"a"]
+
+
+def committed(kafka: ottla.Broker) -> list[int]:
+    return [it.offset for it in kafka.groups()["g"].offsets]
+
+
+def test_close_calls_on_revoked_and_its_commit_leaves_out_the_unfinished_record(kafka: ottla.Broker) -> None:
+    fill(kafka, "1", "0")
+    revoked = []
+
+    def commit(consumer: ottla.Consumer, partitions: list[ottla.TopicPartition]) -> None:
+        revoked.append(partitions)
+        consumer.commit()
+
+    with pytest.raises(ZeroDivisionError), ottla.Consumer(kafka, group="g", topics=["t"], enable_auto_commit=False, on_revoked=commit) as consumer:
+        for record in consumer:
+            _ = 1 / int(record.value)
+    consumer.close()
+    assert (revoked, committed(kafka)) == ([[T0]], [1])
+
+
+@pytest.mark.parametrize("ending", ["close", "rebalance", "collection"])
+def test_partitions_are_not_committed_unless_on_revoked_returns(kafka: ottla.Broker, ending: str) -> None:
+    fill(kafka, "a", "b")
+    consumer = ottla.Consumer(kafka, group="g", topics=["t"], auto_commit_interval_ms=600_000, on_revoked=lambda *_: 1 / 0)
+    assert [next(consumer).value, next(consumer).value] == [b"a", b"b"]
+    if ending == "collection":
+        del consumer
+    elif ending == "close":
+        with pytest.raises(ZeroDivisionError):
+            consumer.close()
+    else:
+        consumer.subscribe(["out"])
+        with pytest.raises(ZeroDivisionError):
+            consumer.poll(30)
+        consumer.close()
+    assert (kafka.groups()["g"].members, committed(kafka)) == ([], [])
+
+
+def test_loop_continues_after_on_assigned_fails_and_repeats_it(kafka: ottla.Broker) -> None:
+    fill(kafka, "a", "b")
+    starts = iter(["unknown", 1])
+    with ottla.Consumer(kafka, group="g", topics=["t"], on_assigned=lambda it, _: it.seek(T0, next(starts))) as consumer:
+        batches = consumer.batches()
+        with pytest.raises(ValueError):
+            next(batches)
+        assert values(next(batches)) == [b"b"]
+
+
+def test_error_names_the_partition_to_seek(kafka: ottla.Broker) -> None:
+    fill(kafka, "a")
+    with ottla.Consumer(kafka, assign={T0: 7}) as consumer:
+        with pytest.raises(ottla.KafkaError, match="OFFSET_OUT_OF_RANGE") as raised:
+            consumer.poll(30)
+        consumer.seek(raised.value.partition, "earliest")
+        assert next(consumer).value == b"a"
+        with pytest.raises(ottla.KafkaError) as other:
+            consumer.commit()
+    assert other.value.partition is None
+
+
+@pytest.mark.parametrize("deserializer", [None, lambda data: [data]])
+def test_records_and_batches_can_be_pickled_and_copied(kafka: ottla.Broker, deserializer: Any) -> None:
+    kafka.produce("t", "v", key="", headers=[("h", "1"), ("h", None)], timestamp=5)
+    kafka.produce("t", None)
+
+    def fields(records: Any) -> list[Any]:
+        return [(it.topic, it.partition, it.offset, it.timestamp, it.key, it.value, it.raw_value, it.headers) for it in records]
+
+    with ottla.Consumer(kafka, assign=[T0], value_deserializer=deserializer) as consumer:
+        batch = consumer.poll(30)
+    assert len(batch) == 2
+    for duplicate in copy.copy, copy.deepcopy, lambda it: pickle.loads(pickle.dumps(it)):
+        assert fields(map(duplicate, batch)) == fields(duplicate(batch)) == fields(batch)
+        assert fields([duplicate(duplicate(batch))[-2]]) == fields([batch[0]])
+
+
+@pytest.mark.parametrize("kind", [ottla.Consumer, ottla.ShareConsumer])
+def test_owner_of_a_deserializer_is_freed(kafka: ottla.Broker, kind: Any) -> None:
+    fill(kafka, "a")
+
+    class Owner:
+        def __init__(self) -> None:
+            self.consumer = kind(kafka, group="g", topics=["t"], value_deserializer=self.parse)
+            self.loop, self.batch = iter(self.consumer), self.consumer.poll(30 if kind is ottla.Consumer else 0)
+            self.records, self.iterator = list(self.batch), iter(self.batch)
+            assert values(self.records) in ([], [self])
+
+        def parse(self, _: bytes) -> "Owner":
+            return self
+
+    owner = weakref.ref(Owner())
+    gc.collect()
+    assert owner() is None
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "advice"),
+    [
+        ("reconnect.backoff.ms", 50, "set retry.backoff.ms"),
+        ("queue.buffering.max.messages", 10, "set buffer.memory"),
+        ("enable.auto.offset.store", False, "enable.auto.commit=false"),
+        ("partitioner", "murmur2", "must be murmur2_random, which"),
+    ],
+)
+def test_settings_of_other_clients_get_advice(kafka: ottla.Broker, name: str, value: Any, advice: str) -> None:
+    with pytest.raises(ottla.KafkaError, match=advice):
+        ottla.Producer(kafka, {"message.timeout.ms": 0, name: value})

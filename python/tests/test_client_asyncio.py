@@ -6,6 +6,7 @@ import gc
 import os
 from collections.abc import Callable, Coroutine
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -62,6 +63,7 @@ async def test_queued_sends_time_out_together_and_cancelled_ones_are_not_sent(ka
         errors = await asyncio.gather(*(hurried.send("t", "late") for _ in range(500)), return_exceptions=True)
         assert {(it.kind, it.outcome) for it in errors} == {("timed-out", "not-written")}
         cancelled.cancel()
+        await asyncio.wait([cancelled])
         kafka.resume()
         await producer.send("t", "sent")
     assert [it.value for it in kafka.records("t")] == [b"sent"]
@@ -201,3 +203,52 @@ def test_client_outlives_event_loops_without_leaking_descriptors(kafka: ottla.Br
     assert [asyncio.run(send()) for _ in range(20)] == list(range(1, 21))
     assert descriptors() < before + 20
     asyncio.run(producer.close())
+
+
+@in_loop
+async def test_every_flush_that_waits_for_a_failed_record_raises(kafka: ottla.Broker) -> None:
+    kafka.refuse("Produce", "INVALID_RECORD")
+    async with aio.Producer(kafka, linger_ms=60_000, topic_metadata_propagation_max_ms=0) as producer:
+        for topic in "t", "missing":
+            send = asyncio.create_task(producer.send(topic, "v"))
+            errors = await asyncio.gather(*(producer.flush() for _ in range(3)), return_exceptions=True)
+            assert ["1 record was not delivered" in str(it) for it in errors] == [True] * 3
+            await producer.flush()
+            await asyncio.gather(send, return_exceptions=True)
+
+
+@in_loop
+async def test_waiting_send_holds_up_only_its_own_topic(kafka: ottla.Broker) -> None:
+    async with aio.Producer(kafka, topic_metadata_propagation_max_ms=600_000) as producer:
+        missing = asyncio.create_task(producer.send("missing", "v"))
+        first = asyncio.create_task(producer.send("t", "first"))
+        second = await producer.send("t", "second")
+        assert [(await it).offset for it in (await first, second)] == [0, 1]
+        without_suspending(producer.send("t", "third"))
+        assert missing.cancel()
+
+
+@in_loop
+async def test_loops_continue_after_a_timeout(kafka: ottla.Broker) -> None:
+    async with aio.Consumer(kafka, assign=[T0]) as consumer, aio.ShareConsumer(kafka, group="q", topics=["t"]) as queue:
+        for loop in consumer.batches(), queue.batches(), aiter(queue):
+            for _ in range(2):
+                with pytest.raises(TimeoutError):
+                    await asyncio.wait_for(anext(loop), 0.01)
+
+
+@in_loop
+async def test_close_awaits_on_revoked(kafka: ottla.Broker) -> None:
+    kafka.produce("t", "v")
+    on_revoked = mock.AsyncMock()
+    async with aio.Consumer(kafka, group="g", topics=["t"], on_revoked=on_revoked) as consumer:
+        async for _ in consumer:
+            consumer.stop()
+    on_revoked.assert_awaited_once_with(consumer, [T0])
+    assert kafka.groups()["g"].offsets[0].offset == 1
+
+
+def test_mock_of_send_is_awaitable() -> None:
+    producer = mock.create_autospec(aio.Producer, instance=True)
+    asyncio.run(producer.send("t", "v", key="k"))
+    producer.send.assert_awaited_once_with("t", "v", key="k")

@@ -107,3 +107,35 @@ def test_records_that_fail_at_exit_are_reported(kafka: ottla.Broker) -> None:
 
 def test_import_loads_asyncio_only_on_demand(kafka: ottla.Broker) -> None:
     assert run(kafka, "print('asyncio' in sys.modules, ottla.aio.Producer.__name__)").stdout == "False Producer\n"
+
+
+def test_exit_handlers_can_use_clients_and_brokers(kafka: ottla.Broker) -> None:
+    program = f"""
+import atexit
+atexit.register(lambda: (producer.send("t", "last"), print(list(embedded.topics()))))
+import ottla
+producer, embedded = ottla.Producer({kafka.bootstrap!r}, linger_ms=600_000), ottla.Broker(topics=["own"])
+"""
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60)
+    assert (result.stdout, result.stderr) == ("['own']\n", "")
+    assert [it.value for it in kafka.records("t")] == [b"last"]
+
+
+def test_gevent_interrupts_waits_and_runs_with_a_broker_and_a_token_provider(kafka: ottla.Broker) -> None:
+    program = """
+from gevent import monkey
+monkey.patch_all()
+import gevent
+oauth = {"sasl.enabled.mechanisms": "PLAIN,OAUTHBEARER", "sasl.oauthbearer.allow.unsigned.tokens": True}
+kafka = ottla.Broker(topics=["t"], users={"alice": "secret"}, settings=oauth)
+token = "eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbGljZSIsImV4cCI6NDEwMjQ0NDgwMH0."
+producer = ottla.Producer(kafka.bootstrap, security_protocol="SASL_PLAINTEXT", sasl_mechanism="OAUTHBEARER", token_provider=lambda: token)
+batches = ottla.Consumer(kafka, assign=[("t", 0)]).batches()
+with gevent.Timeout(0.01, False):
+    next(batches)
+reader = gevent.spawn(next, batches)
+sends = [gevent.spawn(lambda: producer.send("t", "v").result().offset) for _ in range(50)]
+print(reader.get()[0].value, sorted(it.get() for it in sends) == list(range(50)))
+"""
+    result = run(kafka, program)
+    assert result.stdout == "b'v' True\n" and "Traceback" not in result.stderr

@@ -201,6 +201,33 @@ async def test_sends_keep_their_order_and_values_while_the_schema_loads(kafka: o
 
 
 @gated
+async def test_flush_raises_if_a_record_got_no_schema_and_other_topics_do_not_wait(kafka: ottla.Broker, gate: Gate, registry: SchemaRegistry) -> None:
+    kafka.create_topic("other")
+    async with aio.Producer(kafka, value_serializer=registry.serializer(order())) as producer:
+        send = producer.send("t", {"id": "one"})
+        await (await producer.send("other", None))
+        flushes = asyncio.gather(producer.flush(), producer.flush(), return_exceptions=True)
+        gate.opened.set()
+        assert [type(it) for it in await flushes] == [SchemaError] * 2
+        with pytest.raises(SchemaError):
+            await send
+
+
+@gated
+async def test_flushes_that_wait_for_a_schema_all_report_a_failed_record(kafka: ottla.Broker, gate: Gate, registry: SchemaRegistry) -> None:
+    kafka.create_topic("other")
+    kafka.refuse("Produce", "INVALID_RECORD", topic="other")
+    async with aio.Producer(kafka, value_serializer=registry.serializer(order())) as producer:
+        send, failed = producer.send("t", {"id": 1}), await producer.send("other", None)
+        flushes = asyncio.gather(producer.flush(), producer.flush(), return_exceptions=True)
+        while not failed.done():
+            await asyncio.sleep(0.001)
+        gate.opened.set()
+        await (await send)
+        assert [it.code for it in await flushes] == ["INVALID_RECORD"] * 2
+
+
+@gated
 async def test_transaction_fails_if_a_record_got_no_schema(kafka: ottla.Broker, gate: Gate, registry: SchemaRegistry) -> None:
     gate.is_broken = True
     gate.opened.set()

@@ -11,7 +11,7 @@ pyo3::create_exception!(
     "A failed operation. `kind` classifies it, and `code` is the Kafka error name, if any."
 );
 
-/// The `KafkaError` for an error, with its `kind`, `code`, `recovery` and `outcome` attributes.
+/// The `KafkaError` for an error, with its attributes.
 pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
     let raised = KafkaError::new_err(error.to_string());
     let value = raised.value(py);
@@ -19,7 +19,14 @@ pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
         .setattr("kind", error.kind().name())
         .and_then(|()| value.setattr("code", error.code()))
         .and_then(|()| value.setattr("recovery", error.recovery().name()))
-        .and_then(|()| value.setattr("outcome", error.outcome().name()));
+        .and_then(|()| value.setattr("outcome", error.outcome().name()))
+        .and_then(|()| match error.partition() {
+            Some(pair) => {
+                let values = py.import("ottla.values")?;
+                value.setattr("partition", values.call_method1("TopicPartition", pair)?)
+            }
+            None => Ok(()),
+        });
     described.err().unwrap_or(raised)
 }
 

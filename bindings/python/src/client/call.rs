@@ -2,13 +2,14 @@
 
 use std::pin::{Pin, pin};
 use std::sync::Mutex;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use ottla::client::{Blocking, Error};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
 
 use super::signal::Signal;
 use super::values::{locked, raised};
@@ -16,12 +17,37 @@ use super::values::{locked, raised};
 /// The longest that a signal handler waits for a blocked call.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Waits without the GIL. An exception from a signal handler drops the future.
+/// Waits without the GIL, and under gevent lets the other greenlets run. An exception from a signal
+/// handler or from gevent drops the future.
 pub fn block<T: Send, F>(py: Python<'_>, future: F) -> PyResult<T>
 where
     F: Future<Output = Result<T, Error>> + Send,
 {
+    static WAITER: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let mut future = pin!(future);
+    // The call starts before another thread can get the GIL, so a flush covers the sends before it.
+    let mut poll = |waker: &Waker| future.as_mut().poll(&mut Context::from_waker(waker));
+    if let Poll::Ready(result) = poll(Waker::noop()) {
+        return result.map_err(raised);
+    }
+    let waiter = WAITER.import(py, "ottla._gevent", "waiter")?.call0()?;
+    if waiter.is_none() {
+        return block_thread(py, future);
+    }
+    let (signal, token, wait): (Bound<'_, Signal>, u64, Bound<'_, PyAny>) = waiter.extract()?;
+    let waker = signal.get().waker(token);
+    loop {
+        match poll(&waker) {
+            Poll::Ready(result) => return result.map_err(raised),
+            Poll::Pending => wait.call1((token,))?,
+        };
+    }
+}
+
+fn block_thread<T: Send, F>(py: Python<'_>, mut future: Pin<&mut F>) -> PyResult<T>
+where
+    F: Future<Output = Result<T, Error>> + Send,
+{
     loop {
         match py.detach(|| F::wait_for(future.as_mut(), SIGNAL_INTERVAL)) {
             Poll::Ready(result) => return result.map_err(raised),
@@ -59,6 +85,11 @@ impl Call {
 impl Call {
     fn wait(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         block(py, self.take()?)?(py)
+    }
+
+    /// Like `wait`, for a finalizer, which must not switch greenlets.
+    fn block_thread(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        block_thread(py, pin!(self.take()?))?(py)
     }
 
     /// Returns the result in a tuple, or `None` if `signal` will report the token later.

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ottla::client::{self, Error, Polled, Rebalance};
-use pyo3::exceptions::PyRuntimeError;
+use pyo3::exceptions::{PyException, PyRuntimeError};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
-use pyo3::{IntoPyObjectExt, intern};
+use pyo3::{IntoPyObjectExt, PyTraverseError, PyVisit, intern};
 
 use super::awaitable::{Awaitable, RECORDS_PER_YIELD, Step};
 use super::call::Call;
@@ -31,7 +31,7 @@ pub struct Consumer {
 
 struct Started {
     client: client::Consumer,
-    deserializers: Option<Deserializers>,
+    deserializers: Deserializers,
     /// A change of the assignment whose callback has not returned. No records are taken until then.
     rebalance: Option<Rebalance>,
     /// The records that asyncio has taken since it last yielded to the event loop.
@@ -55,17 +55,25 @@ impl Started {
     }
 
     #[inline]
-    fn take_record(&mut self) -> Result<Option<ConsumerRecord>, Error> {
+    fn take_record(&mut self, py: Python<'_>) -> Result<Option<ConsumerRecord>, Error> {
         let record = self.take(client::Consumer::try_poll_record)?;
-        Ok(record.map(|it| ConsumerRecord::new(it, self.deserializers.as_ref())))
+        Ok(record.map(|it| ConsumerRecord::new(py, it, &self.deserializers)))
     }
 
-    fn batch(&self, batch: client::Batch) -> Batch {
-        Batch {
-            batch,
-            consumer: Some(self.client.clone()),
-            deserializers: self.deserializers.clone(),
-        }
+    fn batch(&self, py: Python<'_>, batch: client::Batch) -> Batch {
+        let consumer = Some(self.client.clone());
+        Batch::new(batch, consumer, self.deserializers.clone_ref(py))
+    }
+}
+
+/// The name of a callback, and its partitions.
+type Callback = (&'static str, Vec<Partition>);
+
+fn callback(change: &Rebalance) -> Callback {
+    match change {
+        Rebalance::Assigned(all) => ("on_assigned", values::partitions(all)),
+        Rebalance::Revoked(all) => ("on_revoked", values::partitions(all)),
+        Rebalance::Lost(all) => ("on_lost", values::partitions(all)),
     }
 }
 
@@ -122,16 +130,22 @@ impl Consumer {
         if listens {
             builder = builder.listen_for_rebalances();
         }
-        let deserializes = deserializers.iter().any(Option::is_some);
         let started = Started {
             client: builder.build().map_err(raised)?,
-            deserializers: deserializes.then(|| Arc::new(deserializers)),
+            deserializers: Deserializers(deserializers),
             rebalance: None,
             streak: 0,
         };
         let earlier = locked(&self.started).replace(started);
         drop(earlier);
         Ok(())
+    }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        match self.started.try_lock().as_deref() {
+            Ok(Some(started)) => started.deserializers.traverse(&visit),
+            _ => Ok(()),
+        }
     }
 
     fn _polling(&self) -> Polling {
@@ -151,35 +165,41 @@ impl Consumer {
         self.with(|it| it.client.check_idle(duration(seconds)))
     }
 
-    fn _take_record(&self) -> PyResult<Option<ConsumerRecord>> {
-        self.with(Started::take_record)
+    fn _take_record(&self, py: Python<'_>) -> PyResult<Option<ConsumerRecord>> {
+        self.with(|it| it.take_record(py))
     }
 
-    fn _take_batch(&self, most: Option<usize>) -> PyResult<Option<Batch>> {
+    fn _take_batch(&self, py: Python<'_>, most: Option<usize>) -> PyResult<Option<Batch>> {
         self.with(|it| {
             let most = most.unwrap_or(it.client.max_poll_records());
             let batch = it.take(|client| client.try_poll(most))?;
-            Ok(batch.map(|batch| it.batch(batch)))
+            Ok(batch.map(|batch| it.batch(py, batch)))
         })
     }
 
-    fn _concatenate(&self, batches: Vec<Bound<'_, Batch>>) -> PyResult<Batch> {
+    fn _concatenate(&self, py: Python<'_>, batches: Vec<Bound<'_, Batch>>) -> PyResult<Batch> {
         let all = batches.iter().map(|it| it.get().batch.clone());
-        self.with(|it| Ok(it.batch(all.collect())))
+        self.with(|it| Ok(it.batch(py, all.collect())))
     }
 
-    fn _rebalance(&self) -> PyResult<Option<(&'static str, Vec<Partition>)>> {
-        self.with(|it| {
-            Ok(it.rebalance.as_ref().map(|change| match change {
-                Rebalance::Assigned(all) => ("on_assigned", values::partitions(all)),
-                Rebalance::Revoked(all) => ("on_revoked", values::partitions(all)),
-                Rebalance::Lost(all) => ("on_lost", values::partitions(all)),
-            }))
+    fn _rebalance(&self) -> PyResult<Option<Callback>> {
+        self.with(|it| Ok(it.rebalance.as_ref().map(callback)))
+    }
+
+    /// Takes the exception of the callback. A poll repeats one that Ctrl-C or a cancellation has
+    /// interrupted.
+    fn _end_rebalance(&self, error: Option<&Bound<'_, PyAny>>) -> PyResult<()> {
+        let has_failed = error.map(|it| it.is_instance_of::<PyException>());
+        self.with(|it| match (it.rebalance.take(), has_failed) {
+            (Some(change), Some(true)) => it.client.fail_rebalance(change),
+            (Some(change), Some(false)) => it.client.repeat_rebalance(change),
+            _ => Ok(()),
         })
     }
 
-    fn _end_rebalance(&self) -> PyResult<()> {
-        self.with(|it| Ok(it.rebalance.take())).map(drop)
+    fn _rebalance_before_close(&self) -> PyResult<Option<Callback>> {
+        let change = self.with(|it| it.client.rebalance_before_close())?;
+        Ok(change.as_ref().map(callback))
     }
 
     fn _readable(&self, seconds: f64) -> PyResult<Call> {
@@ -242,6 +262,15 @@ impl Consumer {
         Ok(Call::new(async move { client.close(timeout).await }))
     }
 
+    /// Like `_close`, when `on_revoked` cannot run. It commits only if no callback is due.
+    fn _close_without_callbacks(&self, seconds: f64) -> PyResult<Call> {
+        let (client, timeout) = (self.client()?, duration(seconds));
+        Ok(Call::new(async move {
+            client.rebalance_before_close()?;
+            client.close(timeout).await
+        }))
+    }
+
     fn _status(&self) -> PyResult<Status> {
         values::status(self.client()?.status())
     }
@@ -289,7 +318,7 @@ impl BlockingConsumer {
     fn __next__(slf: &Bound<'_, Self>) -> PyResult<Py<PyAny>> {
         let (py, consumer) = (slf.py(), slf.as_super().get());
         consumer.check_not_polling()?;
-        match consumer.with(Started::take_record)? {
+        match consumer.with(|it| it.take_record(py))? {
             Some(record) => record.into_py_any(py),
             None => Ok(slf.call_method0(intern!(py, "_next"))?.unbind()),
         }
@@ -337,6 +366,10 @@ impl Loop {
         start_once(consumer.as_super().get(), &self.1)?;
         BlockingConsumer::__next__(consumer)
     }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        visit.call(&self.0)
+    }
 }
 
 /// The same for asyncio.
@@ -352,6 +385,10 @@ impl AsyncLoop {
     fn __anext__(&self, py: Python<'_>) -> PyResult<Awaitable> {
         start_once(self.0.bind(py).as_super().get(), &self.1)?;
         Ok(AsyncConsumer::__anext__(self.0.clone_ref(py)))
+    }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        visit.call(&self.0)
     }
 }
 
@@ -371,7 +408,7 @@ fn next_record(object: &Bound<'_, PyAny>) -> PyResult<Step> {
         it.streak = (it.streak + 1) % RECORDS_PER_YIELD;
         match it.streak {
             0 => Ok(None),
-            _ => it.take_record(),
+            _ => it.take_record(py),
         }
     })?;
     match record {

@@ -1,8 +1,8 @@
 //! The native base classes of `ottla.Producer` and `ottla.aio.Producer`. They implement `send`, and
-//! call methods of their Python subclass for serializers, after a fork, and to wait in asyncio.
+//! call methods of their Python subclass for serializers, after a fork, and to yield in asyncio.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use ottla::client::{self, Error};
 use pyo3::prelude::*;
@@ -33,8 +33,6 @@ pub struct Producer {
 struct Started {
     client: client::Producer,
     runtime: Py<Runtime>,
-    /// Each `send` that waits holds a clone. In asyncio, later ones must not overtake it.
-    queued: Arc<()>,
     /// The records that asyncio has sent since it last yielded to the event loop.
     streak: u32,
 }
@@ -65,9 +63,9 @@ impl Started {
     ) -> Result<impl Future<Output = Result<Delivery, Error>> + Send + use<>, Error> {
         let headers = record.headers();
         let send = (self.client).queue(topic, &record.outgoing(&headers), is_detached)?;
-        let (queued, runtime) = (self.queued.clone(), self.runtime.clone_ref(py));
+        let runtime = self.runtime.clone_ref(py);
         Ok(async move {
-            let (_queued, delivery) = (queued, send.accepted().await?);
+            let delivery = send.accepted().await?;
             Ok(Delivery { delivery, runtime })
         })
     }
@@ -158,7 +156,6 @@ impl Producer {
         let started = Started {
             client: client.map_err(raised)?,
             runtime,
-            queued: Arc::default(),
             streak: 0,
         };
         self.serializes.store(serializes, Ordering::Relaxed);
@@ -276,27 +273,7 @@ impl AsyncProducer {
         PyClassInitializer::from(Producer::default()).add_subclass(AsyncProducer)
     }
 
-    /// Hands a record to the producer. Awaiting this returns its `Delivery`, and waits only for the
-    /// topic's metadata and for buffer space, for up to ``max.block.ms``.
-    #[pyo3(signature = (topic, value, *, key=None, headers=None, timestamp=None, partition=None))]
-    fn send<'py>(
-        slf: &Bound<'py, Self>,
-        topic: Object<'_, 'py>,
-        value: Object<'_, 'py>,
-        key: Option<Object<'_, 'py>>,
-        headers: Option<Object<'_, 'py>>,
-        timestamp: Option<Object<'_, 'py>>,
-        partition: Option<Object<'_, 'py>>,
-    ) -> PyResult<Py<PyAny>> {
-        if !slf.as_super().get().serializes.load(Ordering::Relaxed) {
-            return Self::_send_serialized(slf, topic, value, key, headers, timestamp, partition);
-        }
-        let arguments = (topic, value, key, headers, timestamp, partition);
-        Ok(slf
-            .call_method1(intern!(slf.py(), "_serialize_and_send"), arguments)?
-            .unbind())
-    }
-
+    /// The part of `send` after the serializers.
     #[inline]
     fn _send_serialized<'py>(
         slf: &Bound<'py, Self>,
@@ -319,10 +296,7 @@ impl AsyncProducer {
         let (topic, record) = (arguments.topic()?, arguments.record()?);
         let (accepted, yields) = with_started(slf, |it| {
             it.streak = (it.streak + 1) % RECORDS_PER_YIELD;
-            match 1 < Arc::strong_count(&it.queued) {
-                true => Ok((None, false)),
-                false => Ok((it.offer(py, topic, &record)?, it.streak == 0)),
-            }
+            Ok((it.offer(py, topic, &record)?, it.streak == 0))
         })?;
         let step = match accepted {
             Some(delivery) if yields => {
@@ -333,7 +307,8 @@ impl AsyncProducer {
             None => {
                 let send = with_started(slf, |it| it.queue(py, topic, &record, true))?;
                 let call = Py::new(py, Call::new(send))?;
-                let coroutine = slf.call_method1(intern!(py, "_send_queued"), (&call,))?;
+                let event_loop = py.import(intern!(py, "ottla._event_loop"))?;
+                let coroutine = event_loop.call_method1(intern!(py, "run"), (&call,))?;
                 Step::Run(coroutine.unbind(), call)
             }
         };

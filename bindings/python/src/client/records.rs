@@ -2,21 +2,39 @@
 //! for the fields that the application reads.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
-use ottla::client;
+use ottla::client::{self, Outgoing, RecordHeader, TopicPartition};
 use ottla::schemas::Part;
-use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::{PyIndexError, PyTypeError};
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyCapsule};
+use pyo3::types::{PyBytes, PyCapsule, PyList, PyType};
+use pyo3::{IntoPyObjectExt, PyTraverseError, PyVisit};
 
 use super::arrow;
 use super::schemas::SchemaDeserializer;
 use super::values::locked;
 
-/// The functions that convert keys and values, indexed by [`Field`].
-pub type Deserializers = Arc<[Option<Py<PyAny>>; 2]>;
+/// The functions that convert keys and values, indexed by [`Field`]. Each holder has references of
+/// its own, because the garbage collector counts them.
+#[derive(Default)]
+pub struct Deserializers(pub [Option<Py<PyAny>>; 2]);
+
+impl Deserializers {
+    #[inline]
+    pub fn clone_ref(&self, py: Python<'_>) -> Deserializers {
+        Deserializers((self.0.each_ref()).map(|it| it.as_ref().map(|it| it.clone_ref(py))))
+    }
+
+    #[inline]
+    fn is_empty(&self) -> bool {
+        self.0.iter().all(Option::is_none)
+    }
+
+    pub fn traverse(&self, visit: &PyVisit<'_>) -> Result<(), PyTraverseError> {
+        self.0.iter().try_for_each(|it| visit.call(it))
+    }
+}
 
 #[derive(Clone, Copy)]
 enum Field {
@@ -39,7 +57,7 @@ fn add_missing(
     missing: &mut Missing,
 ) {
     for (field, data) in [(Field::Key, record.key()), (Field::Value, record.value())] {
-        if let (Some(function), Some(data)) = (&functions[field as usize], data)
+        if let (Some(function), Some(data)) = (&functions.0[field as usize], data)
             && let Ok(it) = function.bind(py).cast::<SchemaDeserializer>()
             && let Some(id) = it.get().missing(data, schema_header(record, field))
         {
@@ -48,7 +66,23 @@ fn add_missing(
     }
 }
 
-/// The deserializers of a record and their results so far.
+/// The topic, partition, offset, timestamp and delivery count of a pickled record.
+type Place = (String, i32, i64, i64, i16);
+/// Its key, value and headers.
+type Data<'py> = (
+    Bytes<'py>,
+    Bytes<'py>,
+    Vec<(Bound<'py, PyBytes>, Bytes<'py>)>,
+);
+type Bytes<'py> = Option<Bound<'py, PyBytes>>;
+/// The result of `__reduce__`: a function and its arguments.
+type Reduced<'py> = (Bound<'py, PyAny>, Py<PyAny>);
+
+fn borrow<'a>(bytes: &'a Bytes<'_>) -> Option<&'a [u8]> {
+    bytes.as_ref().map(|it| it.as_bytes())
+}
+
+/// The deserializers of a record and their results so far. A copy has only the results.
 struct Deserialized {
     functions: Deserializers,
     results: Mutex<[Option<Py<PyAny>>; 2]>,
@@ -63,10 +97,10 @@ pub struct ConsumerRecord {
 
 impl ConsumerRecord {
     #[inline]
-    pub fn new(record: client::ConsumerRecord, functions: Option<&Deserializers>) -> Self {
-        let deserialized = functions.map(|functions| {
+    pub fn new(py: Python<'_>, record: client::ConsumerRecord, functions: &Deserializers) -> Self {
+        let deserialized = (!functions.is_empty()).then(|| {
             Box::new(Deserialized {
-                functions: functions.clone(),
+                functions: functions.clone_ref(py),
                 results: Mutex::default(),
             })
         });
@@ -81,12 +115,12 @@ impl ConsumerRecord {
         let (Some(data), Some(state)) = (data, &self.deserialized) else {
             return data.into_py_any(py);
         };
-        let Some(function) = &state.functions[field as usize] else {
-            return data.into_py_any(py);
-        };
         if let Some(result) = &locked(&state.results)[field as usize] {
             return Ok(result.clone_ref(py));
         }
+        let Some(function) = &state.functions.0[field as usize] else {
+            return data.into_py_any(py);
+        };
         let result = match function.bind(py).cast::<SchemaDeserializer>() {
             Ok(it) => it
                 .get()
@@ -182,6 +216,63 @@ impl ConsumerRecord {
         missing
     }
 
+    /// A copy has the deserialized key and value, because a deserializer can rarely be pickled.
+    fn __reduce__<'py>(&self, py: Python<'py>) -> PyResult<Reduced<'py>> {
+        let it = &self.record;
+        let (offset, count) = (it.offset(), it.delivery_count());
+        let place = (it.topic(), it.partition(), offset, it.timestamp(), count);
+        let headers = Vec::from_iter(it.headers().map(|it| (it.key, it.value)));
+        let values = match self.deserialized {
+            Some(_) => Some((self.key(py)?, self.value(py)?)),
+            None => None,
+        };
+        let arguments = (place, (it.key(), it.value(), headers), values);
+        let restore = py.get_type::<Self>().getattr("_restore")?;
+        Ok((restore, arguments.into_py_any(py)?))
+    }
+
+    #[classmethod]
+    fn _restore(
+        _class: &Bound<'_, PyType>,
+        place: Place,
+        data: Data<'_>,
+        values: Option<(Py<PyAny>, Py<PyAny>)>,
+    ) -> ConsumerRecord {
+        let (topic, partition, offset, timestamp, delivery_count) = place;
+        let headers = data.2.iter().map(|(key, value)| RecordHeader {
+            key: key.as_bytes(),
+            value: borrow(value),
+        });
+        let fields = Outgoing {
+            key: borrow(&data.0),
+            value: borrow(&data.1),
+            headers: &headers.collect::<Vec<_>>(),
+            timestamp,
+            partition: None,
+        };
+        let id = TopicPartition::new(topic, partition);
+        ConsumerRecord {
+            record: client::ConsumerRecord::new(id, offset, delivery_count, &fields),
+            deserialized: values.map(|(key, value)| {
+                Box::new(Deserialized {
+                    functions: Deserializers::default(),
+                    results: Mutex::new([Some(key), Some(value)]),
+                })
+            }),
+        }
+    }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        let Some(state) = &self.deserialized else {
+            return Ok(());
+        };
+        state.functions.traverse(&visit)?;
+        match state.results.try_lock() {
+            Ok(results) => results.iter().try_for_each(|it| visit.call(it)),
+            Err(_) => Ok(()),
+        }
+    }
+
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
         let reprlib = py.import("reprlib")?;
         let shown = |data: Option<&[u8]>| reprlib.call_method1("repr", (data,));
@@ -199,15 +290,30 @@ impl ConsumerRecord {
 #[pyclass(frozen, generic, sequence, module = "ottla")]
 pub struct Batch {
     pub batch: client::Batch,
-    /// `None` for the batch of a share consumer.
-    pub consumer: Option<client::Consumer>,
-    pub deserializers: Option<Deserializers>,
+    /// `None` for a copy, and for the batch of a share consumer.
+    consumer: Option<client::Consumer>,
+    deserializers: Deserializers,
+    /// The records of a copy, which hold its deserialized keys and values.
+    copied: Option<Py<PyList>>,
 }
 
 impl Batch {
+    pub fn new(
+        batch: client::Batch,
+        consumer: Option<client::Consumer>,
+        deserializers: Deserializers,
+    ) -> Batch {
+        Batch {
+            batch,
+            consumer,
+            deserializers,
+            copied: None,
+        }
+    }
+
     /// What a transaction needs to commit the offsets.
     pub fn input(&self) -> PyResult<(client::Consumer, client::Batch)> {
-        let why = "a transaction cannot acknowledge the batch of a share consumer";
+        let why = "a transaction cannot acknowledge the batch of a share consumer, or a copy";
         let consumer = self.consumer.clone();
         Ok((
             consumer.ok_or_else(|| PyTypeError::new_err(why))?,
@@ -222,27 +328,57 @@ impl Batch {
         self.batch.len()
     }
 
-    fn __getitem__(&self, index: isize) -> PyResult<ConsumerRecord> {
+    fn __getitem__(&self, py: Python<'_>, index: isize) -> PyResult<Py<PyAny>> {
         let index = usize::try_from(index)
             .ok()
             .or_else(|| self.batch.len().checked_add_signed(index));
-        let record = index.and_then(|index| self.batch.get(index));
-        let record = record.ok_or_else(|| PyIndexError::new_err("batch index out of range"))?;
-        Ok(ConsumerRecord::new(record, self.deserializers.as_ref()))
+        let found = index.and_then(|index| Some((index, self.batch.get(index)?)));
+        let (index, record) =
+            found.ok_or_else(|| PyIndexError::new_err("batch index out of range"))?;
+        match &self.copied {
+            Some(records) => Ok(records.bind(py).get_item(index)?.unbind()),
+            None => ConsumerRecord::new(py, record, &self.deserializers).into_py_any(py),
+        }
     }
 
-    fn __iter__(&self) -> BatchIterator {
-        BatchIterator {
-            records: Mutex::new(self.batch.iter().collect::<Vec<_>>().into_iter()),
-            deserializers: self.deserializers.clone(),
+    fn __iter__(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        if let Some(records) = &self.copied {
+            return records.bind(py).try_iter()?.into_py_any(py);
         }
+        let iterator = BatchIterator {
+            records: Mutex::new(self.batch.iter().collect::<Vec<_>>().into_iter()),
+            deserializers: self.deserializers.clone_ref(py),
+        };
+        iterator.into_py_any(py)
+    }
+
+    fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PyResult<Reduced<'py>> {
+        let records = slf.try_iter()?.collect::<PyResult<Vec<_>>>()?;
+        let restore = slf.get_type().getattr("_restore")?;
+        Ok((restore, (records,).into_py_any(slf.py())?))
+    }
+
+    #[classmethod]
+    fn _restore(
+        class: &Bound<'_, PyType>,
+        records: Vec<Bound<'_, ConsumerRecord>>,
+    ) -> PyResult<Batch> {
+        let batches = (records.iter()).map(|it| client::Batch::from(it.get().record.clone()));
+        let mut batch = Batch::new(batches.collect(), None, Deserializers::default());
+        batch.copied = Some(PyList::new(class.py(), records)?.unbind());
+        Ok(batch)
+    }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        visit.call(&self.copied)?;
+        self.deserializers.traverse(&visit)
     }
 
     fn _missing_schemas(&self, py: Python<'_>) -> Missing {
         let mut missing = Missing::new();
-        if let Some(functions) = &self.deserializers {
+        if !self.deserializers.is_empty() {
             for record in self.batch.iter() {
-                add_missing(py, &record, functions, &mut missing);
+                add_missing(py, &record, &self.deserializers, &mut missing);
             }
         }
         missing
@@ -269,7 +405,7 @@ impl Batch {
 #[pyclass(frozen, module = "ottla._ottla")]
 pub struct BatchIterator {
     records: Mutex<std::vec::IntoIter<client::ConsumerRecord>>,
-    deserializers: Option<Deserializers>,
+    deserializers: Deserializers,
 }
 
 #[pymethods]
@@ -278,8 +414,12 @@ impl BatchIterator {
         slf
     }
 
-    fn __next__(&self) -> Option<ConsumerRecord> {
+    fn __next__(&self, py: Python<'_>) -> Option<ConsumerRecord> {
         let record = locked(&self.records).next()?;
-        Some(ConsumerRecord::new(record, self.deserializers.as_ref()))
+        Some(ConsumerRecord::new(py, record, &self.deserializers))
+    }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        self.deserializers.traverse(&visit)
     }
 }

@@ -48,10 +48,6 @@ impl Runtime {
         })
     }
 
-    fn mark_forked(&self) {
-        self.threads.mark_forked();
-    }
-
     /// Returns `None` once the log has ended and all lines have been read.
     fn log_lines(&self, py: Python<'_>, seconds: f64) -> Option<Vec<(u8, String)>> {
         let lines = py.detach(|| self.log.next(duration(seconds)))?.into_iter();

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use ottla::client::{self, Acknowledgement, CommitFailures, Error};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
+use pyo3::{PyTraverseError, PyVisit};
 
 use super::call::Call;
 use super::consumer::Polling;
@@ -25,7 +26,7 @@ pub struct ShareConsumer {
 
 struct Started {
     client: client::ShareConsumer,
-    deserializers: Option<Deserializers>,
+    deserializers: Deserializers,
 }
 
 impl ShareConsumer {
@@ -44,12 +45,8 @@ impl ShareConsumer {
 }
 
 impl Started {
-    fn batch(&self, batch: client::Batch) -> Batch {
-        Batch {
-            batch,
-            consumer: None,
-            deserializers: self.deserializers.clone(),
-        }
+    fn batch(&self, py: Python<'_>, batch: client::Batch) -> Batch {
+        Batch::new(batch, None, self.deserializers.clone_ref(py))
     }
 }
 
@@ -100,14 +97,20 @@ impl ShareConsumer {
         deserializers: [Option<Py<PyAny>>; 2],
     ) -> PyResult<()> {
         let builder = runtime.configure(client::ShareConsumer::builder(""), &settings);
-        let deserializes = deserializers.iter().any(Option::is_some);
         let started = Started {
             client: builder.build().map_err(raised)?,
-            deserializers: deserializes.then(|| Arc::new(deserializers)),
+            deserializers: Deserializers(deserializers),
         };
         let earlier = locked(&self.started).replace(Arc::new(started));
         drop(earlier);
         Ok(())
+    }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        match self.started.try_lock().as_deref() {
+            Ok(Some(started)) => started.deserializers.traverse(&visit),
+            _ => Ok(()),
+        }
     }
 
     fn _polling(&self) -> Polling {
@@ -126,22 +129,22 @@ impl ShareConsumer {
         self.with(|it| it.client.check_idle(duration(seconds)))
     }
 
-    fn _take_record(&self) -> PyResult<Option<ConsumerRecord>> {
+    fn _take_record(&self, py: Python<'_>) -> PyResult<Option<ConsumerRecord>> {
         self.with(|it| {
             let record = it.client.try_poll_record()?;
-            Ok(record.map(|record| ConsumerRecord::new(record, it.deserializers.as_ref())))
+            Ok(record.map(|record| ConsumerRecord::new(py, record, &it.deserializers)))
         })
     }
 
-    fn _take_batch(&self, most: Option<usize>) -> PyResult<Option<Batch>> {
+    fn _take_batch(&self, py: Python<'_>, most: Option<usize>) -> PyResult<Option<Batch>> {
         self.with(|it| {
             let most = most.unwrap_or(it.client.max_poll_records());
-            Ok(it.client.try_poll(most)?.map(|batch| it.batch(batch)))
+            Ok(it.client.try_poll(most)?.map(|batch| it.batch(py, batch)))
         })
     }
 
-    fn _empty_batch(&self) -> PyResult<Batch> {
-        self.with(|it| Ok(it.batch(client::Batch::default())))
+    fn _empty_batch(&self, py: Python<'_>) -> PyResult<Batch> {
+        self.with(|it| Ok(it.batch(py, client::Batch::default())))
     }
 
     fn _readable(&self, seconds: f64) -> PyResult<Call> {

@@ -57,6 +57,10 @@ impl SchemaDeserializer {
         })
     }
 
+    fn __traverse__(&self, visit: pyo3::PyVisit<'_>) -> Result<(), pyo3::PyTraverseError> {
+        visit.call(&self.convert)
+    }
+
     /// The same for an asyncio consumer. Its `decode` does not repeat a request that has failed.
     fn preloaded(&self, py: Python<'_>) -> Self {
         SchemaDeserializer {
