@@ -1,13 +1,14 @@
 // The errors of the broker and the clients. index.d.ts documents them.
 
 class KafkaError extends Error {
-  constructor({ kind, code = null, message, recovery = 'fatal', outcome = 'not-written' }) {
+  constructor({ kind, code = null, message, recovery = 'fatal', outcome = 'not-written', partition }) {
     super(message)
     this.name = 'KafkaError'
     this.kind = kind
     this.code = code
     this.recovery = recovery
     this.outcome = outcome
+    if (partition) this.partition = partition
   }
 }
 

@@ -162,6 +162,8 @@ export class KafkaError extends Error {
   readonly recovery: 'retry' | 'abort' | 'fatal'
   /** Whether a client's failed write may have taken effect. */
   readonly outcome: 'not-written' | 'unknown'
+  /** The partition that a poll cannot read. After `OFFSET_OUT_OF_RANGE`, pass it to `seek`. */
+  readonly partition?: { topic: string; partition: number }
 }
 
 /** A failure of a serializer, a deserializer or the Schema Registry. */

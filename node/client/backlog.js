@@ -1,9 +1,9 @@
 // Serializes a producer's messages. It holds those that wait for the Schema Registry, and the later
-// ones that must not overtake them.
+// ones to their topics, which must not overtake them.
 
 const { KafkaError } = require('../errors.js')
 const { Pending, Serializer } = require('./serializers.js')
-const { measure, toMessage } = require('./stage.js')
+const { measure, pairsOf, toMessage } = require('./stage.js')
 
 const copy = (data) => (ArrayBuffer.isView(data) ? Buffer.from(data) : data)
 const waitingBytes = (data) => (data instanceof Pending ? data.json.length : 0)
@@ -15,7 +15,7 @@ function serialize(serializer, topic, data, isKey) {
 
 /** The caller may change its objects once `send` returns. */
 function snapshot({ key, value, headers, timestamp, partition }) {
-  const pairs = Array.isArray(headers) ? headers : Object.entries(headers ?? {})
+  const pairs = pairsOf(headers ?? {})
   return { key: copy(key), value: copy(value), headers: pairs.map(([name, it]) => [name, copy(it)]), timestamp: timestamp && Number(timestamp), partition }
 }
 
@@ -34,10 +34,10 @@ class Backlog {
   #valueSerializer
   #write
   #fail
-  #entries = new Set()
-  #isRunning = false
+  /** The entries of each topic that has any, in order. */
+  #queues = new Map()
 
-  /** `write(topic, measured, delivery)` and `fail(delivery, error, count)` receive the results in order. */
+  /** `write(topic, measured, delivery)` and `fail(delivery, error, count)` receive each topic's results in order. */
   constructor({ keySerializer, valueSerializer }, write, fail) {
     this.#keySerializer = keySerializer
     this.#valueSerializer = valueSerializer
@@ -59,27 +59,30 @@ class Backlog {
 
   /** Writes the results of `prepare`, now if possible. If one of them cannot be encoded, it writes none. */
   add(topic, prepared, delivery) {
-    if (this.bytes === 0 && prepared.every(({ waits }) => waits === 0)) return this.#write(topic, prepared, delivery)
+    const isFirst = !this.#queues.has(topic)
+    if (isFirst && prepared.every(({ waits }) => waits === 0)) return this.#write(topic, prepared, delivery)
     const bytes = prepared.reduce((sum, { size, waits }) => sum + size + waits, 0)
-    this.#entries.add({ topic, messages: prepared.map(({ message }) => snapshot(message)), delivery, bytes })
+    const entry = { topic, messages: prepared.map(({ message }) => snapshot(message)), delivery, bytes }
+    if (isFirst) this.#queues.set(topic, new Set())
+    this.#queues.get(topic).add(entry)
     this.bytes += bytes
-    if (!this.#isRunning) this.#run()
+    if (isFirst) this.#run(this.#queues.get(topic))
   }
 
-  async #run() {
-    this.#isRunning = true
-    for (const entry of this.#entries) {
+  async #run(queue) {
+    for (const entry of queue) {
       await encode(entry.messages).then(
         (measured) => this.#remove(entry) && this.#write(entry.topic, measured, entry.delivery),
         (error) => this.#remove(entry) && this.#fail(entry.delivery, error, entry.messages.length),
       )
     }
-    this.#isRunning = false
   }
 
   /** Returns false if the entry has been discarded. */
   #remove(entry) {
-    if (!this.#entries.delete(entry)) return false
+    const queue = this.#queues.get(entry.topic)
+    if (!queue?.delete(entry)) return false
+    if (queue.size === 0) this.#queues.delete(entry.topic)
     this.bytes -= entry.bytes
     entry.resolve?.()
     return true
@@ -87,18 +90,22 @@ class Backlog {
 
   /** Resolves when all messages so far have been written or have failed. */
   settled() {
-    const last = [...this.#entries].at(-1)
-    if (last === undefined) return Promise.resolve()
-    last.settled ??= new Promise((resolve) => {
-      last.resolve = resolve
-    })
-    return last.settled
+    const each = (queue) => {
+      const last = [...queue].at(-1)
+      last.settled ??= new Promise((resolve) => {
+        last.resolve = resolve
+      })
+      return last.settled
+    }
+    return Promise.all(Array.from(this.#queues.values(), each))
   }
 
   /** Fails the waiting messages. */
   discard(kind, why) {
     const error = new KafkaError({ kind, message: `the record was waiting for the Schema Registry when ${why}` })
-    for (const entry of this.#entries) if (this.#remove(entry)) this.#fail(entry.delivery, error, entry.messages.length)
+    for (const queue of this.#queues.values()) {
+      for (const entry of queue) if (this.#remove(entry)) this.#fail(entry.delivery, error, entry.messages.length)
+    }
   }
 }
 

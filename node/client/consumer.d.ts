@@ -18,9 +18,9 @@ export interface ConsumerOptions<K = Buffer, V = Buffer> extends ConsumerSetting
   pattern?: string
   /** The partitions to read without joining a group. */
   assign?: readonly Assignment[]
-  /** Runs before the first record of these partitions. */
+  /** Runs before the first record of these partitions. If it fails, the next loop or poll calls it again. */
   onAssigned?: RebalanceCallback
-  /** Runs before these partitions are given up. Their offsets can still be committed. */
+  /** Runs before a rebalance or `close` gives these partitions up. It may commit. If it fails, they are not committed. */
   onRevoked?: RebalanceCallback
   /** Another member may already own these partitions, so it is too late to commit. */
   onLost?: RebalanceCallback
@@ -28,7 +28,7 @@ export interface ConsumerOptions<K = Buffer, V = Buffer> extends ConsumerSetting
 
 /**
  * A fetched record. Its buffers are views of one buffer for the whole batch, so copy those that you
- * retain for long. `key`, `value` and the headers are getters, which `{ ...record }` does not copy.
+ * retain for long. `{ ...record }` and `postMessage` copy all but `rawKey`, `rawValue` and `headerList`.
  */
 export interface ConsumerRecord<K = Buffer, V = Buffer> extends Readonly<PartitionOffset> {
   /** Milliseconds since the epoch. */
@@ -102,7 +102,7 @@ export class Consumer<K = Buffer, V = Buffer> implements AsyncIterable<ConsumerR
    */
   commit(offsets?: readonly PartitionOffset[], options?: SignalOptions): Promise<void>
   status(): Status
-  /** Commits the finished records, leaves the group and closes the connections. It ends by the timeout. */
+  /** Calls `onRevoked`, commits the finished records, leaves the group and closes the connections. It ends by the timeout. */
   close(options?: number | TimeoutOptions): Promise<void>
   [Symbol.asyncDispose](): Promise<void>
 }

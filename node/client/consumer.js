@@ -1,5 +1,7 @@
 // The class Consumer. consumer.d.ts documents it.
 
+const { performance } = require('node:perf_hooks')
+
 const { object, optional, parameters, positive, reject, string, timeout } = require('../arguments.js')
 const { closed, invalid } = require('../errors.js')
 const native = require('../native.js')
@@ -190,11 +192,16 @@ class Consumer {
   async close(...given) {
     const [{ timeout }] = parameters('close', given, { options: options.closeOptions })
     return this.#link.close(async () => {
+      const start = performance.now()
+      const close = () => this.#link.run((consumer) => consumer.close(Math.max(0, timeout - Math.floor(performance.now() - start))))
       try {
         this.#reader.beforeClose()
-      } finally {
-        await this.#link.run((consumer) => consumer.close(timeout))
+        await this.#reader.leave(timeout)
+      } catch (error) {
+        await close().catch(({ message }) => this.#link.log('error', `cannot close the consumer: ${message}`))
+        throw error
       }
+      await close()
     })
   }
 }

@@ -13,6 +13,8 @@ class Failures {
   #unknown = 0
   #samples = new Map()
   #last
+  /** The failures after a flush has reported these. */
+  next
 
   /** Returns a function that takes the failure back, for a caller that looks later. */
   add(delivery, error, count) {
@@ -28,12 +30,24 @@ class Failures {
     }
   }
 
-  /** One error for all the failures, or undefined if there are none. */
+  /** One error for these failures and the later ones, or undefined if there are none. */
   summary() {
-    if (this.#count === 0) return undefined
-    const [error = this.#last] = this.#samples.values()
-    const what = this.#count === 1 ? '1 record was not delivered' : `${this.#count} records were not delivered; the first error`
-    return errorOf({ ...error, message: `${what}: ${error.message}`, outcome: this.#unknown > 0 ? 'unknown' : 'not-written' })
+    let [count, unknown, error] = [0, 0, undefined]
+    for (let it = this; it !== undefined; it = it.next) {
+      count += it.#count
+      unknown += it.#unknown
+      if (it.#count > 0) error ??= it.#samples.values().next().value ?? it.#last
+    }
+    if (count === 0) return undefined
+    const what = count === 1 ? '1 record was not delivered' : `${count} records were not delivered; the first error`
+    return errorOf({ ...error, message: `${what}: ${error.message}`, outcome: unknown > 0 ? 'unknown' : 'not-written' })
+  }
+
+  /** Returns the collection for further failures. */
+  reported() {
+    if (this.#count === 0) return this
+    this.next = new Failures()
+    return this.next
   }
 }
 

@@ -7,7 +7,10 @@ const FLOATS_PER_ENTRY = 4
 const INTEGERS_PER_ENTRY = 8
 const [KEY_START, KEY_LENGTH, VALUE_LENGTH, HEADER_COUNT] = [4, 5, 6, 7]
 
-/** A view of one record. It creates its buffers when they are first read. */
+/**
+ * A view of one record. Its key, value and headers are its own properties, so that a spread and
+ * `postMessage` copy them. Those that need a deserializer or parsing are getters.
+ */
 class ConsumerRecord {
   #packed
   #index
@@ -16,6 +19,30 @@ class ConsumerRecord {
   #key
   #value
   #headers
+
+  static #lazyKey = {
+    enumerable: true,
+    get() {
+      this.#key ??= this.#decode(this.#decoding.key, this.rawKey)
+      return this.#key
+    },
+  }
+
+  static #lazyValue = {
+    enumerable: true,
+    get() {
+      this.#value ??= this.#decode(this.#decoding.value, this.rawValue)
+      return this.#value
+    },
+  }
+
+  static #lazyHeaders = {
+    enumerable: true,
+    get() {
+      this.#headers ??= Object.fromEntries(this.headerList)
+      return this.#headers
+    },
+  }
 
   constructor(topic, partition, offset, timestamp, packed, index, at, decoding) {
     this.topic = topic
@@ -26,6 +53,12 @@ class ConsumerRecord {
     this.#index = index
     this.#at = at
     this.#decoding = decoding
+    if (decoding?.key) Object.defineProperty(this, 'key', ConsumerRecord.#lazyKey)
+    else this.key = this.rawKey
+    if (decoding?.value) Object.defineProperty(this, 'value', ConsumerRecord.#lazyValue)
+    else this.value = this.rawValue
+    if (index[at + HEADER_COUNT] > 0) Object.defineProperty(this, 'headers', ConsumerRecord.#lazyHeaders)
+    else this.headers = {}
   }
 
   #bytes(start, length) {
@@ -37,7 +70,7 @@ class ConsumerRecord {
   }
 
   #decode(field, data) {
-    return field === undefined || data === null ? data : field.decode(this, data)
+    return data === null ? null : field.decode(this, data)
   }
 
   get rawKey() {
@@ -46,21 +79,6 @@ class ConsumerRecord {
 
   get rawValue() {
     return this.#bytes(this.#valueStart(), this.#index[this.#at + VALUE_LENGTH])
-  }
-
-  get key() {
-    this.#key ??= this.#decode(this.#decoding?.key, this.rawKey)
-    return this.#key
-  }
-
-  get value() {
-    this.#value ??= this.#decode(this.#decoding?.value, this.rawValue)
-    return this.#value
-  }
-
-  get headers() {
-    this.#headers ??= Object.fromEntries(this.headerList)
-    return this.#headers
   }
 
   get headerList() {
@@ -75,7 +93,7 @@ class ConsumerRecord {
   }
 
   toJSON() {
-    return { ...this, key: this.key, value: this.value, headers: this.headers }
+    return { ...this }
   }
 
   [inspect.custom](_, options) {
@@ -83,7 +101,8 @@ class ConsumerRecord {
       return `ConsumerRecord ${inspect(this.toJSON(), options)}`
     } catch (error) {
       // An application that handles a deserializer's error must be able to log the record.
-      return `ConsumerRecord ${inspect({ ...this, rawKey: this.rawKey, rawValue: this.rawValue, headers: this.headers, error: String(error) }, options)}`
+      const { topic, partition, offset, timestamp, deliveryCount, rawKey, rawValue, headers } = this
+      return `ConsumerRecord ${inspect({ topic, partition, offset, timestamp, ...(deliveryCount && { deliveryCount }), rawKey, rawValue, headers, error: String(error) }, options)}`
     }
   }
 }

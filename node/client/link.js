@@ -152,6 +152,10 @@ class Link {
     return this.#closing !== undefined
   }
 
+  get isReleased() {
+    return this.#lastStatus !== undefined
+  }
+
   /** Runs `close` and frees the native client. A later call waits for that, and never rejects. */
   close(close) {
     if (this.#closing) return this.#closing

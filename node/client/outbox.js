@@ -227,12 +227,17 @@ class Outbox {
     return this.#unlogged
   }
 
-  /** Returns one error for the failures that no caller has seen, and forgets them. */
-  takeFailures() {
-    this.collect()
-    const error = this.#failures.summary()
-    this.#failures = new Failures()
-    return error ?? this.#transaction?.error
+  /**
+   * Returns a function that ends the flush with one error for the failures that no caller has seen.
+   * Concurrent flushes each get them, and later ones do not.
+   */
+  startFlush() {
+    const first = this.#failures
+    return () => {
+      this.collect()
+      this.#failures = this.#failures.reported()
+      return first.summary() ?? this.#transaction?.error
+    }
   }
 
   /**

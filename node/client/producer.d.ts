@@ -11,12 +11,14 @@ export interface ProducerOptions<K = Data, V = Data> extends ProducerSettings, S
   maxQueuedBytes?: number
 }
 
-export interface ProducerMessage<K = Data, V = Data> extends Omit<Message, 'key' | 'value' | 'headers'> {
+export interface ProducerMessage<K = Data, V = Data> extends Omit<Message, 'key' | 'value' | 'headers' | 'timestamp'> {
   key?: K | null
   /** `null` is a tombstone. */
   value: V | null
-  /** Use pairs to repeat a name. */
-  headers?: Record<string, Data | null | undefined> | readonly (readonly [string, Data | null])[]
+  /** Milliseconds since the epoch, as a number or in digits, or a `Date`. The default is now. */
+  timestamp?: Message['timestamp'] | string
+  /** Use an array of values, or pairs, to repeat a name. */
+  headers?: Record<string, Data | readonly (Data | null)[] | null | undefined> | readonly (readonly [string, Data | null])[]
 }
 
 /** A message, or only its value if that is a string or bytes. */

@@ -128,11 +128,12 @@ class Producer {
 
   async flush(...given) {
     const [{ timeout, signal }] = parameters('flush', given, { options: waitOptions })
+    const endFlush = this.#outbox.startFlush()
     const left = this.#outbox.backlog?.bytes ? await serialized(this.#outbox, timeout, signal) : timeout
     if (left === undefined) throw new KafkaError({ kind: 'timed-out', recovery: 'retry', outcome: 'unknown', message: `records are still waiting for the Schema Registry after ${timeout} ms` })
     this.#outbox.cross()
     await this.#link.run((producer) => producer.flush(left), signal)
-    const undelivered = this.#outbox.takeFailures()
+    const undelivered = endFlush()
     if (undelivered) throw undelivered
   }
 
@@ -164,11 +165,12 @@ class Producer {
   async close(...given) {
     const [{ timeout }] = parameters('close', given, { options: closeOptions })
     return this.#link.close(async () => {
+      const endFlush = this.#outbox.startFlush()
       const left = this.#outbox.backlog?.bytes ? await serialized(this.#outbox, timeout) : timeout
       this.#outbox.backlog?.discard('timed-out', 'the producer was closed')
       this.#outbox.cross()
       const failure = await this.#link.run((producer) => producer.close(left ?? 0)).catch((error) => error)
-      const error = this.#outbox.takeFailures() ?? failure
+      const error = endFlush() ?? failure
       if (error) throw error
     })
   }

@@ -7,9 +7,10 @@
 const { performance } = require('node:perf_hooks')
 const { setImmediate } = require('node:timers')
 
-const { invalid } = require('../errors.js')
+const { KafkaError, invalid } = require('../errors.js')
 const { Decoding } = require('./decoding.js')
 const { unpack } = require('./fetched.js')
+const { Link } = require('./link.js')
 
 /**
  * How long the reader hands out records before it lets the event loop run. It also returns to the
@@ -62,6 +63,18 @@ class Reader {
     if (this.#current <= 0) return
     this.#link.call((consumer) => consumer.putBack(this.#current))
     this.#finish()
+  }
+
+  /** Runs the callbacks for the partitions that `close` gives up. Unless they succeed in time, it commits nothing. */
+  async leave(timeout) {
+    const deadline = performance.now() + timeout
+    const next = () => this.#link.call((consumer) => consumer.rebalanceBeforeClose())
+    for (let change = next(); change; change = next()) {
+      const done = this.#callbacks[change.kind]?.(change.partitions)
+      if (typeof done?.then === 'function' && !(await Link.within(Promise.resolve(done), Math.max(0, deadline - performance.now())))) {
+        throw new KafkaError({ kind: 'timed-out', message: `${change.kind} did not finish within ${timeout} ms, so close has not committed` })
+      }
+    }
   }
 
   /** Makes the next poll return the unfinished record or batch again. */
@@ -128,12 +141,21 @@ class Reader {
           continue
         }
         if (taken.kind === 'stopped') break
-        if (taken.kind !== 'empty') await this.#callbacks[taken.kind]?.(taken.partitions)
+        if (taken.kind !== 'empty') await this.#callBack(taken)
         else if (!(await this.#readable(deadline, signal))) break
       }
       return null
     } finally {
       this.#isPolling = false
+    }
+  }
+
+  async #callBack({ kind, partitions }) {
+    try {
+      await this.#callbacks[kind]?.(partitions)
+    } catch (error) {
+      if (!this.#link.isReleased) this.#link.call((consumer) => consumer.failRebalance())
+      throw error
     }
   }
 

@@ -28,7 +28,15 @@ function sizeOfField(name, field, data) {
   return size < 0 ? reject(`${name}${field}`, 'a string, a Uint8Array or null', data) : size
 }
 
-const pairsOf = (headers) => (Array.isArray(headers) ? headers : Object.entries(headers))
+/** As in KafkaJS, an array in an object repeats the header's name. */
+function pairsOf(headers) {
+  if (Array.isArray(headers)) return headers
+  const pairs = Object.entries(headers)
+  return pairs.some((pair) => Array.isArray(pair[1])) ? pairs.flatMap(([name, all]) => [all].flat().map((it) => [name, it])) : pairs
+}
+
+/** KafkaJS has timestamps as strings. */
+const fromDigits = (value) => (typeof value === 'string' && /^\d+$/.test(value) ? Number(value) : value)
 
 function sizeOfHeaders(name, headers) {
   if (!Array.isArray(headers) && !isObject(headers)) reject(`${name}.headers`, 'an object or an array of [name, value] pairs', headers)
@@ -58,7 +66,7 @@ function measure(name, message) {
   const { key, value, headers, timestamp, partition } = message
   let size = FIXED_BYTES + sizeOfField(name, '.key', key ?? null) + sizeOfField(name, '.value', value)
   if (headers !== undefined && headers !== null) size += sizeOfHeaders(name, headers)
-  if (timestamp !== undefined && timestamp !== null) checkTimestamp(`${name}.timestamp`, timestamp)
+  if (timestamp !== undefined && timestamp !== null) checkTimestamp(`${name}.timestamp`, fromDigits(timestamp))
   if (partition !== undefined && partition !== null) count(`${name}.partition`, partition)
   if (size > MAX_RECORD_BYTES) throw new RangeError(`${name} must be smaller than 2 GiB, not ${size} bytes`)
   return size
@@ -128,4 +136,4 @@ class Stage {
   }
 }
 
-module.exports = { Stage, measure, toMessage }
+module.exports = { Stage, measure, pairsOf, toMessage }

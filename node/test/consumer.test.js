@@ -226,3 +226,42 @@ test('wrong arguments get clear errors', async (t) => {
   await assert.rejects(c.poll({ maxRecords: 0 }), RangeError)
   await assert.rejects(c.commit([{ ...T0, offset: '7' }]), TypeError)
 })
+
+test('a copy of a record has its key, value and headers', async (t) => {
+  const { consumer, producer } = await setup(t)
+  await producer().sendAll('t', [{ key: 'k', value: '1', headers: { h: 'x' } }, '2'])
+  const text = (data) => (data instanceof Uint8Array ? Buffer.from(data).toString() : data)
+  for (const valueDeserializer of [undefined, String]) {
+    const records = await consumer({ topics: undefined, assign: [{ ...T0, start: 0 }], valueDeserializer }).poll()
+    for (const copies of [records.map((it) => ({ ...it })), structuredClone(records)]) {
+      assert.deepEqual(copies.map(({ key, value, headers }) => [key, value, headers.h].map(text)), [['k', '1', 'x'], [null, '2', undefined]])
+    }
+  }
+})
+
+test('a new loop repeats an onAssigned that has failed', async (t) => {
+  const { consumer, fill } = await setup(t)
+  await fill(5)
+  const starts = ['unknown', 3]
+  const c = consumer({ onAssigned: () => c.seek(T0, starts.shift()) })
+  await assert.rejects(read(c, 1), TypeError)
+  assert.deepEqual(await read(c, 1), ['3'])
+})
+
+test('close commits the finished records only after onRevoked has succeeded', async (t) => {
+  const { consumer, fill, committed } = await setup(t)
+  await fill(5)
+  const failing = consumer({ onRevoked: async () => assert.fail('the sink is down'), autoCommitIntervalMs: 600_000 })
+  await read(failing, 3)
+  await assert.rejects(failing.close(), /the sink is down/)
+  assert.deepEqual(await committed(), [])
+  const c = consumer({ onRevoked: () => c.commit(), enableAutoCommit: false })
+  await read(c, 3)
+  await c.close()
+  assert.deepEqual(await committed(), [2])
+})
+
+test('an error names the partition to seek', async (t) => {
+  const { consumer } = await setup(t)
+  await assert.rejects(consumer({ topics: undefined, assign: [{ ...T0, start: 7 }] }).poll(), { code: 'OFFSET_OUT_OF_RANGE', partition: T0 })
+})

@@ -179,3 +179,22 @@ test('wrong arguments get clear errors and send nothing', async (t) => {
   assert.throws(() => producer({ lingerMs: 1, 'linger.ms': 2 }), { message: /twice/ })
   assert.throws(() => producer({ logger: console.log }), { message: /^options\.logger must be/ })
 })
+
+test('every flush that waits for a failed record rejects', async (t) => {
+  const { kafka, producer } = await setup(t)
+  await kafka.refuse('Produce', 'INVALID_RECORD')
+  const p = producer()
+  const request = (value) => {
+    p.send('t', value)
+    return p.flush().catch(({ code }) => code)
+  }
+  assert.deepEqual(await Promise.all(numbers(5).map(request)), Array(5).fill('INVALID_RECORD'))
+  await p.flush()
+})
+
+test('headers and timestamps may have the forms of KafkaJS', async (t) => {
+  const { consumer, producer } = await setup(t)
+  await producer().send('t', { value: 'v', timestamp: '1700000000000', headers: { h: ['1', Buffer.from('2')], i: '3' } })
+  const [{ timestamp, headerList }] = await consumer().poll()
+  assert.deepEqual([timestamp, headerList.map(String)], [1_700_000_000_000, ['h,1', 'h,2', 'i,3']])
+})

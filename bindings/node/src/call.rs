@@ -44,12 +44,15 @@ pub fn to_js_error(error: &ottla::Error) -> Error {
 
 /// The fields of a `KafkaError`, as JSON.
 pub fn error_json(error: &ottla::Error) -> String {
-    let fields = json!({
+    let mut fields = json!({
         "kind": error.kind().name(),
         "code": error.code(),
         "message": error.to_string(),
         "recovery": error.recovery().name(),
         "outcome": error.outcome().name(),
     });
+    if let Some((topic, partition)) = error.partition() {
+        fields["partition"] = json!({ "topic": topic, "partition": partition });
+    }
     fields.to_string()
 }

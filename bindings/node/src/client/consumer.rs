@@ -70,6 +70,8 @@ pub struct Consumer {
     handle: Handle<client::Consumer>,
     /// The last batch. Keeping it here frees its buffers without waiting for garbage collection.
     batch: Batch,
+    /// The last change of the assignment.
+    change: Option<Rebalance>,
 }
 
 impl Consumer {
@@ -98,6 +100,7 @@ impl Consumer {
         Ok(Consumer {
             handle: Handle::start(env, wakeup, (builder, settings), build)?,
             batch: Batch::default(),
+            change: None,
         })
     }
 
@@ -112,25 +115,33 @@ impl Consumer {
     #[napi]
     pub fn take(&mut self, env: &Env, most: u32) -> napi::Result<Taken> {
         let consumer = self.handle.client()?;
-        let (kind, partitions) = match consumer.try_poll(most as usize).map_err(js)? {
+        match consumer.try_poll(most as usize).map_err(js)? {
             Some(Polled::Records(batch)) => {
                 self.batch = batch;
                 let records = records(env, &self.batch);
                 if records.is_err() {
                     self.put_back(0)?;
                 }
-                return records;
+                records
             }
-            Some(Polled::Rebalance(Rebalance::Assigned(all))) => ("onAssigned", all),
-            Some(Polled::Rebalance(Rebalance::Revoked(all))) => ("onRevoked", all),
-            Some(Polled::Rebalance(Rebalance::Lost(all))) => ("onLost", all),
-            None if consumer.is_stopped().map_err(js)? => return Ok(taken("stopped")),
-            None => return Ok(taken("empty")),
-        };
-        Ok(Taken {
-            partitions: Some(to_js(&partitions)),
-            ..taken(kind)
-        })
+            Some(Polled::Rebalance(change)) => Ok(rebalance(self.change.insert(change))),
+            None if consumer.is_stopped().map_err(js)? => Ok(taken("stopped")),
+            None => Ok(taken("empty")),
+        }
+    }
+
+    /// Reports that the callback for the last change of the assignment has failed.
+    #[napi]
+    pub fn fail_rebalance(&mut self) -> napi::Result<()> {
+        let (consumer, change) = (self.handle.client()?, self.change.take());
+        change.map_or(Ok(()), |it| consumer.fail_rebalance(it).map_err(js))
+    }
+
+    /// The next change to handle before `close`, which commits only once this has returned null.
+    #[napi]
+    pub fn rebalance_before_close(&self) -> napi::Result<Option<Taken>> {
+        let change = self.handle.client()?.rebalance_before_close();
+        Ok(change.map_err(js)?.as_ref().map(rebalance))
     }
 
     /// Resolves to whether `take` may return something, or to false after the timeout.
@@ -285,6 +296,18 @@ pub(super) fn records(env: &Env, batch: &Batch) -> napi::Result<Taken> {
         packed: Some(packed.into_buffer(env)?),
         ..taken("records")
     })
+}
+
+fn rebalance(change: &Rebalance) -> Taken {
+    let (kind, partitions) = match change {
+        Rebalance::Assigned(all) => ("onAssigned", all),
+        Rebalance::Revoked(all) => ("onRevoked", all),
+        Rebalance::Lost(all) => ("onLost", all),
+    };
+    Taken {
+        partitions: Some(to_js(partitions)),
+        ..taken(kind)
+    }
 }
 
 pub(super) fn taken(kind: &str) -> Taken {
