@@ -537,6 +537,13 @@ enum OttlaOutcome ottla_error_outcome(const struct OttlaError *error);
 // error owns the string.
 const char *ottla_error_code(const struct OttlaError *error);
 
+// Returns the topic of the partition that a poll cannot read, or NULL for any other error. The
+// error owns the string.
+const char *ottla_error_topic(const struct OttlaError *error);
+
+// Returns the partition that a poll cannot read, or -1 for any other error.
+int32_t ottla_error_partition(const struct OttlaError *error);
+
 // Returns the error message, or an empty string for NULL. The error owns the string.
 const char *ottla_error_message(const struct OttlaError *error);
 
@@ -916,7 +923,8 @@ struct OttlaError *ottla_producer_try_send(const struct OttlaProducer *producer,
                                            struct OttlaDelivery **delivery);
 
 // Like `ottla_producer_send`, without blocking. The operation is done when the producer has accepted
-// the record. To keep records in order, send the next one only then.
+// the record. Records keep the order of the calls, and a later commit, flush or close waits for this
+// one. If it has to wait and then fails or is freed, its transaction aborts.
 //
 // `operation`: output. Free it with `ottla_operation_free`.
 struct OttlaError *ottla_producer_send_start(const struct OttlaProducer *producer,
@@ -1037,6 +1045,18 @@ struct OttlaError *ottla_consumer_poll(const struct OttlaConsumer *consumer,
 struct OttlaError *ottla_consumer_put_back(const struct OttlaConsumer *consumer,
                                            const struct OttlaBatch *batch,
                                            size_t index);
+
+// Reports that the application has failed to handle the rebalance in the last batch. The next poll
+// returns an assignment again. Revoked partitions are given up without an automatic commit.
+struct OttlaError *ottla_consumer_fail_rebalance(const struct OttlaConsumer *consumer, const struct OttlaBatch *batch);
+
+// Returns the next rebalance that a consumer with `OTTLA_CLIENT_REBALANCES` has to handle before it
+// closes: the partitions that it has lost, and then the revocation of the others. Once this has been
+// called, polls return no records, and closing commits only if the last call returned no batch.
+//
+// `batch`: output. Free it with `ottla_batch_free`. It is NULL if no rebalance is left.
+struct OttlaError *ottla_consumer_rebalance_before_close(const struct OttlaConsumer *consumer,
+                                                         struct OttlaBatch **batch);
 
 // Makes the current and all later polls return no batch. Any thread may call it, but a signal
 // handler must not.

@@ -20,6 +20,7 @@
 #include <stdexcept>
 #include <string>
 #include <string_view>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
@@ -42,7 +43,8 @@ public:
     explicit Error(const OttlaError *error)
         : std::runtime_error(ottla_error_message(error)), kind_(ottla_error_kind(error)),
           recovery_(ottla_error_recovery(error)), outcome_(ottla_error_outcome(error)),
-          code_(ottla_error_code(error) ? ottla_error_code(error) : "") {}
+          code_(ottla_error_code(error) ? ottla_error_code(error) : ""),
+          topic_(ottla_error_topic(error) ? ottla_error_topic(error) : ""), partition_(ottla_error_partition(error)) {}
     // An invalid argument.
     explicit Error(const std::string &message) : std::runtime_error(message) {}
 
@@ -53,12 +55,16 @@ public:
     OttlaOutcome outcome() const noexcept { return outcome_; }
     // The Kafka error name, such as `TOPIC_ALREADY_EXISTS`, or an empty string.
     const std::string &code() const noexcept { return code_; }
+    // The partition that a poll cannot read. For any other error, they are an empty string and -1.
+    const std::string &topic() const noexcept { return topic_; }
+    std::int32_t partition() const noexcept { return partition_; }
 
 private:
     OttlaErrorKind kind_ = OTTLA_ERROR_KIND_INVALID;
     OttlaRecovery recovery_ = OTTLA_RECOVERY_FATAL;
     OttlaOutcome outcome_ = OTTLA_OUTCOME_NOT_WRITTEN;
-    std::string code_;
+    std::string code_, topic_;
+    std::int32_t partition_ = -1;
 };
 
 // A string argument. It borrows a C string or a std::string.
@@ -192,9 +198,16 @@ template <class T, class New> T *client(New create, Text servers, const Settings
 
 } // namespace detail
 
-// A record to produce: `Message("paid").key("7")`. It borrows its key and values until the send returns.
+// A record to produce: `Message("paid").key("7")`. It owns the temporary strings that it is given, and borrows all
+// other keys and values until the send returns.
 class Message {
+    // A forwarding reference deduces a type without a reference only for an rvalue.
+    template <class T>
+    using IfTemporary = std::enable_if_t<std::is_same_v<const T, const std::string> ||
+                                         std::is_same_v<const T, const std::optional<std::string>>>;
+
 public:
+    template <class T, class = IfTemporary<T>> Message(T &&value) { value_ = own(std::forward<T>(value)); }
     Message(Bytes value) noexcept : value_(value) {}
     Message(std::nullopt_t) noexcept {}
     Message(std::string_view value) noexcept : value_(value) {}
@@ -203,12 +216,22 @@ public:
 
     Message &key(Bytes key) noexcept { return key_ = key, *this; }
     Message &header(std::string name, Bytes value) { return headers_.emplace_back(std::move(name), value), *this; }
+    template <class T, class = IfTemporary<T>> Message &key(T &&key) { return key_ = own(std::forward<T>(key)), *this; }
+    template <class T, class = IfTemporary<T>> Message &header(std::string name, T &&value) {
+        return header(std::move(name), own(std::forward<T>(value)));
+    }
     // Milliseconds since the epoch. The default is now.
     Message &timestamp(std::int64_t ms) noexcept { return timestamp_ = ms, *this; }
     Message &partition(std::int32_t partition) noexcept { return partition_ = partition, *this; }
 
 private:
     friend class Producer;
+
+    // Copies of the message share the string, so its address never changes.
+    Bytes own(std::optional<std::string> text) {
+        if (!text) return std::nullopt;
+        return *owned_.emplace_back(std::make_shared<const std::string>(std::move(*text)));
+    }
 
     // Appends the headers to `headers`, which must not reallocate while the result is in use.
     OttlaMessage to_c(std::vector<OttlaHeader> &headers) const {
@@ -220,6 +243,7 @@ private:
                 headers.size() - first, timestamp_ ? &*timestamp_ : nullptr, partition_ ? &*partition_ : nullptr};
     }
 
+    std::vector<std::shared_ptr<const std::string>> owned_;
     Bytes value_, key_;
     std::vector<std::pair<std::string, Bytes>> headers_;
     std::optional<std::int64_t> timestamp_;
@@ -359,6 +383,10 @@ public:
     void put_back(const Batch &batch, std::size_t index) {
         detail::check(ottla_consumer_put_back(get(), batch.get(), index));
     }
+    // Reports that handling the rebalance in the last batch has failed, so that no record is skipped.
+    void fail_rebalance(const Batch &batch) { detail::check(ottla_consumer_fail_rebalance(get(), batch.get())); }
+    // The next rebalance to handle before `close`, or a false batch.
+    Batch rebalance_before_close() { return Batch(detail::make<OttlaBatch>(ottla_consumer_rebalance_before_close, get())); }
     // Makes the current and all later polls return a false batch. Any thread may call it.
     void stop() { detail::check(ottla_consumer_stop(get())); }
     void commit() { detail::check(ottla_consumer_commit(get())); }

@@ -21,6 +21,8 @@ pub struct OttlaBatch {
     batch: Batch,
     records: Vec<OttlaConsumerRecord>,
     rebalance: Option<OttlaRebalance>,
+    /// The change that `rebalance` describes.
+    pub(crate) change: Option<Rebalance>,
     /// Identifies the consumer.
     source: Weak<Signal>,
     _memory: Memory,
@@ -78,15 +80,16 @@ pub struct OttlaRebalance {
 impl OttlaBatch {
     pub(crate) fn new(polled: Option<Polled<Batch>>, source: &Arc<Signal>) -> OttlaBatch {
         let mut memory = Memory::default();
-        let (batch, rebalance) = match polled {
+        let (batch, change) = match polled {
             Some(Polled::Records(batch)) => (batch, None),
-            Some(Polled::Rebalance(it)) => (Batch::default(), Some(rebalance(it, &mut memory))),
+            Some(Polled::Rebalance(it)) => (Batch::default(), Some(it)),
             None => (Batch::default(), None),
         };
         OttlaBatch {
             records: records(&batch, &mut memory),
             batch,
-            rebalance,
+            rebalance: change.as_ref().map(|it| rebalance(it, &mut memory)),
+            change,
             source: Arc::downgrade(source),
             _memory: memory,
         }
@@ -103,7 +106,7 @@ impl OttlaBatch {
     }
 }
 
-fn rebalance(change: Rebalance, memory: &mut Memory) -> OttlaRebalance {
+fn rebalance(change: &Rebalance, memory: &mut Memory) -> OttlaRebalance {
     let (kind, partitions) = match change {
         Rebalance::Assigned(partitions) => (OttlaRebalanceKind::Assigned, partitions),
         Rebalance::Revoked(partitions) => (OttlaRebalanceKind::Revoked, partitions),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use ottla::client::{Blocking, Consumer, Offset, TopicPartition};
+use ottla::client::{Blocking, Consumer, Offset, Polled, TopicPartition};
 
 use crate::batch::OttlaBatch;
 use crate::client::{OTTLA_CLIENT_REBALANCES, OttlaClientOptions, configure, status};
@@ -148,6 +148,41 @@ pub extern "C" fn ottla_consumer_put_back(
             .polled_from(consumer)?
             .after(index);
         Ok(consumer.client.put_back(&unread)?)
+    })
+}
+
+/// Reports that the application has failed to handle the rebalance in the last batch. The next poll
+/// returns an assignment again. Revoked partitions are given up without an automatic commit.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_consumer_fail_rebalance(
+    consumer: Option<&OttlaConsumer>,
+    batch: Option<&OttlaBatch>,
+) -> Option<Box<OttlaError>> {
+    call(|| {
+        let (consumer, batch) = (usable(consumer)?, given(batch, "the batch")?);
+        batch.polled_from(consumer)?;
+        let change = given(batch.change.clone(), "the batch's rebalance")?;
+        Ok(consumer.client.fail_rebalance(change)?)
+    })
+}
+
+/// Returns the next rebalance that a consumer with `OTTLA_CLIENT_REBALANCES` has to handle before it
+/// closes: the partitions that it has lost, and then the revocation of the others. Once this has been
+/// called, polls return no records, and closing commits only if the last call returned no batch.
+///
+/// `batch`: output. Free it with `ottla_batch_free`. It is NULL if no rebalance is left.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_consumer_rebalance_before_close(
+    consumer: Option<&OttlaConsumer>,
+    batch: Option<&mut MaybeUninit<Option<Box<OttlaBatch>>>>,
+) -> Option<Box<OttlaError>> {
+    call(|| {
+        let place = given(batch, "the output pointer for the batch")?.write(None);
+        let consumer = usable(consumer)?;
+        let change = consumer.client.rebalance_before_close()?;
+        let batch = |it| OttlaBatch::new(Some(Polled::Rebalance(it)), &consumer.signal);
+        *place = change.map(batch).map(Box::new);
+        Ok(())
     })
 }
 

@@ -64,6 +64,7 @@ pub struct OttlaError {
     outcome: OttlaOutcome,
     code: Option<CString>,
     message: CString,
+    partition: Option<(CString, i32)>,
 }
 
 impl OttlaError {
@@ -79,6 +80,7 @@ impl OttlaError {
             outcome: OttlaOutcome::NotWritten,
             code: None,
             message: text(message),
+            partition: None,
         }
     }
 }
@@ -106,6 +108,7 @@ impl From<ottla::Error> for OttlaError {
                 Outcome::Unknown => OttlaOutcome::Unknown,
             },
             code: error.code().map(text),
+            partition: (error.partition()).map(|(topic, index)| (text(topic), index)),
             ..OttlaError::new(kind, &error.to_string())
         }
     }
@@ -176,6 +179,21 @@ pub extern "C" fn ottla_error_outcome(error: Option<&OttlaError>) -> OttlaOutcom
 pub extern "C" fn ottla_error_code(error: Option<&OttlaError>) -> *const c_char {
     let code = error.and_then(|error| error.code.as_ref());
     code.map_or(ptr::null(), |code| code.as_ptr())
+}
+
+/// Returns the topic of the partition that a poll cannot read, or NULL for any other error. The
+/// error owns the string.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_error_topic(error: Option<&OttlaError>) -> *const c_char {
+    let partition = error.and_then(|error| error.partition.as_ref());
+    partition.map_or(ptr::null(), |it| it.0.as_ptr())
+}
+
+/// Returns the partition that a poll cannot read, or -1 for any other error.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_error_partition(error: Option<&OttlaError>) -> i32 {
+    let partition = error.and_then(|error| error.partition.as_ref());
+    partition.map_or(-1, |it| it.1)
 }
 
 /// Returns the error message, or an empty string for NULL. The error owns the string.

@@ -9,7 +9,7 @@ use crate::error::{OttlaError, call};
 use crate::handles::{OttlaDelivery, OttlaProducer};
 use crate::operation::{OttlaOperation, OttlaResult, Task, start};
 use crate::pointers::{Text, array, borrowed, filled, given, optional};
-use crate::records::{self, OttlaMessage};
+use crate::records::OttlaMessage;
 
 /// The most records that `ottla_producer_send_all` appends under one lock, so that the client's
 /// thread is never locked out for long.
@@ -147,7 +147,8 @@ pub unsafe extern "C" fn ottla_producer_try_send(
 }
 
 /// Like `ottla_producer_send`, without blocking. The operation is done when the producer has accepted
-/// the record. To keep records in order, send the next one only then.
+/// the record. Records keep the order of the calls, and a later commit, flush or close waits for this
+/// one. If it has to wait and then fails or is freed, its transaction aborts.
 ///
 /// `operation`: output. Free it with `ottla_operation_free`.
 #[unsafe(no_mangle)]
@@ -158,18 +159,19 @@ pub unsafe extern "C" fn ottla_producer_send_start(
     operation: Option<&mut MaybeUninit<Option<Box<OttlaOperation>>>>,
 ) -> Option<Box<OttlaError>> {
     start(operation, || {
-        let (producer, topic) = (
-            given(producer, "the producer")?,
-            topic.read("the topic")?.to_owned(),
-        );
+        let (producer, topic) = (given(producer, "the producer")?, topic.read("the topic")?);
         // SAFETY: the C caller guarantees that its pointers are valid.
-        let message = unsafe { records::message(&required(message)?) }?;
-        let (client, signal) = (producer.client.clone(), producer.signal.clone());
+        let message = unsafe { Borrowed::read(&required(message)?, Producer::now_ms) }?;
+        let (client, record) = (&producer.client, message.outgoing());
+        let offered = client.offer(topic, &record).transpose();
+        let offered = offered.ok_or_else(|| client.queue(topic, &record, true));
+        let signal = producer.signal.clone();
         Task::new(&producer.signal, || async move {
-            let delivery = Some(OttlaDelivery::new(
-                client.send(&topic, message).await?,
-                &signal,
-            ));
+            let delivery = match offered {
+                Ok(accepted) => accepted?,
+                Err(queued) => queued?.accepted().await?,
+            };
+            let delivery = Some(OttlaDelivery::new(delivery, &signal));
             Ok(OttlaResult {
                 delivery,
                 ..OttlaResult::default()

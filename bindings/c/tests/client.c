@@ -291,13 +291,31 @@ static void unresponsive_broker_gives_timeouts_with_unknown_outcome(void) {
     ottla_json_free(status), ottla_producer_free(producer);
 }
 
+static void commit_fails_with_a_send_that_it_waits_for(void) {
+    OttlaProducer *producer = new_producer("transactional.id", "waits");
+    OttlaMessage message = message_of("v");
+    int32_t missing = 7;
+    OttlaTransaction *transaction;
+    OttlaOperation *send;
+    bool committed;
+    message.partition = &missing;
+    OK(ottla_create_topic(broker, "waits", 1, NULL, 0));
+    OK(ottla_producer_begin(producer, NULL, NULL, &transaction));
+    OK(ottla_producer_send_start(producer, "waits", &message, &send));
+    FAILS(INVALID, "no partition 7", ottla_transaction_commit(transaction, &committed));
+    ottla_operation_free(send), ottla_transaction_free(transaction), ottla_producer_free(producer);
+}
+
 static void forked_child_gets_errors(void) {
     OttlaProducer *producer = new_producer(NULL, NULL);
     OttlaConsumer *consumer = new_consumer("fork", 0);
     OttlaBatch *batch;
+    OttlaMessage message = message_of("v");
     int status;
+    OK(ottla_producer_send(producer, "fork", &message, NULL));
     pid_t child = fork();
     if (!child) {
+        FAILS(STOPPED, "before fork", ottla_producer_send(producer, "fork", &message, NULL));
         FAILS(STOPPED, "before fork", ottla_producer_flush(producer, OTTLA_FOREVER));
         FAILS(STOPPED, "before fork", ottla_consumer_poll(consumer, 0, OTTLA_FOREVER, &batch));
         ottla_producer_free(producer), ottla_consumer_free(consumer);
@@ -380,6 +398,7 @@ int main(void) {
     put_back_and_commit_offsets();
     unresponsive_broker_gives_timeouts_with_unknown_outcome();
     producer_logs_in_with_the_settings_of_a_secured_broker();
+    commit_fails_with_a_send_that_it_waits_for();
     forked_child_gets_errors();
     client_logs_in_and_releases_its_token_provider();
     ottla_runtime_free(runtime);

@@ -186,6 +186,44 @@ static void check_the_rest() {
     }
 }
 
+static void check_temporaries_and_rebalances() {
+    ottla::Broker broker;
+    ottla::Admin(broker.bootstrap()).run("create_topic", R"({"topic": "t", "partitions": 1})");
+    std::vector<ottla::Message> messages;
+    for (char c : {'a', 'b'})
+        messages.push_back(ottla::Message(string(99, c)).key(string(1, c)).header("h", std::optional(string(99, c))));
+    ottla::Producer producer(broker.bootstrap());
+    producer.enqueue_all("t", messages);
+    producer.flush();
+    ottla::Consumer consumer(broker.bootstrap(), {{"group.id", "g"}}, {nullptr, false, true});
+    consumer.subscribe({"t"});
+    consumer.fail_rebalance(consumer.poll());
+    assert(consumer.poll().rebalance()->kind == OTTLA_REBALANCE_KIND_ASSIGNED);
+    const auto batch = consumer.poll();
+    const auto first = batch.at(0);
+    assert(first.key() == "a" && first.value() == string(99, 'a') && first.headers().at(0).value == first.value());
+    consumer.seek("t", 0, ottla::Start::offset(7));
+    try {
+        consumer.poll();
+        assert(!"the offset is out of range");
+    } catch (const ottla::Error &error) {
+        assert(error.topic() == "t" && error.partition() == 0);
+    }
+    assert(consumer.rebalance_before_close().rebalance()->kind == OTTLA_REBALANCE_KIND_REVOKED);
+    assert(!consumer.rebalance_before_close());
+}
+
+// A static object is destroyed after the thread's local storage.
+static void check_static_clients_at_exit() {
+    static ottla::Broker broker;
+    static struct Check {
+        ~Check() { assert(ottla::Admin(broker.bootstrap()).run("list_offsets", R"({"topic": "t", "at": "latest"})").find("\"offset\":1") != string::npos); }
+    } check;
+    ottla::Admin(broker.bootstrap()).run("create_topic", R"({"topic": "t", "partitions": 1})");
+    static ottla::Producer producer(broker.bootstrap(), {{"linger.ms", "600000"}});
+    producer.enqueue("t", "v");
+}
+
 static void check_share_consumer() {
     ottla::Broker broker;
     ottla::Admin admin(broker.bootstrap());
@@ -245,7 +283,7 @@ static void check_token_provider() {
 }
 
 int main(int argc, char **) {
-    if (argc > 1) return check_the_rest(), check_share_consumer(), check_token_provider(), 0;
+    if (argc > 1) return check_the_rest(), check_temporaries_and_rebalances(), check_static_clients_at_exit(), check_share_consumer(), check_token_provider(), 0;
     Clients clients;
     for (string line; std::getline(std::cin, line);) {
         std::istringstream words(line);

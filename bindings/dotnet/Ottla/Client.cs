@@ -86,7 +86,7 @@ public abstract class Client : IAsyncDisposable, IDisposable
 
     /// <summary>
     /// Closes the client within the timeout, 30 seconds by default. A producer delivers its records first, and throws if
-    /// any has failed unobserved. A consumer commits its finished records and leaves its group.
+    /// any has failed unobserved. A consumer runs its rebalance handler, commits its finished records and leaves its group.
     /// </summary>
     public Task CloseAsync(TimeSpan? timeout = null)
     {

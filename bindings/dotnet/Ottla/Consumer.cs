@@ -15,7 +15,10 @@ public sealed class Consumer : Client
     /// <summary>Creates a consumer.</summary>
     /// <param name="servers">A comma-separated list of <c>HOST:PORT</c>.</param>
     /// <param name="settings">Kafka's settings, such as <c>group.id</c>.</param>
-    /// <param name="onRebalance">Runs inside a poll for each change of the assignment, in order with the records.</param>
+    /// <param name="onRebalance">
+    /// Runs inside a poll for each change of the assignment, in order with the records, and when the consumer closes. If it
+    /// throws, the next poll repeats an assignment, and revoked partitions are not committed.
+    /// </param>
     public Consumer(string servers, Settings? settings = null, Func<Rebalance, Task>? onRebalance = null)
         : this(Open<ConsumerHandle>(Native.ottla_consumer_new, servers, settings, onRebalance is null ? 0 : Native.Rebalances)) =>
         this.onRebalance = onRebalance;
@@ -68,7 +71,7 @@ public sealed class Consumer : Client
         {
             while (true)
             {
-                (Batch? Batch, Rebalance? Change) polled = default;
+                (Batch? Batch, BatchHandle? Change) polled = default;
                 try
                 {
                     await Readiness.UntilAsync(() => TryPoll(maxRecords, out polled), limit.Token).ConfigureAwait(false);
@@ -79,7 +82,7 @@ public sealed class Consumer : Client
                     return null;
                 }
                 if (polled.Change is null) return polled.Batch;
-                await onRebalance!(polled.Change).ConfigureAwait(false);
+                await HandleAsync(polled.Change).ConfigureAwait(false);
             }
         }
         finally
@@ -88,8 +91,25 @@ public sealed class Consumer : Client
         }
     }
 
+    /// <summary>Runs the handler for the rebalance in a batch, and disposes the batch.</summary>
+    private async Task HandleAsync(BatchHandle change)
+    {
+        using (change)
+        {
+            try
+            {
+                await onRebalance!(Rebalance.Of(change)!).ConfigureAwait(false);
+            }
+            catch (Exception) when (!handle.IsClosed)
+            {
+                Interop.Check(Native.ottla_consumer_fail_rebalance(handle, change));
+                throw;
+            }
+        }
+    }
+
     /// <summary>Returns false if there is nothing yet. Both outputs are null once the consumer is stopped.</summary>
-    private bool TryPoll(int maxRecords, out (Batch? Batch, Rebalance? Change) polled)
+    private bool TryPoll(int maxRecords, out (Batch? Batch, BatchHandle? Change) polled)
     {
         Interop.Check(Native.ottla_consumer_poll(handle, (nuint)maxRecords, 0, out var batch));
         if (Native.ottla_batch_len(batch) is > 0 and var count)
@@ -97,11 +117,13 @@ public sealed class Consumer : Client
             polled = (new Batch(handle, batch, (int)count), null);
             return true;
         }
-        using (batch)
+        if (Rebalance.Of(batch) is not null)
         {
-            polled = (null, Rebalance.Of(batch));
-            return batch.IsInvalid || polled.Change is not null;
+            polled = (null, batch);
+            return true;
         }
+        polled = default;
+        using (batch) return batch.IsInvalid;
     }
 
     /// <summary>Makes the next poll return the records of the last batch again, from <paramref name="index"/> on.</summary>
@@ -177,7 +199,22 @@ public sealed class Consumer : Client
 
     private protected override async Task ShutDownAsync(TimeSpan timeout)
     {
-        Interop.Check(Native.ottla_consumer_close_start(handle, Interop.Milliseconds(timeout), out var operation));
-        await Readiness.RunAsync(operation, default).ConfigureAwait(false);
+        try
+        {
+            while (onRebalance is not null)
+            {
+                Interop.Check(Native.ottla_consumer_rebalance_before_close(handle, out var batch));
+                using (batch)
+                {
+                    if (Rebalance.Of(batch) is not { } change) break;
+                    await onRebalance(change).ConfigureAwait(false);
+                }
+            }
+        }
+        finally
+        {
+            Interop.Check(Native.ottla_consumer_close_start(handle, Interop.Milliseconds(timeout), out var operation));
+            await Readiness.RunAsync(operation, default).ConfigureAwait(false);
+        }
     }
 }

@@ -97,14 +97,3 @@ public readonly ref struct Message
         arguments.Array<Native.Header>([.. headers.Select(header => new Native.Header(
             arguments.Text(header.Name), header.Value is null ? 0 : arguments.Array<byte>(header.Value), header.Value?.Length ?? 0))]);
 }
-
-/// <summary>A copy of a message that has to wait.</summary>
-internal sealed class StoredMessage(in Message message)
-{
-    private readonly byte[]? key = message.Key.ToArray(), value = message.Value.ToArray();
-    private readonly Header[]? headers = message.Headers?.Select(it => it with { Value = it.Value?.ToArray() }).ToArray();
-    private readonly long timestamp = message.Timestamp ?? DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
-    private readonly int? partition = message.Partition;
-
-    public Message Message => new() { Key = key, Value = value, Headers = headers, Timestamp = timestamp, Partition = partition };
-}

@@ -39,6 +39,10 @@ internal static unsafe partial class Native
     [LibraryImport(Library)]
     public static partial nint ottla_error_code(nint error);
     [LibraryImport(Library)]
+    public static partial nint ottla_error_topic(nint error);
+    [LibraryImport(Library)]
+    public static partial int ottla_error_partition(nint error);
+    [LibraryImport(Library)]
     public static partial nint ottla_error_message(nint error);
     [LibraryImport(Library)]
     public static partial void ottla_error_free(nint error);
@@ -129,6 +133,10 @@ internal static unsafe partial class Native
     public static partial nint ottla_consumer_poll(ConsumerHandle consumer, nuint maxRecords, ulong timeoutMs, out BatchHandle batch);
     [LibraryImport(Library)]
     public static partial nint ottla_consumer_put_back(ConsumerHandle consumer, BatchHandle batch, nuint index);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_fail_rebalance(ConsumerHandle consumer, BatchHandle batch);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_rebalance_before_close(ConsumerHandle consumer, out BatchHandle batch);
     [LibraryImport(Library)]
     public static partial nint ottla_consumer_stop(ConsumerHandle consumer);
     [LibraryImport(Library)]

@@ -50,6 +50,7 @@ public sealed class OttlaException : Exception
         Recovery = Native.ottla_error_recovery(error);
         Outcome = Native.ottla_error_outcome(error);
         Code = Native.ottla_error_code(error) is not 0 and var code ? Interop.Read(code) : null;
+        if (Native.ottla_error_topic(error) is not 0 and var topic) Partition = new TopicPartition(Interop.Read(topic), Native.ottla_error_partition(error));
     }
 
     /// <summary>The category.</summary>
@@ -63,6 +64,9 @@ public sealed class OttlaException : Exception
 
     /// <summary>Whether the write may have taken effect.</summary>
     public Outcome Outcome { get; }
+
+    /// <summary>The partition that a poll cannot read. After <c>OFFSET_OUT_OF_RANGE</c>, seek it.</summary>
+    public TopicPartition? Partition { get; }
 
     internal static OttlaException Take(nint error)
     {

@@ -1,5 +1,3 @@
-using System.Diagnostics;
-
 namespace Ottla;
 
 /// <summary>Where a record was stored. The offset is -1 if the broker recognized a retry but no longer knew the offset.</summary>
@@ -12,9 +10,6 @@ public sealed class Producer : Client
     private readonly Lock gate = new();
     /// <summary>One wait per batch, so that a wake does not check every pending record.</summary>
     private readonly Dictionary<ulong, Task> batches = [];
-    /// <summary>The last send that had to wait. Later sends queue behind it, so that they stay in order.</summary>
-    private volatile Task backlog = Task.CompletedTask;
-    private string? backlogTopic;
 
     /// <summary>Creates a producer for <paramref name="servers"/>, a comma-separated list of <c>HOST:PORT</c>.</summary>
     public Producer(string servers, Settings? settings = null) : this(Open<ProducerHandle>(Native.ottla_producer_new, servers, settings)) { }
@@ -27,7 +22,7 @@ public sealed class Producer : Client
         if (token.IsCancellationRequested) return Task.FromCanceled<Position>(token);
         try
         {
-            return backlog.IsCompleted && TrySend(topic, message, wantsDelivery: true, out var delivery)
+            return TrySend(topic, message, wantsDelivery: true, out var delivery)
                 ? DeliverAsync(new ValueTask<DeliveryHandle>(delivery!), token)
                 : DeliverAsync(new ValueTask<DeliveryHandle>(Queue(topic, message, token)), token);
         }
@@ -46,7 +41,7 @@ public sealed class Producer : Client
         if (token.IsCancellationRequested) return ValueTask.FromCanceled(token);
         try
         {
-            var isAccepted = backlog.IsCompleted && TrySend(topic, message, wantsDelivery: false, out _);
+            var isAccepted = TrySend(topic, message, wantsDelivery: false, out _);
             return isAccepted ? default : DiscardAsync(Queue(topic, message, token));
         }
         catch (OttlaException error)
@@ -60,7 +55,7 @@ public sealed class Producer : Client
     /// <summary>Waits until every record sent so far has its result. Throws if a record has failed unobserved.</summary>
     public async Task FlushAsync(CancellationToken token = default)
     {
-        await DrainBacklogAsync(token).ConfigureAwait(false);
+        token.ThrowIfCancellationRequested();
         Interop.Check(Native.ottla_producer_flush_start(handle, Native.Forever, out var operation));
         await Readiness.RunAsync(operation, token).ConfigureAwait(false);
     }
@@ -88,13 +83,6 @@ public sealed class Producer : Client
         return new Transaction(this, Interop.Own<TransactionHandle>(result.Transaction));
     }
 
-    /// <summary>Waits for the queued sends. Each reports its own failure.</summary>
-    internal async Task DrainBacklogAsync(CancellationToken token)
-    {
-        await backlog.WaitAsync(token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        token.ThrowIfCancellationRequested();
-    }
-
     private unsafe bool TrySend(string topic, in Message message, bool wantsDelivery, out DeliveryHandle? delivery)
     {
         var error = message.Pin((handle, topic: Interop.Text(topic), wantsDelivery), static (call, in record, out output) =>
@@ -111,32 +99,20 @@ public sealed class Producer : Client
         return false;
     }
 
+    /// <summary>The native producer copies the record and keeps its order. A commit, flush or close waits for it.</summary>
     private Task<DeliveryHandle> Queue(string topic, in Message message, CancellationToken token)
     {
-        var stored = new StoredMessage(message);
-        lock (gate)
-        {
-            var accepted = AcceptAsync(backlog, !backlog.IsCompleted && backlogTopic == topic, topic, stored, token);
-            (backlog, backlogTopic) = (accepted, topic);
-            return accepted.WaitAsync(token);
-        }
-    }
-
-    private async Task<DeliveryHandle> AcceptAsync(Task previous, bool sharesWait, string topic, StoredMessage stored, CancellationToken token)
-    {
-        await previous.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        token.ThrowIfCancellationRequested();
-        if (TrySend(topic, stored.Message, wantsDelivery: true, out var delivery)) return delivery!;
-        // Otherwise each queued send would wait for another max.block.ms.
-        if (sharesWait && previous.Exception?.InnerException is OttlaException { Kind: ErrorKind.TimedOut }) await previous.ConfigureAwait(false);
         OperationHandle operation = null!;
-        Interop.Check(stored.Message.Pin(handle, (producer, in record, out output) =>
+        Interop.Check(message.Pin(handle, (producer, in record, out output) =>
         {
             output = 0;
             return Native.ottla_producer_send_start(producer, topic, record, out operation);
         }, out _));
-        return Interop.Own<DeliveryHandle>((await Readiness.RunAsync(operation, token).ConfigureAwait(false)).Delivery);
+        return AcceptAsync(operation, token);
     }
+
+    private async Task<DeliveryHandle> AcceptAsync(OperationHandle operation, CancellationToken token) =>
+        Interop.Own<DeliveryHandle>((await Readiness.RunAsync(operation, token).ConfigureAwait(false)).Delivery);
 
     private async Task<Position> DeliverAsync(ValueTask<DeliveryHandle> accepted, CancellationToken token)
     {
@@ -175,11 +151,7 @@ public sealed class Producer : Client
 
     private protected override async Task ShutDownAsync(TimeSpan timeout)
     {
-        var (started, queued, ms) = (Stopwatch.GetTimestamp(), backlog, Interop.Milliseconds(timeout));
-        // Closing fails the sends that are still queued, and their own tasks report that.
-        await queued.WaitAsync(int.MaxValue < ms ? Timeout.InfiniteTimeSpan : timeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        var left = ms - Math.Min(ms, (ulong)Stopwatch.GetElapsedTime(started).TotalMilliseconds);
-        Interop.Check(Native.ottla_producer_close_start(handle, left, out var operation));
+        Interop.Check(Native.ottla_producer_close_start(handle, Interop.Milliseconds(timeout), out var operation));
         await Readiness.RunAsync(operation, default).ConfigureAwait(false);
     }
 }

@@ -5,7 +5,6 @@ public sealed class Transaction : IAsyncDisposable
 {
     private readonly Producer producer;
     private readonly TransactionHandle handle;
-    private bool isEnded;
 
     internal Transaction(Producer producer, TransactionHandle handle) => (this.producer, this.handle) = (producer, handle);
 
@@ -16,8 +15,7 @@ public sealed class Transaction : IAsyncDisposable
     /// <returns>False if the group has rebalanced. The transaction is then aborted and its batch is read again, so just continue.</returns>
     public async Task<bool> CommitAsync(CancellationToken token = default)
     {
-        await producer.DrainBacklogAsync(token).ConfigureAwait(false);
-        isEnded = true;
+        token.ThrowIfCancellationRequested();
         Interop.Check(Native.ottla_transaction_commit_start(handle, out var operation));
         return (await producer.Readiness.RunAsync(operation, token).ConfigureAwait(false)).Committed != 0;
     }
@@ -25,17 +23,15 @@ public sealed class Transaction : IAsyncDisposable
     /// <summary>Aborts, and waits until the coordinator has confirmed that. Even after an exception, the transaction never commits.</summary>
     public async Task AbortAsync(CancellationToken token = default)
     {
-        // A queued record must not end up in the next transaction.
-        await producer.DrainBacklogAsync(token).ConfigureAwait(false);
-        isEnded = true;
+        token.ThrowIfCancellationRequested();
         Interop.Check(Native.ottla_transaction_abort_start(handle, out var operation));
         await producer.Readiness.RunAsync(operation, token).ConfigureAwait(false);
     }
 
     /// <summary>Aborts an open transaction in the background. The next transaction reports a failure of the abort.</summary>
-    public async ValueTask DisposeAsync()
+    public ValueTask DisposeAsync()
     {
-        if (!isEnded) await producer.DrainBacklogAsync(default).ConfigureAwait(false);
         handle.Dispose();
+        return default;
     }
 }

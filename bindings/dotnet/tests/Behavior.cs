@@ -196,6 +196,24 @@ internal static class Behavior
         Expect(changes is [RebalanceKind.Assigned, RebalanceKind.Revoked] && await Committed(broker) == 7);
     }
 
+    public static async Task FailedAssignmentIsRepeatedAndCloseRevokes()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers);
+        await producer.SendAsync("t", new() { Value = "v" });
+        var changes = new List<RebalanceKind>();
+        await using (var consumer = Member(broker, change =>
+        {
+            changes.Add(change.Kind);
+            return changes.Count == 1 ? Task.FromException(new IOException()) : Task.CompletedTask;
+        }))
+        {
+            await Throws<IOException>(async () => await consumer.PollAsync(Forever));
+            using var batch = await consumer.PollAsync(Forever);
+        }
+        Expect(changes is [RebalanceKind.Assigned, RebalanceKind.Assigned, RebalanceKind.Revoked]);
+    }
+
     public static async Task DisposedTransactionRewindsTheConsumer()
     {
         using var broker = StartBroker();
