@@ -1,6 +1,10 @@
 //! The structs of the Arrow C data and stream interfaces, with safe ways to build and read them.
 //! See <https://arrow.apache.org/docs/format/CDataInterface.html>.
 //!
+//! The arrow-rs crates would replace this file, but every `pip install` would compile them. Version
+//! 60 takes 27 CPU-seconds unoptimized for `arrow-data` and `arrow-schema` with their dependencies,
+//! and 21 more for `arrow-array`, which has the stream interface.
+//!
 //! Invariants:
 //! - Valid or released: a struct is filled in as the specification requires, or its `release` is
 //!   null. Dropping it releases it.
