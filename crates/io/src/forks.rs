@@ -35,5 +35,6 @@ impl Origin {
 }
 
 extern "C" fn on_fork() {
-    GENERATION.fetch_add(1, Ordering::Relaxed);
+    // The child has only this thread.
+    GENERATION.store(GENERATION.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
 }

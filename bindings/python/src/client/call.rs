@@ -6,10 +6,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use ottla::client::{Blocking, Error};
-use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
-use pyo3::sync::PyOnceLock;
+use pyo3::{IntoPyObjectExt, intern};
 
 use super::signal::Signal;
 use super::values::{locked, raised};
@@ -23,14 +22,14 @@ pub fn block<T: Send, F>(py: Python<'_>, future: F) -> PyResult<T>
 where
     F: Future<Output = Result<T, Error>> + Send,
 {
-    static WAITER: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let mut future = pin!(future);
     // The call starts before another thread can get the GIL, so a flush covers the sends before it.
     let mut poll = |waker: &Waker| future.as_mut().poll(&mut Context::from_waker(waker));
     if let Poll::Ready(result) = poll(Waker::noop()) {
         return result.map_err(raised);
     }
-    let waiter = WAITER.import(py, "ottla._gevent", "waiter")?.call0()?;
+    let gevent = py.import(intern!(py, "ottla._gevent"))?;
+    let waiter = gevent.call_method0(intern!(py, "waiter"))?;
     if waiter.is_none() {
         return block_thread(py, future);
     }

@@ -119,6 +119,8 @@ fn nothing_is_process_wide_outside_the_server() {
         .chain(sources("bindings", ".rs"))
         // Only tests/network compiles that directory.
         .filter(|s| !s.is_test() && !s.path.starts_with("crates/io/src/simulated/"))
+        // A fork concerns the whole process, and its handler takes no argument.
+        .filter(|s| s.path != "crates/io/src/forks.rs")
     {
         for (at, line) in source.code() {
             let word = banned.iter().find(|word| line.contains(**word)).copied();
