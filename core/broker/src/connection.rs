@@ -149,6 +149,8 @@ pub(crate) struct Connection {
     pub is_served: bool,
     /// The end of its delay, while it is muted.
     pub muted_until: Option<Time>,
+    /// Whether its last fetch was withheld for `consumer_byte_rate`, so that the next one is not.
+    pub has_fetch_turn: bool,
     /// The input bytes that are charged to the budget of muted connections, until the next read.
     pub set_aside: usize,
     input: Bytes,
@@ -202,6 +204,7 @@ impl Connection {
             awaits_response_memory: false,
             is_served: false,
             muted_until: None,
+            has_fetch_turn: false,
             set_aside: 0,
             input: Bytes::new(),
             received: 0,

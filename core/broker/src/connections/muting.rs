@@ -81,6 +81,13 @@ impl Connections {
         self.mute(conn, until, Some(throttle));
     }
 
+    /// Records whether a connection's next fetch has waited for its turn.
+    pub fn set_fetch_turn(&mut self, conn: Conn, has_turn: bool) {
+        if let Some(connection) = self.all.get_mut(&conn) {
+            connection.has_fetch_turn = has_turn;
+        }
+    }
+
     pub(super) fn mute(&mut self, conn: Conn, until: Time, cause: Option<Throttle>) {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;

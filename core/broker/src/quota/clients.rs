@@ -183,6 +183,8 @@ impl ClientQuotas {
             rate: rate.clamp(1e-9, 1e18),
             burst_s,
             max_excess_s,
+            // A fetch waits before it is charged, and Kafka's mutation quota forgets nothing.
+            forgets: key == QuotaKey::ProducerByteRate,
         };
         (policy, (max_delay_s * 1000.0) as i32)
     }

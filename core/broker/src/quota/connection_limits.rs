@@ -251,6 +251,7 @@ impl ConnectionLimits {
             rate: rate.clamp(1e-9, 1e18),
             burst_s,
             max_excess_s: limits::LONGEST_THROTTLE_S,
+            forgets: false,
         };
         let mut charged = Vec::new();
         if let Some(rate) = address.and_then(|it| quotas.for_address(it)) {

@@ -2,6 +2,7 @@
 //! requests, and `connections` mutes and rejects connections.
 //!
 //! - Long-run rate: a bucket drains at its quota, and a client waits until its excess has drained.
+//!   What producers sent before the quota window is forgotten, as in Kafka.
 //! - No eviction: a bucket is dropped only when it is empty, so other clients cannot reset it.
 
 mod bucket;

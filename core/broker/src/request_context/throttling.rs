@@ -8,6 +8,8 @@
 //! | any other | when it starts, and for its response | it is served, and later requests wait |
 //!
 //! - One delay: every response reports how long its connection remains muted.
+//! - Turns: a connection that has waited for `consumer_byte_rate` gets its next fetch, even if
+//!   others have used the quota meanwhile. Otherwise the first of them to resume would always win.
 //! - Forwarding: the broker charges `request_percentage` and mutes the client. The controller
 //!   charges `controller_mutation_rate`, and never mutes the broker.
 //! - Exempt: logins, authorized requests that only nodes send, and a node's handshake and probes.
@@ -125,8 +127,14 @@ impl RequestContext {
     /// delay.
     pub fn throttle_fetch(&mut self, call: &ApiCall, bytes: usize) -> Option<i32> {
         let (conn, payer) = self.payer(call)?;
-        let delay = self.delay(&payer, QuotaKey::ConsumerByteRate, bytes as f64);
-        let delay = delay.max(self.delay(&payer, QuotaKey::RequestPercentage, 0.0));
+        let has_turn = self.connections.get(conn)?.has_fetch_turn;
+        let of_bytes = match has_turn {
+            true => (0, QuotaKey::ConsumerByteRate),
+            false => self.delay(&payer, QuotaKey::ConsumerByteRate, bytes as f64),
+        };
+        let delay = of_bytes.max(self.delay(&payer, QuotaKey::RequestPercentage, 0.0));
+        let has_turn = delay.0 > 0 && (has_turn || of_bytes.0 > 0);
+        self.connections.set_fetch_turn(conn, has_turn);
         self.throttle(conn, &payer, delay);
         Some(delay.0).filter(|delay_ms| *delay_ms > 0)
     }

@@ -263,6 +263,25 @@ fn throttled_consumer_gets_every_record_at_its_quota() {
 }
 
 #[test]
+fn consumers_that_share_a_quota_take_turns() {
+    let mut harness = limited(EACH_CLIENT, CONSUMED, 1_000.0);
+    let mut consumers = [200, 0, 0].map(|records| (Consumer::new(&mut harness, records, 1_000), 0));
+    for now_ms in (0..300_000).step_by(500) {
+        for (consumer, due_ms) in &mut consumers {
+            while *due_ms <= now_ms {
+                let delay_ms = consumer.fetch(&mut harness);
+                *due_ms = now_ms + delay_ms;
+            }
+        }
+        harness.pass_ms(500);
+    }
+    let bytes = consumers.map(|it| it.0.bytes);
+    assert!(bytes.iter().all(|it| *it > 80_000), "{bytes:?}");
+    // The burst and 300 seconds. Each connection may be one fetch ahead.
+    assert!(bytes.iter().sum::<usize>() <= 340_000, "{bytes:?}");
+}
+
+#[test]
 fn throttled_full_fetch_opens_no_session_and_is_not_charged() {
     let mut harness = limited(EACH_CLIENT, CONSUMED, 1_000.0);
     let mut first = Consumer::new(&mut harness, 20, 1_000);
