@@ -65,9 +65,8 @@ impl fmt::Display for TlsFailure {
                 "the peer's certificate is not valid yet: check the clocks of this host and the CA"
             }
             TlsFailure::BadCertificate => {
-                "the peer's certificate is revoked or unusable: reissue it as an X.509 v3 \
-                 certificate that is not a CA, is signed with SHA-256 or better, and has an \
-                 extended key usage that allows its role"
+                "the peer's certificate chain has a property that Ottla does not accept: the \
+                 warning in the log names it, and docs/security.md lists them all"
             }
             TlsFailure::CertificateMissing => {
                 "the peer presented no certificate, but the listener requires one: give the \

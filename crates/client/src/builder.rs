@@ -6,6 +6,7 @@ use std::marker::PhantomData;
 
 use ottla_client_core::Token;
 use ottla_machine::Level;
+use ottla_pki::ClientKeys;
 
 use crate::runtime::Runtime;
 use crate::security::Source;
@@ -23,6 +24,7 @@ pub struct Builder<C> {
     pub(crate) topics: Option<Vec<String>>,
     pub(crate) listens: bool,
     pub(crate) tokens: Option<Source>,
+    pub(crate) keys: Option<ClientKeys>,
     client: PhantomData<fn() -> C>,
 }
 
@@ -39,6 +41,7 @@ impl<C> Builder<C> {
             topics: None,
             listens: false,
             tokens: None,
+            keys: None,
             client: PhantomData,
         }
     }
@@ -65,6 +68,13 @@ impl<C> Builder<C> {
     /// application waits for `requests` and responds to each. Every client needs its own.
     pub fn token_requests(mut self, requests: &TokenRequests) -> Builder<C> {
         self.tokens = Some(Source::Requests(Requester(requests.clone())));
+        self
+    }
+
+    /// Takes the TLS configuration of each new connection from `keys`, instead of the `ssl.*`
+    /// settings. A node's own clients follow its keys in this way.
+    pub fn tls_keys(mut self, keys: ClientKeys) -> Builder<C> {
+        self.keys = Some(keys);
         self
     }
 

@@ -38,6 +38,7 @@ pub use ottla_client_core::{
     RecordHeader, Recovery, SETTINGS, Setting, Slice, Span, Start, Status, Token, TopicPartition,
 };
 pub use ottla_machine::Level;
+pub use ottla_pki::ClientKeys;
 pub use producer::Producer;
 pub use queued_send::QueuedSend;
 pub use runtime::Runtime;

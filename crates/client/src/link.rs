@@ -339,7 +339,7 @@ pub(crate) struct Owner {
 }
 
 impl Owner {
-    pub(crate) fn start<C>(mut builder: Builder<C>, role: Role) -> Result<Arc<Owner>, Error> {
+    pub(crate) fn start<C>(builder: Builder<C>, role: Role) -> Result<Arc<Owner>, Error> {
         let broken =
             |why: String| Error::new(ErrorKind::Broken, format!("cannot start the client: {why}"));
         let config = Config::parse(
@@ -348,7 +348,10 @@ impl Owner {
                 .iter()
                 .map(|(name, value)| (&**name, &**value)),
         )?;
-        let sockets = security::sockets(&config.security, &mut builder.log)?;
+        let log = Arc::new(Mutex::new(builder.log));
+        let warnings = log.clone();
+        let warn = move |text: &str| locked(&warnings)(Level::Warn, text);
+        let sockets = security::sockets(&config.security, builder.keys, warn)?;
         let runtime = builder.runtime.map_or_else(Runtime::start, Ok)?;
         if runtime.is_inherited() {
             return Err(Error::invalid(
@@ -362,7 +365,6 @@ impl Owner {
         let client = Client::new(role, config.clone(), rng);
         let max_block = Duration::from_millis(config.max_block_ms as u64);
         let shared = Arc::new(Shared(Mutex::new(State::new(client, tokens, max_block))));
-        let log = Arc::new(Mutex::new(builder.log));
         let notes = log.clone();
         let setup = Setup {
             sockets,

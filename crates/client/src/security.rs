@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ottla_client_core::{Client, Error, ErrorKind, Security, Token};
 use ottla_io::OpenSockets;
-use ottla_machine::{Level, Now, Rng};
+use ottla_machine::{Now, Rng};
 use ottla_oauth::{ClientCredentials, Endpoint, HttpSettings, RefreshSettings, fetch_token};
-use ottla_pki::{Tls, Usage};
+use ottla_pki::ClientKeys;
 use ottla_sasl::{JaasEntry, unsigned_token};
 
 use crate::token_requests::{Provider, Requester};
@@ -36,25 +36,22 @@ const SELECTORS: [(&str, &[&str]); 3] = [
     ("sasl.oauthbearer.method", &["default", "oidc"]),
 ];
 
-/// Returns the sockets for `security.protocol`.
+/// Returns the sockets for `security.protocol`. `keys` replace the `ssl.*` settings.
 pub(crate) fn sockets(
     security: &Security,
-    log: &mut dyn FnMut(Level, &str),
+    keys: Option<ClientKeys>,
+    warn: impl Fn(&str) + Send + Sync + 'static,
 ) -> Result<OpenSockets, Error> {
     if !security.uses_tls() {
         return Ok(ottla_io::tcp(Vec::new()));
     }
-    let tls = load_tls(&|name| security.get(name).map(String::from))?;
-    for warning in tls.warnings() {
-        log(Level::Warn, &warning.to_string());
-    }
-    let config = tls.client_config().expect("a client has a configuration");
-    Ok(ottla_io::tls_client(config))
+    let lookup = |name: &str| security.get(name).map(String::from);
+    let keys = keys.map_or_else(|| ClientKeys::load(&lookup, warn).map_err(invalid), Ok)?;
+    Ok(ottla_io::tls_client(move || keys.current()))
 }
 
-fn load_tls(lookup: ottla_pki::Lookup<'_>) -> Result<Tls, Error> {
-    let tls = Tls::load(Usage::Client, lookup, SystemTime::now());
-    tls.map_err(|why| Error::invalid(why.to_string()))
+fn invalid(why: ottla_pki::Error) -> Error {
+    Error::invalid(why.to_string())
 }
 
 /// The application's source of tokens.
@@ -209,7 +206,9 @@ fn http_settings(security: &Security, endpoint: &Endpoint) -> Result<HttpSetting
             .or_else(|| security.jaas()?.option(name))
             .map(String::from)
     };
-    let tls = endpoint.is_https().then(|| load_tls(&lookup)).transpose();
+    // A failed reload shows in the fetch's error, once the old keys stop working.
+    let load = || ClientKeys::load(&lookup, |_| {}).map_err(invalid);
+    let tls = endpoint.is_https().then(load).transpose();
     let tls = tls.map_err(|error| error.within("cannot set up TLS for the token endpoint"))?;
     let timeout = |name, default: Duration| {
         let ms: u32 = parsed(security, name, default.as_millis() as u32)?;
@@ -217,7 +216,7 @@ fn http_settings(security: &Security, endpoint: &Endpoint) -> Result<HttpSetting
     };
     let default = HttpSettings::default();
     Ok(HttpSettings {
-        tls: tls.and_then(|it| it.client_config()),
+        tls,
         connect_timeout: timeout("sasl.login.connect.timeout.ms", default.connect_timeout)?,
         read_timeout: timeout("sasl.login.read.timeout.ms", default.read_timeout)?,
     })

@@ -100,8 +100,11 @@ pub fn tcp_with_tls(
     open(listeners, name, offload, Some(tls))
 }
 
-/// A TCP backend without listeners or threads, which uses `config` for `Transport::Tls(0)`.
-pub fn tls_client(config: Arc<ClientConfig>) -> OpenSockets {
+/// A TCP backend without listeners or threads, which calls `config` for each connection with
+/// `Transport::Tls(0)`.
+pub fn tls_client(
+    config: impl Fn() -> Option<Arc<ClientConfig>> + Send + Sync + 'static,
+) -> OpenSockets {
     tcp_with_tls(Vec::new(), "", Offload::to(0), Arc::new(ClientOnly(config)))
 }
 

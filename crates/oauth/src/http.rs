@@ -1,15 +1,14 @@
 //! One HTTP request on its own connection, with timeouts and a size limit.
 
 use std::io::{self, Read};
-use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_pki::ClientKeys;
 use ottla_sasl::Secret;
-use rustls::ClientConfig;
 use serde_json::Value;
-use ureq::Agent;
-use ureq::http::Uri;
+use ureq::http::{Response, Uri};
 use ureq::unversioned::transport::{Connector, TcpConnector};
+use ureq::{Agent, Body};
 
 use crate::error::Error;
 use crate::transport::{BlockingResolver, TlsConnector};
@@ -25,11 +24,13 @@ const ERROR_CODES: [&str; 7] = [
     "access_denied",
 ];
 
+const MAX_REDIRECTS: usize = 5;
+
 /// How to reach an identity provider. Files need none of this.
 #[derive(Clone, Debug)]
 pub struct HttpSettings {
     /// The TLS configuration, which an `https:` URL requires.
-    pub tls: Option<Arc<ClientConfig>>,
+    pub tls: Option<ClientKeys>,
     /// `sasl.login.connect.timeout.ms`. It includes the TLS handshake.
     pub connect_timeout: Duration,
     /// `sasl.login.read.timeout.ms`. It applies once to the headers and once to the body.
@@ -65,7 +66,7 @@ pub(crate) fn request(
     }
     let agent = agent(settings);
     let response = match form {
-        None => agent.get(uri).call(),
+        None => get(&agent, uri),
         Some(form) => agent
             .post(uri)
             .header("Authorization", form.authorization.expose())
@@ -80,6 +81,29 @@ pub(crate) fn request(
         200 | 201 => body,
         _ => Err(status_error(status, &body.unwrap_or_default())),
     }
+}
+
+/// Follows the redirects that stay on the configured server.
+fn get(agent: &Agent, uri: &Uri) -> Result<Response<Body>, ureq::Error> {
+    let mut response = agent.get(uri).call()?;
+    for _ in 0..MAX_REDIRECTS {
+        let location = response.headers().get("location");
+        let location = location.filter(|_| response.status().is_redirection());
+        let Some(next) = location.and_then(|it| on_same_server(uri, it.to_str().ok()?)) else {
+            break;
+        };
+        response = agent.get(next).call()?;
+    }
+    Ok(response)
+}
+
+fn on_same_server(uri: &Uri, location: &str) -> Option<Uri> {
+    let next: Uri = match location.starts_with('/') && !location.starts_with("//") {
+        true => format!("{}://{}{location}", uri.scheme()?, uri.authority()?).parse(),
+        false => location.parse(),
+    }
+    .ok()?;
+    ((next.scheme(), next.authority()) == (uri.scheme(), uri.authority())).then_some(next)
 }
 
 /// An HTTP client with our TLS configuration, which follows no redirects and uses no proxies.
@@ -119,14 +143,15 @@ fn status_error(status: u16, body: &[u8]) -> Error {
     let code = ERROR_CODES.into_iter().find(|code| body["error"] == *code);
     let code = code.map(|code| format!(" ({code})")).unwrap_or_default();
     let advice = match status {
-        300..400 => "; redirects are not followed, so configure the final URL",
+        300..400 => "; such redirects are not followed, so configure the final URL",
         400 | 401 | 403 => "; check the client id, the client secret and the scope",
         404 | 405 => "; check the URL",
         _ => "",
     };
     Error {
         message: format!("the server responded with HTTP status {status}{code}{advice}"),
-        is_retriable: matches!(status, 408 | 429 | 500..),
+        // A proxy whose provider is down responds with almost any status, but not with these.
+        is_retriable: !matches!(status, 400 | 401 | 403),
     }
 }
 

@@ -4,7 +4,7 @@
 //! A fetch blocks the calling thread and makes one attempt. The crate starts no threads and reads
 //! no clock for its results: the caller schedules refreshes and retries.
 //!
-//! - Only the configured URL: there are no redirects and no proxies.
+//! - Only the configured server: there are no proxies, and only a key set may redirect, within it.
 //! - No secrets in errors: an error contains no credential, query string or response body.
 //! - Bounded: every response has a size limit and a timeout. Only the system's resolver limits the
 //!   time of a DNS lookup.

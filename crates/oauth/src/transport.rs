@@ -3,10 +3,10 @@
 
 use std::fmt;
 use std::io::{self, Read, Write};
-use std::sync::Arc;
 
+use ottla_pki::ClientKeys;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use rustls::{ClientConnection, StreamOwned};
 use ureq::config::Config;
 use ureq::http::Uri;
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
@@ -31,7 +31,7 @@ impl Resolver for BlockingResolver {
 }
 
 #[derive(Debug)]
-pub(crate) struct TlsConnector(pub Option<Arc<ClientConfig>>);
+pub(crate) struct TlsConnector(pub Option<ClientKeys>);
 
 impl<In: Transport> Connector<In> for TlsConnector {
     type Out = Either<In, TlsTransport>;
@@ -45,7 +45,8 @@ impl<In: Transport> Connector<In> for TlsConnector {
         if !details.needs_tls() {
             return Ok(Some(Either::A(socket)));
         }
-        let config = self.0.clone().ok_or(ureq::Error::TlsRequired)?;
+        let config = self.0.as_ref().and_then(ClientKeys::current);
+        let config = config.ok_or(ureq::Error::TlsRequired)?;
         let host = details.uri.host().unwrap_or_default();
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
             .map_err(|_| ureq::Error::Tls("the host is neither a DNS name nor an IP address"))?;

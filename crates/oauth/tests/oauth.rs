@@ -10,7 +10,7 @@ use ottla_oauth::{
     ClientCredentials, Endpoint, Error, HttpSettings, RefreshSettings, Token, fetch_jwks,
     fetch_token, retry_backoff_ms,
 };
-use ottla_pki::Authority;
+use ottla_pki::{Authority, ClientKeys};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, ServerConnection, StreamOwned};
@@ -121,10 +121,11 @@ fn bad_responses_are_explained_without_secrets() {
         (response("401 No", echo), "401 (invalid_client)", false),
         (response("400 No", r#"{"error":"hunter2"}"#), "400;", false),
         (response("503 No", "hunter2"), "503", true),
+        (response("404 No", "hunter2"), "404", true),
         (
             response("302 Found\r\nLocation: /other", ""),
             "redirects",
-            false,
+            true,
         ),
         (response("200 OK", "hunter2"), "access_token", false),
         (
@@ -169,8 +170,9 @@ fn https_verifies_the_issuer_and_the_host() {
     let client = ClientConfig::builder_with_provider(provider.clone());
     let client = client.with_safe_default_protocol_versions().unwrap();
     let client = client.with_root_certificates(roots);
+    let client = Arc::new(client.with_no_client_auth());
     let http = HttpSettings {
-        tls: Some(Arc::new(client.with_no_client_auth())),
+        tls: Some(ClientKeys::new(move || Some(client.clone()))),
         ..HttpSettings::default()
     };
     for (authority, host, is_valid) in [
@@ -263,4 +265,36 @@ fn refresh_respects_the_window_the_buffer_and_the_minimum_period() {
     assert!(settings.validate().is_err());
     let backoffs = [1, 2, 3, u32::MAX].map(|failures| retry_backoff_ms(failures, 100, 10_000));
     assert_eq!(backoffs, [100, 200, 400, 10_000]);
+}
+
+#[test]
+fn key_set_may_redirect_only_within_its_server() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let redirect = |to: &str| {
+        response(
+            &format!("302 Found\r\nConnection: close\r\nLocation: {to}"),
+            "",
+        )
+    };
+    let responses = [
+        redirect("/moved"),
+        redirect(&format!("{url}/keys")),
+        response("200 OK", JWKS),
+        redirect(&format!("http://{}/", other.local_addr().unwrap())),
+    ];
+    let server = thread::spawn(move || {
+        responses.map(|response| {
+            let (mut socket, _) = listener.accept().unwrap();
+            let lines = BufReader::new(&socket).lines().map(Result::unwrap);
+            let head: Vec<String> = lines.take_while(|it| !it.is_empty()).collect();
+            socket.write_all(response.as_bytes()).unwrap();
+            head[0].clone()
+        })
+    });
+    let fetch = || fetch_jwks(&Endpoint::parse(&url).unwrap(), &HttpSettings::default());
+    assert_eq!(fetch().unwrap().len(), 1);
+    assert!(fetch().unwrap_err().message.contains("status 302"));
+    assert_eq!(server.join().unwrap()[2], "GET /keys HTTP/1.1");
 }

@@ -2,6 +2,10 @@
 //!
 //! This module verifies no signatures. It also reads the certificates that rustls rejects, so that
 //! an error can explain why.
+//!
+//! The crate `x509-cert` cannot replace it. It sorts the attributes of a multi-valued name, which
+//! changes the principal from Java's, and it rejects certificates that truststores contain: those
+//! with a date before 1970, or a serial number of more than 21 bytes.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -10,6 +14,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crate::asn1::{BIT_STRING, BOOLEAN, EXPLICIT, Malformed, OCTET_STRING, SEQUENCE, Value};
 use crate::error::Error;
 use crate::name;
+
+/// anyExtendedKeyUsage, which Java accepts for either side.
+const ANY_USAGE: &str = "2.5.29.37.0";
 
 /// A subject alternative name (SAN).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +70,11 @@ pub struct Certificate {
     alt_names: Vec<AltName>,
     is_v3: bool,
     is_ca: bool,
-    signature_algorithm: String,
+    pub(crate) signature_algorithm: String,
+    /// The identifiers of the critical extensions.
+    pub(crate) critical: Vec<String>,
+    /// The tags of the kinds of names that its name constraints restrict.
+    pub(crate) constrained: Vec<u8>,
     key_usage: Option<u8>,
     extended_key_usage: Option<Vec<String>>,
 }
@@ -130,9 +141,12 @@ impl Certificate {
         };
         if let Some(extensions) = optional.iter().find(|it| it.tag == EXPLICIT + 3) {
             for extension in Value::parse(extensions.content)?.members(SEQUENCE)? {
-                let [oid, .., value] = extension.members(SEQUENCE)?[..] else {
+                let [oid, ref flags @ .., value] = extension.members(SEQUENCE)?[..] else {
                     return Err(Malformed);
                 };
+                if flags.first().is_some_and(is_true) {
+                    certificate.critical.push(oid.oid()?);
+                }
                 certificate.read_extension(&oid.oid()?, value.content_of(OCTET_STRING)?)?;
             }
         }
@@ -148,9 +162,13 @@ impl Certificate {
                 self.key_usage = Some(bits.get(1).copied().unwrap_or(0));
             }
             "2.5.29.17" => self.alt_names = members()?.into_iter().map(alt_name).collect(),
-            "2.5.29.19" => {
-                let is_true = |it: &Value<'_>| it.tag == BOOLEAN && it.content != [0];
-                self.is_ca = members()?.first().is_some_and(is_true);
+            "2.5.29.19" => self.is_ca = members()?.first().is_some_and(is_true),
+            "2.5.29.30" => {
+                for subtrees in members()? {
+                    for subtree in subtrees.members(subtrees.tag)? {
+                        self.constrained.push(subtree.fields::<1>()?[0].tag);
+                    }
+                }
             }
             "2.5.29.37" => {
                 let usages = members()?.into_iter().map(Value::oid);
@@ -216,7 +234,7 @@ impl Certificate {
             Purpose::Client => ("1.3.6.1.5.5.7.3.2", "clientAuth"),
         };
         match &self.extended_key_usage {
-            Some(usages) if !usages.iter().any(|it| it == oid) => Err(format!(
+            Some(usages) if !usages.iter().any(|it| it == oid || it == ANY_USAGE) => Err(format!(
                 "the extended key usage of {self:?} does not include {usage}; reissue it with \
                  extendedKeyUsage=serverAuth,clientAuth"
             )),
@@ -258,6 +276,10 @@ impl Certificate {
             None
         }
     }
+}
+
+fn is_true(value: &Value<'_>) -> bool {
+    value.tag == BOOLEAN && value.content != [0]
 }
 
 fn alt_name(value: Value<'_>) -> AltName {

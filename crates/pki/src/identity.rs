@@ -2,16 +2,20 @@
 
 use std::sync::Arc;
 
+use rustls::SignatureScheme;
+use rustls::client::ResolvesClientCert;
 use rustls::sign::{CertifiedKey, SigningKey};
 
+use crate::asn1::Value;
 use crate::certificate::Certificate;
 use crate::contents::StoredKey;
 use crate::error::Error;
 use crate::key::PrivateKey;
 use crate::limits::{CLOCK_SKEW_SECONDS, KEYSTORE_CERTIFICATES};
 use crate::settings::Snapshot;
-use crate::store;
+use crate::{name, store};
 
+#[derive(Debug)]
 pub struct Identity {
     /// The setting and the file of the chain, for messages.
     label: String,
@@ -103,6 +107,24 @@ impl Identity {
             )));
         }
         Ok(())
+    }
+}
+
+/// As in Java, a client presents its chain only to a server that names one of its issuers, or none
+/// at all (RFC 8446, 4.4.2.3). A server that merely requests a certificate would reject another.
+impl ResolvesClientCert for Identity {
+    fn resolve(&self, accepted: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        // CAs encode the same name with different string types.
+        let names = accepted.iter().map(|it| name::rfc2253(Value::parse(it)?));
+        let is_ours = |name: String| {
+            let mut ours = self.chain.iter().flat_map(|it| [&*it.issuer, it.subject()]);
+            ours.any(|it| it.eq_ignore_ascii_case(&name))
+        };
+        (accepted.is_empty() || names.flatten().any(is_ours)).then(|| self.key.clone())
+    }
+
+    fn has_certs(&self) -> bool {
+        true
     }
 }
 

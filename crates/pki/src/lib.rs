@@ -1,9 +1,9 @@
 //! Turns Kafka's `ssl.*` settings into rustls configurations, for brokers and for clients.
 //!
 //! [`Tls`] loads, validates and reloads keys and trusted certificates, and maps client certificates
-//! to principals. [`Authority`] generates certificates. The crate reads files, but it opens no
-//! sockets and starts no threads. Formats are detected by content, because Kafka's own
-//! documentation creates PKCS#12 files named `.jks`.
+//! to principals. [`ClientKeys`] keeps a client's current. [`Authority`] generates certificates.
+//! The crate reads files, but it opens no sockets and starts no threads. Formats are detected by
+//! content, because Kafka's own documentation creates PKCS#12 files named `.jks`.
 #![forbid(unsafe_code)]
 
 mod asn1;
@@ -21,16 +21,19 @@ mod p12;
 mod pbe;
 mod pem;
 mod protocols;
+mod reloading;
 mod settings;
 mod store;
 mod tls;
 mod trust;
+mod unsupported;
 
 pub use certificate::{AltName, Certificate};
 pub use error::Error;
 pub use generate::{Authority, Issued};
 pub use mapping::PrincipalMapper;
 pub use protocols::provider;
+pub use reloading::{ClientKeys, Reloading};
 pub use rustls;
 pub use settings::{BROKER_SETTINGS, LIBRDKAFKA_SETTINGS, Lookup, SETTINGS, is_secret};
 pub use tls::{Tls, Usage, https_client_config};

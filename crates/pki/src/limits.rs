@@ -1,5 +1,10 @@
 //! Bounds on the time and memory that a file or a setting can consume.
 
+use std::time::Duration;
+
+/// The least time between two checks of a client's files.
+pub const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
+
 /// The size of a file, or of all files in a CA directory. A system's CA bundle has about 250 KiB.
 pub const STORE_BYTES: u64 = 4 << 20;
 

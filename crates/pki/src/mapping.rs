@@ -142,6 +142,13 @@ fn translate(pattern: &str) -> Result<String, &'static str> {
         match character {
             '\\' => match characters.next() {
                 Some(literal @ ('<' | '>')) => out.push(literal),
+                // A class cannot start a range, so Java reads the next dash as itself.
+                Some(class @ ('d' | 'D' | 's' | 'S' | 'w' | 'W'))
+                    if in_class && rest[1..].starts_with('-') =>
+                {
+                    out.extend(['\\', class, '\\']);
+                    out.extend(characters.next());
+                }
                 Some('v') => return Err("escape \\v"),
                 escaped => out.extend(['\\'].into_iter().chain(escaped)),
             },

@@ -67,6 +67,15 @@ pub const LIBRDKAFKA_SETTINGS: &[&str] = &[
 ];
 
 const STORE_TYPES: &[&str] = &["JKS", "PKCS12", "PEM"];
+/// The operating system's generator, which Ottla uses, is as strong as each of these.
+const JDK_GENERATORS: &[&str] = &[
+    "DRBG",
+    "NativePRNG",
+    "NativePRNGBlocking",
+    "NativePRNGNonBlocking",
+    "SHA1PRNG",
+    "Windows-PRNG",
+];
 const DEFAULT_FACTORY: &str = "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory";
 
 /// Settings that select an implementation, with the values that describe what Ottla does.
@@ -86,7 +95,7 @@ const FIXED: &[(&str, &[&str])] = &[
     ("ssl.keystore.type", STORE_TYPES),
     ("ssl.provider", &["SunJSSE"]),
     ("ssl.providers", &[]),
-    ("ssl.secure.random.implementation", &[]),
+    ("ssl.secure.random.implementation", JDK_GENERATORS),
     ("ssl.sigalgs.list", &[]),
     ("ssl.trustmanager.algorithm", &["PKIX", "SunX509"]),
     ("ssl.truststore.type", STORE_TYPES),

@@ -3,7 +3,7 @@
 //! A reload builds and checks a complete replacement first, so a failure changes nothing.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustls::crypto::CryptoProvider;
@@ -52,6 +52,8 @@ pub struct Tls {
     mapper: PrincipalMapper,
     server: Option<Arc<ServerConfig>>,
     client: Option<Arc<ClientConfig>>,
+    /// The trust of the node's own clients. Most nodes have none, and need no system roots.
+    own_trust: OnceLock<Arc<Trust>>,
     warnings: Vec<Error>,
 }
 
@@ -115,6 +117,31 @@ impl Tls {
     /// The configuration for outgoing connections. `None` for [`Usage::Listener`].
     pub fn client_config(&self) -> Option<Arc<ClientConfig>> {
         self.client.clone()
+    }
+
+    /// The configuration with which a client inside the node connects to this listener, on any
+    /// node. It also trusts the keystore's chain, because a listener's truststore is meant for the
+    /// certificates of clients. Only with `is_node` does it present the node's certificate.
+    pub fn own_client_config(&self, is_node: bool) -> Option<Arc<ClientConfig>> {
+        let (identity, server) = (self.identity.as_ref()?, self.server.as_ref()?);
+        let trust = self.own_trust.get_or_init(|| {
+            // The chain may be enough on a system without root certificates.
+            let base = (self.trust.clone()).or_else(|| Trust::system().ok().map(Arc::new));
+            Arc::new(Trust::with_chain(base.as_deref(), &identity.chain))
+        });
+        let verifier = ServerVerifier {
+            trust: trust.clone(),
+            checks_host: self.checks_host,
+        };
+        let identity = Some(identity).filter(|_| is_node);
+        build_client(server.crypto_provider().clone(), verifier, identity).ok()
+    }
+
+    /// Whether the stores have no CA at all, so that [`Tls::own_client_config`] trusts only our own
+    /// certificate and the system's roots.
+    pub fn has_no_authority(&self) -> bool {
+        let is_alone = |it: &Arc<Identity>| it.chain.len() == 1;
+        self.trusted_certificates().is_empty() && self.identity.as_ref().is_some_and(is_alone)
     }
 
     /// Problems that affect only some peers. The caller should log them after each load.
@@ -204,6 +231,7 @@ impl Tls {
             trust: None,
             server: None,
             client: None,
+            own_trust: OnceLock::new(),
             warnings: Vec::new(),
         };
         let providers = protocols::select(settings, &mut tls.warnings)?;
@@ -230,7 +258,7 @@ impl Tls {
             tls.client = Some(build_client(
                 providers.client,
                 verifier,
-                tls.identity.as_deref(),
+                tls.identity.as_ref(),
             )?);
         }
         match (usage, &tls.identity) {
@@ -331,7 +359,7 @@ pub fn https_client_config() -> Result<Arc<ClientConfig>, Error> {
 fn build_client(
     provider: Arc<CryptoProvider>,
     verifier: ServerVerifier,
-    identity: Option<&Identity>,
+    identity: Option<&Arc<Identity>>,
 ) -> Result<Arc<ClientConfig>, Error> {
     let versions = protocols::versions_of(&provider);
     let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
@@ -343,9 +371,7 @@ fn build_client(
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
     Ok(Arc::new(match identity {
-        Some(it) => {
-            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(it.key.clone())))
-        }
+        Some(it) => builder.with_client_cert_resolver(it.clone()),
         None => builder.with_no_client_auth(),
     }))
 }

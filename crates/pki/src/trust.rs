@@ -2,8 +2,9 @@
 //!
 //! rustls verifies chains, names and handshake signatures. This module adds rules from Java. A
 //! peer whose own certificate is in the truststore is trusted without a chain. A trusted
-//! certificate that is not a CA cannot vouch for any other certificate. Key usages
-//! apply, and the length of a chain is limited.
+//! certificate that is not a CA cannot vouch for any other certificate. Key usages apply, and
+//! anyExtendedKeyUsage allows every role. A wildcard may be part of a label. The length of a chain
+//! is limited.
 
 use std::sync::Arc;
 
@@ -18,11 +19,11 @@ use rustls::{
     SignatureScheme,
 };
 
-use crate::certificate::{Certificate, Purpose};
+use crate::certificate::{AltName, Certificate, Purpose};
 use crate::contents::Password;
 use crate::error::Error;
 use crate::settings::Source;
-use crate::{limits, protocols, store};
+use crate::{limits, protocols, store, unsupported};
 
 #[derive(Debug)]
 pub struct Trust {
@@ -75,6 +76,16 @@ impl Trust {
         Ok(Trust::new(label.to_owned(), Vec::new(), roots))
     }
 
+    /// `base` and the certificates of a node's own chain.
+    pub fn with_chain(base: Option<&Trust>, chain: &[Certificate]) -> Trust {
+        let mut roots = base.map_or_else(RootCertStore::empty, |it| (*it.roots).clone());
+        let issuers = chain.iter().skip(1).filter(|it| it.may_issue());
+        roots.add_parsable_certificates(issuers.map(|it| it.der[..].into()));
+        let trusted = base.into_iter().flat_map(|it| &it.certificates);
+        let label = "the listener's truststore and keystore".to_owned();
+        Trust::new(label, trusted.chain(chain).cloned().collect(), roots)
+    }
+
     fn new(label: String, certificates: Vec<Certificate>, roots: RootCertStore) -> Trust {
         let (roots, provider) = (Arc::new(roots), Arc::new(protocols::provider()));
         let mut subjects: Vec<_> = certificates
@@ -115,22 +126,58 @@ impl Trust {
                 pinned.check_validity(now.as_secs(), 0).map_err(rejection)?;
                 return pinned.check_purpose(purpose).map_err(rejection);
             }
-            match (purpose, &self.client_chains) {
+            let verified = match (purpose, &self.client_chains) {
                 (Purpose::Server, _) => {
                     let (roots, all) = (&self.roots, self.algorithms.all);
                     verify_server_cert_signed_by_trust_anchor(&parsed, roots, candidates, now, all)
                 }
                 (Purpose::Client, Some(it)) => {
-                    it.verify_client_cert(leaf, candidates, now)?;
-                    // rustls ignores the key usage.
-                    let own =
-                        Certificate::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
-                    own.check_purpose(purpose).map_err(rejection)
+                    it.verify_client_cert(leaf, candidates, now).map(drop)
                 }
                 (Purpose::Client, None) => Err(CertificateError::UnknownIssuer.into()),
+            };
+            let own = || {
+                let own = Certificate::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
+                own.check_purpose(purpose).map_err(rejection)
+            };
+            match verified {
+                Err(rustls::Error::InvalidCertificate(
+                    CertificateError::InvalidPurposeContext { .. },
+                )) => {
+                    own().and_then(|()| self.verify_for_any_usage(purpose, leaf, candidates, now))
+                }
+                // rustls ignores the key usage.
+                Ok(()) if purpose == Purpose::Client => own(),
+                other => other,
             }
         });
         result.map_err(|error| self.explained(error, leaf, issuers))
+    }
+
+    /// Repeats the search for a path, with anyExtendedKeyUsage standing for the purpose.
+    fn verify_for_any_usage(
+        &self,
+        purpose: Purpose,
+        leaf: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), rustls::Error> {
+        let (all, roots) = (self.algorithms.all, &self.roots.roots);
+        let verified = webpki::EndEntityCert::try_from(leaf).and_then(|it| {
+            let path = it.verify_for_usage(all, roots, issuers, now, purpose, None, None);
+            path.map(drop)
+        });
+        verified.map_err(|error| {
+            match error {
+            webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer.into(),
+            webpki::Error::ExtensionValueInvalid => rejection(
+                "the extended key usage of an issuer does not allow the peer's role; use an issuer \
+                 with extendedKeyUsage=serverAuth,clientAuth"
+                    .to_owned(),
+            ),
+            other => CertificateError::Other(OtherError(Arc::new(other))).into(),
+        }
+        })
     }
 
     /// Replaces an obscure error with its likely cause.
@@ -149,12 +196,20 @@ impl Trust {
         ) {
             return error;
         }
-        let mut issuers = issuers.iter().filter_map(|it| Certificate::parse(it).ok());
-        let defect = parsed.defect(true);
-        match defect.or_else(|| issuers.find_map(|it| it.defect(false))) {
-            Some(defect) => rejection(defect),
+        let issuers = issuers.iter().filter_map(|it| Certificate::parse(it).ok());
+        let sent: Vec<Certificate> = [parsed].into_iter().chain(issuers).collect();
+        let has_issued = |it: &&Certificate| sent.iter().any(|of| of.issuer_der == it.subject_der);
+        let anchors: Vec<&Certificate> = self.certificates.iter().filter(has_issued).collect();
+        let mut defects = sent.iter().enumerate();
+        let defect = defects.find_map(|(at, it)| it.defect(at == 0));
+        let cause = defect.or_else(|| match &error {
+            rustls::Error::InvalidCertificate(error) => unsupported::cause(error, &sent, &anchors),
+            _ => None,
+        });
+        match cause {
+            Some(cause) => rejection(cause),
             // rustls would complain about CA:TRUE in a self-signed certificate.
-            None if parsed.is_self_issued() && self.pinned(leaf).is_none() => {
+            None if sent[0].is_self_issued() && self.pinned(leaf).is_none() => {
                 CertificateError::UnknownIssuer.into()
             }
             None => error,
@@ -168,23 +223,60 @@ impl Trust {
         leaf: &[u8],
         host: &ServerName<'_>,
     ) -> Result<(), rustls::Error> {
-        if let (Some(pinned), ServerName::DnsName(host)) =
-            (trust.and_then(|it| it.pinned(leaf)), host)
-            && let Some(name) = pinned
-                .common_name
-                .as_ref()
-                .filter(|_| !pinned.has_dns_name())
+        let verified = verify_server_name(&ParsedCertificate::try_from(&leaf.into())?, host);
+        // As in Java, public CAs get the strict rules.
+        let is_public = trust.is_some_and(|it| it.certificates.is_empty());
+        let (Err(_), ServerName::DnsName(host), false) = (&verified, host, is_public) else {
+            return verified;
+        };
+        let own = Certificate::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
+        let is_pinned = trust.is_some_and(|it| it.pinned(leaf).is_some());
+        let common_name = (own.common_name.iter()).filter(|_| is_pinned && !own.has_dns_name());
+        let wildcards = own.alt_names().iter().filter_map(|it| match it {
+            AltName::Dns(name) if name.contains('*') => Some(name),
+            _ => None,
+        });
+        match common_name
+            .chain(wildcards)
+            .any(|it| covers(it, host.as_ref()))
         {
-            let host = host.as_ref().trim_end_matches('.');
-            let matches = match (name.strip_prefix("*."), host.split_once('.')) {
-                (Some(domain), Some((_, parent))) => domain.eq_ignore_ascii_case(parent),
-                _ => name.eq_ignore_ascii_case(host),
-            };
-            if matches {
-                return Ok(());
-            }
+            true => Ok(()),
+            false => verified,
         }
-        verify_server_name(&ParsedCertificate::try_from(&leaf.into())?, host)
+    }
+}
+
+/// Whether a certificate's name covers a host. Unlike rustls, Java accepts a wildcard over a domain
+/// of one label, and one that is only a part of the first label, as in `kafka-*.example`.
+fn covers(name: &str, host: &str) -> bool {
+    let (name, host) = (name.to_ascii_lowercase(), host.to_ascii_lowercase());
+    let host = host.trim_end_matches('.');
+    let (Some((pattern, domain)), Some((label, parent))) =
+        (name.split_once('.'), host.split_once('.'))
+    else {
+        return name == host;
+    };
+    let is_match = |(start, end)| {
+        label
+            .strip_prefix(start)
+            .is_some_and(|it| it.ends_with(end))
+    };
+    domain == parent && pattern.split_once('*').map_or(pattern == label, is_match)
+}
+
+impl webpki::ExtendedKeyUsageValidator for Purpose {
+    fn validate(&self, usages: webpki::KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        let own: &[usize] = match self {
+            Purpose::Server => &[1, 3, 6, 1, 5, 5, 7, 3, 1],
+            Purpose::Client => &[1, 3, 6, 1, 5, 5, 7, 3, 2],
+        };
+        let usages = usages.map(|it| Ok(it?.to_decoded_oid()));
+        let usages = usages.collect::<Result<Vec<_>, webpki::Error>>()?;
+        let allows = |it: &Vec<usize>| it == own || *it == [2, 5, 29, 37, 0];
+        match usages.is_empty() || usages.iter().any(allows) {
+            true => Ok(()),
+            false => Err(webpki::Error::ExtensionValueInvalid),
+        }
     }
 }
 

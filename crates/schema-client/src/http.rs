@@ -7,13 +7,13 @@
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_oauth::client::{agent, describe, read_limited};
 use ottla_oauth::{Endpoint, HttpSettings};
-use ottla_pki::{Tls, Usage};
+use ottla_pki::ClientKeys;
 use ottla_sasl::Secret;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
@@ -71,8 +71,9 @@ impl Servers {
         };
         if servers.iter().any(|it| it.url.starts_with("https:")) {
             let lookup = |name: &str| Some(settings.ssl.get(name)?.expose().to_owned());
-            let tls = Tls::load(Usage::Client, &lookup, SystemTime::now()).map_err(invalid)?;
-            http.tls = tls.client_config();
+            // This client has no log. A failed reload shows when the old keys stop working.
+            let load = || ClientKeys::load(&lookup, |_| {}).map_err(invalid);
+            http.tls = Some(settings.keys.clone().map_or_else(load, Ok)?);
         }
         Ok(Servers {
             servers,

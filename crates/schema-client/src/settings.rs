@@ -32,6 +32,8 @@ pub struct Settings {
     pub credentials: Option<Credentials>,
     /// Kafka's or librdkafka's `ssl.*` settings. By default, HTTPS trusts the system's CAs.
     pub ssl: BTreeMap<String, Secret>,
+    /// Replaces `ssl`, for a client inside a node.
+    pub keys: Option<ottla_pki::ClientKeys>,
     /// The limit for one request, including its retries.
     pub timeout: Duration,
     /// How often a request is repeated after it has failed on every server.
@@ -55,6 +57,7 @@ impl Settings {
             urls: urls.into(),
             credentials: None,
             ssl: BTreeMap::new(),
+            keys: None,
             timeout: Duration::from_secs(30),
             retries: 2,
             cache_capacity: 1000,

@@ -136,8 +136,12 @@ const COMPATIBLE: &[Setting] = settings! {
     "tls" "ssl.trustmanager.algorithm" "" ""
     "tls" "ssl.truststore.type" "" ""
     "oauth" "sasl.login.callback.handler.class" "" ""
+    "oauth" "sasl.login.retry.backoff.max.ms" "" ""
+    "oauth" "sasl.login.retry.backoff.ms" "" ""
     "oauth" "sasl.oauthbearer.jwt.retriever.class" "" ""
     "oauth" "sasl.oauthbearer.method" "" ""
+    "oauth" "sasl.oauthbearer.scope.claim.name" "" ""
+    "oauth" "sasl.oauthbearer.sub.claim.name" "" ""
 };
 
 /// The names that librdkafka and kafka-python have for the same settings.

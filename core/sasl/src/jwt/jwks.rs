@@ -2,6 +2,10 @@
 //!
 //! A key's type, curve and `alg` determine the algorithms that it verifies. The token's header only
 //! chooses among those, so it cannot turn a public key into an HMAC secret.
+//!
+//! ring verifies the signatures. The crate `jsonwebtoken` would replace only the choice of ring's
+//! algorithm below, and has no backend for ring: it needs either aws-lc, a second C library, or the
+//! crates `rsa`, `p256`, `p384` and `ed25519-dalek`. Its checks of claims read the clock.
 
 use std::sync::Arc;
 

@@ -53,7 +53,9 @@ impl TlsContext {
         let host = host.split_once('%').map_or(host, |(address, _)| address);
         let name = ServerName::try_from(host.to_owned()).map_err(|_| TlsFailure::InvalidHost)?;
         let tls = ClientConnection::new(config, name).map_err(|_| TlsFailure::NotConfigured)?;
-        Ok(Session::new(tls.into(), None))
+        let mut session = Session::new(tls.into(), None);
+        session.outbound = Some((host.into(), self.log.clone()));
+        Ok(session)
     }
 
     pub(crate) fn note(&self) -> Option<Note> {

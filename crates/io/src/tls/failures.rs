@@ -31,6 +31,14 @@ pub(super) fn classify(error: &Error, state: &CommonState) -> TlsFailure {
     }
 }
 
+/// The text of an error. rustls would print a verifier's own message as a nested structure.
+pub(super) fn detail(error: &Error) -> String {
+    match error {
+        Error::InvalidCertificate(CertificateError::Other(cause)) => cause.to_string(),
+        other => other.to_string(),
+    }
+}
+
 fn of_certificate(error: &CertificateError) -> TlsFailure {
     use CertificateError as E;
     match error {
@@ -66,7 +74,7 @@ fn of_alert(alert: AlertDescription, has_negotiated: bool) -> TlsFailure {
     }
 }
 
-/// The pending messages about inbound connections. Any thread may add one.
+/// The pending messages about connections. Any thread may add one.
 #[derive(Default)]
 pub(super) struct FailureLog(Mutex<Messages>);
 
@@ -79,7 +87,13 @@ struct Messages {
 
 impl FailureLog {
     pub(super) fn add(&self, address: &str, failure: TlsFailure, detail: &str) {
-        locked(&self.0).add(Instant::now(), address, failure, detail);
+        locked(&self.0).add(Instant::now(), &format!("from {address}"), failure, detail);
+    }
+
+    /// Logs why a server's certificate is unusable. The machine learns only that it is.
+    pub(super) fn add_outbound(&self, host: &str, detail: &str) {
+        let (peer, failure) = (format!("to {}", escaped(host)), TlsFailure::BadCertificate);
+        locked(&self.0).add(Instant::now(), &peer, failure, detail);
     }
 
     pub(super) fn take(&self) -> Option<Note> {
@@ -88,19 +102,20 @@ impl FailureLog {
 }
 
 impl Messages {
-    fn add(&mut self, now: Instant, address: &str, failure: TlsFailure, detail: &str) {
+    fn add(&mut self, now: Instant, peer: &str, failure: TlsFailure, detail: &str) {
         if let Some((at, skipped)) = self.last.get_mut(&failure)
             && now.duration_since(*at) < LOG_INTERVAL
         {
             *skipped += 1;
             return;
         }
-        let mut text = format!("TLS failed on the connection from {address}: ");
+        let mut text = format!("TLS failed on the connection {peer}: ");
         text += &match failure {
             TlsFailure::NotTls => "the client sent plaintext to a TLS listener: enable TLS in the \
                                    client, or connect it to a plaintext listener"
                 .to_owned(),
             _ if detail.is_empty() => failure.to_string(),
+            TlsFailure::BadCertificate => format!("unusable certificate: {}", escaped(detail)),
             _ => format!("{failure} ({})", escaped(detail)),
         };
         if let Some((_, skipped @ 1..)) = self.last.insert(failure, (now, 0)) {
@@ -132,9 +147,9 @@ mod tests {
         let (mut log, start) = (Messages::default(), Instant::now());
         for seconds in [0, 1, 9, 10] {
             let now = start + Duration::from_secs(seconds);
-            log.add(now, "a:1", TlsFailure::NoUser, "CN=\"x\"\nERROR");
+            log.add(now, "from a:1", TlsFailure::NoUser, "CN=\"x\"\nERROR");
         }
-        log.add(start, "b:2", TlsFailure::Expired, "");
+        log.add(start, "from b:2", TlsFailure::Expired, "");
         let texts: Vec<_> = log.notes.iter().map(|note| &note.text).collect();
         assert_eq!(texts.len(), 3);
         assert!(texts[0].ends_with(r#"(CN="x"\nERROR)"#), "{texts:?}");

@@ -20,7 +20,7 @@ use ottla_machine::limits::TURN_BYTES;
 use rustls::{Connection, ServerConfig, ServerConnection};
 use tokio::io::Interest;
 
-use super::failures::{FailureLog, classify};
+use super::failures::{FailureLog, classify, detail};
 use super::slices::{SLICE_BYTES, Slices};
 use super::source::Tls;
 use crate::perform::of_io;
@@ -75,6 +75,8 @@ pub(super) struct Inbound {
 pub(crate) struct Session {
     tls: Connection,
     inbound: Option<Inbound>,
+    /// The host of an outbound connection, and the log for the details of its certificate.
+    pub(super) outbound: Option<(Box<str>, Arc<FailureLog>)>,
     is_established: bool,
     /// Whether the peer has sent anything, which a port probe does not.
     has_input: bool,
@@ -101,6 +103,7 @@ impl Session {
         Box::new(Session {
             tls,
             inbound,
+            outbound: None,
             is_established: false,
             has_input: false,
             secured: None,
@@ -240,7 +243,7 @@ impl Session {
         }
         let state = match self.tls.process_new_packets() {
             Ok(state) => state,
-            Err(error) => return self.fail(classify(&error, &self.tls), &error.to_string()),
+            Err(error) => return self.fail(classify(&error, &self.tls), &detail(&error)),
         };
         if !self.is_established && !self.tls.is_handshaking() {
             self.establish();
@@ -268,6 +271,9 @@ impl Session {
         self.end = Some(Err(Errno::Tls(failure)));
         if let Some(inbound) = &self.inbound {
             inbound.log.add(&inbound.address, failure, detail);
+        }
+        if let (Some((host, log)), TlsFailure::BadCertificate) = (&self.outbound, failure) {
+            log.add_outbound(host, detail);
         }
         if failure == TlsFailure::NotTls {
             // A plaintext client would take an alert for the length of a huge response.

@@ -6,7 +6,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 
 /// The TLS settings of one machine. The driver calls these methods on the machine's thread and on
-/// network threads, so they must not block.
+/// network threads, so they must not block for longer than it takes to read a small file.
 pub trait Tls: Send + Sync {
     /// The current configuration of the listener with this index, or `None` for a plaintext
     /// listener. The driver calls this for each accepted connection, so keys can be reloaded.
@@ -23,15 +23,15 @@ pub trait Tls: Send + Sync {
 }
 
 /// The settings of a machine that has no listeners.
-pub(crate) struct ClientOnly(pub(crate) Arc<ClientConfig>);
+pub(crate) struct ClientOnly<F>(pub(crate) F);
 
-impl Tls for ClientOnly {
+impl<F: Fn() -> Option<Arc<ClientConfig>> + Send + Sync> Tls for ClientOnly<F> {
     fn server(&self, _: u16) -> Option<Arc<ServerConfig>> {
         unreachable!("a client has no listeners")
     }
 
     fn client(&self, index: u16) -> Option<Arc<ClientConfig>> {
-        (index == 0).then(|| self.0.clone())
+        (index == 0).then(&self.0)?
     }
 
     fn user(&self, _: u16, _: &[CertificateDer<'_>]) -> Result<Option<Box<str>>, String> {

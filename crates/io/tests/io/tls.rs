@@ -66,7 +66,7 @@ impl Node {
     }
 
     fn client(config: Arc<ClientConfig>) -> Node {
-        Node::start(tls_client(config), Transport::Tls(0))
+        Node::start(tls_client(move || Some(config.clone())), Transport::Tls(0))
     }
 
     fn act(&self, effect: TestEffect) {
@@ -325,7 +325,7 @@ fn plaintext_server_is_reported_as_a_tls_failure() {
 fn connection_that_cannot_use_tls_fails_without_dialing() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
-    let configured = || tls_client(Keys::matching(ALL_VERSIONS).client.clone());
+    let configured = || tls_client(|| Some(Keys::matching(ALL_VERSIONS).client.clone()));
     for (sockets, index, host, failure) in [
         (tcp(Vec::new()), 0, "localhost", TlsFailure::NotConfigured),
         (configured(), 1, "localhost", TlsFailure::NotConfigured),

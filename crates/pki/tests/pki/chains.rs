@@ -1,4 +1,4 @@
-//! Client chains that are too long, ambiguous, or lack a key usage.
+//! Client chains that are too long, ambiguous, lack a key usage, or are beyond rustls.
 
 use std::sync::Arc;
 
@@ -11,7 +11,9 @@ use ottla_pki::rustls::{ClientConnection, ServerConnection};
 use rcgen::KeyUsagePurpose::{self, CrlSign, DigitalSignature, KeyAgreement, KeyCertSign};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
-use crate::setup::{BROKER, TRUST, assert_fails, complete, load};
+use crate::setup::{
+    BROKER, TRUST, assert_fails, complete, connect, handshake, identity, load, text,
+};
 
 struct Made {
     der: Vec<u8>,
@@ -90,4 +92,104 @@ fn key_usages_of_a_client_chain_apply() {
     let leaf = make("admin", KeyAgreement, Some(&root));
     assert_fails(present(&root, &[&leaf]), "digitalSignature");
     assert_fails(present(&leaf, &[&leaf]), "digitalSignature");
+}
+
+/// The settings of a peer with a chain from `chains.sh`, and those that trust only its root.
+fn fixture(name: &str) -> (String, String) {
+    let file = format!("chains/{name}.pem");
+    let all = text(&file);
+    let root = &all[all.rfind("-----BEGIN").unwrap()..];
+    (
+        identity("ec.key", &file),
+        format!("truststore.certificates={root}"),
+    )
+}
+
+/// The results for a chain as a server's and as a client's.
+fn in_both_roles(name: &str) -> [Result<(), String>; 2] {
+    let (own, trust) = fixture(name);
+    let listener = format!("{BROKER}|{trust}|client.auth=required");
+    [
+        connect(&own, &trust),
+        connect(&listener, &format!("{own}|{TRUST}")),
+    ]
+    .map(|it| it.map(drop))
+}
+
+#[test]
+fn rejection_names_the_exact_property() {
+    for (name, expected) in [
+        ("p521-ca", "\"CN=root\" has a key of type P-521"),
+        ("short-rsa-ca", "RSA-1024"),
+        ("long-salt", "RSA-PSS with a salt"),
+        ("ecdsa-sha512", "ECDSA with SHA-512"),
+        (
+            "critical-policies",
+            "critical extension certificatePolicies",
+        ),
+        (
+            "policy-constraints",
+            "\"CN=issuer\" has the critical extension policyConstraints",
+        ),
+        (
+            "directory-constraints",
+            "nameConstraints for directory names",
+        ),
+        ("uri-constraints", "nameConstraints for URIs"),
+        ("violated-constraints", "violate the nameConstraints"),
+        ("issuer-for-mail", "extended key usage of an issuer"),
+    ] {
+        for result in in_both_roles(name) {
+            assert_fails(result, expected);
+        }
+    }
+}
+
+#[test]
+fn any_extended_key_usage_allows_both_roles() {
+    assert_eq!(in_both_roles("any-usage"), [Ok(()), Ok(())]);
+    let (own, _) = fixture("any-usage");
+    assert!(connect(&own, &fixture("uri-constraints").1).is_err());
+}
+
+#[test]
+fn wildcard_covers_one_label_within_the_constraints() {
+    let dial = |name, host| {
+        let (own, trust) = fixture(name);
+        let (server, client) = (load(Usage::Listener, &own), load(Usage::Client, &trust));
+        handshake(&server.unwrap(), &client.unwrap(), host).is_ok()
+    };
+    for host in ["a.nodes", "A.Nodes.", "kafka-0.example.test"] {
+        assert!(dial("wildcards", host), "{host}");
+    }
+    for host in ["nodes", "a.b.nodes", "a.other", "zk-0.example.test"] {
+        assert!(!dial("wildcards", host), "{host}");
+    }
+    assert!(!dial("constrained-wildcard", "a.nodes"));
+}
+
+#[test]
+fn own_clients_trust_the_keystore_and_only_the_node_presents_it() {
+    let chain = identity("ec.key", "leaf.pem<intermediate.pem");
+    let connects = |server: &str, own: &str, is_node| {
+        let server = load(Usage::Listener, server).unwrap().server_config();
+        let client = load(Usage::Listener, own)
+            .unwrap()
+            .own_client_config(is_node);
+        let client = ClientConnection::new(client.unwrap(), "localhost".try_into().unwrap());
+        complete(
+            ServerConnection::new(server.unwrap()).unwrap(),
+            client.unwrap(),
+        )
+        .is_ok()
+    };
+    assert!(connects(BROKER, BROKER, false));
+    assert!(connects(
+        &chain,
+        &identity("rsa.key", "rsa.pem<ca.pem"),
+        false
+    ));
+    assert!(!connects(BROKER, &chain, false));
+    let mutual = format!("{BROKER}|{TRUST}|client.auth=required");
+    assert!(connects(&mutual, &mutual, true) && !connects(&mutual, &mutual, false));
 }

@@ -31,7 +31,7 @@ fn client_auth_modes_follow_kafka() {
     for version in ["TLSv1.2", "TLSv1.3"] {
         for (mode, expected) in [
             ("none", [Some(false), Some(false), Some(false)]),
-            ("requested", [Some(false), Some(true), None]),
+            ("requested", [Some(false), Some(true), Some(false)]),
             ("REQUIRED", [None, Some(true), None]),
         ] {
             let server = format!("{BROKER}|{TRUST}|client.auth={mode}|enabled.protocols={version}");

@@ -70,3 +70,9 @@ fn unsupported_regex_syntax_is_rejected() {
         assert_fails(PrincipalMapper::new(rules), "ssl.principal.mapping.rules");
     }
 }
+
+#[test]
+fn dash_after_a_class_is_a_literal() {
+    let mapper = PrincipalMapper::new(r"RULE:^CN=([\w-.]+).*$/$1/").unwrap();
+    assert_eq!(mapper.map("CN=a-1.b,O=Shop").unwrap(), "a-1.b");
+}

@@ -1,11 +1,13 @@
 //! Replacing keys and trusted certificates while they are in use.
 
 use std::fs;
-use std::time::{Duration, SystemTime};
+use std::sync::mpsc;
+use std::time::{Duration, Instant, SystemTime};
 
-use ottla_pki::{Authority, Error, Tls, Usage};
+use ottla_pki::rustls::{ClientConnection, ServerConnection};
+use ottla_pki::{Authority, ClientKeys, Error, Tls, Usage};
 
-use crate::setup::{BROKER, TRUST, assert_fails, handshake, load, lookup};
+use crate::setup::{BROKER, TRUST, assert_fails, complete, handshake, load, lookup};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -96,4 +98,43 @@ fn inter_broker_ca_is_replaced_in_steps_or_after_expiry() {
     for step in [settings(&old_key, &both), settings(&new_key, &both), last] {
         assert_eq!(reload(&mut tls, &step), Ok(true));
     }
+}
+
+#[test]
+fn client_follows_its_files_and_reports_an_unusable_one() {
+    let (old, new, dir) = (
+        authority("old"),
+        authority("new"),
+        tempfile::tempdir().unwrap(),
+    );
+    let (path, (warn, warnings)) = (dir.path().join("ca.pem"), mpsc::channel());
+    fs::write(&path, old.certificate()).unwrap();
+    let settings = format!("truststore.location={}", path.display());
+    let warn = move |it: &str| warn.send(it.to_owned()).unwrap();
+    let keys = ClientKeys::load(&lookup(&settings), warn).unwrap();
+    let trusts = |ca: &Authority| {
+        let settings = format!("keystore.key={}", keystore(ca, "b", &["a"], 1));
+        let server = load(Usage::Listener, &settings).unwrap().server_config();
+        let client = ClientConnection::new(keys.current().unwrap(), "a".try_into().unwrap());
+        complete(
+            ServerConnection::new(server.unwrap()).unwrap(),
+            client.unwrap(),
+        )
+        .is_ok()
+    };
+    let until = |is_done: &dyn Fn() -> bool| {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !is_done() {
+            assert!(Instant::now() < deadline, "the keys were not reloaded");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    };
+    fs::write(&path, "broken").unwrap();
+    until(&|| {
+        assert!(trusts(&old));
+        warnings.try_recv().is_ok_and(|it| it.contains("ca.pem"))
+    });
+    fs::write(&path, new.certificate()).unwrap();
+    until(&|| trusts(&new));
+    assert!(!trusts(&old));
 }
