@@ -10,8 +10,8 @@ mod authorizer;
 mod guard;
 mod resource;
 
-pub use audit::AUDIT_PREFIX;
 pub(crate) use audit::Audit;
+pub use audit::{AUDIT_PREFIX, RegistryEvent, RegistryOutcome};
 pub(crate) use authorizer::Authorizer;
 pub(crate) use guard::{Guard, Permit};
 pub(crate) use resource::{Operation, Resource};

@@ -53,12 +53,13 @@ mod security_config;
 mod share;
 mod share_state_codec;
 mod stall_detector;
+mod store_checks;
 #[cfg(test)]
 mod tests;
 mod unsent;
 mod waiter;
 
-pub use auth::AUDIT_PREFIX;
+pub use auth::{AUDIT_PREFIX, RegistryEvent, RegistryOutcome};
 pub use boot::{MetaProperties, clean_shutdown};
 pub use messages::{
     BrokerCommand, BrokerReply, ListenerFallback, QuorumSettings, StartBroker, StopReason,
@@ -71,3 +72,4 @@ pub use ottla_shard::{LOGS, PartitionId, ReplicaView};
 pub use quorum_view::{QuorumNode, QuorumReplica, QuorumView};
 pub use request_faults::{FAULT_EXEMPT_CLIENT_ID, FaultAction, RequestFault};
 pub use security_config::{Destination, Route, SecurityConfig, SecurityProtocol, SecuritySources};
+pub use store_checks::StoreCheck;

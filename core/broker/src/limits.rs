@@ -413,7 +413,7 @@ pub const AUDIT_SHARES: u64 = 10;
 pub const AUDITED_CHARS: usize = 512;
 
 /// The quota buckets in each of three tables: client ids, users and IP addresses. A full table takes
-/// at most 10 MiB, and a sweep of it about a millisecond.
+/// at most 12 MiB, and a sweep of it about a millisecond.
 pub const QUOTA_BUCKETS: usize = 20_000;
 
 /// The minimum interval between sweeps that drop empty quota buckets.

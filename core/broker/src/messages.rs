@@ -7,6 +7,7 @@ use ottla_metadata::config::StaticConfig;
 pub use ottla_quorum::{ListenerFallback, QuorumSettings, VoterEndpoint};
 use ottla_sasl::{BearerToken, Jwks};
 
+use crate::auth::RegistryEvent;
 use crate::config::ListenerAddress;
 use crate::request_faults::RequestFault;
 use crate::security_config::{Destination, SecurityConfig};
@@ -44,8 +45,18 @@ pub enum BrokerCommand {
     /// Sent before `Start`: the broker serves no client until [`BrokerCommand::ReleaseClients`].
     /// The owner can then apply dynamic TLS settings first; see [`crate::Broker::holds_clients`].
     HoldClients,
-    /// Ends [`BrokerCommand::HoldClients`].
+    /// Ends [`BrokerCommand::HoldClients`]. From now on, the owner must respond to
+    /// [`crate::Broker::store_checks`].
     ReleaseClients,
+    /// Accepts or rejects a change of the node's stores.
+    StoresChecked {
+        /// See [`crate::StoreCheck::id`].
+        id: u64,
+        /// Why the new stores are unusable, if they are.
+        result: Result<(), String>,
+    },
+    /// Writes a request to the node's Schema Registry to the audit log.
+    Audit(Box<RegistryEvent>),
     /// Replaces the keys with which a listener verifies OAUTHBEARER tokens. See
     /// [`SecurityConfig::jwks_listeners`].
     Jwks {

@@ -163,7 +163,18 @@ impl Broker {
             BrokerCommand::HoldClients => self.is_held = true,
             BrokerCommand::ReleaseClients => {
                 self.is_held = false;
+                if let Some(front) = &mut self.front {
+                    front.context.store_checks.is_enabled = true;
+                }
                 self.serve_when_ready(now, fx);
+            }
+            BrokerCommand::StoresChecked { id, result } => {
+                self.on_stores_checked(now, id, result, fx);
+            }
+            BrokerCommand::Audit(event) => {
+                if let Some(front) = &mut self.front {
+                    front.context.audit.registry(&event);
+                }
             }
             BrokerCommand::Jwks { listener, keys } => {
                 self.front_mut().authenticator.set_jwks(listener, keys);

@@ -36,6 +36,7 @@ use crate::producer_ids::ProducerIds;
 use crate::quorum_view::QuorumView;
 use crate::quota::{ClientQuotas, Mutations};
 use crate::share::Shares;
+use crate::store_checks::StoreChecks;
 use crate::waiter::Waiter;
 
 /// The result of one part of a request.
@@ -84,6 +85,8 @@ pub(crate) struct RequestContext {
     pub end_offset_requests: VecDeque<EndOffsetsRequest>,
     /// Client requests for a remote controller, forwarded in this step.
     pub forwarded: Forwarding,
+    /// Changes of this node's stores, which wait for the owner.
+    pub store_checks: StoreChecks,
     /// Whether the controller is another node or currently unknown.
     pub controller_is_elsewhere: bool,
     /// The API versions of the last other node that was the controller.
@@ -146,6 +149,7 @@ impl RequestContext {
             raft: VecDeque::new(),
             end_offset_requests: VecDeque::new(),
             forwarded: Forwarding::default(),
+            store_checks: StoreChecks::default(),
             controller_is_elsewhere: false,
             controller_versions: None,
             heartbeats: VecDeque::new(),

@@ -23,14 +23,13 @@ pub const REGISTRY_CLIENT_CONFIG: &str = "schema-registry-client-config";
 const PLAINTEXT: &str = "http-plaintext";
 const AVRO_JSON: &str = "http-avro-json";
 
-/// The `ssl.*` settings with which a node presents its certificate.
-const IDENTITY: [&str; 6] = [
-    "ssl.key.password",
-    "ssl.keystore.certificate.chain",
-    "ssl.keystore.key",
-    "ssl.keystore.location",
-    "ssl.keystore.password",
-    "ssl.keystore.type",
+/// The `ssl.*` settings with which a client verifies the brokers.
+const TRUST: [&str; 5] = [
+    "ssl.endpoint.identification.algorithm",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
 ];
 
 /// The settings with which a node gets its own OAuth token.
@@ -165,13 +164,6 @@ impl ApiRoute {
         })
     }
 
-    /// The `ssl.*` settings with which a client verifies an API's certificate.
-    pub fn trust(&self, node: Access<'_>) -> Vec<(String, String)> {
-        let route = |at| ClientRoute::to(at, node.listeners, node.security, node.statics);
-        let settings = self.https.into_iter().flat_map(|at| route(at).settings);
-        settings.filter(|it| it.0.starts_with("ssl.")).collect()
-    }
-
     /// Checks that an API may listen on an address.
     pub fn check_address(&self, address: IpAddr) -> Result<(), String> {
         let is_exposed = self.https.is_none() && !address.is_loopback();
@@ -204,18 +196,21 @@ impl Access<'_> {
         found.unwrap_or(0)
     }
 
+    /// The static settings of a listener's truststore, for a client that has its own keystore.
+    pub fn trust(self, listener: usize) -> Vec<(String, String)> {
+        let keys = TRUST
+            .into_iter()
+            .filter(|_| self.protocol(listener).uses_tls());
+        keys.filter_map(|key| Some((key.to_owned(), self.tls_setting(listener, key)?)))
+            .collect()
+    }
+
     /// The route of a client that is the node itself: the inter-broker listener, with the node's
-    /// certificate and login.
+    /// login.
     pub fn own_route(self) -> Result<ClientRoute, String> {
         let at = self.inter_broker();
         let mut own = ClientRoute::to(at, self.listeners, self.security, self.statics);
         let mut set = |key: &str, value: &str| own.settings.push((key.into(), value.into()));
-        let client_auth = self.tls_setting(at, "ssl.client.auth");
-        if self.protocol(at).uses_tls() && client_auth.is_some_and(|it| it != "none") {
-            for key in IDENTITY {
-                self.tls_setting(at, key).inspect(|value| set(key, value));
-            }
-        }
         if !self.protocol(at).uses_sasl() {
             return Ok(own);
         }

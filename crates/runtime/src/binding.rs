@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
 use crate::address::{Address, host_name};
+use crate::failure::Failure;
 use crate::listeners::{Listener, Listeners};
 
 /// The addresses of a bound listener.
@@ -21,12 +22,12 @@ pub struct Told {
 pub type Bound = (Vec<ottla_io::Listener>, Vec<Told>);
 
 /// Binds the controller listeners in order, and records the first one's port in `listeners`.
-pub fn bind_controllers(listeners: &mut Listeners) -> Result<Bound, String> {
+pub fn bind_controllers(listeners: &mut Listeners) -> Result<Bound, Failure> {
     let name = &listeners.controller_name;
     let Some(bind) = &listeners.controller_bind else {
-        return Err(format!(
+        return Err(Failure::Misuse(format!(
             "the controller listener {name} is missing, so other controllers cannot connect: add {name}://:9093 to listeners"
-        ));
+        )));
     };
     let first = Listener {
         name: name.clone(),
@@ -40,23 +41,26 @@ pub fn bind_controllers(listeners: &mut Listeners) -> Result<Bound, String> {
 }
 
 /// Binds all client listeners, in order. The error names the first address that failed.
-pub fn bind(listeners: &Listeners) -> Result<Bound, String> {
+pub fn bind(listeners: &Listeners) -> Result<Bound, Failure> {
     bind_all(listeners.client.iter(), &listeners.by)
 }
 
-fn bind_all<'a>(listeners: impl Iterator<Item = &'a Listener>, by: &str) -> Result<Bound, String> {
+fn bind_all<'a>(listeners: impl Iterator<Item = &'a Listener>, by: &str) -> Result<Bound, Failure> {
     let mut sockets = Vec::new();
     let mut told = Vec::new();
     for listener in listeners {
-        let socket = open(&listener.bind).map_err(|error| sentence(by, &listener.bind, &error))?;
+        let socket = open(&listener.bind).map_err(|error| failure(by, &listener.bind, &error))?;
         told.push(resolve(listener, socket.address()));
         sockets.push(socket);
     }
     Ok((sockets, told))
 }
 
-/// The error message for a failed bind. `by` is the setting that specified the address.
-pub fn sentence(by: &str, address: &Address, error: &io::Error) -> String {
+/// The error of a failed bind. `by` is the setting that specified the address.
+///
+/// During a boot, an address may not be assigned yet, and a name may not resolve yet. Those errors
+/// are no misuse, so that a supervisor tries again.
+pub fn failure(by: &str, address: &Address, error: &io::Error) -> Failure {
     let why = match error.kind() {
         ErrorKind::AddrInUse => {
             "address already in use; stop the other process, or use another port (0 picks a free one)"
@@ -65,7 +69,13 @@ pub fn sentence(by: &str, address: &Address, error: &io::Error) -> String {
         ErrorKind::PermissionDenied => "permission denied; use port 1024 or higher",
         _ => &format!("{error}; use an address of this machine, for example 127.0.0.1"),
     };
-    format!("{by}: cannot listen on {address}: {why}")
+    let message = format!("{by}: cannot listen on {address}: {why}");
+    match error.kind() {
+        ErrorKind::AddrInUse | ErrorKind::PermissionDenied | ErrorKind::InvalidInput => {
+            Failure::Misuse(message)
+        }
+        _ => Failure::Broken(message),
+    }
 }
 
 fn open(address: &Address) -> io::Result<ottla_io::Listener> {
@@ -146,6 +156,8 @@ mod tests {
             }
         );
         let why = bind(&listeners(&format!("127.0.0.1:{port}"))).unwrap_err();
+        assert!(matches!(why, Failure::Misuse(_)));
+        let why = why.to_string();
         assert!(
             why.contains(&format!("127.0.0.1:{port}: address already in use")),
             "{why}"
@@ -155,11 +167,20 @@ mod tests {
     #[test]
     fn unknown_host_is_reported_with_its_setting() {
         let why = bind(&listeners("no.such.host.invalid:1")).unwrap_err();
+        assert!(matches!(why, Failure::Broken(_)));
+        let why = why.to_string();
         assert!(
             why.starts_with("listen=no.such.host.invalid:1 (--listen): cannot listen on")
                 && why.contains("use an address of this machine"),
             "{why}"
         );
+    }
+
+    #[test]
+    fn address_that_is_not_assigned_yet_is_no_misuse() {
+        let (address, error) = (Address::parse("a:1").unwrap(), ErrorKind::AddrNotAvailable);
+        let failure = failure("listen", &address, &error.into());
+        assert!(matches!(failure, Failure::Broken(_)), "{failure}");
     }
 
     #[test]

@@ -85,7 +85,7 @@ pub struct Configuration {
 impl Configuration {
     /// Validates the settings.
     pub fn of(settings: &Settings) -> Result<Configuration, Misuse> {
-        let mut warnings = Vec::new();
+        let mut warnings = settings.warnings.clone();
         // The errors in security settings, which an empty `authorizer.class.name` can waive.
         let mut problems = Vec::new();
         let all = &with_providers(settings, &mut problems, &mut warnings);
@@ -133,6 +133,10 @@ impl Configuration {
             settings,
             listeners: &configuration.listeners,
             quorum: &configuration.quorum,
+            directory: match &configuration.data {
+                Data::Directories(dirs) => dirs.first().map(PathBuf::as_path),
+                Data::Memory => None,
+            },
         };
         let (statics, warnings) = (&mut configuration.statics, &mut configuration.warnings);
         configuration.security = Security::read(inputs, statics, problems, warnings)?;

@@ -1,7 +1,7 @@
 //! The settings of a node's web console, and the listener through which it reaches the cluster.
 //!
-//! The console is an ordinary client. It gets the listener's trusted certificates, but never the
-//! node's key or password.
+//! The console is an ordinary client. It verifies the brokers with the listener's current stores,
+//! but never gets the node's key or password.
 
 use std::path::PathBuf;
 
@@ -13,15 +13,6 @@ use crate::listeners::Listeners;
 use crate::paths;
 use crate::security::{AUTHORIZER, Security, tls_setting};
 use crate::settings::{Misuse, Settings};
-
-/// The `ssl.*` settings with which a client verifies the brokers.
-const TRUST: [&str; 5] = [
-    "ssl.endpoint.identification.algorithm",
-    "ssl.truststore.certificates",
-    "ssl.truststore.location",
-    "ssl.truststore.password",
-    "ssl.truststore.type",
-];
 
 /// `console` and its companions, each with its description for messages.
 #[derive(Clone, Debug)]
@@ -67,10 +58,14 @@ impl ConsoleSettings {
 pub struct ClientRoute {
     /// The listener's position among the client listeners.
     pub listener: usize,
-    /// The client settings.
+    /// The client settings. [`crate::node::NodeHandle::client_keys`] supplies the keys for TLS.
     pub settings: Vec<(String, String)>,
     /// The SASL mechanisms that the listener accepts.
     pub mechanisms: Vec<String>,
+    /// The listener's PLAIN users.
+    pub plain_users: Vec<String>,
+    /// The claim that names the user of a token.
+    pub subject_claim: Option<String>,
     /// Whether the node enforces ACLs.
     pub has_acls: bool,
 }
@@ -119,16 +114,13 @@ impl ClientRoute {
     ) -> ClientRoute {
         let name = &listeners.client[listener].name;
         let protocol = listeners.protocol(name);
-        let mut settings = vec![("security.protocol".to_owned(), protocol.to_string())];
-        for key in TRUST.into_iter().filter(|_| protocol.uses_tls()) {
-            let value = tls_setting(statics, name, protocol, key);
-            settings.extend(value.map(|value| (key.to_owned(), value)));
-        }
-        let mechanisms = security.config.mechanisms(listener as u16);
+        let (config, index) = (&security.config, listener as u16);
         ClientRoute {
             listener,
-            settings,
-            mechanisms: mechanisms.map(|it| it.name().to_owned()).collect(),
+            settings: vec![("security.protocol".to_owned(), protocol.to_string())],
+            mechanisms: (config.mechanisms(index).map(|it| it.name().to_owned())).collect(),
+            plain_users: config.plain_users(index).map(str::to_owned).collect(),
+            subject_claim: config.subject_claim(index).map(str::to_owned),
             has_acls: has_acls(statics),
         }
     }

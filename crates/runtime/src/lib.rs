@@ -17,6 +17,7 @@ pub mod binding;
 pub mod configuration;
 pub mod console;
 pub mod directory;
+mod failure;
 pub mod host_acls;
 pub mod listeners;
 mod memory;

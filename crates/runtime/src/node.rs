@@ -23,30 +23,16 @@ use ottla_io::{
 };
 use ottla_machine::{Dir, Inspect, Level, Note, Time};
 use ottla_media::Media;
+use ottla_pki::ClientKeys;
 
 use crate::address::Address;
 use crate::binding::{self, Told};
 use crate::configuration::{Configuration, Data, directory_name};
 use crate::directory::{Claim, Untaken};
+pub use crate::failure::Failure;
 use crate::security::{Refresher, RefresherThread, ServerKeys, TlsListeners};
-use crate::settings::Misuse;
 
 const JOURNAL_BYTES: &str = "log.flush.journal.max.bytes";
-
-/// Why a node failed, with the error message.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// The configuration or the data directory is unusable. Retrying will not help.
-    Misuse(String),
-    /// A disk or a thread failed, or Ottla has a bug.
-    Broken(String),
-}
-
-impl From<Misuse> for Failure {
-    fn from(misuse: Misuse) -> Failure {
-        Failure::Misuse(misuse.0)
-    }
-}
 
 /// The result of a requested shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -280,6 +266,17 @@ impl NodeHandle {
         Some(self.tls.clone()?.server_keys(listener as u16))
     }
 
+    /// The TLS keys with which the node's console and APIs connect to the client listener at this
+    /// position, if the node uses TLS. Only with `is_node` do they include the node's certificate.
+    pub fn client_keys(&self, listener: usize, is_node: bool) -> Option<ClientKeys> {
+        Some(self.tls.clone()?.client_keys(listener as u16, is_node))
+    }
+
+    /// Why a listener rejects every connection, if one does.
+    pub fn closed_listener(&self) -> Option<String> {
+        self.tls.as_ref()?.closed_listener()
+    }
+
     /// Whether the node serves clients.
     pub fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Acquire)
@@ -319,8 +316,7 @@ impl Node {
         let tls = security.tls_listeners();
         let refresher = security.refresher(tls.clone(), &configuration.statics, &mut notes);
         let refresher = refresher.map_err(Failure::Misuse)?;
-        let (mut listeners, mut told) =
-            binding::bind(&configuration.listeners).map_err(Failure::Misuse)?;
+        let (mut listeners, mut told) = binding::bind(&configuration.listeners)?;
         let (controllers, addresses) = bind_controllers(&mut configuration, &mut notes)?;
         let start = start_command(&mut configuration, &storage, &told, seed);
         // The broker expects the controller listeners after the client listeners.
@@ -484,7 +480,7 @@ fn bind_controllers(
             }
             Ok((sockets, told))
         }
-        Err(why) if quorum.names_others() || quorum.without_clients => Err(Failure::Misuse(why)),
+        Err(why) if quorum.names_others() || quorum.without_clients => Err(why),
         Err(why) => {
             quorum.settings.open = false;
             quorum.settings.other_listeners.clear();

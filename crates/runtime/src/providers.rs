@@ -7,16 +7,17 @@
 //! | `${directory:PATH:NAME}` | The content of one file in a directory |
 //!
 //! These three names need no declaration, and `config.providers` adds others for the same classes.
-//! Only static settings pass through here: a client must never make a node read a file. A resolved
-//! value is not scanned again.
+//! Only static settings and client files pass through here: a client must never make a node read a
+//! file. A resolved value is not scanned again.
 
 use std::fs;
 use std::io::{self, Read};
 use std::path::Path;
 
-use ottla_metadata::config::{entries, properties};
+use ottla_metadata::config::entries;
+use ottla_metadata::config::properties::{self, Pair};
 
-use crate::settings::Settings;
+use crate::settings::{Settings, Source};
 
 /// Starts the keys that configure a provider.
 pub const PREFIX: &str = "config.providers.";
@@ -59,6 +60,28 @@ pub(crate) fn resolve(settings: &mut Settings) -> Vec<(String, String)> {
         }
     }
     unresolved
+}
+
+/// Removes the providers from the pairs of a client's file, and replaces the placeholders in the
+/// settings that `is_used`. As in Java, a file without `config.providers` has no placeholders. The
+/// error has a line number.
+pub fn resolve_client_file(
+    mut pairs: Vec<Pair>,
+    is_used: impl Fn(&str) -> bool,
+) -> Result<Vec<Pair>, (usize, String)> {
+    let mut providers = Settings::default();
+    for pair in pairs.extract_if(.., |it| it.key.starts_with(PREFIX.trim_end_matches('.'))) {
+        providers.set(&pair.key, pair.value, Source::Program);
+    }
+    let is_declared = providers.find("config.providers").is_some();
+    for pair in pairs
+        .iter_mut()
+        .filter(|it| is_declared && is_used(&it.key))
+    {
+        let value = substitute(&providers, &pair.value).map_err(|why| (pair.line, why))?;
+        pair.value = value.trim().to_owned();
+    }
+    Ok(pairs)
 }
 
 fn substitute(settings: &Settings, mut rest: &str) -> Result<String, String> {
@@ -171,7 +194,6 @@ pub(crate) fn read_text(path: &Path) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::Source;
 
     fn resolved(value: &str, others: &[(&str, &str)]) -> Result<String, String> {
         let mut settings = Settings::default();
@@ -200,6 +222,25 @@ mod tests {
         ] {
             assert_eq!(resolved(&value, &[]).as_deref(), Ok(expected), "{value}");
         }
+    }
+
+    #[test]
+    fn client_file_has_placeholders_only_if_it_declares_providers() {
+        let values = |text: &str| {
+            let pairs = resolve_client_file(properties::parse(text).unwrap(), |it| it == "a");
+            pairs.map(|all| all.into_iter().map(|it| it.value).collect::<Vec<_>>())
+        };
+        let declared =
+            format!("config.providers=e\nconfig.providers.e.class={PACKAGE}EnvVarConfigProvider");
+        let resolved = values(&format!("{declared}\na=${{e:CARGO_PKG_NAME}}\nb=${{v:x}}"));
+        assert_eq!(resolved.unwrap(), ["ottla-runtime", "${v:x}"]);
+        assert_eq!(
+            values(&format!("{declared}\na=${{e:IS_NOT_SET}}"))
+                .unwrap_err()
+                .0,
+            3
+        );
+        assert_eq!(values("a=${env:HOME}").unwrap(), ["${env:HOME}"]);
     }
 
     #[test]

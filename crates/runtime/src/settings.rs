@@ -170,6 +170,8 @@ pub struct Settings {
     pub asker: Asker,
     /// The JAAS file, which Kafka takes from the system property `java.security.auth.login.config`.
     pub jaas_file: Option<PathBuf>,
+    /// Warnings about input that sets no key.
+    pub warnings: Vec<String>,
 }
 
 impl fmt::Debug for Settings {

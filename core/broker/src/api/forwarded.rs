@@ -15,7 +15,7 @@ use super::{access, auto_create};
 use crate::auth::Audit;
 use crate::connection::Reply;
 use crate::envelope;
-use crate::forwarding::Forwarded;
+use crate::forwarding::{Forwarded, Rejected};
 use crate::limits;
 use crate::pending_request::{ApiCall, ReplyTarget};
 use crate::request_context::RequestContext;
@@ -75,23 +75,36 @@ pub(crate) fn prepare(context: &mut RequestContext, now: Now, call: ApiCall) -> 
     for it in &rejected {
         context.counters.error(call.key, it.refusal.0);
     }
+    if valid == 0 {
+        reject_configs(context, now, call, rejected);
+        return None;
+    }
     let Some(body) = configs::without(&call, &rejected) else {
         context.reply(call.reply_to, Reply::Close);
         return None;
     };
-    let forwarded = Forwarded {
+    Some(Forwarded {
         call,
         body,
         rejected,
+    })
+}
+
+/// Responds to a change of configs without the controller. `rejected` has all its resources.
+pub(super) fn reject_configs(
+    context: &mut RequestContext,
+    now: Now,
+    call: ApiCall,
+    rejected: Vec<Rejected>,
+) {
+    let forwarded = Forwarded {
+        rejected,
+        ..Forwarded::whole(call)
     };
-    if valid > 0 {
-        return Some(forwarded);
-    }
     match configs::merge(&forwarded, None) {
         Some(body) => respond(context, now, &forwarded.call, Ok(body)),
         None => context.reply(forwarded.call.reply_to, Reply::Close),
     }
-    None
 }
 
 /// Whether the envelope may exceed the request size limit. The controller would close the

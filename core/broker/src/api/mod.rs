@@ -85,6 +85,7 @@ pub(crate) mod share_group_state;
 pub(crate) mod share_progress;
 pub(crate) mod share_requests;
 pub(crate) mod share_state;
+pub(crate) mod store_changes;
 pub(crate) mod streams_group_describe;
 pub(crate) mod streams_group_heartbeat;
 pub(crate) mod sync_group;
@@ -315,6 +316,9 @@ pub(crate) fn start(
     if let Err(error) = api.access.check(context, &call, forwards) {
         return access::reject(context, &call, error).map(ApiOutcome::Now);
     }
+    let Some(call) = store_changes::hold(context, call) else {
+        return Ok(ApiOutcome::Parked);
+    };
     if forwards {
         forwarded::check_syntax(&call)?;
         context.forwarded.add(call);

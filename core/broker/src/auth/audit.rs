@@ -10,7 +10,7 @@
 //! - Separate budgets: each kind of event has its own number of lines per window, so a flood of
 //!   denials displaces no change. One principal can use only a share of a budget. The end of a
 //!   window reports how many lines were dropped.
-//! - Never dropped: changes of ACLs and credentials, and topic deletions.
+//! - Never dropped: changes of ACLs and credentials, and deletions of topics and schemas.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -87,6 +87,31 @@ pub(super) struct Action<'a> {
     pub resource: Resource<'a>,
 }
 
+/// A request that the node's Schema Registry has served. The registry writes its topic as the node,
+/// so the broker does not see the caller.
+#[derive(Clone, Debug)]
+pub struct RegistryEvent {
+    /// The caller's name without `User:`, unless the cluster has no logins.
+    pub user: Option<String>,
+    /// The caller's address.
+    pub address: IpAddr,
+    /// The method and the path, such as `DELETE /subjects/orders-value`.
+    pub request: String,
+    /// What the registry has done.
+    pub outcome: RegistryOutcome,
+}
+
+/// The result of a request to the registry.
+#[derive(Clone, Debug)]
+pub enum RegistryOutcome {
+    /// The caller lacks a permission, which the message names.
+    Denied(String),
+    /// The registry has changed.
+    Changed,
+    /// The write has failed, and may still take effect.
+    Unknown,
+}
+
 /// The queued lines and the counts behind the rate limit and the metrics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Audit {
@@ -151,6 +176,30 @@ impl Audit {
             (true, true) => self.write(Event::Changed, action.caller, rest),
             (true, false) => self.add(Event::Changed, action.caller, rest),
             (false, _) => {}
+        }
+    }
+
+    /// Logs a denial or a change in the Schema Registry.
+    pub fn registry(&mut self, event: &RegistryEvent) {
+        let user = event.user.as_deref();
+        let caller = &Caller {
+            principal: user.map_or_else(Principal::anonymous, Principal::user),
+            address: Some(event.address.to_canonical()),
+            proof: user.map_or(Proof::None, |_| Proof::Credential),
+        };
+        let (kind, detail) = match &event.outcome {
+            RegistryOutcome::Denied(why) => (Event::Denied, ("reason", &**why)),
+            RegistryOutcome::Changed => (Event::Changed, ("outcome", "")),
+            RegistryOutcome::Unknown => (Event::Changed, ("outcome", "unknown")),
+        };
+        let rest = |line: &mut String| {
+            line.push_str(" api=SchemaRegistry");
+            write_fields(line, &[("request", &event.request), detail]);
+        };
+        match kind {
+            _ if !self.covers(caller) => {}
+            Event::Changed if event.request.starts_with("DELETE") => self.write(kind, caller, rest),
+            _ => self.add(kind, caller, rest),
         }
     }
 

@@ -1,10 +1,13 @@
-//! The node's side of authentication: the owner's key sets and tokens, and warnings at startup.
+//! The node's side of authentication: the owner's key sets, tokens and stores, and warnings at
+//! startup.
 
-use ottla_machine::{Effects, Emit, Level, quoted};
+use ottla_machine::{Effects, Emit, Level, Now, quoted};
 use ottla_sasl::BearerToken;
 
 use crate::Broker;
+use crate::api::store_changes;
 use crate::security_config::{Destination, INITIAL_USERS};
+use crate::store_checks::StoreCheck;
 
 impl Broker {
     /// How many tokens on a listener have named a key that its JWKS lacks. When this grows, the
@@ -13,6 +16,32 @@ impl Broker {
     pub fn unknown_key_ids(&self, listener: u16) -> u64 {
         let front = self.front.as_ref();
         front.map_or(0, |it| it.authenticator.unknown_key_ids(listener))
+    }
+
+    /// The changes of stores that wait for [`crate::BrokerCommand::StoresChecked`].
+    pub fn store_checks(&self) -> Vec<StoreCheck> {
+        let checks = self.front.iter().map(|it| &it.context.store_checks);
+        checks.flat_map(|it| it.waiting().cloned()).collect()
+    }
+
+    pub(super) fn on_stores_checked(
+        &mut self,
+        now: Now,
+        id: u64,
+        result: Result<(), String>,
+        fx: &mut Effects<Broker>,
+    ) {
+        let front = self.front_mut();
+        let Some(call) = front.context.store_checks.take(id) else {
+            return;
+        };
+        match result {
+            Ok(()) => {
+                front.context.store_checks.accepted = Some(call.reply_to);
+                front.perform(now, call, fx);
+            }
+            Err(why) => store_changes::reject(&mut front.context, now, call, &why),
+        }
     }
 
     pub(super) fn on_oauth_token(&mut self, to: Destination, token: BearerToken) {

@@ -131,6 +131,18 @@ impl SecurityConfig {
             .flat_map(|it| it.mechanisms.keys().copied())
     }
 
+    /// The names of a listener's PLAIN users.
+    pub fn plain_users(&self, listener: u16) -> impl Iterator<Item = &str> {
+        let listener = self.listeners.get(usize::from(listener)).into_iter();
+        listener.flat_map(|it| it.plain_users.keys().map(String::as_str))
+    }
+
+    /// The claim that names the user of a token, if the listener accepts tokens.
+    pub fn subject_claim(&self, listener: u16) -> Option<&str> {
+        let jwt = self.listeners.get(usize::from(listener))?.jwt.as_ref()?;
+        Some(&jwt.subject_claim)
+    }
+
     /// The index and name of each listener that verifies signed tokens. It rejects them all until
     /// the owner sends [`BrokerCommand::Jwks`](crate::BrokerCommand::Jwks).
     pub fn jwks_listeners(&self) -> impl Iterator<Item = (u16, &str)> {

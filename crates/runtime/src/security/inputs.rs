@@ -1,5 +1,7 @@
 //! What the security checks read besides the validated settings.
 
+use std::path::Path;
+
 use crate::address::{Address, host_name};
 use crate::listeners::Listeners;
 use crate::quorum::Quorum;
@@ -11,6 +13,8 @@ pub(crate) struct Inputs<'a> {
     pub settings: &'a Settings,
     pub listeners: &'a Listeners,
     pub quorum: &'a Quorum,
+    /// The first data directory, unless the node runs in memory.
+    pub directory: Option<&'a Path>,
 }
 
 /// A listener on which the node accepts connections.

@@ -41,6 +41,16 @@ const OF_A_MECHANISM: [&str; 6] = [
     "sasl.server.callback.",
 ];
 
+/// Settings that only tune TLS, and that are common in the files of plaintext nodes.
+const WITHOUT_PROTECTION: [&str; 6] = [
+    "ssl.endpoint.identification.algorithm",
+    "ssl.keymanager.algorithm",
+    "ssl.keystore.type",
+    "ssl.secure.random.implementation",
+    "ssl.trustmanager.algorithm",
+    "ssl.truststore.type",
+];
+
 const MECHANISMS: [&str; 4] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer"];
 
 /// Whether this key and value request security.
@@ -86,12 +96,27 @@ pub fn asked(settings: &Settings, listeners: &Listeners) -> Vec<String> {
 
 /// The settings that request security and whose name without a prefix matches, with their sources.
 pub(super) fn requests(settings: &Settings, matches: impl Fn(&str) -> bool) -> Vec<String> {
+    requests_with(settings, |name, _| matches(name))
+}
+
+/// Like [`requests`], but `matches` also gets the value.
+fn requests_with(settings: &Settings, matches: impl Fn(&str, &str) -> bool) -> Vec<String> {
     let name = |key| broker_key(key).map_or(key, |it| it.name);
     let found = settings.iter();
-    let found = found.filter(|(key, setting)| asks(key, &setting.value) && matches(name(key)));
+    let found = found.filter(|(key, it)| asks(key, &it.value) && matches(name(key), &it.value));
     found
         .map(|(key, it)| format!("{key} ({})", it.source))
         .collect()
+}
+
+/// Whether a node that ignores this setting is less protected than the operator expects.
+fn protects(name: &str, value: &str) -> bool {
+    let opens = [
+        ("allow.everyone.if.no.acl.found", "true"),
+        ("ssl.client.auth", "none"),
+    ];
+    let opens = (opens.iter()).any(|it| it.0 == name && it.1.eq_ignore_ascii_case(value));
+    !opens && !value.is_empty() && !WITHOUT_PROTECTION.contains(&name)
 }
 
 pub(super) fn has_authorizer(settings: &Settings) -> bool {
@@ -171,10 +196,11 @@ fn unprotected(inputs: Inputs<'_>) -> Option<String> {
         return None;
     }
     let is_of_acls = |name: &str| name == AUTHORIZER || OF_THE_AUTHORIZER.contains(&name);
-    let unused = requests(settings, |name| {
-        !(is_of_acls(name) && has_authorizer(settings))
+    let unused = requests_with(settings, |name, value| {
+        protects(name, value) && !(is_of_acls(name) && has_authorizer(settings))
     });
-    let what = match requests(settings, |name| !is_of_acls(name)).is_empty() {
+    let is_of_listeners = |name: &str, value: &str| protects(name, value) && !is_of_acls(name);
+    let what = match requests_with(settings, is_of_listeners).is_empty() {
         true => format!("{AUTHORIZER} is not set"),
         false => format!("every listener in {} is PLAINTEXT", listeners.by),
     };

@@ -6,6 +6,7 @@
 //!   operator has disabled all security, by overriding `authorizer.class.name` with an empty value.
 //! - No secrets in errors or warnings.
 
+mod dynamic_stores;
 mod inputs;
 mod jaas;
 mod keys;
@@ -24,6 +25,7 @@ use crate::listeners::MAP;
 use crate::providers::read_text;
 use crate::settings::Misuse;
 
+use dynamic_stores::DynamicStores;
 pub(crate) use inputs::Inputs;
 pub use jaas::jaas;
 pub(crate) use keys::is_per_listener;
@@ -40,6 +42,7 @@ pub struct Security {
     /// The broker's part: the listeners' protocols and the SASL logins.
     pub config: Arc<SecurityConfig>,
     tls: Vec<TlsEntry>,
+    stores: DynamicStores,
     oauth: Vec<OAuthSource>,
 }
 
@@ -78,18 +81,26 @@ impl Security {
         statics: &StaticConfig,
         notes: &mut Box<dyn FnMut(Note) + Send>,
     ) -> Result<Option<Refresher>, String> {
-        Refresher::prepare((tls, &self.tls), &self.oauth, statics, notes)
+        Refresher::prepare((tls, &self.tls, &self.stores), &self.oauth, statics, notes)
     }
 
     fn load(inputs: Inputs<'_>, statics: &StaticConfig) -> Result<(Security, Vec<String>), String> {
         let jaas_file = jaas_file(inputs)?;
         let config = config(inputs, statics, jaas_file.as_deref())?;
         let mut warnings = Vec::new();
-        let tls = tls::load(inputs, &config, statics, &mut warnings)?;
+        let stores = DynamicStores::read(inputs.directory, &mut warnings);
+        let dynamic = stores.over(statics);
+        let tls = tls::load(inputs, &config, (statics, dynamic.as_ref()), &mut warnings)?;
         let oauth = oauth::sources(inputs, &config, statics, jaas_file.as_deref())?;
         warnings.extend(oauth.iter().filter_map(OAuthSource::warning));
         warnings.extend(warnings::find(inputs, &config, statics, &tls));
-        Ok((Security { config, tls, oauth }, warnings))
+        let security = Security {
+            config,
+            tls,
+            stores,
+            oauth,
+        };
+        Ok((security, warnings))
     }
 
     /// Drops the security settings, and makes every listener plaintext.

@@ -9,7 +9,7 @@ use ottla_oauth::{
     ClientCredentials, Endpoint, Error, HttpSettings, RefreshSettings, fetch_jwks, fetch_token,
     retry_backoff_ms,
 };
-use ottla_pki::{Tls, Usage};
+use ottla_pki::ClientKeys;
 use ottla_sasl::{BearerToken, Credentials, JaasEntry, JaasFile, LoginModule, unsigned_token};
 
 use super::inputs::Inputs;
@@ -67,9 +67,11 @@ impl OAuthSource {
     }
 
     /// Whether a failed fetch means that the configuration is wrong. Files must exist at the start,
-    /// but a provider may be down.
+    /// but a provider may be down, and its proxy may then serve any page with any certificate.
+    /// Without keys, the listener only rejects tokens.
     pub fn is_misuse(&self, error: &Error) -> bool {
-        !error.is_retriable || self.endpoint().is_some_and(Endpoint::is_file)
+        let is_rejected = !error.is_retriable && self.jwks_listener().is_none();
+        is_rejected || self.endpoint().is_some_and(Endpoint::is_file)
     }
 
     /// Fetches once, and returns the command for the broker and the time until the next fetch.
@@ -279,10 +281,9 @@ impl<'a> ListenerSettings<'a> {
         let mut http = HttpSettings::default();
         if endpoint.is_https() {
             let option = |name: &str| Some(entry?.option(name)?.to_owned());
-            let tls = Tls::load(Usage::Client, &option, SystemTime::now());
-            http.tls = tls
-                .map_err(|error| format!("{key}: {error}"))?
-                .client_config();
+            // A failed reload shows in the fetch's error, once the old keys stop working.
+            let keys = ClientKeys::load(&option, |_| {});
+            http.tls = Some(keys.map_err(|error| format!("{key}: {error}"))?);
         }
         for (key, timeout) in [
             ("sasl.login.connect.timeout.ms", &mut http.connect_timeout),

@@ -7,6 +7,7 @@
 //!
 //! - Dynamic stores first: the broker holds its clients until the stores that its metadata names
 //!   are loaded. If that fails, the listener rejects every handshake until it succeeds.
+//! - Loaded before stored: the broker holds a change of those stores until a trial reload succeeds.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -20,6 +21,7 @@ use ottla_io::CommandSender;
 use ottla_machine::{Level, NodeId, Note};
 use ottla_metadata::config::StaticConfig;
 
+use super::dynamic_stores::DynamicStores;
 use super::oauth::OAuthSource;
 use super::tls::{TlsEntry, TlsListeners};
 
@@ -46,6 +48,7 @@ type Work = Box<dyn FnOnce(&CommandSender<Broker>, &Receiver<()>) + Send>;
 pub(crate) struct Refresher {
     listeners: Option<Arc<TlsListeners>>,
     entries: Vec<TlsEntry>,
+    stores: DynamicStores,
     fetches: Vec<Fetch>,
     /// The commands that the broker has not received yet.
     outbox: Vec<BrokerCommand>,
@@ -74,7 +77,7 @@ impl Refresher {
     /// Fetches each key set and token once, so that the first client can log in. Returns `None` if
     /// there is nothing to refresh. Otherwise it shares `notes` with the caller.
     pub(super) fn prepare(
-        (listeners, entries): (Option<Arc<TlsListeners>>, &[TlsEntry]),
+        (listeners, entries, stores): (Option<Arc<TlsListeners>>, &[TlsEntry], &DynamicStores),
         sources: &[OAuthSource],
         statics: &StaticConfig,
         notes: &mut Notes,
@@ -86,6 +89,7 @@ impl Refresher {
         let mut refresher = Refresher {
             listeners,
             entries: entries.to_vec(),
+            stores: stores.clone(),
             fetches: Vec::new(),
             outbox: Vec::new(),
             statics: Arc::new(statics.clone()),
@@ -161,29 +165,58 @@ impl Refresher {
                 return;
             }
             if is_held && broker.inspect(Broker::holds_clients) == Some(true) {
-                if self.reload(broker, true).is_some() {
+                if let Some(running) = self.committed(broker, true) {
+                    self.reload(&running, true);
                     is_held = false;
                     broker.send_all([BrokerCommand::ReleaseClients]);
                 }
             } else if !is_held || next_reload <= Instant::now() {
                 next_reload = Instant::now() + POLL;
-                self.reload(broker, false);
+                // Until the node has caught up, its metadata may be older than the copy.
+                let copy = is_held.then(|| self.stores.over(&self.statics)).flatten();
+                if let Some(running) = copy.or_else(|| self.committed(broker, !is_held)) {
+                    self.reload(&running, false);
+                }
+                self.check_changes(broker);
             }
         }
     }
 
-    /// Returns `None` if the broker has no metadata at the moment.
-    fn reload(&mut self, broker: &CommandSender<Broker>, is_first: bool) -> Option<()> {
-        let listeners = self.listeners.as_ref()?;
+    /// The settings with the dynamic configs, or `None` if the broker has no metadata at the moment.
+    fn committed(
+        &mut self,
+        broker: &CommandSender<Broker>,
+        has_caught_up: bool,
+    ) -> Option<StaticConfig> {
         let image = broker.inspect(|it| it.committed_image().cloned())??;
         let node = NodeId(self.statics.integer("node.id") as i32);
-        let running = self
-            .statics
-            .running(&image.layers(None, node, &self.statics));
+        let layers = image.layers(None, node, &self.statics);
+        if has_caught_up && let Err(why) = self.stores.update(layers.broker) {
+            log(&self.notes, Level::Error, why);
+        }
+        Some(self.statics.running(&layers))
+    }
+
+    /// Accepts or rejects the changes of stores that wait in the broker.
+    fn check_changes(&self, broker: &CommandSender<Broker>) {
+        for check in broker.inspect(Broker::store_checks).unwrap_or_default() {
+            let is_named = |entry: &&TlsEntry| {
+                (check.listeners.iter()).any(|it| it.eq_ignore_ascii_case(&entry.name))
+            };
+            let mut entries = self.entries.iter().filter(is_named);
+            let result = entries.try_for_each(|it| it.check(&check.settings));
+            broker.send_all([BrokerCommand::StoresChecked {
+                id: check.id,
+                result,
+            }]);
+        }
+    }
+
+    fn reload(&mut self, running: &StaticConfig, is_first: bool) {
         let (mut is_changed, mut lines) = (false, Vec::new());
         for entry in &mut self.entries {
             let before = (entry.error.clone(), entry.is_closed);
-            let is_reloaded = entry.reload(&running, is_first);
+            let is_reloaded = entry.reload(running, is_first);
             let is_new = before != (entry.error.clone(), entry.is_closed);
             is_changed |= is_reloaded || is_new;
             let name = &entry.name;
@@ -208,13 +241,12 @@ impl Refresher {
                 lines.push((Level::Error, format!("listener {name}: {outcome}: {error}")));
             }
         }
-        if is_changed {
+        if let Some(listeners) = self.listeners.as_ref().filter(|_| is_changed) {
             listeners.replace(self.entries.clone());
         }
         for (level, text) in lines {
             log(&self.notes, level, text);
         }
-        Some(())
     }
 }
 

@@ -11,7 +11,7 @@ use ottla_metadata::config::{ListenerLevel, Scope, StaticConfig, lookup};
 use ottla_pki::rustls::pki_types::CertificateDer;
 use ottla_pki::rustls::server::ResolvesServerCertUsingSni;
 use ottla_pki::rustls::{ClientConfig, ServerConfig};
-use ottla_pki::{Certificate, Tls, Usage};
+use ottla_pki::{Certificate, ClientKeys, Tls, Usage};
 
 use super::inputs::{Inputs, Served};
 
@@ -19,6 +19,9 @@ pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
 
 /// Returns the TLS configuration for the next connection of a server.
 pub type ServerKeys = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
+
+/// The static settings, and the same with the last known dynamic stores.
+type Candidates<'a> = (&'a StaticConfig, Option<&'a StaticConfig>);
 
 /// The keys for one listener: the node's own, or one of other nodes that it connects to.
 #[derive(Clone, Debug)]
@@ -40,10 +43,16 @@ impl TlsEntry {
     fn load(
         (index, name, protocol): (u16, &str, SecurityProtocol),
         usage: Usage,
-        statics: &StaticConfig,
+        (statics, dynamic): Candidates<'_>,
     ) -> Result<TlsEntry, String> {
-        let lookup = |key: &str| setting(statics, name, protocol, key);
-        let tls = Tls::load(usage, &lookup, SystemTime::now());
+        let load = |settings: &StaticConfig| {
+            let lookup = |key: &str| setting(settings, name, protocol, key);
+            Tls::load(usage, &lookup, SystemTime::now())
+        };
+        // With its static stores, the node can read its metadata, and an operator can repair the
+        // dynamic ones. The first reload reports them.
+        let dynamic = dynamic.and_then(|it| load(it).ok());
+        let tls = dynamic.map_or_else(|| load(statics), Ok);
         Ok(TlsEntry {
             index,
             name: name.to_owned(),
@@ -71,6 +80,14 @@ impl TlsEntry {
         is_reloaded
     }
 
+    /// Why the listener could not change to these settings, if it could not.
+    pub fn check(&self, settings: &StaticConfig) -> Result<(), String> {
+        let mut trial = self.clone();
+        trial.reload(settings, false);
+        let failed = |error| Err(format!("listener {}: {error}", self.name));
+        trial.error.map_or(Ok(()), failed)
+    }
+
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let warnings = self.tls.warnings().iter();
         warnings.map(|warning| format!("listener {}: {warning}", self.name))
@@ -96,7 +113,7 @@ pub(crate) fn setting(
 pub(super) fn load(
     inputs: Inputs<'_>,
     config: &SecurityConfig,
-    statics: &StaticConfig,
+    statics: Candidates<'_>,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<TlsEntry>, String> {
     let has_peers = inputs.quorum.names_others();
@@ -157,7 +174,26 @@ pub(super) fn load(
         entry.is_controller = usize::from(entry.index) >= inputs.listeners.client.len();
     }
     warnings.extend(entries.iter().flat_map(TlsEntry::warnings));
+    let of_own_clients = |entry| own_clients_warning(inputs, entry);
+    warnings.extend(entries.iter().filter_map(of_own_clients));
     Ok(entries)
+}
+
+/// Warns if the console and the APIs may be unable to verify the other brokers.
+fn own_clients_warning(inputs: Inputs<'_>, entry: &TlsEntry) -> Option<String> {
+    let is_on = |key: &&str| inputs.settings.value(key).is_some_and(|it| !it.is_empty());
+    let client = ["console", "http", "schema-registry"]
+        .into_iter()
+        .find(is_on)?;
+    let is_affected = inputs.quorum.names_others() && !entry.is_controller;
+    (is_affected && entry.tls.has_no_authority()).then(|| {
+        format!(
+            "listener {}: its stores have no CA, so with a private CA, `{client}` cannot verify a \
+             broker that has another certificate: append the CA's certificate to the keystore, or \
+             set ssl.truststore.location",
+            entry.name
+        )
+    })
 }
 
 /// The current keys of a running node.
@@ -210,6 +246,25 @@ impl TlsListeners {
     /// The keys of a listener, which follow its reloads.
     pub fn server_keys(self: Arc<Self>, index: u16) -> ServerKeys {
         Arc::new(move || self.server_config(index))
+    }
+
+    /// The keys of the node's own clients for a listener, which follow its reloads. Even if this
+    /// node's listener is closed, those of other nodes may work.
+    pub fn client_keys(self: Arc<Self>, index: u16, is_node: bool) -> ClientKeys {
+        ClientKeys::new(move || {
+            let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+            let entry = entries.iter().find(|entry| entry.index == index)?;
+            entry.tls.own_client_config(is_node)
+        })
+    }
+
+    /// Why a listener rejects every connection, if one does.
+    pub fn closed_listener(&self) -> Option<String> {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let name = &entries.iter().find(|entry| entry.is_closed)?.name;
+        Some(format!(
+            "the listener {name} cannot load the stores of its dynamic configs; see the node's log"
+        ))
     }
 
     fn server_config(&self, index: u16) -> Arc<ServerConfig> {

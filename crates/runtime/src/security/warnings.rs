@@ -78,6 +78,7 @@ fn unused(inputs: Inputs<'_>) -> Vec<String> {
         settings,
         listeners,
         quorum,
+        ..
     } = inputs;
     let protocols = || listeners.protocols.values();
     let mut warnings = Vec::new();
