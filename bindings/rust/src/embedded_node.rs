@@ -259,8 +259,9 @@ fn reserve(listener: &mut Listener, by: &str) -> Result<Port, Error> {
         true => ottla_io::reserve(&format!("[::]:{port}"))
             .or_else(|_| ottla_io::reserve(&format!("0.0.0.0:{port}"))),
     };
-    let port =
-        port.map_err(|error| Error::invalid(binding::sentence(by, &listener.bind, &error)))?;
+    let port = port.map_err(|error| {
+        Error::invalid(binding::failure(by, &listener.bind, &error).to_string())
+    })?;
     listener.bind.port = port.address().port();
     Ok(port)
 }

@@ -9,6 +9,7 @@ use ottla_console::{Listener, Target};
 use ottla_operations::connection::Connection;
 use ottla_runtime::apis::ApiRoute;
 use ottla_runtime::console::ClientRoute;
+use ottla_runtime::node::Failure;
 use ottla_web::{BoundApi, RegistryAccess, Server};
 
 use crate::embedded_node::EmbeddedNode;
@@ -83,25 +84,21 @@ impl Backend<'_> {
             return Err(Error::invalid(why));
         }
         let route = ApiRoute::choose(node.access(), self.first, node.apis.plaintext);
-        let mut route = route.map_err(|why| Error::invalid(format!("{by}: {why}")))?;
-        self.trust_authority(&mut route.client);
+        let route = route.map_err(|why| Error::invalid(format!("{by}: {why}")))?;
         let handle = self.node.running()?;
         let attach = |address| {
-            let bound = BoundApi::bind(address, &route).map_err(Error::invalid)?;
+            let bound = BoundApi::bind(address, &route).map_err(unbound)?;
             let log = self.log.clone();
             let log = Arc::new(move |level, line: &str| emit(&log, level, line));
             let bootstrap = self.bootstrap(route.client.listener);
-            Ok::<_, Error>(bound.attach(&bootstrap, |at| handle.server_keys(at), log)?)
+            Ok::<_, Error>(bound.attach(&handle, &bootstrap, log)?)
         };
         let registry = node.apis.registry.as_ref().map(|address| {
             let server = ottla_registry::serve(attach(address)?, self.store()?);
             let server = server.map_err(|why| failed("schema registry", why))?;
-            let settings = match self.authority() {
-                Some(pem) => vec![("ssl.ca.pem".to_owned(), pem.to_owned())],
-                None => route.trust(node.access()),
-            };
+            let keys = route.https.and_then(|it| handle.client_keys(it, false));
             let url = server.url().to_owned();
-            Ok::<_, Error>((server, RegistryAccess { url, settings }))
+            Ok::<_, Error>((server, RegistryAccess { url, keys }))
         });
         let registry = registry.transpose()?;
         let proxy = node.apis.proxy.as_ref().map(|address| {
@@ -127,10 +124,10 @@ impl Backend<'_> {
         let Some(settings) = &node.console else {
             return Ok(None);
         };
-        let listener = Listener::bind(settings, "console-").map_err(Error::invalid)?;
-        let mut route = ClientRoute::to(self.first, &node.listeners, &node.security, &node.statics);
-        self.trust_authority(&mut route);
-        let mut target = Target::of_node(&self.bootstrap(self.first), route)?;
+        let listener = Listener::bind(settings, "console-").map_err(unbound)?;
+        let route = ClientRoute::to(self.first, &node.listeners, &node.security, &node.statics);
+        let mut target =
+            Target::of_node(&self.node.running()?, &self.bootstrap(self.first), route)?;
         target.registry = registry;
         let console = listener.serve(target);
         console.map(Some).map_err(|why| failed("console", why))
@@ -140,21 +137,11 @@ impl Backend<'_> {
         let addresses = self.addresses.iter().map(|of_node| &*of_node[listener]);
         addresses.collect::<Vec<_>>().join(",")
     }
+}
 
-    /// The generated CA's certificate.
-    fn authority(&self) -> Option<&str> {
-        Some(&self.secured?.certificates.as_ref()?.0)
-    }
-
-    fn trust_authority(&self, route: &mut ClientRoute) {
-        let listeners = &self.node.configuration.listeners;
-        let protocol = listeners.protocol(&listeners.client[route.listener].name);
-        if let Some(pem) = self.authority().filter(|_| protocol.uses_tls()) {
-            let settings = &mut route.settings;
-            settings.retain(|(key, _)| !key.starts_with("ssl.truststore."));
-            settings.push(("ssl.ca.pem".into(), pem.into()));
-        }
-    }
+/// No supervisor restarts an embedded broker, so every such address is an invalid argument.
+fn unbound(failure: Failure) -> Error {
+    Error::invalid(failure.to_string())
 }
 
 fn failed(server: &str, why: io::Error) -> Error {

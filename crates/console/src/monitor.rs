@@ -2,6 +2,9 @@
 //!
 //! Pages are rendered from the latest sample, so a slow or dead broker does not delay them. The task
 //! rests longer after a slow sample, which limits its load on a large cluster.
+//!
+//! Its connections outlive a deleted user and a changed password, so the task also logs in on a new
+//! one every [`LOGIN_VALIDITY`].
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::VecDeque;
@@ -11,10 +14,11 @@ use std::time::Duration;
 use ottla_client::{Admin, Builder, Consumer, Error, Producer, Runtime};
 use ottla_operations::doctor::{Report, diagnose};
 use ottla_operations::snapshot::{Part, Snapshot};
-use ottla_web::{Clients, Credentials};
+use ottla_web::limits::LOGIN_VALIDITY;
+use ottla_web::{Clients, Credentials, LoginFailure};
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinHandle, spawn_local};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::activity::Activity;
 use crate::history::History;
@@ -57,6 +61,8 @@ struct Shared {
     /// The id that the cluster must have.
     cluster_id: Option<String>,
     last_viewed: Cell<Instant>,
+    /// Whether the cluster has rejected the credentials.
+    is_rejected: Cell<bool>,
     wake: Notify,
     /// When the last finished attempt began.
     attempted: watch::Sender<Option<Instant>>,
@@ -89,6 +95,7 @@ impl Monitor {
                 state: RefCell::default(),
                 cluster_id: target.cluster_id.clone(),
                 last_viewed: Cell::new(Instant::now()),
+                is_rejected: Cell::new(false),
                 wake: Notify::new(),
                 attempted: watch::Sender::new(None),
             }),
@@ -98,9 +105,19 @@ impl Monitor {
 
     /// Samples the cluster until the monitor is dropped.
     pub fn start(self) -> Rc<Monitor> {
-        self.task
-            .get_or_init(|| spawn_local(run(self.admin.clone(), self.shared.clone())));
+        let sampling = run(self.admin.clone(), self.shared.clone());
+        let verifying = verify(self.clients.clone(), self.shared.clone());
+        self.task.get_or_init(|| {
+            spawn_local(async {
+                tokio::join!(sampling, verifying);
+            })
+        });
         Rc::new(self)
+    }
+
+    /// Whether the user's credentials have expired, or the cluster no longer accepts them.
+    pub fn is_revoked(&self) -> bool {
+        self.shared.is_rejected.get() || self.clients.has_expired()
     }
 
     /// The admin client for calls that a page waits for.
@@ -155,6 +172,15 @@ impl Monitor {
 impl Drop for Monitor {
     fn drop(&mut self) {
         self.task.get().inspect(|task| task.abort());
+    }
+}
+
+/// An unreachable cluster ends no session, because users need the console most during an outage.
+async fn verify(clients: Clients, shared: Rc<Shared>) {
+    while clients.credentials().is_some() && !shared.is_rejected.get() {
+        sleep(LOGIN_VALIDITY).await;
+        let result = clients.log_in().await;
+        (shared.is_rejected).set(matches!(result, Err(LoginFailure::Rejected(_))));
     }
 }
 

@@ -38,9 +38,7 @@ pub fn has_own_login(target: &Target) -> bool {
 fn settings(target: &Target) -> Result<Option<Settings>, Error> {
     if let Some(node) = &target.registry {
         let mut settings = Settings::new(&node.url);
-        for (name, value) in &node.settings {
-            settings.set(name, value)?;
-        }
+        settings.keys = node.keys.clone();
         return Ok(Some(settings));
     }
     let mut connection = target.connection.clone();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use hyper::body::Incoming;
 use ottla_runtime::console::ConsoleSettings;
+use ottla_runtime::node::Failure;
 use ottla_web::{Handler, Response, Server, Site, Socket};
 use tokio::time::sleep;
 
@@ -29,14 +30,14 @@ pub type Console = Server;
 impl Listener {
     /// Validates the settings and binds the port. An error names the setting at fault, and
     /// recommends others by their names after `prefix`, such as `--console-`.
-    pub fn bind(settings: &ConsoleSettings, prefix: &str) -> Result<Listener, String> {
+    pub fn bind(settings: &ConsoleSettings, prefix: &str) -> Result<Listener, Failure> {
+        let misuse = |by: &str, why| Failure::Misuse(format!("{by}: {why}"));
         let mut site = Site::default();
         if let Some((url, by)) = &settings.url {
-            site.set_url(url).map_err(|why| format!("{by}: {why}"))?;
+            site.set_url(url).map_err(|why| misuse(by, why))?;
         }
         if let Some((path, by)) = &settings.keystore {
-            site.set_keystore(path)
-                .map_err(|why| format!("{by}: {why}"))?;
+            site.set_keystore(path).map_err(|why| misuse(by, why))?;
         }
         let socket = Socket::bind(&settings.address, |address| match site.allows(address) {
             true => Ok(()),
@@ -79,10 +80,10 @@ impl Handler for App {
         router::respond(self, peer, request).await
     }
 
-    /// Frees the credentials and connections of sessions that make no further request.
+    /// Ends the live tails, and frees the credentials, of sessions that make no further request.
     async fn run(&self) {
         loop {
-            sleep(Duration::from_secs(30)).await;
+            sleep(Duration::from_secs(1)).await;
             self.sessions.expire();
         }
     }

@@ -132,6 +132,7 @@ impl Sessions {
         self.close_if(|it| {
             limits::SESSION_IDLE <= it.last_used.get().elapsed()
                 || limits::SESSION_LIFETIME <= it.started.elapsed()
+                || it.monitor.is_revoked()
                 || (it.monitor.state().error.as_ref())
                     .is_some_and(|it| it.code() == Some(LOGIN_REJECTED))
         });

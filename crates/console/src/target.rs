@@ -3,6 +3,7 @@
 use ottla_client::Error;
 use ottla_operations::connection::Connection;
 use ottla_runtime::console::ClientRoute;
+use ottla_runtime::node::NodeHandle;
 use ottla_web::{HostCheck, OAUTH, PASSWORD_MECHANISMS, RegistryAccess};
 
 /// The cluster that a console shows. It holds no SASL credentials.
@@ -47,8 +48,13 @@ impl Target {
     }
 
     /// The cluster of a node that clients reach at `bootstrap`.
-    pub fn of_node(bootstrap: &str, route: ClientRoute) -> Result<Target, Error> {
+    pub fn of_node(
+        node: &NodeHandle,
+        bootstrap: &str,
+        route: ClientRoute,
+    ) -> Result<Target, Error> {
         let mut connection = Connection::new(bootstrap);
+        connection.keys = node.client_keys(route.listener, false);
         for (name, value) in route.settings {
             connection.set(&name, value)?;
         }

@@ -27,6 +27,12 @@ pub const PAGE_BYTES: usize = 4 << 20;
 pub const PAGE_TIME: Duration = Duration::from_secs(10);
 /// The records that a read fetches ahead.
 pub const PREFETCHED_BYTES: usize = 4 << 20;
+/// A page lowers that to this much for each record of its `limit`.
+pub const PAGE_RECORD_BYTES: u64 = 512;
+/// The least that a page fetches ahead: two batches of Java's default size.
+pub const PAGE_PREFETCHED_BYTES: usize = 32 << 10;
+/// The same with a filter, which may have to pass many records.
+pub const SEARCH_PREFETCHED_BYTES: usize = 256 << 10;
 /// The headers that a read returns of one record. A small compressed batch can hold millions.
 pub const RECORD_HEADERS: usize = 10_000;
 /// The partitions of a read. Their cursor has to fit into the headers of a request.

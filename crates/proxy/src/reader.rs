@@ -78,7 +78,7 @@ impl Reader {
         };
         let codec = Codec::with_header_limit(limits::RECORD_HEADERS).with_registry(registry);
         query.codec = codec.clone();
-        let consumer = (caller.consumer()).set("buffer.memory", limits::PREFETCHED_BYTES);
+        let consumer = (caller.consumer()).set("buffer.memory", prefetched_bytes(&query));
         let scan = async { Scan::start(&caller.admin()?, consumer, query).await };
         let scan = scan.await.map_err(errors::kafka)?;
         // A cursor could not tell such a partition from a new one.
@@ -150,6 +150,22 @@ impl Reader {
         let next = row.offset.saturating_add(1);
         self.cursor.offsets.insert(row.partition, next);
     }
+}
+
+/// The consumer's buffer, half of which it fetches at a time. A page discards what it has not
+/// returned, but the caller's quota is charged for it. A larger batch is still fetched.
+fn prefetched_bytes(query: &Query) -> usize {
+    let Some(records) = query.limits.matches else {
+        return limits::PREFETCHED_BYTES;
+    };
+    let least = match query.filters.is_empty() {
+        true => limits::PAGE_PREFETCHED_BYTES,
+        false => limits::SEARCH_PREFETCHED_BYTES,
+    };
+    let expected = records.saturating_mul(limits::PAGE_RECORD_BYTES);
+    usize::try_from(expected).map_or(limits::PREFETCHED_BYTES, |it| {
+        it.clamp(least, limits::PREFETCHED_BYTES)
+    })
 }
 
 /// Decoding can block for the registry, and can make a small record large.

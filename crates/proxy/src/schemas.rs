@@ -73,9 +73,7 @@ impl Schemas {
 
 fn connect(access: &RegistryAccess, caller: &Caller) -> Result<Registry, Error> {
     let mut settings = Settings::new(&access.url);
-    for (name, value) in &access.settings {
-        settings.set(name, value)?;
-    }
+    settings.keys = access.keys.clone();
     settings.timeout = CALL_TIMEOUT;
     settings.credentials = caller.with_credentials(|login| {
         login.map(|it| match it.mechanism == OAUTH {

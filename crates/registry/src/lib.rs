@@ -4,6 +4,7 @@
 //! and writes the topic through a listener, like any client, and `routes` connects them to HTTP.
 #![forbid(unsafe_code)]
 
+mod audit;
 mod error;
 mod limits;
 mod listings;

@@ -4,8 +4,9 @@ use std::io;
 
 use ottla_client::Level;
 use ottla_operations::connection::Connection;
-use ottla_web::{Api, ApiError, Context, Request, Response, Server, Service};
+use ottla_web::{Api, ApiError, Audit, Context, Request, Response, Server, Service};
 
+use crate::audit;
 use crate::error::{Code, Result};
 use crate::routes::{CONTENT_TYPE, Registry};
 use crate::store::Store;
@@ -16,11 +17,11 @@ const CALL_TIMEOUT_MS: u32 = 4000;
 /// Starts the registry, and returns without waiting for the cluster. It reads and writes its topic
 /// through `store`, and creates the topic with the first change.
 pub fn serve(api: Api, store: Connection) -> io::Result<Server> {
-    api.serve(move |context| Running(start(context, &store)))
+    api.serve(move |context| Running(start(context, &store), context.audit.clone()))
 }
 
 /// The registry, or why its client's settings are invalid.
-struct Running(Result<Registry>);
+struct Running(Result<Registry>, Option<Audit>);
 
 fn start(context: &Context, store: &Connection) -> Result<Registry> {
     let log = context.log.clone();
@@ -47,11 +48,8 @@ impl Service for Running {
     const CONTENT_TYPE: &'static str = CONTENT_TYPE;
 
     async fn respond(&self, request: &Request) -> Result<Response, ApiError> {
-        self.0
-            .as_ref()
-            .map_err(Clone::clone)?
-            .respond(request)
-            .await
+        let registry = self.0.as_ref().map_err(Clone::clone)?;
+        audit::observe(self.1.as_ref(), request, registry.respond(request)).await
     }
 
     async fn run(&self) {

@@ -118,13 +118,17 @@ impl Admission {
 
 /// Whether a token can belong to a user. Each broker decides which claim names the user.
 pub fn may_name(token: &str, user: &str) -> bool {
-    let payload = token.split('.').nth(1).unwrap_or_default();
-    let json = URL_SAFE_NO_PAD.decode(payload).unwrap_or_default();
-    let Ok(claims) = serde_json::from_slice::<Map<String, Value>>(&json) else {
+    let Some(claims) = claims(token) else {
         return true;
     };
     let mut texts = claims.values().filter_map(Value::as_str);
     texts.any(|it| it.trim() == user.trim())
+}
+
+/// The claims of a token. Only a broker verifies them.
+pub(crate) fn claims(token: &str) -> Option<Map<String, Value>> {
+    let payload = token.split('.').nth(1)?.trim_end_matches('=');
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(payload).ok()?).ok()
 }
 
 #[cfg(test)]

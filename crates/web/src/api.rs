@@ -12,17 +12,18 @@ use std::time::Duration;
 
 use hyper::body::{Body as _, Incoming};
 use hyper::http::request::Parts;
-use hyper::{Method, header};
+use hyper::{Method, StatusCode, header};
 use ottla_client::{Error, Level, Runtime};
 use ottla_operations::connection::Connection;
 use ottla_runtime::address::Address;
 use ottla_runtime::apis::ApiRoute;
-use ottla_runtime::node::NodeHandle;
+use ottla_runtime::node::{Failure, NodeHandle};
 use ottla_runtime::security::ServerKeys;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use crate::admission::{Admission, HostCheck};
+use crate::audit::Audit;
 use crate::body::Response;
 use crate::error::ApiError;
 use crate::guard::LocalHosts;
@@ -58,6 +59,8 @@ pub struct Context {
     pub runtime: Runtime,
     /// The node's log.
     pub log: Log,
+    /// The node's audit log. An embedded broker's APIs have none.
+    pub audit: Option<Audit>,
 }
 
 /// The port of an API whose node has not started yet.
@@ -72,12 +75,13 @@ pub struct Api {
     connection: Connection,
     keys: Option<ServerKeys>,
     hosts: Option<HostCheck>,
+    audit: Option<Audit>,
     log: Log,
 }
 
 impl BoundApi {
     /// Binds the port, unless passwords would cross a network unencrypted.
-    pub fn bind(address: &(Address, String), route: &ApiRoute) -> Result<BoundApi, String> {
+    pub fn bind(address: &(Address, String), route: &ApiRoute) -> Result<BoundApi, Failure> {
         let check = |address: SocketAddr| route.check_address(address.ip());
         Ok(BoundApi {
             socket: Socket::bind(address, check)?,
@@ -86,16 +90,12 @@ impl BoundApi {
     }
 
     /// Connects the API to its node. `bootstrap` has the advertised addresses of the route's
-    /// listener, and `keys` returns the TLS keys of a listener.
-    pub fn attach(
-        self,
-        bootstrap: &str,
-        keys: impl FnOnce(usize) -> Option<ServerKeys>,
-        log: Log,
-    ) -> Result<Api, Error> {
-        let keys = self.route.https.map(keys);
+    /// listener.
+    pub fn attach(self, node: &NodeHandle, bootstrap: &str, log: Log) -> Result<Api, Error> {
+        let keys = self.route.https.map(|it| node.server_keys(it));
         let keys = keys.map(|it| it.ok_or_else(|| Error::invalid("the listener has no TLS keys")));
         let mut connection = Connection::new(bootstrap);
+        connection.keys = node.client_keys(self.route.client.listener, false);
         for (name, value) in &self.route.client.settings {
             connection.set(name, value)?;
         }
@@ -104,6 +104,7 @@ impl BoundApi {
             connection,
             keys: keys.transpose()?,
             hosts: None,
+            audit: None,
             log,
         })
     }
@@ -113,6 +114,16 @@ impl Api {
     /// Rejects callers who would bypass an ACL for their host. `listener` is the route's.
     pub fn with_host_acls(mut self, node: NodeHandle, listener: &str) -> Api {
         self.hosts = (self.bound.route.client.has_acls).then(|| HostCheck::new(node, listener));
+        self
+    }
+
+    /// Gives the service the node's audit log.
+    pub fn with_audit(mut self, node: NodeHandle) -> Api {
+        let subject_claim = self.bound.route.client.subject_claim.clone();
+        self.audit = Some(Audit {
+            node,
+            subject_claim,
+        });
         self
     }
 
@@ -132,10 +143,10 @@ impl Api {
         let context = Context {
             runtime: Runtime::start().map_err(io::Error::other)?,
             log: self.log,
+            audit: self.audit,
         };
         let BoundApi { socket, route } = self.bound;
-        let (connection, mechanisms) = (self.connection, route.client.mechanisms);
-        let is_open = self.keys.is_none() && mechanisms.is_empty();
+        let is_open = self.keys.is_none() && route.client.mechanisms.is_empty();
         let local_hosts = match (is_open, socket.bound.ip().is_loopback()) {
             (false, _) => LocalHosts::Never,
             (true, false) => LocalHosts::Browsers,
@@ -145,7 +156,7 @@ impl Api {
             let runtime = context.runtime.clone();
             Guarded {
                 service: make(&context),
-                logins: Logins::new(connection.clone(), mechanisms.clone(), runtime),
+                logins: Logins::new(self.connection.clone(), &route.client, runtime),
                 hosts: self.hosts.clone().map(Rc::new),
                 local_hosts,
                 buffered: Rc::default(),
@@ -221,6 +232,8 @@ impl<S: Service> Handler for Guarded<S> {
             true => "application/json",
             false => S::CONTENT_TYPE,
         };
+        let scheme = text(&head, header::AUTHORIZATION).split_whitespace().next();
+        let has_token = scheme.is_some_and(|it| it.eq_ignore_ascii_case("bearer"));
         let waits = head.headers.contains_key(header::EXPECT);
         let unread = Rc::new(RefCell::new(Some(body)));
         let task = spawn_local(self.serve(peer, (head, unread.clone()), content_type));
@@ -231,7 +244,13 @@ impl<S: Service> Handler for Guarded<S> {
         if let Some(body) = unread.take().filter(|it| !waits && !it.is_end_stream()) {
             spawn_local(discard(body));
         }
-        result.unwrap_or_else(|error| error.response(content_type))
+        let mut response = result.unwrap_or_else(|error| error.response(content_type));
+        if has_token && response.status() == StatusCode::UNAUTHORIZED {
+            // RFC 6750, 3.1: the caller should fetch a new token.
+            let challenge = header::HeaderValue::from_static("Bearer error=\"invalid_token\"");
+            (response.headers_mut()).append(header::WWW_AUTHENTICATE, challenge);
+        }
+        response
     }
 
     async fn run(&self) {

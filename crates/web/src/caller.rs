@@ -8,11 +8,10 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::time::Instant;
 
-use ottla_client::{Admin, Builder, Consumer, Error, ErrorCode, ErrorKind, Producer};
-use ottla_operations::connection::Probe;
+use ottla_client::{Admin, Builder, Consumer, Error, ErrorCode, Producer};
 use tokio::sync::Mutex;
 
-use crate::credentials::{Clients, Credentials};
+use crate::credentials::{Clients, Credentials, LoginFailure};
 use crate::error::ApiError;
 use crate::limits;
 use crate::permission::{HasPermission, Permission};
@@ -66,7 +65,9 @@ impl Caller {
         match &*last {
             // Concurrent requests share one attempt.
             Some((at, result)) if now <= *at => result.clone(),
-            Some((at, Ok(()))) if at.elapsed() < limits::LOGIN_VALIDITY => Ok(()),
+            Some((at, Ok(()))) if at.elapsed() < limits::LOGIN_VALIDITY && !self.has_expired() => {
+                Ok(())
+            }
             _ => {
                 let result = self.log_in().await;
                 *last = Some((Instant::now(), result.clone()));
@@ -75,31 +76,24 @@ impl Caller {
         }
     }
 
+    fn has_expired(&self) -> bool {
+        self.clients.borrow()[0].has_expired()
+    }
+
     async fn log_in(&self) -> Result<(), ApiError> {
-        let candidates = self.clients.borrow().clone();
+        let (candidates, mut rejection) = (self.clients.borrow().clone(), "");
         for (at, clients) in candidates.iter().enumerate() {
-            let probe = async {
-                let admin = clients.admin().build()?;
-                admin.run(Probe).await.map(|_| admin)
-            };
-            match probe.await {
+            match clients.log_in().await {
                 Ok(admin) => {
                     self.clients.borrow_mut().swap(0, at);
                     self.admin.replace(Some(admin));
                     return Ok(());
                 }
-                Err(why) if why.is(ErrorCode::SaslAuthenticationFailed) => {}
-                // The client itself rejects a name or a password that SASL cannot carry.
-                Err(why) if why.kind() == ErrorKind::Invalid => {}
-                Err(why) => return Err(unreachable(&why)),
+                Err(LoginFailure::Rejected(why)) => rejection = why,
+                Err(LoginFailure::Unreachable(why)) => return Err(unreachable(&why)),
             }
         }
-        let what = match self.user.is_empty() {
-            true => "the cluster rejected the token",
-            false => "the user name or the password is wrong",
-        };
-        let why = format!("the login failed: {what}");
-        Err(ApiError::new(UNAUTHENTICATED, why))
+        Err(rejected(rejection))
     }
 
     /// Whether the ACLs give the caller a permission on a topic, which need not exist.
@@ -112,7 +106,12 @@ impl Caller {
         }
         let call = HasPermission(permission, topic.to_owned());
         let found = async { self.admin()?.run(call).await }.await;
-        found.map_err(|why| unreachable(&why))
+        found.map_err(|why| {
+            match why.is(ErrorCode::SaslAuthenticationFailed) || self.has_expired() {
+                true => rejected("the credentials are no longer valid"),
+                false => unreachable(&why),
+            }
+        })
     }
 
     /// Like [`Caller::may`], but a missing permission is error 40301.
@@ -162,6 +161,10 @@ impl Caller {
     pub fn consumer(&self) -> Builder<Consumer> {
         self.clients.borrow()[0].consumer()
     }
+}
+
+fn rejected(why: &str) -> ApiError {
+    ApiError::new(UNAUTHENTICATED, format!("the login failed: {why}"))
 }
 
 fn unreachable(error: &Error) -> ApiError {

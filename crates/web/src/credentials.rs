@@ -1,7 +1,11 @@
 //! A user's SASL credentials, and the Kafka clients that log in with them.
 
-use ottla_client::{Admin, Builder, Consumer, Error, Producer, Runtime, Token};
-use ottla_operations::connection::Connection;
+use ottla_client::{
+    Admin, Builder, Consumer, Error, ErrorCode, ErrorKind, Producer, Runtime, Token,
+};
+use ottla_operations::connection::{Connection, Probe};
+use ottla_operations::units::now_ms;
+use ottla_sasl::{BearerToken, unverified_expiry_ms};
 
 use crate::limits::CALL_TIMEOUT;
 
@@ -21,11 +25,21 @@ pub struct Credentials<'a> {
     pub secret: &'a str,
 }
 
+/// Why a login has failed.
+#[derive(Clone, Debug)]
+pub enum LoginFailure {
+    /// The credentials are wrong, or no longer valid.
+    Rejected(&'static str),
+    /// The cluster could not check them.
+    Unreachable(Error),
+}
+
 /// Configures clients with one user's credentials.
 #[derive(Clone)]
 pub struct Clients {
     connection: Connection,
     token: Option<String>,
+    expiry_ms: Option<i64>,
     runtime: Runtime,
 }
 
@@ -58,6 +72,7 @@ impl Clients {
         }
         Ok(Clients {
             connection,
+            expiry_ms: token.as_deref().and_then(unverified_expiry_ms),
             token,
             runtime: runtime.clone(),
         })
@@ -70,6 +85,43 @@ impl Clients {
             mechanism: get("sasl.mechanism")?,
             user: get("sasl.username").unwrap_or_default(),
             secret: self.token.as_deref().or(get("sasl.password"))?,
+        })
+    }
+
+    /// Whether the credentials are a token that has expired.
+    pub fn has_expired(&self) -> bool {
+        self.expiry_ms.is_some_and(|at| at <= now_ms())
+    }
+
+    /// Logs in on a new connection, and returns its client. An open connection proves nothing,
+    /// because it outlives a deleted user and a changed password.
+    pub async fn log_in(&self) -> Result<Admin, LoginFailure> {
+        // The client would not send such a token, and would wait for a better one.
+        let check_token = || match &self.token {
+            _ if self.has_expired() => Err(LoginFailure::Rejected("the token has expired")),
+            Some(it) if BearerToken::new(it.as_str().into(), Default::default()).is_err() => {
+                Err(LoginFailure::Rejected("the token is malformed"))
+            }
+            _ => Ok(()),
+        };
+        check_token()?;
+        let probe = async {
+            let admin = self.admin().build()?;
+            admin.run(Probe).await.map(|_| admin)
+        };
+        let result = probe.await;
+        check_token()?;
+        result.map_err(|why| {
+            // The client itself rejects a name or a password that SASL cannot carry.
+            let is_unsendable = why.kind() == ErrorKind::Invalid;
+            match (
+                why.is(ErrorCode::SaslAuthenticationFailed) || is_unsendable,
+                &self.token,
+            ) {
+                (true, Some(_)) => LoginFailure::Rejected("the cluster rejected the token"),
+                (true, None) => LoginFailure::Rejected("the user name or the password is wrong"),
+                (false, _) => LoginFailure::Unreachable(why),
+            }
         })
     }
 

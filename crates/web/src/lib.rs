@@ -9,13 +9,14 @@
 //! | Guards against pages of other sites | `site` for pages, `guard` for APIs |
 //! | JSON APIs | `api`, `request`, `upload`, `unsent`, `error` |
 //! | Logins through Kafka's SASL | `logins`, `caller`, `credentials`, `throttle`, `permission`, `admission` |
-//! | The way to a node's own registry | `registry_access` |
+//! | The way to a node's own registry, and from there to the audit log | `registry_access`, `audit` |
 //!
 //! Invariant: a caller reaches the cluster only through a listener, with their own credentials.
 #![forbid(unsafe_code)]
 
 mod admission;
 mod api;
+mod audit;
 mod body;
 mod caller;
 mod credentials;
@@ -34,10 +35,12 @@ mod upload;
 
 pub use admission::{Admission, HostCheck, may_name};
 pub use api::{Api, BoundApi, Context, Log, Service};
+pub use audit::Audit;
 pub use body::{Body, Response, complete, streamed};
 pub use caller::Caller;
-pub use credentials::{Clients, Credentials, OAUTH, PASSWORD_MECHANISMS};
+pub use credentials::{Clients, Credentials, LoginFailure, OAUTH, PASSWORD_MECHANISMS};
 pub use error::ApiError;
+pub use ottla_broker::RegistryOutcome;
 pub use permission::Permission;
 pub use registry_access::RegistryAccess;
 pub use request::Request;

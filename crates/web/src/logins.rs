@@ -12,6 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use ottla_client::Runtime;
 use ottla_operations::connection::Connection;
+use ottla_runtime::console::ClientRoute;
 use subtle::ConstantTimeEq;
 
 use crate::caller::{Caller, UNAUTHENTICATED};
@@ -25,6 +26,7 @@ pub(crate) struct Logins {
     connection: Connection,
     /// The listener's SASL mechanisms. Without any, all requests share one caller.
     mechanisms: Vec<String>,
+    plain_users: Vec<String>,
     runtime: Runtime,
     /// Each caller with their secret, including those whose first login is in flight.
     callers: RefCell<Vec<(String, Rc<Caller>)>>,
@@ -32,10 +34,11 @@ pub(crate) struct Logins {
 }
 
 impl Logins {
-    pub fn new(connection: Connection, mechanisms: Vec<String>, runtime: Runtime) -> Logins {
+    pub fn new(connection: Connection, route: &ClientRoute, runtime: Runtime) -> Logins {
         Logins {
             connection,
-            mechanisms,
+            mechanisms: route.mechanisms.clone(),
+            plain_users: route.plain_users.clone(),
             runtime,
             callers: RefCell::default(),
             limiter: LoginLimiter::default(),
@@ -96,6 +99,10 @@ impl Logins {
     fn add(&self, user: &str, secret: &str) -> Result<Rc<Caller>, ApiError> {
         let suitable: &[&str] = match user.is_empty() {
             true => &[OAUTH],
+            // Each mechanism that fails is a failed login in the audit log.
+            false if self.plain_users.iter().any(|it| it == user) => {
+                &["PLAIN", PASSWORD_MECHANISMS[0], PASSWORD_MECHANISMS[1]]
+            }
             false => &PASSWORD_MECHANISMS,
         };
         let offered = suitable.iter().filter(|it| self.offers(it));

@@ -2,13 +2,15 @@
 
 use std::fmt;
 
+use ottla_client::ClientKeys;
+
 /// The address of a node's registry. It has no credentials: each user logs in with their own.
 #[derive(Clone)]
 pub struct RegistryAccess {
     /// The registry's URL.
     pub url: String,
-    /// The `ssl.*` settings that verify its certificate.
-    pub settings: Vec<(String, String)>,
+    /// The keys that verify its certificate.
+    pub keys: Option<ClientKeys>,
 }
 
 impl fmt::Debug for RegistryAccess {

@@ -17,6 +17,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ottla_runtime::address::Address;
 use ottla_runtime::binding;
+use ottla_runtime::node::Failure;
 use ottla_runtime::security::ServerKeys;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc};
@@ -73,8 +74,8 @@ impl Socket {
     pub fn bind(
         (address, by): &(Address, String),
         check: impl Fn(SocketAddr) -> Result<(), String>,
-    ) -> Result<Socket, String> {
-        let failed = |error| binding::sentence(by, address, &error);
+    ) -> Result<Socket, Failure> {
+        let failed = |error| binding::failure(by, address, &error);
         let host = match &*address.host {
             "" => "0.0.0.0",
             host => host,
@@ -82,7 +83,7 @@ impl Socket {
         let resolved = (host, address.port).to_socket_addrs();
         let resolved: Vec<SocketAddr> = resolved.map_err(failed)?.collect();
         let checked = resolved.iter().copied().try_for_each(check);
-        checked.map_err(|why| format!("{by}: {why}"))?;
+        checked.map_err(|why| Failure::Misuse(format!("{by}: {why}")))?;
         let listener = TcpListener::bind(&resolved[..]).map_err(failed)?;
         listener.set_nonblocking(true).map_err(failed)?;
         Ok(Socket {

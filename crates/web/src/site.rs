@@ -7,11 +7,10 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use hyper::Uri;
 use hyper::http::uri::Authority;
-use ottla_pki::{Tls, Usage};
+use ottla_pki::{Reloading, Tls, Usage};
 use ottla_runtime::security::ServerKeys;
 
 /// How browsers reach the console.
@@ -19,7 +18,7 @@ use ottla_runtime::security::ServerKeys;
 pub struct Site {
     /// The origin in the browser's address bar, if it is not the bound address.
     public: Option<String>,
-    tls: Option<Tls>,
+    tls: Option<Arc<Reloading>>,
 }
 
 impl Site {
@@ -47,15 +46,17 @@ impl Site {
         Ok(())
     }
 
-    /// Serves HTTPS with the private key and the certificate chain in a PEM file.
+    /// Serves HTTPS with the private key and the certificate chain in a PEM file, and follows
+    /// changes of that file.
     pub fn set_keystore(&mut self, path: &Path) -> Result<(), String> {
         let lookup = |name: &str| match name {
             "ssl.keystore.type" => Some("PEM".to_owned()),
             "ssl.keystore.location" => Some(path.display().to_string()),
             _ => None,
         };
-        let tls = Tls::load(Usage::Listener, &lookup, SystemTime::now());
-        self.tls = Some(tls.map_err(|why| why.to_string())?);
+        let warn = |why: &str| eprintln!("ottla: console: {why}");
+        let tls = Reloading::load(Usage::Listener, &lookup, warn);
+        self.tls = Some(Arc::new(tls.map_err(|why| why.to_string())?));
         Ok(())
     }
 
@@ -66,8 +67,9 @@ impl Site {
 
     /// The keys for HTTPS, if there is a keystore.
     pub fn keys(&self) -> Option<ServerKeys> {
-        let config = self.tls.as_ref()?.server_config()?;
-        Some(Arc::new(move || config.clone()))
+        let tls = self.tls.clone()?;
+        let current = move || tls.with(Tls::server_config).expect("a listener has keys");
+        Some(Arc::new(current))
     }
 
     fn scheme(&self) -> &'static str {
@@ -96,7 +98,7 @@ impl Site {
             || self
                 .tls
                 .as_ref()
-                .is_some_and(|it| it.check_host(&host).is_ok())
+                .is_some_and(|it| it.with(|tls| tls.check_host(&host).is_ok()))
     }
 
     /// Whether a form with these headers comes from one of the console's pages.

@@ -386,6 +386,22 @@ def test_acls_and_users_are_managed(visitor: Callable[[str | None], Browser]) ->
     admin.until(lambda it: MARKUP not in it.text, "/users")
 
 
+def test_acl_that_cannot_match_is_rejected(visitor: Callable[[str | None], Browser]) -> None:
+    admin = visitor("admin")
+    for fields in ({"name": "pay*"}, {"host": "localhost"}, {"principal": "user:bob"}):
+        assert "would never match" in admin.post("/acl/add", confirm="yes", **{"principal": "bob", "name": "pay", **fields}).text
+
+
+def test_session_of_a_deleted_user_ends(visitor: Callable[[str | None], Browser]) -> None:
+    admin = visitor("admin")
+    admin.perform("/user/add", user="erin", password="hunter2")
+    admin.sees("erin SCRAM-SHA-512", "/users")
+    erin = visitor(None).log_in(user="erin", password="hunter2")
+    admin.perform("/user/remove", user="erin", mechanism="SCRAM-SHA-512")
+    erin.until(lambda it: it.headers.get("Location") == "/login", "/")
+    assert admin.get("/").status == 200
+
+
 def test_standalone_console_ignores_stored_credentials_and_limits_logins(standalone: Any, secured: Any, authority: Authority, tmp_path: Path) -> None:
     (tmp_path / "admin.properties").write_text(
         f"security.protocol=SASL_SSL\nssl.ca.location={authority.certificate}\nsasl.mechanism=PLAIN\n"

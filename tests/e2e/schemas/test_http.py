@@ -11,13 +11,14 @@ import subprocess
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
 import fastavro
 import pytest
 from brokers import clean_environment, wait_until
-from certificates import password_of
+from certificates import Authority, password_of
 from commands import DEADLINE_SECONDS
 from launcher import Cluster
 from logins import PLAIN, SCRAM_512
@@ -33,10 +34,12 @@ from secured import (
     can_log_in,
     grant,
     listen,
+    metrics_page,
     revoke,
     sasl_login,
     sasl_settings,
     secure,
+    set_user_quota,
 )
 from wire import Record, batch
 
@@ -513,6 +516,68 @@ def test_secured_apis_need_tls_and_a_login(https, secured, admin, authority, pro
         assert client.as_user("carol").get(path).status == 200
         with pytest.raises((OSError, http.client.HTTPException)):
             client._replace(tls=None).get(path)
+
+
+def test_expired_or_malformed_token_asks_for_a_new_one(https, provider):
+    for client, path in zip(https, ("/topics", "/subjects"), strict=True):
+        for token, cause in ((provider.token("bob", password_of("bob"), exp=1), "expired"), ("a b", "malformed")):
+            response = client._replace(authorization=f"Bearer {token}").get(path)
+            assert response.fails(40101, cause) and 'Bearer error="invalid_token"' in response.headers.get_all("WWW-Authenticate")
+
+
+def test_registry_audits_changes_and_denials(https, secured, provider, name):
+    registry, path = https[1].as_user("admin"), f"/subjects/{name}"
+    for _ in range(2):
+        assert registry.post(f"{path}/versions", {"schema": '"int"'}).json
+    assert registry._replace(authorization=f"Bearer {provider.token('bob', password_of('bob'))}").request("DELETE", path).fails(40301)
+    for query in ("", "?permanent=true"):
+        assert registry.request("DELETE", path + query).json == [1]
+    wait_until(lambda: f"{path}?permanent" in secured.stderr(), "the audit line")
+    assert re.findall(f'event=(\\S+) principal="User:(\\S+)" address=127.0.0.1 api=SchemaRegistry request="(\\S+) {path}(\\S*)"', secured.stderr()) == [
+        ("changed", "admin", "POST", "/versions"), ("denied", "bob", "DELETE", ""),
+        ("changed", "admin", "DELETE", ""), ("changed", "admin", "DELETE", "?permanent=true")]
+
+
+def test_small_pages_do_not_use_up_a_quota(own, authority):
+    node = secure(own(settings={"http": "127.0.0.1:0", "metrics": "127.0.0.1:0"}), authority).start()
+    api = Client.of(node, tls=ssl.create_default_context(cafile=authority.certificate)).as_user("admin")
+    with node.connect() as admin:
+        admin.create("orders")
+        for _ in range(100):
+            assert admin.produce("orders", [b"x" * 1000] * 15).error_code == 0
+        set_user_quota(admin, "admin", "consumer_byte_rate", 100_000)
+    for _ in range(4):
+        assert len(api.values("orders", limit=10)) == 10
+    assert not re.search(r'^ottla_throttled_requests_total.* [1-9]', metrics_page(node), re.MULTILINE)
+    assert "login-failed" not in node.stderr(), "a PLAIN user does not try SCRAM first"
+
+
+def test_apis_follow_the_stores_of_their_node(own, authority, tmp_path):
+    """The callers' listener has no truststore, and the registry writes through mutual TLS."""
+    stores = {"inter.broker.listener.name": "BROKERS", "listener.name.brokers.ssl.client.auth": "required", "connections.max.idle.ms": "1000",
+              "listener.name.sasl_ssl.ssl.truststore.location": "", "ssl.keystore.location": str(tmp_path / "keys.pem"),
+              "ssl.truststore.location": str(tmp_path / "trust.pem")}
+    new = Authority(tmp_path / "new")
+
+    def install(file: str, *parts: Any) -> None:
+        (tmp_path / "next").write_text("".join(it.read_text() for it in parts))
+        (tmp_path / "next").replace(tmp_path / file)
+
+    install("keys.pem", authority.issue("node", "following"))
+    install("trust.pem", authority.certificate, new.certificate)
+    node = secure(own(settings={**APIS, **stores}, arguments=["--log", "info", "--http-plaintext"]), authority, BROKERS="SSL").start()
+    registry = Client.of(node, "schema registry").as_user("admin")
+    assert registry.post("/subjects/before/versions", {"schema": '"int"'}).json
+    for reloads, (file, content) in enumerate((("keys.pem", new.issue("node")), ("trust.pem", new.certificate)), 1):
+        install(file, content)
+        wait_until(lambda count=reloads: node.stderr().count("listener BROKERS: reloaded") == count, "the reload")
+    wait_until(lambda: not established(node.ports["BROKERS"]), "the end of the registry's idle connections", DEADLINE_SECONDS)
+    assert registry.post("/subjects/after/versions", {"schema": '"int"'}).json
+    assert Client.of(node).as_user("alice").get("/topics").status == 200
+
+
+def established(port: int) -> bool:
+    return bool(re.search(f"^ *\\d+: 0100007F:{port:04X} \\S+ 01 ", Path("/proc/net/tcp").read_text(), re.MULTILINE))
 
 
 def test_guessing_a_password_is_throttled(https):

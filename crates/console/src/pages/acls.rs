@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use ottla_client::admin::{Acl, AclFilter, CreateAcls, DeleteAcls, ListAcls, Permission};
+use ottla_operations::acls;
 use serde_json::json;
 
 use crate::fields::{Fields, link};
@@ -182,12 +183,15 @@ pub async fn add(visit: &Visit) -> Result<Response, Problem> {
     };
     let perform = async || {
         fields.required("principal")?;
+        let warning = acls::check(&acl);
+        let warning = warning.map_err(|why| Problem::invalid(format!("Not added: {why}.")))?;
         visit
             .monitor()
             .admin
             .run(CreateAcls { acls: vec![acl] })
             .await?;
-        Ok("Added the ACL.".to_owned())
+        let warning = warning.map(|it| format!(" Warning: {it}."));
+        Ok(format!("Added the ACL.{}", warning.unwrap_or_default()))
     };
     action.respond(visit, perform).await
 }

@@ -263,6 +263,7 @@ impl Store {
                 if decision.records.is_empty() {
                     return Ok(decision.response);
                 }
+                crate::audit::note_write();
                 let sent = Instant::now();
                 if self
                     .append(propose(state, position, &decision.records)?, &cause)
