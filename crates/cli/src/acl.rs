@@ -7,12 +7,13 @@ use ottla_client::admin::AclOperation::{self, *};
 use ottla_client::admin::{
     Acl, AclFilter, CreateAcls, DeleteAcls, ListAcls, PatternType, Permission, ResourceType,
 };
+use ottla_operations::acls::{check, parse_principal};
 use ottla_operations::units::count;
 use serde::Serialize;
 
 use crate::context::Context;
 use crate::error::{Error, Failures, Result};
-use crate::flags::{Confirm, parse_principal};
+use crate::flags::Confirm;
 use crate::output::Table;
 
 #[derive(Debug, Subcommand)]
@@ -219,13 +220,6 @@ impl Selection {
         } else {
             &self.host
         };
-        let is_address = |it: &str| it.parse::<std::net::IpAddr>().is_ok();
-        let is_host = |it: &str| it == "*" || is_address(it.split('/').next().unwrap_or(it));
-        if let Some(host) = hosts.iter().find(|it| !is_host(it)) {
-            return Err(Error::usage(format!(
-                "--host {host} would never match: use an IP address"
-            )));
-        }
         let mut acls = BTreeSet::new();
         for (resource, name) in resources {
             for operation in self.checked_operations(resource)? {
@@ -324,6 +318,9 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
         Command::List(selection) => cx.out.list(&table(&selection.find(false, cx)?), "No ACLs."),
         Command::Add { selection, dry_run } => {
             let acls = selection.expand()?;
+            let warnings: Result<BTreeSet<_>, _> = acls.iter().map(check).collect();
+            let warnings = warnings.map_err(Error::usage)?.into_iter().flatten();
+            warnings.for_each(|it| cx.out.warn(it));
             let (plan, added) = (table(&acls), count(acls.len(), "ACL"));
             if cx.confirm(Confirm::only(dry_run), &format!("add {added}"), &plan)? {
                 cx.run(CreateAcls {

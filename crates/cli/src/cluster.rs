@@ -29,11 +29,15 @@ pub(crate) enum Command {
   ottla cluster config
   ottla cluster config --broker 1 --all
   ottla cluster config -c min.insync.replicas=2
-  ottla cluster config --broker 1 --unset log.cleaner.threads")]
+  ottla cluster config --broker 1 --unset log.cleaner.threads
+  ottla cluster config --broker 1 --unset max.connections --bootstrap-controller kafka1:9093")]
     Config {
         /// The broker
         #[arg(long, value_name = "ID", required_if_eq("all", "true"))]
         broker: Option<i32>,
+        /// Connect to these controller listeners instead, if the brokers reject clients
+        #[arg(long, value_name = "HOST:PORT,..", conflicts_with = "bootstrap")]
+        bootstrap_controller: Option<String>,
         #[command(flatten)]
         options: configs::Options,
     },
@@ -55,11 +59,17 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
     match command {
         Command::Describe => brokers::describe(cx),
         Command::Disks { broker, replicas } => brokers::disks(broker, replicas, cx),
-        Command::Config { broker, options } => configs::run(
-            broker.map_or(Resource::Cluster, Resource::Broker),
-            &options,
-            cx,
-        ),
+        Command::Config {
+            broker,
+            bootstrap_controller,
+            options,
+        } => {
+            let resource = broker.map_or(Resource::Cluster, Resource::Broker);
+            match bootstrap_controller {
+                Some(at) => configs::run_on_controller(resource, &options, &at, cx),
+                None => configs::run(resource, &options, cx),
+            }
+        }
         Command::Elect(arguments) => brokers::elect(&arguments, cx),
         Command::Feature { command } => feature::run(command.unwrap_or(feature::Command::List), cx),
         Command::Moves(command) => moves::run(command, cx),

@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use ottla_client::Blocking;
 use ottla_client::admin::{
-    AlterResourceConfigs, ConfigEntry, DescribeConfigs, DescribeResourceConfigs, Resource,
+    AlterConfigs, AlterResourceConfigs, ConfigEntry, DescribeConfigs, DescribeResourceConfigs,
+    Resource,
 };
 use ottla_operations::connection::is_secret;
+use ottla_operations::controllers::Direct;
 use ottla_operations::units::count;
 use serde::Serialize;
 
@@ -125,22 +128,30 @@ pub(crate) fn plan(resources: &[Resource], values: &Values, cx: &Context) -> Res
         resources: resources.to_vec(),
         names,
     })?;
-    let mut changes = Vec::new();
-    for (resource, entries) in current.all()? {
-        for (config, new) in values {
-            let entry = entries.iter().find(|it| it.name == *config);
-            let is_hidden = is_secret(config, "") || entry.is_some_and(|it| it.sensitive);
-            changes.push(Change {
-                resource: resource.clone(),
-                config: config.clone(),
-                old: entry.and_then(|it| it.value.clone()),
-                new: new
-                    .clone()
-                    .map(|it| if is_hidden { "(hidden)".into() } else { it }),
-            });
+    let current = current.all()?.into_iter();
+    Ok(current
+        .flat_map(|(resource, entries)| changes(&resource, values, &entries))
+        .collect())
+}
+
+fn changes(resource: &Resource, values: &Values, current: &[ConfigEntry]) -> Vec<Change> {
+    let change = |(config, new): (&String, &Option<String>)| {
+        let entry = current.iter().find(|it| it.name == *config);
+        let is_hidden = is_secret(config, "") || entry.is_some_and(|it| it.sensitive);
+        Change {
+            resource: resource.clone(),
+            config: config.clone(),
+            old: entry.and_then(|it| it.value.clone()),
+            new: (new.clone()).map(|it| if is_hidden { "(hidden)".into() } else { it }),
         }
-    }
-    Ok(changes)
+    };
+    values.iter().map(change).collect()
+}
+
+/// Completes "This will ..".
+fn action(resource: &Resource, values: &Values) -> String {
+    let configs = count(values.len(), "config");
+    format!("change {configs} of {}", name(resource))
 }
 
 /// Whether a change can make brokers delete records.
@@ -187,11 +198,7 @@ pub(crate) fn run(resource: Resource, options: &Options, cx: &Context) -> Result
             .out
             .list(&table(&entries, options.all), "No configs are set.");
     }
-    let action = format!(
-        "change {} of {}",
-        count(values.len(), "config"),
-        name(&resource)
-    );
+    let action = action(&resource, &values);
     let resources = [resource];
     let changes = change_table(&plan(&resources, &values, cx)?);
     if cx.confirm(
@@ -200,6 +207,42 @@ pub(crate) fn run(resource: Resource, options: &Options, cx: &Context) -> Result
         &changes,
     )? {
         cx.run(call(&resources, &values, false))?.all()?;
+        cx.out.table(&changes)?;
+    }
+    Ok(())
+}
+
+/// Like [`run`], through one of these controller listeners.
+pub(crate) fn run_on_controller(
+    resource: Resource,
+    options: &Options,
+    addresses: &str,
+    cx: &Context,
+) -> Result {
+    let values = options.edits.values()?;
+    let (cluster, controller) = cx.controller(addresses)?;
+    let mut current = Vec::new();
+    // A controller describes no other node.
+    if values.is_empty() || [Resource::Cluster, Resource::Broker(controller)].contains(&resource) {
+        let resource = resource.clone();
+        current = (cluster.admin.run(Direct(DescribeConfigs { resource }))).wait()?;
+    }
+    if values.is_empty() {
+        return (cx.out).list(&table(&current, options.all), "No configs are set.");
+    }
+    let alter = |validate_only| {
+        let call = AlterConfigs {
+            resource: resource.clone(),
+            configs: values.clone(),
+            validate_only,
+        };
+        cluster.admin.run(Direct(call)).wait()
+    };
+    alter(true)?;
+    let changes = change_table(&changes(&resource, &values, &current));
+    let confirm = options.confirm.ask_if(can_delete_records(&values));
+    if cluster.confirm(&cx.out, confirm, &action(&resource, &values), &changes)? {
+        alter(false)?;
         cx.out.table(&changes)?;
     }
     Ok(())

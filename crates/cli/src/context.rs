@@ -13,8 +13,9 @@ use std::time::{Duration, Instant};
 
 use ottla_client::admin::{AdminCall, ClusterDescription, PartitionDescription};
 use ottla_client::{Admin, Blocking, ErrorKind, Recovery, TopicPartition};
-use ottla_operations::connection::{Connection, Probe};
 use ottla_operations::reset::Reader;
+use ottla_operations::connection::{BOOTSTRAP, Connection, Probe};
+use ottla_operations::controllers::FindActive;
 use ottla_operations::selection::{self, Selection};
 use ottla_operations::units;
 use ottla_schema_client::Registry;
@@ -73,11 +74,45 @@ pub struct Context {
 impl Context {
     /// The connection that the flags select, without contacting the cluster.
     pub fn resolved(&self) -> Result<&Resolved> {
-        once(&self.resolved, || {
-            let mut resolved = Target::of(&self.flags)?.resolve(&self.out)?;
-            resolved.add_password()?;
-            Ok(resolved)
-        })
+        once(&self.resolved, || self.resolve(&self.flags))
+    }
+
+    fn resolve(&self, flags: &Flags) -> Result<Resolved> {
+        let mut resolved = Target::of(flags)?.resolve(&self.out)?;
+        resolved.add_password()?;
+        Ok(resolved)
+    }
+
+    /// Connects to the active controller, through the first of these controller listeners that
+    /// responds. Also returns that controller's id.
+    pub(crate) fn controller(&self, addresses: &str) -> Result<(Cluster, i32)> {
+        let mut resolved = self.resolve(&Flags {
+            bootstrap: Some(addresses.to_owned()),
+            ..self.flags.clone()
+        })?;
+        let mut found = Err(Error::usage("--bootstrap-controller has no address"));
+        for address in addresses.split_terminator(',') {
+            resolved.connection.set(BOOTSTRAP, address)?;
+            found = admin(&resolved)?
+                .run(FindActive)
+                .wait()
+                .map_err(Error::from);
+            if found.as_ref().is_ok_and(|it| it.address.is_some()) {
+                break;
+            }
+        }
+        let active = found?;
+        let address = active.address.ok_or_else(|| {
+            Error::failed("the cluster has no active controller")
+                .hint("Start a majority of the controllers.")
+        })?;
+        resolved.connection.set(BOOTSTRAP, address)?;
+        let description = ClusterDescription {
+            cluster_id: active.cluster_id,
+            brokers: Vec::new(),
+        };
+        let cluster = Cluster::new(&resolved, admin(&resolved)?, description)?;
+        Ok((cluster, active.id))
     }
 
     /// The cluster that the flags select.
@@ -217,9 +252,12 @@ impl Cluster {
     /// Connects, and checks the pinned cluster id. It fails within seconds unless `--timeout` is
     /// set.
     pub fn connect(resolved: &Resolved) -> Result<Cluster> {
-        // The errors of the calls report what the log would.
-        let admin = resolved.connection.admin().log(|_, _| {}).build()?;
+        let admin = admin(resolved)?;
         let description = probe(&admin, resolved).map_err(|why| explain(why, resolved))?;
+        Cluster::new(resolved, admin, description)
+    }
+
+    fn new(resolved: &Resolved, admin: Admin, description: ClusterDescription) -> Result<Cluster> {
         let (actual, profile) = (&description.cluster_id, resolved.profile.clone());
         if let Some(pinned) = resolved.cluster_id.as_ref().filter(|it| *it != actual) {
             let (address, name) = (resolved.connection.bootstrap(), profile.unwrap_or_default());
@@ -295,6 +333,16 @@ impl std::fmt::Display for Cluster {
         }
         write!(f, "{})", self.connection.bootstrap())
     }
+}
+
+/// The errors of the calls report what the log would, except for the details of a certificate.
+fn admin(resolved: &Resolved) -> Result<Admin> {
+    let log = |_, text: &str| {
+        if text.starts_with("TLS failed") {
+            let _closed = writeln!(io::stderr(), "warning: {}", escape(text));
+        }
+    };
+    Ok(resolved.connection.admin().log(log).build()?)
 }
 
 fn probe(admin: &Admin, resolved: &Resolved) -> Result<ClusterDescription, ottla_client::Error> {

@@ -128,19 +128,6 @@ pub(crate) fn parse_position(text: &str) -> Result<Position, String> {
     Position::parse(text, now_ms())
 }
 
-/// Parses a principal for clap. A name without a type is a user.
-pub(crate) fn parse_principal(text: &str) -> Result<String, String> {
-    match text.split_once(':').unwrap_or(("User", text)) {
-        (kind, name) if kind.is_empty() || name.is_empty() => {
-            Err("expected NAME or TYPE:NAME".into())
-        }
-        (kind, _) if kind != "User" && kind.eq_ignore_ascii_case("user") => {
-            Err("this would never match: write User with a capital U".into())
-        }
-        (kind, name) => Ok(format!("{kind}:{name}")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -77,6 +77,24 @@ impl Entity {
     }
 }
 
+/// Rejects the spellings of ACLs, which no client would match in a quota.
+fn check_names(entity: &QuotaEntity) -> Result {
+    for (kind, name) in entity {
+        let name = name.as_deref().unwrap_or_default();
+        let advice = match name.split_once(':') {
+            Some((prefix, user)) if kind == "user" && prefix.eq_ignore_ascii_case("user") => {
+                format!("a quota names a user without its type, as in --user {user}")
+            }
+            _ if name == "*" => format!("a quota has no wildcards, so use --default {kind}"),
+            _ => continue,
+        };
+        return Err(Error::usage(format!(
+            "--{kind} {name} would never match: {advice}"
+        )));
+    }
+    Ok(())
+}
+
 fn parse_quota(text: &str) -> Result<(String, f64), String> {
     let (name, value) = parse_pair(text)?;
     let value = match name.ends_with("_byte_rate") {
@@ -142,6 +160,7 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
             dry_run,
         } => {
             let (entity, values) = (entity.required()?, unique(quotas)?);
+            check_names(&entity)?;
             let quotas = values
                 .iter()
                 .map(|(name, it)| (name.clone(), Some(*it)))

@@ -13,6 +13,7 @@ use std::time::Duration;
 use ottla_client::Setting;
 use ottla_operations::connection::{BOOTSTRAP, Connection, is_secret, setting_name};
 use ottla_operations::schemas;
+use ottla_runtime::providers::resolve_client_file;
 use ottla_schema_client::Registry;
 
 use crate::error::{Error, Result};
@@ -326,13 +327,15 @@ fn parse_setting(pair: &str) -> Result<(&'static str, String)> {
 }
 
 /// Reads the client settings in a file. An application's file also has settings that this client
-/// does not know. They are skipped, unless they concern security.
+/// does not know. They are skipped, unless they concern security. Placeholders are resolved.
 pub(crate) fn read_client_properties(
     file: &Path,
     out: &Output,
 ) -> Result<Vec<(&'static str, String)>> {
     let mut settings = Vec::new();
-    for pair in input::read_properties(file)? {
+    let is_used = |key: &str| setting_name(key).is_ok_and(|it| !IDENTITIES.contains(&it));
+    let pairs = resolve_client_file(input::read_properties(file)?, is_used);
+    for pair in pairs.map_err(|(line, why)| input::at(file, line, why))? {
         match setting_name(&pair.key) {
             Ok(name) if IDENTITIES.contains(&name) => {}
             Ok(name) => settings.push((name, pair.value)),

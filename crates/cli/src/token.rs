@@ -5,13 +5,14 @@ use std::time::Duration;
 use clap::Subcommand;
 use ottla_client::Blocking;
 use ottla_machine::quoted;
+use ottla_operations::acls::parse_principal;
 use ottla_operations::tokens::{CreateToken, ExpireToken, ListTokens, RenewToken, Token};
 use ottla_operations::units::{parse_duration, time};
 use serde::Serialize;
 
 use crate::context::Context;
 use crate::error::{Error, Result};
-use crate::flags::{Confirm, parse_principal};
+use crate::flags::Confirm;
 use crate::output::{Table, joined};
 
 #[derive(Debug, Subcommand)]

@@ -7,7 +7,7 @@ use std::fmt;
 
 use ottla_client::admin::{Body, ClusterDescription, DescribeCluster, Operation, Request};
 use ottla_client::{
-    Admin, Builder, Consumer, Error, Producer, Setting, ShareConsumer, TopicPartition,
+    Admin, Builder, ClientKeys, Consumer, Error, Producer, Setting, ShareConsumer, TopicPartition,
 };
 use ottla_schema_client::Settings;
 
@@ -21,6 +21,8 @@ pub const BOOTSTRAP: &str = "bootstrap.servers";
 #[derive(Clone, PartialEq, Eq)]
 pub struct Connection {
     settings: BTreeMap<&'static str, String>,
+    /// Replaces the `ssl.*` settings, for clients inside a node.
+    pub keys: Option<ClientKeys>,
     /// How to reach the cluster's Schema Registry.
     pub registry: Access,
     /// The arguments that select this connection in a command, such as `--profile prod`.
@@ -32,6 +34,7 @@ impl Connection {
     pub fn new(bootstrap: &str) -> Connection {
         Connection {
             settings: BTreeMap::from([(BOOTSTRAP, bootstrap.to_owned())]),
+            keys: None,
             registry: Access::default(),
             flags: vec!["-b".to_owned(), bootstrap.to_owned()],
         }
@@ -115,6 +118,7 @@ impl Connection {
     /// Leaves out the settings of other kinds of clients, which `build` would validate too.
     fn configure<C>(&self, builder: Builder<C>, role: &str) -> Builder<C> {
         let applies = |it: &Setting| it.role == role || !matches!(it.role, "producer" | "consumer");
+        let builder = self.keys.iter().cloned().fold(builder, Builder::tls_keys);
         self.settings()
             .filter(|(name, _)| Setting::find(name).is_ok_and(applies))
             .fold(builder, |builder, (name, value)| builder.set(name, value))

@@ -1,7 +1,9 @@
 //! Operations on any Kafka cluster, shared by the command line and the console.
 #![forbid(unsafe_code)]
 
+pub mod acls;
 pub mod connection;
+pub mod controllers;
 pub mod doctor;
 pub mod indent;
 pub mod mirror;
