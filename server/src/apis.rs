@@ -11,6 +11,7 @@ use ottla_operations::connection::{BOOTSTRAP, Connection};
 use ottla_runtime::apis::ApiRoute;
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::node::{Failure, Node};
+use ottla_runtime::providers;
 use ottla_web::{BoundApi, RegistryAccess, Server};
 
 use crate::logging;
@@ -23,11 +24,28 @@ pub(crate) struct NodeApis {
     avro_json: bool,
     /// The position of the callers' listener.
     listener: usize,
-    trust: Vec<(String, String)>,
+    /// The position of the listener whose keys serve HTTPS.
+    https: Option<usize>,
 }
 
-/// The registry's own connection. Its bootstrap is empty if it uses the listener at this position.
-type Store = (Connection, usize);
+/// The registry's own connection.
+struct Store {
+    /// Its bootstrap is empty if it uses `listener`.
+    connection: Connection,
+    listener: usize,
+    keys: Keys,
+}
+
+/// The source of the TLS keys of the registry's own connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keys {
+    /// The listener's current stores, with the node's certificate.
+    Node,
+    /// The same without that certificate.
+    Trust,
+    /// The `ssl.*` settings of a file.
+    File,
+}
 
 /// The running APIs.
 pub(crate) struct RunningApis {
@@ -49,7 +67,7 @@ impl NodeApis {
         }
         let route = ApiRoute::choose(node.access(), 0, node.apis.plaintext);
         let route = route.map_err(|why| misuse(by, why))?;
-        let bind = |address| BoundApi::bind(address, &route).map_err(Failure::Misuse);
+        let bind = |address| BoundApi::bind(address, &route);
         let registry = node.apis.registry.as_ref();
         let registry =
             registry.map(|it| Ok::<_, Failure>((bind(it)?, store(node, &route, &it.1)?)));
@@ -58,7 +76,7 @@ impl NodeApis {
             proxy: node.apis.proxy.as_ref().map(bind).transpose()?,
             avro_json: node.apis.avro_json,
             listener: route.client.listener,
-            trust: route.trust(node.access()),
+            https: route.https,
         })
     }
 
@@ -71,13 +89,18 @@ impl NodeApis {
                 let text = text.to_owned();
                 logging::note(Note { level, text });
             });
-            let keys = |listener| node.handle().server_keys(listener);
-            let api = bound.attach(&address(self.listener), keys, log);
-            let api =
-                api.map(|it| it.with_host_acls(node.handle(), &node.told[self.listener].name));
+            let api = bound.attach(&node.handle(), &address(self.listener), log);
+            let api = api.map(|it| {
+                it.with_host_acls(node.handle(), &node.told[self.listener].name)
+                    .with_audit(node.handle())
+            });
             api.map_err(std::io::Error::other)
         };
-        let registry = self.registry.map(|(bound, (mut store, listener))| {
+        let registry = self.registry.map(|(bound, store)| {
+            let (mut store, listener, keys) = (store.connection, store.listener, store.keys);
+            if keys != Keys::File {
+                store.keys = node.handle().client_keys(listener, keys == Keys::Node);
+            }
             let invalid = |why| misuse("the registry's own client settings", why);
             if store.bootstrap().is_empty() {
                 store.set(BOOTSTRAP, address(listener)).map_err(invalid)?;
@@ -90,7 +113,7 @@ impl NodeApis {
         let registry = registry.transpose()?;
         let access = registry.as_ref().map(|it| RegistryAccess {
             url: it.url().to_owned(),
-            settings: self.trust,
+            keys: (self.https).and_then(|it| node.handle().client_keys(it, false)),
         });
         let proxy = (self.proxy)
             .map(|bound| ottla_proxy::serve(attach(bound)?, access.clone(), self.avro_json));
@@ -123,11 +146,11 @@ fn store(node: &Configuration, callers: &ApiRoute, by: &str) -> Result<Store, Fa
     let file = node.apis.registry_client.as_ref();
     let by = file.map_or(by, |(_, by)| by);
     let build = || -> Result<Store, String> {
-        let (settings, listener) = match file {
+        let (settings, listener, keys) = match file {
             None => node
                 .access()
                 .own_route()
-                .map(|it| (it.settings, it.listener))?,
+                .map(|it| (it.settings, it.listener, Keys::Node))?,
             Some((path, _)) => with_defaults(read(path)?, node, callers),
         };
         let mut store = Connection::new("");
@@ -135,7 +158,11 @@ fn store(node: &Configuration, callers: &ApiRoute, by: &str) -> Result<Store, Fa
         for (name, value) in [id].into_iter().chain(settings) {
             store.set(&name, value).map_err(|why| why.to_string())?;
         }
-        Ok((store, listener))
+        Ok(Store {
+            connection: store,
+            listener,
+            keys,
+        })
     };
     build().map_err(|why| misuse(by, why))
 }
@@ -145,6 +172,7 @@ type Pairs = Vec<(String, String)>;
 fn read(path: &Path) -> Result<Pairs, String> {
     let bytes = std::fs::read(path).map_err(|why| format!("cannot read the file: {why}"))?;
     let pairs = properties::parse(&encoding::decode_or_latin1(&bytes));
+    let pairs = pairs.and_then(|it| providers::resolve_client_file(it, |_| true));
     let pairs = pairs.map_err(|(line, why)| format!("line {line}: {why}"))?;
     // The message leaves out an unknown name, which may be a stray part of a password.
     let mut known = Connection::new("");
@@ -159,10 +187,16 @@ fn read(path: &Path) -> Result<Pairs, String> {
 
 /// A file without `security.protocol` has only a login for the callers' listener. Otherwise the
 /// registry uses the first listener with that protocol.
-fn with_defaults(file: Pairs, node: &Configuration, callers: &ApiRoute) -> (Pairs, usize) {
+fn with_defaults(file: Pairs, node: &Configuration, callers: &ApiRoute) -> (Pairs, usize, Keys) {
     let Some((_, protocol)) = file.iter().rfind(|it| it.0 == "security.protocol") else {
-        let defaults = callers.client.settings.iter().cloned();
-        return (defaults.chain(file).collect(), callers.client.listener);
+        let (mut settings, listener) = (callers.client.settings.clone(), callers.client.listener);
+        let has_stores = file.iter().any(|it| it.0.starts_with("ssl"));
+        if has_stores {
+            settings.extend(node.access().trust(listener));
+        }
+        settings.extend(file);
+        let keys = if has_stores { Keys::File } else { Keys::Trust };
+        return (settings, listener, keys);
     };
     let listeners = &node.listeners;
     let mut protocols = listeners
@@ -170,5 +204,5 @@ fn with_defaults(file: Pairs, node: &Configuration, callers: &ApiRoute) -> (Pair
         .iter()
         .map(|it| listeners.protocol(&it.name));
     let found = protocols.position(|it| it.name().eq_ignore_ascii_case(protocol.trim()));
-    (file, found.unwrap_or(callers.client.listener))
+    (file, found.unwrap_or(callers.client.listener), Keys::File)
 }

@@ -54,7 +54,10 @@ pub fn run(arguments: Arguments) -> u8 {
         resolved.registry()?;
         let mut target = Target::new(resolved.connection.clone());
         (target.read_only, target.cluster_id) = (resolved.read_only, resolved.cluster_id.clone());
-        let listener = Listener::bind(&settings, "--").map_err(Error::usage)?;
+        let listener = Listener::bind(&settings, "--").map_err(|failure| match failure {
+            Failure::Misuse(why) => Error::usage(why),
+            Failure::Broken(why) => Error::failed(why),
+        })?;
         let interrupt = cx.interrupt();
         let console = listener.serve(target);
         let console =
@@ -90,7 +93,7 @@ impl NodeConsole {
         }
         let route =
             ClientRoute::choose(&node.listeners, &node.security, &node.statics).map_err(misuse)?;
-        let listener = Listener::bind(settings, "--console-").map_err(Failure::Misuse)?;
+        let listener = Listener::bind(settings, "--console-")?;
         Ok(Some(NodeConsole { listener, route }))
     }
 
@@ -100,8 +103,8 @@ impl NodeConsole {
         let listener = &node.told[self.route.listener];
         let bootstrap = listener.address.to_string();
         let hosts = (self.route.has_acls).then(|| HostCheck::new(node.handle(), &listener.name));
-        let mut target =
-            Target::of_node(&bootstrap, self.route).map_err(|it| failed(it.to_string()))?;
+        let mut target = Target::of_node(&node.handle(), &bootstrap, self.route)
+            .map_err(|it| failed(it.to_string()))?;
         (target.registry, target.hosts) = (registry, hosts);
         self.listener
             .serve(target)

@@ -24,6 +24,7 @@ pub mod dump;
 pub mod environment;
 mod health;
 mod image;
+mod image_variables;
 mod log_writer;
 pub mod logging;
 pub mod metrics;

@@ -27,6 +27,7 @@ impl NodeControl for NodeHandle {
             .unwrap_or(Some("the node has stopped"))
             .or_else(|| (!self.is_ready()).then_some("the node is starting or stopping"))
             .map(str::to_owned)
+            .or_else(|| self.closed_listener())
     }
 
     fn snapshot(&self) -> Option<Snapshot> {

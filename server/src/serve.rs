@@ -36,8 +36,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     tracing::info!("threads that start under load: up to {network} for the network, {io} for I/O");
     raise_open_files();
     reserve_descriptors_for_nodes(&mut configuration);
-    let setup =
-        SupervisorSetup::prepare(configuration.metrics.as_ref()).map_err(Failure::Misuse)?;
+    let setup = SupervisorSetup::prepare(configuration.metrics.as_ref())?;
     let console = NodeConsole::prepare(&configuration)?;
     let apis = NodeApis::prepare(&configuration)?;
     systemd::starting();

@@ -9,7 +9,7 @@ use ottla_metadata::config::{REBALANCE_DELAY, properties};
 use ottla_runtime::settings::{Misuse, Setting, Settings, Source};
 
 use crate::arguments::Serve;
-use crate::{environment, image};
+use crate::{environment, image, image_variables};
 
 /// A configuration file that was read.
 #[derive(Clone, Debug)]
@@ -34,6 +34,7 @@ pub fn gather(
     add_flags(&mut settings, flags)?;
     image::derive_listeners(&mut settings)?;
     add_secret_files(&mut settings, variables);
+    image_variables::add_bitnami(&mut settings, variables);
     Ok(settings)
 }
 
@@ -75,7 +76,13 @@ fn add_environment(settings: &mut Settings, variables: &[(String, String)]) {
     for (name, value) in variables {
         if name == "KAFKA_OPTS" {
             settings.jaas_file = environment::jaas_file(value).map(PathBuf::from);
-        } else if let Some(key) = environment::key(name) {
+        } else if image_variables::client_auth_key(name).is_none()
+            && let Some(key) = environment::key(name)
+        {
+            let value = match name.starts_with("KAFKA_") {
+                true => image_variables::unescape(value),
+                false => value.clone(),
+            };
             settings.set(
                 canonical(&key),
                 value.trim().to_owned(),
@@ -151,9 +158,13 @@ fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
         }
     }
     for pair in &flags.overrides {
-        let Some((key, value)) = pair.split_once('=') else {
+        let is_of_key = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+        let split = pair.split_once('=');
+        let Some((key, value)) = split.filter(|it| it.0.trim().chars().all(is_of_key)) else {
+            // The rest may be a password.
+            let key = pair.split(|c| !is_of_key(c)).next().unwrap_or_default();
             return Err(Misuse(format!(
-                "--override {pair}: expected KEY=VALUE, for example --override num.partitions=3"
+                "--override {key}: expected KEY=VALUE, for example --override num.partitions=3"
             )));
         };
         settings.set(
@@ -266,7 +277,7 @@ mod tests {
     #[test]
     fn an_override_without_a_value_is_misuse() {
         let flags = Serve {
-            overrides: vec!["num.partitions".into()],
+            overrides: vec!["num.partitions:hunter2".into()],
             ..Serve::default()
         };
         let why = gather(&flags, &[], None).unwrap_err().0;

@@ -25,6 +25,7 @@ use crate::node_control::NodeControl;
 use crate::systemd;
 use ottla_runtime::address::Address;
 use ottla_runtime::binding;
+use ottla_runtime::node::Failure;
 
 /// A signal that requests a shutdown.
 #[derive(Clone, Copy, Debug)]
@@ -87,8 +88,8 @@ pub struct SupervisorSetup {
 
 impl SupervisorSetup {
     /// Installs the signal handlers and binds the metrics endpoint.
-    pub fn prepare(metrics: Option<&(Address, String)>) -> Result<SupervisorSetup, String> {
-        let failed = |error: io::Error| format!("cannot install signal handlers: {error}");
+    pub fn prepare(metrics: Option<&(Address, String)>) -> Result<SupervisorSetup, Failure> {
+        let failed = |error| Failure::Broken(format!("cannot install signal handlers: {error}"));
         let runtime = Builder::new_current_thread()
             .enable_io()
             .enable_time()
@@ -148,7 +149,7 @@ impl Drop for Supervisor {
     }
 }
 
-fn bind_metrics((address, by): &(Address, String)) -> Result<(TcpListener, Address), String> {
+fn bind_metrics((address, by): &(Address, String)) -> Result<(TcpListener, Address), Failure> {
     let listen = || {
         let listener = open(address)?;
         listener.set_nonblocking(true)?;
@@ -160,7 +161,7 @@ fn bind_metrics((address, by): &(Address, String)) -> Result<(TcpListener, Addre
         let port = bound.port();
         Ok((listener, Address { host, port }))
     };
-    listen().map_err(|error| binding::sentence(by, address, &error))
+    listen().map_err(|error| binding::failure(by, address, &error))
 }
 
 /// As for the node's listeners, an empty host means all interfaces, with IPv6 if it is available.

@@ -113,6 +113,16 @@ fn second_node_reports_the_owner_of_the_lock() {
 }
 
 #[test]
+fn host_that_does_not_resolve_yet_exits_so_that_a_supervisor_retries() {
+    let dir = TempDir::new().unwrap();
+    for flag in ["--listen", "--metrics", "--console", "--http"] {
+        let (code, _, errors) = run(dir.path(), &["serve", flag, "no.host.invalid:1"]);
+        let expected = format!("no.host.invalid:1 ({flag}): cannot listen");
+        assert!(code == 1 && errors.contains(&expected), "{code}: {errors}");
+    }
+}
+
+#[test]
 fn port_in_use_is_reported() {
     let dir = TempDir::new().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -31,6 +31,7 @@ use crate::embedded::PATIENCE;
 use crate::process::{Node, http, ottla, run};
 
 const DAY: Duration = Duration::from_secs(86_400);
+const KEYSTORE: &str = "listener.name.ssl.ssl.keystore.location";
 
 trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
@@ -118,7 +119,8 @@ impl Connection {
         Ok(response.topics[0].error_code)
     }
 
-    fn set_broker_config(&mut self, name: &str, value: &str) {
+    /// The error is the broker's message.
+    fn set_broker_config(&mut self, name: &str, value: &str) -> Result<(), String> {
         let request = IncrementalAlterConfigsRequest {
             resources: vec![AlterConfigsResource {
                 resource_type: 4,
@@ -134,7 +136,10 @@ impl Connection {
         let key = IncrementalAlterConfigsRequest::KEY;
         let body = self.call((key, 0), |w, v| request.encode(w, v)).unwrap();
         let response = IncrementalAlterConfigsResponse::decode(&mut Reader::new(&body), 0).unwrap();
-        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+        match &response.responses[0] {
+            it if it.error_code == 0 => Ok(()),
+            it => Err(format!("{:?}", it.error_message)),
+        }
     }
 }
 
@@ -318,7 +323,7 @@ fn keys_reload_from_a_changed_file_or_setting_and_a_bad_file_changes_nothing() {
     assert!(open(&first).is_err() && old_expiry + 80 * DAY.as_secs() < expiry());
 
     let third = write("other.pem", 90);
-    old.set_broker_config("listener.name.ssl.ssl.keystore.location", "other.pem");
+    old.set_broker_config(KEYSTORE, "other.pem").unwrap();
     until("the new setting", || open(&third).is_ok());
 }
 
@@ -429,6 +434,22 @@ fn accepts(node: &Node, token: &str) -> bool {
 }
 
 #[test]
+fn node_starts_while_a_proxy_serves_a_page_in_place_of_the_key_set() {
+    let dir = TempDir::new().unwrap();
+    let jwks = dir.path().join("jwks");
+    fs::write(&jwks, "<html>Down for maintenance").unwrap();
+    let settings = format!(
+        "listeners=SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=OAUTHBEARER\n\
+         sasl.oauthbearer.expected.issuer=us\nsasl.oauthbearer.expected.audience=kafka\n\
+         sasl.oauthbearer.jwks.endpoint.url=http://{}/",
+        serve_file(&jwks)
+    );
+    let node = serve(dir.path(), &settings, &["--in-memory"]);
+    let token = rotate(&jwks, "key");
+    until("the keys", || accepts(&node, &token));
+}
+
+#[test]
 fn key_that_is_removed_from_a_file_stops_working_even_if_it_was_the_last() {
     let dir = TempDir::new().unwrap();
     let jwks = dir.path().join("jwks");
@@ -465,8 +486,7 @@ fn restarted_listener_never_uses_the_store_that_a_dynamic_config_has_replaced() 
         fs::write(dir.path().join(file), issued.keystore()).unwrap();
         authority.certificate().to_owned()
     };
-    // A running node rejects the change of the name.
-    let (old, new) = (write("old.pem", "node"), write("new.pem", "renamed"));
+    let (old, _) = (write("old.pem", "node"), write("new.pem", "renamed"));
     let at = ottla_io::reserve("127.0.0.1:0").unwrap().address();
     let at = at.to_string();
     let settings = format!("listeners=SSL://{at}\nssl.keystore.location=old.pem\nlog.dirs=data");
@@ -480,7 +500,20 @@ fn restarted_listener_never_uses_the_store_that_a_dynamic_config_has_replaced() 
     let node = start();
     assert!(!has_failed(&node));
     let mut client = Connection::open(&at, Some(&old)).unwrap();
-    client.set_broker_config("listener.name.ssl.ssl.keystore.location", "new.pem");
+    for (file, cause) in [
+        ("typo.pem", "cannot read it"),
+        ("new.pem", "ssl.allow.dn.changes"),
+    ] {
+        let why = client.set_broker_config(KEYSTORE, file).unwrap_err();
+        assert!(why.contains(cause), "{why}");
+    }
+    let accepted = write("new.pem", "node");
+    client.set_broker_config(KEYSTORE, "new.pem").unwrap();
+    until("the new keys", || {
+        Connection::open(&at, Some(&accepted)).is_ok()
+    });
+    // A running node rejects the change of the name.
+    let new = write("new.pem", "renamed");
     until("the metric", || has_failed(&node));
     node.stop(Signal::TERM);
 
@@ -500,13 +533,23 @@ fn restarted_listener_never_uses_the_store_that_a_dynamic_config_has_replaced() 
     Connection::open(&at, Some(&new)).unwrap();
     node.stop(Signal::TERM);
 
+    fs::rename(dir.path().join("old.pem"), dir.path().join("away")).unwrap();
+    let node = start();
+    Connection::open(&at, Some(&new)).unwrap();
+    node.stop(Signal::TERM);
+
+    fs::rename(dir.path().join("away"), dir.path().join("old.pem")).unwrap();
     fs::remove_file(dir.path().join("new.pem")).unwrap();
     let node = start();
     assert!(Connection::open(&at, Some(&old)).is_err() && has_failed(&node));
+    let metrics = node.said("metrics on http://")[0].trim_end_matches("/metrics");
+    let readiness = || http(metrics, "GET /readyz").1;
+    assert!(readiness().contains("not ready: the listener SSL cannot load"));
     let repaired = write("new.pem", "repaired");
     until("the repaired file", || {
         Connection::open(&at, Some(&repaired)).is_ok()
     });
+    assert!(!readiness().contains("not ready"));
 }
 
 const AUTHORIZER: &str =

@@ -297,3 +297,68 @@ fn misspelled_security_variable_stops_the_start_or_causes_a_warning() {
         assert_eq!(warnings.iter().any(|it| it.contains(name)), is_warned);
     }
 }
+
+#[test]
+fn setting_that_protects_nothing_only_causes_a_warning() {
+    for text in [
+        "allow.everyone.if.no.acl.found=true",
+        "ssl.endpoint.identification.algorithm=",
+        "ssl.secure.random.implementation=SHA1PRNG",
+    ] {
+        let warnings = properties(text, &[]).unwrap().warnings.join("\n");
+        assert!(warnings.contains("no effect"), "{text}: {warnings}");
+    }
+    let tls = format!("{}\nlisteners=SSL://localhost:1", stores());
+    properties(
+        &format!("{tls}\nssl.secure.random.implementation=SHA1PRNG"),
+        &[],
+    )
+    .unwrap();
+}
+
+#[test]
+fn variables_are_read_as_the_images_read_them() {
+    let tls = format!("{}\nlisteners=SSL://localhost:1", stores());
+    let read = |text: &str, name, value| gather("a", text, &[(name, value)], Serve::default());
+    let rules = "ssl.principal.mapping.rules";
+    for (name, value, key, expected) in [
+        (
+            "KAFKA_TLS_CLIENT_AUTH",
+            "required",
+            "ssl.client.auth",
+            "required",
+        ),
+        (
+            "KAFKA_TLS_SSL_CLIENT_AUTH",
+            "required",
+            "listener.name.ssl.ssl.client.auth",
+            "required",
+        ),
+        (
+            "KAFKA_SSL_PRINCIPAL_MAPPING_RULES",
+            r"RULE:\\w/a/",
+            rules,
+            r"RULE:\w/a/",
+        ),
+        (
+            "OTTLA_SSL_PRINCIPAL_MAPPING_RULES",
+            r"RULE:\\w/a/",
+            rules,
+            r"RULE:\\w/a/",
+        ),
+    ] {
+        let found = read(&tls, name, value).unwrap();
+        assert_eq!(found.statics.configured(key), Some(expected), "{name}");
+    }
+    assert_eq!(
+        read("", "KAFKA_TLS_CLIENT_AUTH", "required")
+            .unwrap()
+            .warnings,
+        [""; 0]
+    );
+    let warnings = read(SCRAM, "KAFKA_CLIENT_USERS", "alice").unwrap().warnings;
+    assert!(
+        warnings[0].contains("ignored Bitnami's KAFKA_CLIENT_USERS"),
+        "{warnings:?}"
+    );
+}

@@ -265,7 +265,6 @@ def test_a_taken_port(own, tmp_path):
     said = misuse("serve", "--listen", node.address, directory=empty)
     assert f"listen={node.address} (--listen)" in said and "address already in use" in said
     assert list(empty.iterdir()) == [], "no data directory is left by a node that never served"
-    assert "no.host.invalid:1 (--listen)" in misuse("serve", "--in-memory", "--listen", "no.host.invalid:1", directory=empty)
 
 
 def test_a_directory_of_somebody_else_is_left_as_it_was(tmp_path):

@@ -17,7 +17,7 @@ from typing import Any
 import confluent_kafka
 import pytest
 import secured_clients
-from brokers import APACHE, Broker, wait_until
+from brokers import Broker, wait_until
 from certificates import Authority, IdentityProvider, openssl, password_of
 from clients import CONFLUENT, Tools, run
 from logins import HASHES, MECHANISMS, OAUTHBEARER, PLAIN, SCRAM_256, SCRAM_512, Login, LoginFailed, jaas
@@ -328,7 +328,6 @@ def test_kafka_configs_replaces_the_keystore(broker: Broker, authority: Authorit
     wait_until(lambda: serves_certificate(broker, authority, moved), "the new certificate", pause=0.1)
 
 
-@pytest.mark.xfail(not APACHE, strict=True, reason="Ottla stores the setting, and reports the unusable keystore only in its log")
 def test_kafka_configs_rejects_a_missing_keystore(alter_keystore: Callable[[Path], int], tmp_path: Path) -> None:
     assert alter_keystore(tmp_path / "missing.pem") == 1
 
