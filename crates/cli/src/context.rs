@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 
 use ottla_client::admin::{AdminCall, ClusterDescription, PartitionDescription};
 use ottla_client::{Admin, Blocking, ErrorKind, Recovery, TopicPartition};
-use ottla_operations::reset::Reader;
 use ottla_operations::connection::{BOOTSTRAP, Connection, Probe};
 use ottla_operations::controllers::FindActive;
+use ottla_operations::reset::Reader;
 use ottla_operations::selection::{self, Selection};
 use ottla_operations::units;
 use ottla_schema_client::Registry;
