@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::{Ticket, Time};
+use ottla_machine::{CollectBTree, Ticket, Time};
 
 use crate::limits;
 
@@ -40,7 +40,7 @@ impl AutoCreations {
         let in_flight: usize = self.batches.values().map(|batch| batch.names.len()).sum();
         let room = limits::CREATING_TOPICS.saturating_sub(in_flight);
         let new = names.filter(|name| self.of(name).is_none());
-        let names: BTreeSet<String> = new.take(room).collect();
+        let names: BTreeSet<String> = new.take(room).collect_btree();
         if !names.is_empty() {
             self.number = self.number.wrapping_add(1);
             let batch = CreationBatch {
@@ -68,7 +68,7 @@ impl AutoCreations {
             let batch = self.batches.get(number);
             batch.is_some_and(|it| it.waiting.len() < limits::WAITING_FOR_TOPICS)
         };
-        batches.filter(has_room).collect()
+        batches.filter(has_room).collect_btree()
     }
 
     /// Adds a waiter to a batch.

@@ -22,8 +22,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_machine::{
-    CloseMode, Conn, Effects, Emit, Inspect, Level, NodeId, Now, Switch, Time, Timers, plant,
-    sometimes,
+    CloseMode, CollectBTree, Conn, Effects, Emit, Inspect, Level, NodeId, Now, Switch, Time,
+    Timers, plant, sometimes,
 };
 use ottla_shard::report_pool;
 
@@ -530,7 +530,7 @@ impl Connections {
             (!connection.ended && connection.has_pending_response()).then_some(*conn)
         };
         let clients = || self.all.iter().filter(|(_, it)| !it.of_node);
-        self.awaited = clients().filter_map(awaited).collect();
+        self.awaited = clients().filter_map(awaited).collect_btree();
         let rest = clients().map(|(conn, _)| conn);
         let rest = rest.filter(|conn| !self.awaited.contains(conn));
         for conn in rest.copied().collect::<Vec<_>>() {

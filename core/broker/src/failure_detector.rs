@@ -17,7 +17,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{Conn, Endpoint, NodeId, Switch, Time, plant};
+use ottla_machine::{CollectBTree, Conn, Endpoint, NodeId, Switch, Time, plant};
 use ottla_metadata::{Broker, Image};
 
 use crate::security_config::{Destination, SecurityConfig, SecurityProtocol};
@@ -221,7 +221,7 @@ impl Monitored {
         });
         Monitored {
             epoch: broker.epoch,
-            addresses: addresses.collect(),
+            addresses: addresses.collect_btree(),
             last_heartbeat: None,
             suspicion: None,
         }

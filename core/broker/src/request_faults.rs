@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_machine::{Conn, Now, Part, Time};
+use ottla_machine::{CollectBTree, Conn, Now, Part, Time};
 use ottla_protocol::messages::{FetchRequest, ProduceRequest, refusal};
 use ottla_protocol::{
     ApiKey, DecodeError, EncodeError, ErrorCode, Reader, RequestHeader, Uuid, Writer,
@@ -211,7 +211,7 @@ impl RequestFaults {
         let due = delayed
             .into_iter()
             .map(|((_, at), call)| ((Time::ZERO, at), call));
-        self.delayed = due.collect();
+        self.delayed = due.collect_btree();
     }
 
     /// Applies the faults to a new request.

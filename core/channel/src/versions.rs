@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use ottla_machine::CollectBTree;
 use ottla_protocol::ApiKey;
 use ottla_protocol::messages::ApiVersionsResponse;
 
@@ -21,10 +22,10 @@ impl Versions {
         Versions {
             features: features
                 .map(|it| (it.name.to_string(), it.max_version_level))
-                .collect(),
+                .collect_btree(),
             ranges: keys
                 .map(|it| (it.api_key, (it.min_version, it.max_version)))
-                .collect(),
+                .collect_btree(),
         }
     }
 

@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use arrayvec::ArrayVec;
-use ottla_machine::{Offset, ProducerId, Switch, plant};
+use ottla_machine::{CollectBTree, Offset, ProducerId, Switch, plant};
 use ottla_record::{Header, NO_SEQUENCE, crc32c, sequence_after};
 
 use crate::limits::REMEMBERED_BATCHES;
@@ -501,7 +501,7 @@ impl Producers {
             by_id.insert(id, producer);
         }
         let first = |(id, producer): (&ProducerId, &Producer)| Some((producer.transaction?, *id));
-        let open = by_id.iter().filter_map(first).collect();
+        let open = by_id.iter().filter_map(first).collect_btree();
         Some(Producers { by_id, open })
     }
 

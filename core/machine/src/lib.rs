@@ -10,6 +10,7 @@
 //! entropy.
 #![forbid(unsafe_code)]
 
+mod collect;
 mod disk;
 mod effect;
 mod event;
@@ -28,6 +29,7 @@ mod time;
 mod timers;
 mod tls;
 
+pub use collect::CollectBTree;
 pub use disk::{BadName, DirEntry, DiskOp, DiskOutput, Fault, Kind, Mode, Name};
 pub use effect::{Effect, Effects, Emit, NullEmit, Spend, Spent};
 pub use event::{Event, Output};

@@ -6,6 +6,7 @@
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
+use ottla_machine::CollectBTree;
 use ottla_protocol::messages::ClientQuotaRecord;
 
 use crate::acl::Host;
@@ -161,7 +162,7 @@ impl Quotas {
                 let name = part.entity_name.as_deref().map(str::to_owned);
                 (part.entity_type.to_string(), name)
             })
-            .collect();
+            .collect_btree();
         let value = (!record.remove).then_some(record.value);
         update(&mut self.entities, &entity, |values| {
             set(values, record.key.to_string(), value)

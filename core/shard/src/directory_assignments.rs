@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::Now;
+use ottla_machine::{CollectBTree, Now};
 use ottla_protocol::Uuid;
 
 use crate::log_dir::LogDirs;
@@ -48,7 +48,7 @@ impl DirectoryAssignments {
         let slots = std::mem::take(&mut self.reported).into_keys();
         self.reported = slots
             .filter_map(|slot| Some((slot, partitions.get(slot)?.unreported_dir(dirs)?)))
-            .collect();
+            .collect_btree();
         if !self.reported.is_empty() {
             let assignments = self
                 .reported

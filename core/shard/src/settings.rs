@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_log::LogConfig;
-use ottla_machine::NodeId;
+use ottla_machine::{CollectBTree, NodeId};
 use ottla_metadata::config::{Layers, StaticConfig, TopicConfig};
 use ottla_record::Compression;
 
@@ -68,12 +68,12 @@ impl ThrottledReplicas {
         let here = |pair: &str| {
             let (index, broker) = pair.trim().split_once(':')?;
             let is_here = broker.parse() == Ok(node.0);
-            index.parse().ok().filter(|_| is_here)
+            index.parse::<i32>().ok().filter(|_| is_here)
         };
         match value.trim() {
             "" => ThrottledReplicas::Nothing,
             "*" => ThrottledReplicas::All,
-            pairs => ThrottledReplicas::Some(pairs.split(',').filter_map(here).collect()),
+            pairs => ThrottledReplicas::Some(pairs.split(',').filter_map(here).collect_btree()),
         }
     }
 

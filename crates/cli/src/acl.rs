@@ -7,6 +7,7 @@ use ottla_client::admin::AclOperation::{self, *};
 use ottla_client::admin::{
     Acl, AclFilter, CreateAcls, DeleteAcls, ListAcls, PatternType, Permission, ResourceType,
 };
+use ottla_machine::CollectBTree;
 use ottla_operations::acls::{check, parse_principal};
 use ottla_operations::units::count;
 use serde::Serialize;
@@ -146,11 +147,11 @@ fn words<'a>(operations: impl IntoIterator<Item = &'a AclOperation>) -> String {
 }
 
 fn parse_operation(text: &str) -> Result<AclOperation, String> {
-    let all: BTreeSet<_> = OPERATIONS
+    let all: BTreeSet<&AclOperation> = OPERATIONS
         .iter()
         .flat_map(|it| it.1)
         .chain(&[All])
-        .collect();
+        .collect_btree();
     let plain = |text: &str| text.replace(['-', '_'], "").to_ascii_lowercase();
     let found = all.iter().find(|it| plain(&word(it)) == plain(text));
     found

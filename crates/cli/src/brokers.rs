@@ -9,6 +9,7 @@ use ottla_client::admin::{
     LogDirDescription, PartitionDescription,
 };
 use ottla_client::{Blocking, TopicPartition};
+use ottla_machine::CollectBTree;
 use ottla_operations::selection::Selection;
 use ottla_operations::units::{bytes, count};
 use serde::Serialize;
@@ -76,7 +77,9 @@ pub(crate) fn describe(cx: &Context) -> Result {
     let count_if =
         |test: &dyn Fn(&PartitionDescription) -> bool| all.values().filter(|it| test(it)).count();
     let ids = all.values().flat_map(|it| it.replicas.iter().copied());
-    let ids: BTreeSet<i32> = ids.chain(cluster.brokers.iter().map(|it| it.id)).collect();
+    let ids: BTreeSet<i32> = ids
+        .chain(cluster.brokers.iter().map(|it| it.id))
+        .collect_btree();
     let brokers = ids.into_iter().map(|id| {
         let running = cluster.brokers.iter().find(|it| it.id == id);
         Broker {

@@ -8,6 +8,7 @@ use ottla_client::admin::{
     AlterConfigs, AlterResourceConfigs, ConfigEntry, DescribeConfigs, DescribeResourceConfigs,
     Resource,
 };
+use ottla_machine::CollectBTree;
 use ottla_operations::connection::is_secret;
 use ottla_operations::controllers::Direct;
 use ottla_operations::units::count;
@@ -110,7 +111,9 @@ pub(crate) fn call(
     validate_only: bool,
 ) -> AlterResourceConfigs {
     let resources = resources.iter().filter(|_| !values.is_empty());
-    let changes = resources.map(|it| (it.clone(), values.clone())).collect();
+    let changes = resources
+        .map(|it| (it.clone(), values.clone()))
+        .collect_btree();
     AlterResourceConfigs {
         changes,
         validate_only,

@@ -5,6 +5,7 @@ use std::fmt::{self, Display};
 
 use ottla_client::admin::Results;
 use ottla_client::{ErrorKind, Outcome};
+use ottla_machine::CollectBTree;
 
 use crate::escape::{escape, print_error};
 
@@ -153,7 +154,7 @@ impl Failures {
         let entries = results.into_iter();
         entries
             .filter_map(|(key, it)| Some((key, self.check(it)?)))
-            .collect()
+            .collect_btree()
     }
 
     /// Fails with exit code 1 if anything has failed.

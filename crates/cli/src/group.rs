@@ -8,7 +8,7 @@ use ottla_client::Blocking;
 use ottla_client::admin::{
     DeleteGroup, DeleteGroupOffsets, DeleteShareGroupOffsets, DescribeGroup, RemoveMember, Resource,
 };
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use ottla_operations::records::Position;
 use ottla_operations::reset::{self, Plan, Request, Target};
 use ottla_operations::selection::Selection;
@@ -325,7 +325,7 @@ fn delete_offsets(group: &str, topics: &[Selection], confirm: Confirm, cx: &Cont
     }
     let group = group.to_owned();
     if is_share {
-        let topics: BTreeSet<_> = topics.iter().map(|it| it.topic.clone()).collect();
+        let topics: BTreeSet<_> = topics.iter().map(|it| it.topic.clone()).collect_btree();
         cx.run(DeleteShareGroupOffsets {
             group,
             topics: topics.into_iter().collect(),

@@ -7,7 +7,7 @@ use ottla_client::admin::{
     ListPartitionOffsets,
 };
 use ottla_client::{ErrorCode, Start, TopicPartition};
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use ottla_operations::selection::summarize;
 use ottla_operations::units::{count, lag_range};
 use serde::Serialize;
@@ -62,7 +62,9 @@ pub(crate) fn fetch(
     let mut all = Vec::new();
     for (name, description) in &described {
         let assigned = description.members.iter().flat_map(|it| &it.partitions);
-        let mut positions: Positions = assigned.map(|id| (id.clone(), (None, None))).collect();
+        let mut positions: Positions = assigned
+            .map(|id| (id.clone(), (None, None)))
+            .collect_btree();
         for it in committed.remove(name).unwrap_or_default() {
             let id = TopicPartition::new(it.topic, it.partition);
             positions.insert(id, (Some(it.offset), it.lag));
@@ -72,11 +74,11 @@ pub(crate) fn fetch(
     add_other_partitions(&mut all, cx)?;
     let ids = || all.iter().flatten();
     let uncommitted = ids().filter(|(_, it)| it.0.is_none());
-    let ends = offsets(ids().map(|it| it.0).collect(), Start::Latest, cx)?;
+    let ends = offsets(ids().map(|it| it.0).collect_btree(), Start::Latest, cx)?;
     let uncommitted = uncommitted
         .map(|it| it.0)
         .filter(|id| ends.contains_key(id));
-    let starts = offsets(uncommitted.collect(), Start::Earliest, cx)?;
+    let starts = offsets(uncommitted.collect_btree(), Start::Earliest, cx)?;
     let progress = |(id, (offset, lag)): (TopicPartition, (Option<i64>, Option<i64>))| {
         let end_offset = ends.get(&id).copied();
         let behind = |from: Option<i64>| Some((end_offset? - from?).max(0));
@@ -143,7 +145,10 @@ fn offsets(
     if let Some(error) = errors.values().next() {
         cx.out.warn(format!("some lag is unknown: {error}"));
     }
-    Ok(found.into_iter().map(|(id, it)| (id, it.offset)).collect())
+    Ok(found
+        .into_iter()
+        .map(|(id, it)| (id, it.offset))
+        .collect_btree())
 }
 
 fn lag_cell(lag: Option<i64>, max_lag: Option<i64>) -> String {
@@ -168,7 +173,7 @@ pub(crate) fn summary(groups: &[Group]) -> Table {
         group_type: &it.description.group_type,
         state: &it.description.state,
         members: it.description.members.len(),
-        topics: it.offsets.iter().map(|it| &*it.id.topic).collect(),
+        topics: it.offsets.iter().map(|it| &*it.id.topic).collect_btree(),
         lag: it.lag,
         max_lag: it.max_lag,
     });

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use clap::{ArgGroup, Args};
 use indicatif::ProgressBar;
 use ottla_client::Blocking;
+use ottla_machine::CollectBTree;
 use ottla_operations::mirror::{
     Action, Cutover, Event, Failure, Mirror, Options, Pattern, SCHEMAS_TOPIC, SchemaCopy,
     SchemaCutover,
@@ -137,7 +138,7 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
         groups: arguments.groups,
         excluded_groups: arguments.exclude_groups,
         replication_factor: arguments.replication_factor,
-        configs: arguments.config.into_iter().collect(),
+        configs: arguments.config.into_iter().collect_btree(),
         skip_lost: arguments.skip_lost,
         recopy: arguments.recopy,
     };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::absolute;
 
 use clap::{Args, Subcommand};
+use ottla_machine::CollectBTree;
 use ottla_operations::connection::{BOOTSTRAP, is_secret, setting_name};
 use serde::Serialize;
 
@@ -102,7 +103,7 @@ impl Shown {
             };
             (key, shown)
         });
-        let mut settings: BTreeMap<_, _> = settings.collect();
+        let mut settings: BTreeMap<_, _> = settings.collect_btree();
         Ok(Shown {
             profile: name.to_owned(),
             default: store.default_name()?.as_deref() == Some(name),

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use ottla_client::admin::{AlterQuotas, ListQuotas, QuotaEntity};
+use ottla_machine::CollectBTree;
 use ottla_operations::units::{count, parse_bytes};
 use serde::Serialize;
 
@@ -164,7 +165,7 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
             let quotas = values
                 .iter()
                 .map(|(name, it)| (name.clone(), Some(*it)))
-                .collect();
+                .collect_btree();
             if !dry_run {
                 cx.check_writable()?;
             }
@@ -205,7 +206,7 @@ fn remove(entity: QuotaEntity, names: &[String], confirm: Confirm, cx: &Context)
     }
     let (table, what) = (table(&found), count(found.len(), "quota"));
     if cx.confirm(confirm, &format!("remove {what}"), &table)? {
-        let quotas = found.into_iter().map(|it| (it.quota, None)).collect();
+        let quotas = found.into_iter().map(|it| (it.quota, None)).collect_btree();
         cx.run(AlterQuotas {
             entity,
             quotas,

@@ -8,6 +8,7 @@ use ottla_client::admin::{
     PartitionOffset, Resource, TopicDescription,
 };
 use ottla_client::{Blocking, ErrorCode};
+use ottla_machine::CollectBTree;
 use ottla_operations::records::Position;
 use ottla_operations::reset::locate;
 use ottla_operations::selection::Selection;
@@ -169,7 +170,7 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
 
 fn create(arguments: Create, cx: &Context) -> Result {
     let configs = configs::unique(arguments.config)?;
-    let names: BTreeSet<String> = arguments.topics.into_iter().collect();
+    let names: BTreeSet<String> = arguments.topics.into_iter().collect_btree();
     let topics = names.into_iter().map(|topic| CreateTopic {
         topic,
         partitions: arguments.partitions,
@@ -342,7 +343,7 @@ fn trim(arguments: Trim, cx: &Context) -> Result {
     let positions = partitions
         .into_keys()
         .map(|id| (id, arguments.before))
-        .collect();
+        .collect_btree();
     let mut located = locate(cx.admin()?, cx.reader()?, &positions).wait()?;
     // Unlike a reset, this cannot be undone, so a mistyped position must not mean "everything".
     if matches!(arguments.before, Position::Time(ms) if now_ms() < ms) {

@@ -11,7 +11,7 @@ use ottla_client::admin::{
     ListPartitionOffsets, PartitionOffset,
 };
 use ottla_client::{Admin, Builder, Consumer, Error, ErrorCode, ErrorKind, Start, TopicPartition};
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use serde::Serialize;
 
 use crate::records::{Position, Searches, first_since};
@@ -127,7 +127,7 @@ pub async fn current(
     let offsets = offsets
         .into_iter()
         .map(|it| (TopicPartition::new(it.topic, it.partition), it.offset));
-    Ok(Some((description, offsets.collect())))
+    Ok(Some((description, offsets.collect_btree())))
 }
 
 /// Computes the new offsets without changing anything.
@@ -164,7 +164,7 @@ pub async fn plan(admin: &Admin, reader: Reader, request: &Request) -> Result<Pl
         Target::Offsets(offsets) => Position::Offset(offsets[id]),
     };
     let positions = partitions.into_iter().map(|id| (id.clone(), position(&id)));
-    let located = locate(admin, reader, &positions.collect()).await?;
+    let located = locate(admin, reader, &positions.collect_btree()).await?;
     let changes = located.into_iter().map(|(id, it)| Change {
         topic: id.topic.to_string(),
         partition: id.partition,
@@ -248,7 +248,7 @@ pub async fn locate(
             _ => None,
         });
     let times = ListPartitionOffsets {
-        at: times.collect(),
+        at: times.collect_btree(),
         read_committed: false,
     };
     let times = admin.run(times).await?.all()?;
@@ -274,7 +274,7 @@ pub async fn locate(
             Located::new(*position, starts[id].offset, ends[id].offset, at_time),
         )
     });
-    Ok(located.collect())
+    Ok(located.collect_btree())
 }
 
 #[cfg(test)]

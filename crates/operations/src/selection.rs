@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use ottla_client::admin::{DescribeTopics, PartitionDescription};
 use ottla_client::{Admin, Error, TopicPartition};
+use ottla_machine::CollectBTree;
 
 /// Some or all partitions of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +51,7 @@ pub async fn resolve(
     admin: &Admin,
     selections: &[Selection],
 ) -> Result<BTreeMap<TopicPartition, PartitionDescription>, Error> {
-    let names: BTreeSet<_> = selections.iter().map(|it| it.topic.clone()).collect();
+    let names: BTreeSet<_> = selections.iter().map(|it| it.topic.clone()).collect_btree();
     let topics = names.into_iter().collect();
     let topics = admin.run(DescribeTopics { topics }).await?.all()?;
     let mut found = BTreeMap::new();
@@ -75,7 +76,7 @@ pub async fn resolve(
 /// Lists partitions compactly, such as `orders:0,1 refunds:3`.
 pub fn summarize(partitions: &[TopicPartition]) -> String {
     let mut topics: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for id in partitions.iter().collect::<BTreeSet<_>>() {
+    for id in partitions.iter().collect_btree::<BTreeSet<_>>() {
         topics
             .entry(&id.topic)
             .or_default()

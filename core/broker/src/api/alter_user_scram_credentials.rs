@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use ottla_controller::{Response, SaltedPassword, ScramAlteration, SecurityRequest};
-use ottla_machine::Now;
+use ottla_machine::{CollectBTree, Now};
 use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use ottla_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
@@ -64,7 +64,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     let Ok(alterations) = read(&call) else {
         return Reply::Close;
     };
-    let by_user: BTreeMap<&str, _> = alterations.iter().map(|it| (&*it.user, it)).collect();
+    let by_user: BTreeMap<&str, _> = alterations.iter().map(|it| (&*it.user, it)).collect_btree();
     let results = results.unwrap_or_else(|error| {
         let users = by_user.keys();
         users

@@ -13,7 +13,7 @@ use std::borrow::Cow;
 use ottla_coordinator::{
     ConsumerHeartbeat, GroupType, Partitions, Request, Response, consumer_assignors,
 };
-use ottla_machine::Now;
+use ottla_machine::{CollectBTree, Now};
 use ottla_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use ottla_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, RequestHeader,
@@ -66,7 +66,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         client_host: host(context, &call).into(),
         rack: request.rack_id.as_deref().map(Into::into),
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|it| *it != -1),
-        topics: topics.map(|names| names.iter().map(|it| (**it).into()).collect()),
+        topics: topics.map(|names| names.iter().map(|it| (**it).into()).collect_btree()),
         regex: request.subscribed_topic_regex.as_deref().map(Into::into),
         assignor: request.server_assignor.as_deref().map(Into::into),
         owned: request.topic_partitions.as_ref().map(|topics| {

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_controller::{ApiError, CreatedTopic, NewTopic, Request, Response};
-use ottla_machine::{Level, Now};
+use ottla_machine::{CollectBTree, Level, Now};
 use ottla_metadata::config::{Layers, describe_topic};
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
@@ -120,9 +120,10 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<PartRe
         return Reply::Close;
     };
     let (mut results, otherwise) = match results.into_iter().next().flatten() {
-        Some(PartResult::Controller(Response::CreateTopics(results))) => {
-            (results.into_iter().collect::<BTreeMap<_, _>>(), late())
-        }
+        Some(PartResult::Controller(Response::CreateTopics(results))) => (
+            results.into_iter().collect_btree::<BTreeMap<_, _>>(),
+            late(),
+        ),
         Some(PartResult::Controller(Response::Refused(refusal))) => (BTreeMap::new(), refusal),
         _ => (BTreeMap::new(), late()),
     };
@@ -211,7 +212,7 @@ fn configs(
         .configs
         .iter()
         .filter_map(|config| Some((config.name.to_string(), config.value.as_deref()?.to_owned())));
-    let own: BTreeMap<String, String> = set.collect();
+    let own: BTreeMap<String, String> = set.collect_btree();
     let layers = Layers {
         topic: Some(&own),
         ..cluster::layers(context, None)

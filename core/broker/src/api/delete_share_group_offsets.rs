@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use ottla_coordinator::{ShareGroupRequest, ShareGroupResponse};
-use ottla_machine::Now;
+use ottla_machine::{CollectBTree, Now};
 use ottla_protocol::messages::DeleteShareGroupOffsetsRequest;
 use ottla_protocol::messages::delete_share_group_offsets_response::{
     DeleteShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponseTopic,
@@ -45,7 +45,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
             let topic = guard.topic(&mut context.audit, &image, Operation::Read, &it.topic_name);
             Some(topic.ok()?.id)
         });
-        let request = ShareGroupRequest::DeleteOffsets(permit.id().into(), topics.collect());
+        let request = ShareGroupRequest::DeleteOffsets(permit.id().into(), topics.collect_btree());
         (permit, request)
     });
     let until = write_deadline(context, now);

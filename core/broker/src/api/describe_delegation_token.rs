@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_machine::Now;
+use ottla_machine::{CollectBTree, Now};
 use ottla_metadata::DelegationToken;
 use ottla_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
@@ -45,7 +45,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
         owners
             .iter()
             .map(|it| (&*it.principal_type, &*it.principal_name))
-            .collect()
+            .collect_btree()
     });
     let is_requested = |token: &&DelegationToken| {
         let named = named.as_ref();

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::{Dir, Now};
+use ottla_machine::{CollectBTree, Dir, Now};
 use ottla_protocol::messages::DescribeLogDirsRequest;
 use ottla_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -81,7 +81,7 @@ fn wanted(context: &RequestContext, request: &DescribeLogDirsRequest<'_>) -> BTr
             named.flatten().collect()
         }
     };
-    all.into_iter().filter(is_here).collect()
+    all.into_iter().filter(is_here).collect_btree()
 }
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {

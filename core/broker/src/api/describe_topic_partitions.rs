@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_machine::{NodeId, Now};
+use ottla_machine::{CollectBTree, NodeId, Now};
 use ottla_metadata::{Partition, Topic};
 use ottla_protocol::messages::DescribeTopicPartitionsRequest;
 use ottla_protocol::messages::describe_topic_partitions_response::{
@@ -36,7 +36,11 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     let body = call.body.clone();
     let request =
         DescribeTopicPartitionsRequest::decode(&mut Reader::of_request(&body), call.version)?;
-    let named: BTreeSet<&str> = request.topics.iter().map(|topic| &*topic.name).collect();
+    let named: BTreeSet<&str> = request
+        .topics
+        .iter()
+        .map(|topic| &*topic.name)
+        .collect_btree();
     let cursor = request.cursor.as_ref();
     let (from, first) = cursor.map_or(("", 0), |it| (&*it.topic_name, it.partition_index));
     // A cursor from another request would skip some of the requested topics.
@@ -55,7 +59,11 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     } else {
         let is_listing = named.is_empty();
         let all: BTreeSet<&str> = match is_listing {
-            true => context.image.topics().map(|topic| &*topic.name).collect(),
+            true => context
+                .image
+                .topics()
+                .map(|topic| &*topic.name)
+                .collect_btree(),
             false => named,
         };
         let image = std::sync::Arc::clone(&context.image);

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_machine::{NodeId, Now};
+use ottla_machine::{CollectBTree, NodeId, Now};
 use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use ottla_protocol::messages::list_offsets_response::{
@@ -84,7 +84,7 @@ fn repeated<'a>(request: &'a ListOffsetsRequest<'_>) -> BTreeSet<(&'a str, i32)>
         let indexes = topic.partitions.iter().map(|it| it.partition_index);
         indexes.map(|index| (&*topic.name, index))
     });
-    partitions.filter(|it| !named.insert(*it)).collect()
+    partitions.filter(|it| !named.insert(*it)).collect_btree()
 }
 
 /// Builds the shard query, or the error for an unsupported timestamp.

@@ -14,7 +14,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_machine::{Now, Time, plant};
+use ottla_machine::{CollectBTree, Now, Time, plant};
 use ottla_metadata::{Partition, Topic};
 use ottla_protocol::messages::MetadataRequest;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -150,7 +150,7 @@ fn missing(context: &RequestContext, requested: &[MetadataRequestTopic<'_>]) -> 
     let names = names.filter_map(|topic| topic.name.as_deref());
     let missing = names
         .filter(|name| cluster::is_topic_name(name) && context.image.topic_named(name).is_none());
-    let once: BTreeSet<&str> = missing.collect();
+    let once: BTreeSet<&str> = missing.collect_btree();
     once.into_iter().map(str::to_owned).collect()
 }
 

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use ottla_controller::{ApiError, Request, Response, SecurityRequest};
+use ottla_machine::CollectBTree;
 use ottla_protocol::messages::alter_client_quotas_response::EntityData;
 use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use ottla_protocol::messages::{
@@ -96,7 +97,7 @@ pub(super) fn refuse_users(
     let deleted = request.deletions.into_iter().map(|it| it.name);
     let users: BTreeSet<_> = deleted
         .chain(request.upsertions.into_iter().map(|it| it.name))
-        .collect();
+        .collect_btree();
     let results = users
         .into_iter()
         .map(|user| AlterUserScramCredentialsResult {

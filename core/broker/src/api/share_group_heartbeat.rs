@@ -6,7 +6,7 @@
 //! Needs Read on the group, and Describe on each topic of a subscription.
 
 use ottla_coordinator::{ShareGroupError, ShareGroupRequest, ShareGroupResponse, ShareHeartbeat};
-use ottla_machine::Now;
+use ottla_machine::{CollectBTree, Now};
 use ottla_protocol::messages::share_group_heartbeat_response::{
     Assignment, ShareGroupHeartbeatResponse, TopicPartitions,
 };
@@ -46,7 +46,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
             member: (*request.member_id).into(),
             epoch: request.member_epoch,
             rack: request.rack_id.as_deref().map(Into::into),
-            topics: topics.map(|names| names.iter().map(|it| (**it).into()).collect()),
+            topics: topics.map(|names| names.iter().map(|it| (**it).into()).collect_btree()),
             client_id: header.client_id.as_deref().unwrap_or_default().into(),
             client_host: host(context, &call).into(),
         };

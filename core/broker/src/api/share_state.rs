@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_coordinator::share::{Request, Response, SharePartitionKey, StateCall};
-use ottla_machine::{NodeId, Now, plant};
+use ottla_machine::{CollectBTree, NodeId, Now, plant};
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, ErrorCode, Reader};
 use ottla_shard::{CallId, ShardCommand};
@@ -103,7 +103,7 @@ pub(super) fn on_response(
     let decode =
         |(version, body)| share_state_codec::decode_response(key, &mut Reader::new(body), version);
     let mut responses: BTreeMap<_, _> = match response.map(decode).transpose() {
-        Ok(responses) => responses.into_iter().flatten().collect(),
+        Ok(responses) => responses.into_iter().flatten().collect_btree(),
         Err(error) => {
             let text = format!("cannot decode the {key} response of broker {node}: {error}");
             context.warn_throttled(now, "malformed share state response", text);

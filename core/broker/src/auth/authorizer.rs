@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_machine::{Switch, plant, quoted};
+use ottla_machine::{CollectBTree, Switch, plant, quoted};
 use ottla_metadata::acl::Acls;
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::ApiKey;
@@ -68,7 +68,7 @@ impl Authorizer {
     pub fn new(statics: &StaticConfig, switch: Switch) -> Authorizer {
         Authorizer {
             is_enabled: Authorizer::is_configured(statics),
-            super_users: statics.super_users().map(str::to_owned).collect(),
+            super_users: statics.super_users().map(str::to_owned).collect_btree(),
             allow_everyone: statics.is(ALLOW_EVERYONE),
             policy: None,
             generation: 0,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::NodeId;
+use ottla_machine::{CollectBTree, NodeId};
 use ottla_metadata::config::properties;
 use ottla_protocol::Uuid;
 
@@ -28,7 +28,7 @@ impl MetaProperties {
         let pairs: BTreeMap<&str, &str> = parsed
             .iter()
             .map(|pair| (pair.key.as_str(), pair.value.as_str()))
-            .collect();
+            .collect_btree();
         let need = |key: &str| {
             pairs
                 .get(key)

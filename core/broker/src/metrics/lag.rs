@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_coordinator::{CommittedOffset, StoredGroup};
-use ottla_machine::Inspect;
+use ottla_machine::{CollectBTree, Inspect};
 use ottla_metadata::{Image, Topic};
 use ottla_shard::limits::SHOWN_PARTITIONS;
 use ottla_shard::{PartitionId, Shard, report_omitted};
@@ -65,7 +65,7 @@ pub(crate) fn consumed_partitions(shard: &Shard, image: &Image) -> BTreeSet<Part
     let (consumptions, _) = consumptions(shard, image);
     let offsets = consumptions.iter().flat_map(Consumption::offsets);
     let consumed = offsets.map(|(partition, _)| partition);
-    consumed.chain(share_lag::partitions(shard)).collect()
+    consumed.chain(share_lag::partitions(shard)).collect_btree()
 }
 
 /// Reports members, committed offsets and lag, the largest lags first.
@@ -98,7 +98,7 @@ pub(crate) fn inspect(shard: &Shard, image: &Image, ends: &EndOffsets, out: &mut
             let (offset, is_current) = (log.high_watermark, log.leader_epoch.is_some());
             (log.id, EndOffset { offset, is_current })
         })
-        .collect();
+        .collect_btree();
     let end_of = |partition| ends.get(partition, local.get(&partition).copied());
     share_lag::inspect(shard, image, end_of, out);
     let (consumptions, skipped) = consumptions(shard, image);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use ottla_machine::{LeaderEpoch, NodeId, Offset, Ticket};
+use ottla_machine::{CollectBTree, LeaderEpoch, NodeId, Offset, Ticket};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use ottla_protocol::{EncodeError, ErrorCode, Reader, Uuid, Writer};
@@ -52,7 +52,7 @@ impl EndOffsetsRequest {
 
     /// The result for each slot, given the offsets that the leader has returned.
     pub fn results(&self, offsets: &[(PartitionId, Offset)]) -> Vec<(Ticket, Answer)> {
-        let offsets: BTreeMap<PartitionId, Offset> = offsets.iter().copied().collect();
+        let offsets: BTreeMap<PartitionId, Offset> = offsets.iter().copied().collect_btree();
         let result = |id| match offsets.get(id) {
             Some(offset) => Answer::Offset {
                 timestamp: LATEST,

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{NodeId, Offset};
+use ottla_machine::{CollectBTree, NodeId, Offset};
 use ottla_metadata::Image;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
@@ -46,8 +46,9 @@ impl LogBounds {
             .iter()
             .filter(|it| it.error.is_some_and(is_out_of_range));
         let topics = lost.filter_map(|it| image.topic(it.partition.topic_id));
-        let names: BTreeMap<Uuid, Arc<str>> =
-            topics.map(|topic| (topic.id, topic.name.clone())).collect();
+        let names: BTreeMap<Uuid, Arc<str>> = topics
+            .map(|topic| (topic.id, topic.name.clone()))
+            .collect_btree();
         if names.is_empty() {
             return Err(fetched);
         }

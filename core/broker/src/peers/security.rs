@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_channel::{Failure, LoginError};
-use ottla_machine::{Endpoint, Time, Transport};
+use ottla_machine::{CollectBTree, Endpoint, Time, Transport};
 use ottla_sasl::{BearerToken, Credentials};
 
 use super::lane::Lane;
@@ -22,7 +22,9 @@ impl PeerSecurity {
         let route = |to| Some((to, config.route(to)?.clone()));
         let routes = Destination::ALL.into_iter().filter_map(route);
         PeerSecurity {
-            routes: routes.filter(|(_, it)| it.protocol.is_secured()).collect(),
+            routes: routes
+                .filter(|(_, it)| it.protocol.is_secured())
+                .collect_btree(),
             repeated: LogThrottle::default(),
         }
     }

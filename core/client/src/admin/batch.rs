@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::Time;
+use ottla_machine::{CollectBTree, Time};
 use ottla_protocol::ErrorCode;
 
 use super::destinations::{self, Target};
@@ -102,7 +102,7 @@ pub(super) use batched_calls;
 pub(super) fn prepare<B: Batched>(batch: B, options: &Options) -> Result<Prepared, Error> {
     batch.validate()?;
     Ok(Prepared(Box::new(Run {
-        waiting: batch.keys().into_iter().collect(),
+        waiting: batch.keys().into_iter().collect_btree(),
         batch,
         options: options.clone(),
         lookup: None,
@@ -252,7 +252,7 @@ impl<B: Batched> Run<B> {
         let body = response.body.as_ref().map_err(Error::clone);
         let read = body.and_then(|body| Ok((self.batch.read(body, &keys)?, body.incomplete())));
         let (entries, otherwise) = read.unwrap_or_else(|error| (Vec::new(), error));
-        let mut entries: BTreeMap<_, _> = entries.into_iter().collect();
+        let mut entries: BTreeMap<_, _> = entries.into_iter().collect_btree();
         for key in keys {
             let mut result = (entries.remove(&key)).unwrap_or_else(|| Err(otherwise.clone()));
             if self.batch.falls_back(&key, &mut result) {

@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::Time;
+use ottla_machine::{CollectBTree, Time};
 use ottla_protocol::ErrorCode;
 
 use super::operation::{Erased, Expected, Operation, Output, Route, Step};
@@ -171,7 +171,7 @@ impl Pending {
                 return Ok(single(Some(*node)));
             }
             Route::Topic(topic) => [topic.as_str().into()].into(),
-            Route::Leaders(all) => all.iter().map(|id| id.topic.clone()).collect(),
+            Route::Leaders(all) => all.iter().map(|id| id.topic.clone()).collect_btree(),
             _ => BTreeSet::new(),
         };
         topics.iter().for_each(|topic| cx.cluster.watch(topic));
@@ -208,7 +208,7 @@ impl Pending {
                         .network
                         .brokers()
                         .map(|node| (node, Vec::new()))
-                        .collect(),
+                        .collect_btree(),
                 ));
             }
         };

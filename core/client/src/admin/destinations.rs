@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_machine::CollectBTree;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
@@ -85,7 +86,7 @@ fn leaders(
         let name = topic.name.as_deref().unwrap_or_default();
         (name, (topic.error_code, BTreeMap::from_iter(leaders)))
     });
-    let topics: BTreeMap<_, _> = topics.collect();
+    let topics: BTreeMap<_, _> = topics.collect_btree();
     let find = |target: &Target| match target {
         Target::Broker(node) if response.brokers.iter().any(|it| it.node_id == *node) => Ok(*node),
         Target::Broker(node) => Err(Error::invalid(format!(
@@ -119,7 +120,7 @@ fn coordinators(
 ) -> Result<Vec<Result<i32, Error>>, Error> {
     let response = body.decode(FindCoordinatorResponse::decode)?;
     let found = response.coordinators.iter().map(|it| (&*it.key, it));
-    let found: BTreeMap<_, _> = found.collect();
+    let found: BTreeMap<_, _> = found.collect_btree();
     let find = |target: &Target| {
         let (Target::Group(name) | Target::Transaction(name)) = target else {
             return Err(body.incomplete());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::streams_group_describe_response as streams;
 use ottla_protocol::messages::*;
@@ -134,7 +134,7 @@ impl AdminCall for DescribeGroups {
 
     fn prepare(self, options: &Options) -> Result<Prepared, Error> {
         let kinds = self.groups.into_iter().map(|it| (it, Kind::Classic));
-        batch::prepare(Attempts(kinds.collect()), options)
+        batch::prepare(Attempts(kinds.collect_btree()), options)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use serde::Deserialize;
 
 use super::groups::ListGroupOffsets;
@@ -62,7 +62,7 @@ impl Operation for ListGroupLag {
             Ok(offsets) if !offsets.is_empty() => {
                 let entry =
                     |it: PartitionLag| (TopicPartition::new(it.topic, it.partition), it.offset);
-                Next::run(MeasureLag(offsets.into_iter().map(entry).collect()))
+                Next::run(MeasureLag(offsets.into_iter().map(entry).collect_btree()))
             }
             Err(error) if !is_absent(&error) => Next::done(Err(error)),
             _ => Next::run(ListShareOffsets {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
@@ -77,7 +77,7 @@ impl ListPartitionOffsets {
     /// Looks up the same place in all partitions, including uncommitted records.
     pub fn new(partitions: impl IntoIterator<Item = TopicPartition>, at: Start) -> Self {
         ListPartitionOffsets {
-            at: partitions.into_iter().map(|id| (id, at)).collect(),
+            at: partitions.into_iter().map(|id| (id, at)).collect_btree(),
             read_committed: false,
         }
     }
@@ -230,7 +230,11 @@ impl Operation for DeleteRecords {
     }
 
     fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
-        let offsets: BTreeMap<_, _> = self.before.iter().map(|it| (it.id(), it.offset)).collect();
+        let offsets: BTreeMap<_, _> = self
+            .before
+            .iter()
+            .map(|it| (it.id(), it.offset))
+            .collect_btree();
         let entries = partitions.iter().map(|id| {
             (
                 id,

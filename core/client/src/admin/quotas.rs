@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_machine::CollectBTree;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::*;
 use serde::{Deserialize, Serialize};
@@ -50,8 +51,8 @@ impl Operation for ListQuotas {
             });
             let quotas = (entry.values.iter()).map(|it| (it.key.to_string(), it.value));
             output.push(QuotaDescription {
-                entity: entity.collect(),
-                quotas: quotas.collect(),
+                entity: entity.collect_btree(),
+                quotas: quotas.collect_btree(),
             });
         }
         output.sort_by(|a, b| a.entity.cmp(&b.entity));

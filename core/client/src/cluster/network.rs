@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_channel::{Channel, ChannelSettings, Completed, ConnectionIds, Failure, Versions};
-use ottla_machine::{CloseReason, Conn, Effects, Endpoint, Machine, Now, Rng, Time};
+use ottla_machine::{CloseReason, CollectBTree, Conn, Effects, Endpoint, Machine, Now, Rng, Time};
 use ottla_sasl::{BearerToken, Credentials};
 
 use super::access::{Access, Failed};
@@ -51,7 +51,7 @@ impl Network {
             nodes: (0..)
                 .map(|index| FIRST_BOOTSTRAP - index)
                 .zip(bootstrap)
-                .collect(),
+                .collect_btree(),
             connections: BTreeMap::new(),
             queued: Vec::new(),
             responses: VecDeque::new(),

@@ -19,7 +19,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{Time, plant, quoted};
+use ottla_machine::{CollectBTree, Time, plant, quoted};
 use ottla_protocol::messages::{HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Uuid};
 
@@ -109,7 +109,7 @@ impl Classic {
     }
 
     fn topics(&self) -> BTreeSet<Arc<str>> {
-        self.group.topics().cloned().collect()
+        self.group.topics().cloned().collect_btree()
     }
 
     /// The fields that identify the member in a request.
@@ -345,7 +345,9 @@ impl Classic {
         // A restarted static leader also computes an assignment. The coordinator ignores it.
         let members = requests::members(cx, &joined);
         let topics = members.iter().flat_map(|it| &it.topics);
-        self.assigned_topics = topics.map(|name| (name.clone(), (Uuid::ZERO, 0))).collect();
+        self.assigned_topics = topics
+            .map(|name| (name.clone(), (Uuid::ZERO, 0)))
+            .collect_btree();
         self.assigned_topics
             .keys()
             .for_each(|topic| cx.cluster.watch(topic));
@@ -370,7 +372,7 @@ impl Classic {
         })?;
         let topics = self.topics();
         let is_wanted = |id: &&TopicPartition| topics.contains(&id.topic) && 0 <= id.partition;
-        let partitions: BTreeSet<_> = share.partitions.iter().filter(is_wanted).collect();
+        let partitions: BTreeSet<_> = share.partitions.iter().filter(is_wanted).collect_btree();
         self.needs_join |= self.is_outdated(&share, &topics);
         let is_static = cx.config.consumer.instance_id.is_some();
         let basis = (share.basis).filter(|_| is_static && self.assigned_topics.is_empty());

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_machine::CollectBTree;
 use ottla_protocol::messages::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, consumer_protocol_assignment,
     consumer_protocol_subscription,
@@ -90,7 +91,11 @@ pub(super) fn decode_subscription(bytes: &[u8]) -> Result<Member, DecodeError> {
     let in_user_data = it.user_data.as_deref().and_then(|data| data.last_chunk());
     let topics = it.owned_partitions.iter();
     Ok(Member {
-        topics: it.topics.iter().map(|name| Arc::from(&**name)).collect(),
+        topics: it
+            .topics
+            .iter()
+            .map(|name| Arc::from(&**name))
+            .collect_btree(),
         owned: topics
             .flat_map(|topic| expand(&topic.topic, &topic.partitions))
             .collect(),

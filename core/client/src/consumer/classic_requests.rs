@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -166,7 +166,7 @@ pub(super) fn shares(
     let counts = topics
         .iter()
         .map(|(name, it)| (name.clone(), it.1))
-        .collect();
+        .collect_btree();
     let total = partition_total(topics);
     let plan = assign(strategy, members, &counts, cx.fx.switch());
     let share = |(member, partitions): (&Member, _)| {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::Switch;
+use ottla_machine::{CollectBTree, Switch};
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::{Records, Uuid};
@@ -84,7 +84,7 @@ impl Decode {
                 13.. => ((it.topic_id, "", it.id.partition), it),
                 _ => ((Uuid::ZERO, &*it.id.topic, it.id.partition), it),
             })
-            .collect();
+            .collect_btree();
         let mut entries = Vec::new();
         let mut has_records = false;
         for topic in &response.responses {

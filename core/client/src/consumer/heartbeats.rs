@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{Rng, Time};
+use ottla_machine::{CollectBTree, Rng, Time};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::membership::Membership;
@@ -206,18 +206,18 @@ impl Heartbeats {
 
     /// The partitions of the assignment whose topics are in the metadata, with their topic ids.
     pub(super) fn resolved(&self, cluster: &Cluster) -> BTreeMap<TopicPartition, Uuid> {
-        let names: BTreeMap<Uuid, &Arc<str>> = cluster.topics.ids().collect();
+        let names: BTreeMap<Uuid, &Arc<str>> = cluster.topics.ids().collect_btree();
         let resolve = |&(id, index): &(Uuid, i32)| {
             Some((TopicPartition::new((*names.get(&id)?).clone(), index), id))
         };
-        self.target.iter().filter_map(resolve).collect()
+        self.target.iter().filter_map(resolve).collect_btree()
     }
 }
 
 /// Collects the topics of an assignment.
 pub(super) fn partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a Vec<i32>)>) -> Partitions {
     let all = topics.flat_map(|(id, indexes)| indexes.iter().map(move |index| (id, *index)));
-    all.filter(|(_, index)| 0 <= *index).collect()
+    all.filter(|(_, index)| 0 <= *index).collect_btree()
 }
 
 /// Groups the sorted partition entries of a request by topic id, and builds each topic's entry.

@@ -27,7 +27,7 @@ mod turn;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ottla_machine::{Rng, Time, plant};
+use ottla_machine::{CollectBTree, Rng, Time, plant};
 
 pub use assignment::Rebalance;
 pub(crate) use classic_protocol::decode_share;
@@ -169,7 +169,7 @@ impl Consumer {
                 "a consumer that subscribes to topics cannot assign partitions",
             ));
         }
-        let mut partitions: BTreeMap<_, _> = partitions.into_iter().collect();
+        let mut partitions: BTreeMap<_, _> = partitions.into_iter().collect_btree();
         for (id, start) in &partitions {
             check_topic(&id.topic)?;
             check_start(id, *start)?;
@@ -233,7 +233,7 @@ impl Consumer {
         targets: impl IntoIterator<Item = (TopicPartition, Start)>,
     ) -> Result<(), Error> {
         self.begin_change()?;
-        let targets: BTreeMap<_, _> = targets.into_iter().collect();
+        let targets: BTreeMap<_, _> = targets.into_iter().collect_btree();
         for (id, start) in &targets {
             self.owned(id)?;
             check_start(id, *start)?;
@@ -448,7 +448,7 @@ impl Consumer {
             .filter(|it| self.is_current(&it.chunk));
         let firsts: BTreeMap<_, _> = slices
             .map(|it| (it.chunk.partition.clone(), it.entries()[0].offset))
-            .collect();
+            .collect_btree();
         let start = |offset: i64| match outcome {
             Outcome::NotWritten => Start::Offset(offset),
             Outcome::Unknown => Start::Committed,
@@ -457,7 +457,7 @@ impl Consumer {
             &firsts
                 .iter()
                 .map(|(id, at)| (id.clone(), start(*at)))
-                .collect(),
+                .collect_btree(),
         );
         for (id, offset) in firsts.into_iter().filter(|_| outcome == Outcome::Unknown) {
             self.assignment.partitions[self.assignment.slots[&id]].fallback = Some(offset.into());

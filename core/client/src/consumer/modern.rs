@@ -18,7 +18,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::{Rng, plant, quoted};
+use ottla_machine::{CollectBTree, Rng, plant, quoted};
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -194,7 +194,7 @@ impl Modern {
         let held = self.topic_ids.iter().take(count);
         let held = held.map(|(id, topic_id)| (*topic_id, id.partition));
         let request = |member: &Heartbeats, is_full: bool| {
-            let claimed = || member.target.iter().copied().chain(held).collect();
+            let claimed = || member.target.iter().copied().chain(held).collect_btree();
             heartbeat(config, group, member, is_full.then(claimed))
         };
         self.heartbeats.poll(cx, (group, node), limit_ms, request);
@@ -236,7 +236,7 @@ impl Modern {
             return;
         }
         if self.lacks_topics && self.group.pattern().is_some() {
-            let ids: BTreeSet<Uuid> = self.heartbeats.target.iter().map(|it| it.0).collect();
+            let ids: BTreeSet<Uuid> = self.heartbeats.target.iter().map(|it| it.0).collect_btree();
             let topic = |topic_id| MetadataRequestTopic {
                 topic_id,
                 name: None,

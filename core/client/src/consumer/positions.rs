@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::plant;
+use ottla_machine::{CollectBTree, plant};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
@@ -143,7 +143,7 @@ impl Positions {
                     .iter()
                     .map(move |it| ((&*topic.name, it.partition_index), it))
             })
-            .collect();
+            .collect_btree();
         for (id, stamps) in self.committed.take().unwrap_or_default() {
             let result = decoded.as_ref().map_err(Error::clone).and_then(|it| {
                 Error::check(it.error_code, None, || what(&id))?;
@@ -192,7 +192,7 @@ impl Positions {
                     .iter()
                     .map(move |it| ((&*topic.name, it.partition_index), it))
             })
-            .collect();
+            .collect_btree();
         for (id, stamps) in self.listed.remove(&response.node).unwrap_or_default() {
             let Some(slot) = assignment.current(&id, stamps) else {
                 continue;

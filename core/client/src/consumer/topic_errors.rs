@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_machine::CollectBTree;
+
 use crate::context::Context;
 use crate::error::Error;
 
@@ -31,7 +33,7 @@ impl TopicErrors {
                 let error = cx.cluster.topics.get(name)?.failure()?;
                 Some((name.clone(), error.clone()))
             };
-            let failures: BTreeMap<_, _> = topics.filter_map(failure).collect();
+            let failures: BTreeMap<_, _> = topics.filter_map(failure).collect_btree();
             for (name, error) in &failures {
                 if !error.is_retriable() {
                     found = Some(error.clone());
@@ -39,7 +41,7 @@ impl TopicErrors {
                     cx.warn(format!("waiting for a topic: {error}"));
                 }
             }
-            self.missing = failures.into_keys().collect();
+            self.missing = failures.into_keys().collect_btree();
         }
         found.inspect(|_| cx.notify())
     }

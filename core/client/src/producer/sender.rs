@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_machine::plant;
+use ottla_machine::{CollectBTree, plant};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::produce_response::PartitionProduceResponse;
 use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
@@ -211,7 +211,7 @@ impl Sender {
             let partitions = topic.partition_responses.iter();
             partitions.map(move |it| ((&*topic.name, it.index), it))
         });
-        let entries: BTreeMap<_, _> = entries.collect();
+        let entries: BTreeMap<_, _> = entries.collect_btree();
         for (slot, id) in batches {
             let queue = &mut records.queues[slot];
             let result = match (

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{Offset, ProducerId};
+use ottla_machine::{CollectBTree, Offset, ProducerId};
 
 use super::record::Record;
 use super::stored::{self, OffsetsByTopic, StoredGroup};
@@ -56,7 +56,7 @@ impl Groups {
             let partitions = partitions.keys();
             partitions.map(|partition| (Arc::clone(topic), *partition))
         });
-        partitions.collect()
+        partitions.collect_btree()
     }
 
     /// Whether an open transaction has committed an offset of this group.

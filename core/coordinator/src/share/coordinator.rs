@@ -5,7 +5,8 @@
 //! failover could lose.
 
 use ottla_machine::{
-    Cause, Deadlines, Decision, Emit, Entry, NoJob, Now, Offset, Release, Replicated, Spend, plant,
+    Cause, CollectBTree, Deadlines, Decision, Emit, Entry, NoJob, Now, Offset, Release, Replicated,
+    Spend, plant,
 };
 
 use super::messages::{Prune, Request, Response};
@@ -29,7 +30,7 @@ impl Replicated for ShareStates {
     fn begin(&self, now: Now, view: &ShareView) -> (ShareSoftState, Deadlines<ShareStates>) {
         let live = self.topics().filter(|id| view.image.topic(*id).is_some());
         let soft = ShareSoftState {
-            live_topics: live.collect(),
+            live_topics: live.collect_btree(),
             checked_end: self.end(),
             ..ShareSoftState::default()
         };

@@ -27,7 +27,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{ProducerId, Switch, plant};
+use ottla_machine::{CollectBTree, ProducerId, Switch, plant};
 use ottla_record::{
     ABORT, Batch, Builder, BuilderSettings, COMMIT, Compression, Header, Malformed, NO_TIMESTAMP,
     Record, RecordHeader, Stream, TimestampType, control_kind,
@@ -95,7 +95,7 @@ impl CleaningRules {
     pub(crate) fn aborts(aborted: impl Iterator<Item = Aborted>) -> BTreeMap<(i64, i64), i64> {
         aborted
             .map(|a| ((a.producer_id, a.last), a.first))
-            .collect()
+            .collect_btree()
     }
 
     /// Whether the tombstones or the marker of a batch with this delete horizon may be removed.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Now, Offset, sometimes};
+use ottla_machine::{CollectBTree, Emit, Now, Offset, sometimes};
 
 use super::filter::{CleaningRules, Deletions, OpenTransactions, ProducersWithData};
 use super::offset_map::OffsetMap;
@@ -102,8 +102,8 @@ impl Log {
             max_message_bytes: self.config.max_message_bytes,
             deletions,
             aborted: CleaningRules::aborts(self.aborted.iter()),
-            newest: self.producers.newest_batches(Offset(upto)).collect(),
-            epoch_starts: later_epochs.map(|(_, start)| start.0).collect(),
+            newest: self.producers.newest_batches(Offset(upto)).collect_btree(),
+            epoch_starts: later_epochs.map(|(_, start)| start.0).collect_btree(),
             switch: self.switch,
         };
         self.compaction.running = Some(Box::new(Compaction {

@@ -7,6 +7,8 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_machine::CollectBTree;
+
 use super::check::printed;
 use super::keys::{UNKNOWN_KEY, broker_key};
 use super::{
@@ -132,7 +134,7 @@ fn uncataloged(
         .flat_map(BTreeMap::keys);
     let names: BTreeSet<&String> = names
         .filter(|it| lookup(Scope::Broker, it).is_none())
-        .collect();
+        .collect_btree();
     let entries = names.into_iter().map(|name| {
         let key = broker_key(name).unwrap_or(&UNKNOWN_KEY);
         let own = layers.iter().filter_map(|(values, source)| {

@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use ottla_machine::CollectBTree;
+
 use super::check::{entries, parse_boolean, parse_integer, trimmed};
 use super::keys::broker_key;
 use super::{BadValue, Scope, Unit, displayed, lookup, nearest};
@@ -79,7 +81,7 @@ impl Default for StaticConfig {
         StaticConfig {
             set: shipped
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-                .collect(),
+                .collect_btree(),
             explicit: BTreeSet::new(),
         }
     }

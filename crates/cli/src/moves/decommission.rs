@@ -1,6 +1,7 @@
 //! `ottla cluster decommission`: empties brokers, and tells the operator the next step.
 
 use clap::Args;
+use ottla_machine::CollectBTree;
 use ottla_operations::moves::{Departure, Goal, broker_list};
 use serde::Serialize;
 
@@ -30,7 +31,7 @@ struct Outcome {
 pub(super) fn run(arguments: Arguments, cx: &Context) -> Result {
     let (flags, options) = (&arguments.flags, arguments.flags.options());
     let goal = Goal {
-        drain: arguments.brokers.iter().copied().collect(),
+        drain: arguments.brokers.iter().copied().collect_btree(),
         limits: options.limits,
         ..Goal::default()
     };

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use ottla_machine::CollectBTree;
 use ottla_operations::moves::{Goal, Layout, Move, plan, read_plan, write_plan};
 use ottla_operations::units::{bytes, count};
 
@@ -82,7 +83,7 @@ pub(super) fn run(arguments: Arguments, cx: &Context) -> Result {
             .keys()
             .filter(|id| goal.includes(&id.topic));
         with_session(cx, |it| {
-            it.elect_preferred_leaders(&selected.cloned().collect())
+            it.elect_preferred_leaders(&selected.cloned().collect_btree())
         })?;
     }
     if 0 < progress.total {
@@ -99,7 +100,7 @@ pub(super) fn run(arguments: Arguments, cx: &Context) -> Result {
 impl Arguments {
     fn goal(&self) -> Goal {
         Goal {
-            topics: self.topics.iter().cloned().collect(),
+            topics: self.topics.iter().cloned().collect_btree(),
             replication_factor: self.replication_factor.map(usize::from),
             limits: self.flags.options().limits,
             ..Goal::default()

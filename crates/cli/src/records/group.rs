@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::{Blocking, Consumer, ConsumerRecord, ErrorKind, Polled, ShareConsumer};
+use ottla_machine::CollectBTree;
 use ottla_operations::records::{Ends, Position, Query};
 
 use super::printer::Printer;
@@ -80,7 +81,7 @@ fn commit(consumer: &Consumer, records: &[ConsumerRecord], cx: &Context) -> Resu
     let next = records
         .iter()
         .map(|it| (it.topic_partition(), it.next_offset()));
-    let offsets: BTreeMap<_, _> = next.collect();
+    let offsets: BTreeMap<_, _> = next.collect_btree();
     if offsets.is_empty() {
         return Ok(());
     }

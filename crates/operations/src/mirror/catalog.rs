@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use ottla_schema_client::{Error, Listing, Registry, Version};
 
 use super::failure::{Failure, Result};
@@ -63,11 +63,13 @@ impl Catalog {
         let mut all = list(true)?;
         all.iter_mut().for_each(|it| it.deleted = true);
         all.extend(list(false)?);
-        Ok(Catalog(all.into_iter().map(|it| (key(&it), it)).collect()))
+        Ok(Catalog(
+            all.into_iter().map(|it| (key(&it), it)).collect_btree(),
+        ))
     }
 
     pub(super) fn subjects(&self) -> BTreeSet<&str> {
-        self.0.keys().map(|it| it.0.as_str()).collect()
+        self.0.keys().map(|it| it.0.as_str()).collect_btree()
     }
 
     /// Fails if an id or a version has another meaning in `target`. `is_same` compares two schemas
@@ -77,7 +79,7 @@ impl Catalog {
         target: &Catalog,
         mut is_same: impl FnMut(&Version, &Version) -> Result<bool>,
     ) -> Result {
-        let by_id: BTreeMap<_, _> = target.0.values().map(|it| (it.id, it)).collect();
+        let by_id: BTreeMap<_, _> = target.0.values().map(|it| (it.id, it)).collect_btree();
         for (key, ours) in &self.0 {
             let id = ours.id;
             if let Some(theirs) = by_id.get(&id)
@@ -106,7 +108,7 @@ impl Catalog {
 
     /// The steps after which `target` has these versions, and the same ones deleted.
     pub(super) fn steps(&self, target: &Catalog) -> Vec<Step<'_>> {
-        let referenced: BTreeSet<Key> = self.0.values().flat_map(references).collect();
+        let referenced: BTreeSet<Key> = self.0.values().flat_map(references).collect_btree();
         let (mut steps, mut last) = (Vec::new(), Vec::new());
         for ours in self.in_order() {
             let key = key(ours);

@@ -10,6 +10,7 @@ use ottla_client::admin::{
 use ottla_client::{
     Admin, Consumer, ConsumerRecord, Error, ErrorCode, Polled, Start, TopicPartition,
 };
+use ottla_machine::CollectBTree;
 
 use super::failure::{Failure, Result};
 use crate::connection::Connection;
@@ -86,7 +87,7 @@ impl Side {
     ) -> Result<Offsets> {
         let call = ListPartitionOffsets::new(partitions.into_iter().cloned(), at);
         let found = self.all(call).await?.into_iter();
-        Ok(found.map(|(id, it)| (id, it.offset)).collect())
+        Ok(found.map(|(id, it)| (id, it.offset)).collect_btree())
     }
 
     /// The log start offset and the high watermark of each partition.
@@ -97,7 +98,7 @@ impl Side {
         let starts = self.offsets(partitions.clone(), Start::Earliest).await?;
         let ends = self.offsets(partitions, Start::Latest).await?;
         let range = |(id, end): (TopicPartition, i64)| (id.clone(), starts[&id]..end);
-        Ok(ends.into_iter().map(range).collect())
+        Ok(ends.into_iter().map(range).collect_btree())
     }
 
     /// A consumer that sees only committed records and never skips any, whatever the profile says.
@@ -126,7 +127,12 @@ impl Side {
         let consumer = self.consumer()?;
         let starts = (ranges.iter()).map(|(id, it)| (id.clone(), Start::Offset(it.start)));
         self.check(consumer.assign(starts))?;
-        let mut ends = Ends::new(ranges.into_iter().map(|(id, it)| (id, it.end)).collect());
+        let mut ends = Ends::new(
+            ranges
+                .into_iter()
+                .map(|(id, it)| (id, it.end))
+                .collect_btree(),
+        );
         while let remaining @ 1.. = self.check(ends.remaining(&consumer))? {
             progress(remaining);
             let polled = self.check(consumer.poll(POLL_RECORDS, POLL_TIMEOUT).await)?;

@@ -12,6 +12,7 @@ use ottla_client::admin::{
     PartitionOffset,
 };
 use ottla_client::{Start, TopicPartition};
+use ottla_machine::CollectBTree;
 use serde::Serialize;
 
 use super::clusters::{CONCURRENT_CALLS, Offsets, Side};
@@ -106,8 +107,8 @@ async fn committed(side: &Side, groups: Vec<String>) -> Result<GroupOffsets> {
     let entry = |it: PartitionLag| (TopicPartition::new(it.topic, it.partition), it.offset);
     let all = side.for_groups(batched, single, convert).await?.into_iter();
     Ok(all
-        .map(|(group, it)| (group, it.into_iter().map(entry).collect()))
-        .collect())
+        .map(|(group, it)| (group, it.into_iter().map(entry).collect_btree()))
+        .collect_btree())
 }
 
 pub(super) async fn read_source(session: &Session<'_>) -> Result<SourceGroups> {
@@ -115,7 +116,7 @@ pub(super) async fn read_source(session: &Session<'_>) -> Result<SourceGroups> {
     let mut listed = source.run(ListGroups::default()).await?;
     listed.retain(|it| session.setup.options.selects_group(&it.group));
     let mut offsets = committed(source, listed.iter().map(|it| it.group.clone()).collect()).await?;
-    let copied: BTreeSet<_> = session.partitions().collect();
+    let copied: BTreeSet<_> = session.partitions().collect_btree();
     offsets.retain(|_, offsets| {
         offsets.retain(|id, _| copied.contains(id));
         !offsets.is_empty()
@@ -124,7 +125,9 @@ pub(super) async fn read_source(session: &Session<'_>) -> Result<SourceGroups> {
         .into_iter()
         .filter(|it| it.group_type == "share")
         .map(|it| it.group);
-    let share_groups = shared.filter(|it| offsets.remove(it).is_some()).collect();
+    let share_groups = shared
+        .filter(|it| offsets.remove(it).is_some())
+        .collect_btree();
     Ok(SourceGroups {
         offsets,
         share_groups,
@@ -154,13 +157,17 @@ pub(super) async fn plan(
                 matches!(&*it.state, "Empty" | "Dead") && it.group_type != "share",
             )
         })
-        .collect();
+        .collect_btree();
     let current = committed(target, groups.offsets.keys().cloned().collect()).await?;
-    let used: BTreeSet<_> = groups.offsets.values().flat_map(Offsets::keys).collect();
+    let used: BTreeSet<_> = groups
+        .offsets
+        .values()
+        .flat_map(Offsets::keys)
+        .collect_btree();
     let source = &session.setup.source;
     let source_starts = source.offsets(used.clone(), Start::Earliest).await?;
     let starts = target.offsets(used, Start::Earliest).await?;
-    let copied: BTreeSet<_> = session.partitions().cloned().collect();
+    let copied: BTreeSet<_> = session.partitions().cloned().collect_btree();
     let has_moved = session.topics.values().any(|it| it.is_in_use);
     let (state, mut changes) = (&mut session.state, Changes::default());
     for (group, offsets) in &groups.offsets {
@@ -172,7 +179,7 @@ pub(super) async fn plan(
             status = if is_exact { status } else { GroupStatus::Early };
             (id.clone(), at.max(starts[id]))
         };
-        let wanted: Offsets = offsets.iter().map(translate).collect();
+        let wanted: Offsets = offsets.iter().map(translate).collect_btree();
         let skips = offsets.iter().any(|(id, offset)| {
             let map = &state.partitions[id].map;
             let (first_unread, _) = map.translate(source_starts[id].max(*offset));
@@ -240,7 +247,7 @@ impl Changes {
                 .insert(id.partition, pair);
             offsets.push(PartitionOffset::new(&id.topic, id.partition, *offset));
         }
-        for key in wanted.keys().map(key).collect::<BTreeSet<_>>() {
+        for key in wanted.keys().map(key).collect_btree::<BTreeSet<_>>() {
             let commits = state.groups.get(&key);
             self.entries.push(Key::Group(key.0, key.1).entry(commits));
         }

@@ -9,6 +9,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_machine::CollectBTree;
+
 /// A run as stored: its distances from the previous run's end in the source and in the target, its
 /// length, and 1 if the runs after it are forgotten.
 pub(super) type Stored = [u64; 4];
@@ -93,9 +95,9 @@ impl OffsetMap {
         while limit < self.runs.len() {
             let old = self.runs.len() - limit / 2;
             let pins = pinned.iter().map(|it| self.index_of(*it));
-            let pins: BTreeSet<_> = pins.filter(|it| *it < old).collect();
+            let pins: BTreeSet<_> = pins.filter(|it| *it < old).collect_btree();
             let pins = pins.into_iter().take(limit / 8);
-            let spared: BTreeSet<_> = pins.flat_map(|it| [it, it + 1]).collect();
+            let spared: BTreeSet<_> = pins.flat_map(|it| [it, it + 1]).collect_btree();
             let (mut kept, mut forgets) = (Vec::<Run>::new(), false);
             for (index, run) in self.runs.iter().enumerate() {
                 let may_forget = index < old && !spared.contains(&index);

@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use ottla_schema_client::{Config, Definition, Error, ErrorKind, Format, Registry, Version, Which};
 use serde::Serialize;
 
@@ -491,5 +491,5 @@ fn missing_settings(
         !value.is_null() && theirs.and_then(|it| it.other.get(*name)) != Some(value)
     })
     .map(|(name, value)| format!("{name}={value} for {}", scope(subject)))
-    .collect()
+    .collect_btree()
 }

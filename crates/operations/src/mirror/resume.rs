@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use ottla_client::{ConsumerRecord, TopicPartition};
+use ottla_machine::CollectBTree;
 
 use super::clusters::{Ranges, Side};
 use super::failure::{Failure, Result};
@@ -174,7 +175,7 @@ async fn check_tails(source: &Side, mut tails: BTreeMap<TopicPartition, Tail>) -
         )
     };
     let ranges = (tails.iter()).map(|(id, it)| (id.clone(), it.last.offset..it.end));
-    let ranges = ranges.collect();
+    let ranges = ranges.collect_btree();
     let compare = |record: &ConsumerRecord| {
         let id = record.topic_partition();
         let tail = tails.get_mut(id).expect("only these partitions are read");

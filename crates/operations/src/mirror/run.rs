@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ottla_client::admin::{DescribeCluster, DescribeGroup, DescribeGroups};
 use ottla_client::{Admin, Start, TopicPartition};
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use serde::Serialize;
 
 use super::clusters::{Offsets, Side};
@@ -321,7 +321,7 @@ async fn follow_groups(
     memory.statuses = reports
         .into_iter()
         .map(|it| (it.group, it.status))
-        .collect();
+        .collect_btree();
     Ok(())
 }
 

@@ -14,6 +14,7 @@ use ottla_client::{
     Batch, Consumer, ConsumerRecord, Delivery, Error, ErrorCode, Outgoing, Polled, Producer, Start,
     TopicPartition, Transaction,
 };
+use ottla_machine::CollectBTree;
 
 use super::clusters::{Offsets, POLL_RECORDS, Side};
 use super::failure::{Failure, Result, Scope};
@@ -383,7 +384,7 @@ impl<'a> Session<'a> {
                 .expect("it is being copied")
                 .next = *position;
         }
-        let entries = self.entries(positions.into_keys().collect());
+        let entries = self.entries(positions.into_keys().collect_btree());
         self.write(entries).await?;
         self.finish(transaction, sent).await?;
         Ok(bytes)
@@ -391,7 +392,10 @@ impl<'a> Session<'a> {
 
     /// The records must not come from a topic that has replaced the one that is being copied.
     async fn check_source_ids(&self, positions: &Offsets) -> Result {
-        let names: BTreeSet<_> = positions.keys().map(|id| id.topic.to_string()).collect();
+        let names: BTreeSet<_> = positions
+            .keys()
+            .map(|id| id.topic.to_string())
+            .collect_btree();
         let topics = names.into_iter().collect();
         for (name, it) in self.setup.source.all(DescribeTopics { topics }).await? {
             if is_replaced(&self.topics[&name].topic_ids[0], &it.id) {

@@ -8,6 +8,7 @@ use ottla_client::admin::{
     AlterResourceConfigs, ConfigEntry, CreatePartitions, CreateTopic, CreateTopics,
     DescribeResourceConfigs, ListTopics, Resource, TopicDescription,
 };
+use ottla_machine::CollectBTree;
 use serde::Serialize;
 
 use super::clusters::Side;
@@ -129,7 +130,7 @@ impl TopicPlan {
 
 pub(super) async fn list(side: &Side) -> Result<Topics> {
     let all = side.run(ListTopics::default()).await?.into_iter();
-    Ok(all.map(|it| (it.name.clone(), it)).collect())
+    Ok(all.map(|it| (it.name.clone(), it)).collect_btree())
 }
 
 /// The source's topics that the options select.
@@ -155,7 +156,7 @@ pub(super) fn offline(
     let offline = all.filter(|it| it.leader.is_none()).map(|it| it.partition);
     offline
         .filter(|it| (*it as usize) < source.partitions.len())
-        .collect()
+        .collect_btree()
 }
 
 async fn configs(
@@ -302,7 +303,7 @@ pub(super) async fn restore_append_time(
         .iter()
         .map(|it| (Resource::Topic((*it).clone()), config.clone()));
     let call = AlterResourceConfigs {
-        changes: changes.collect(),
+        changes: changes.collect_btree(),
         validate_only: false,
     };
     let mut errors = target.run(call).await?.split().1;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::admin::{ElectPartitionLeaders, ReassignPartitions};
 use ottla_client::{Blocking, Error, ErrorCode, ErrorKind, Recovery, TopicPartition};
+use ottla_machine::CollectBTree;
 
 use super::journal::Journal;
 use super::layout::{Layout, Move, Partition, broker_list, name};
@@ -101,7 +102,7 @@ impl Session<'_> {
         let moves = moves.iter().copied().filter(is_current);
         let (safe, risky): (Vec<&Move>, Vec<&Move>) =
             moves.partition(|it| can_revert(&layout.partitions[&it.id], it, limits));
-        let replicas = safe.iter().map(|it| (it.id.clone(), None)).collect();
+        let replicas = safe.iter().map(|it| (it.id.clone(), None)).collect_btree();
         let results = self.admin.run(ReassignPartitions { replicas }).wait()?;
         let (cancelled, errors) = results.split();
         self.settle(|| {
@@ -182,7 +183,7 @@ impl Session<'_> {
             now != old && is_same_set && !layout.in_flight.contains_key(id)
         };
         let shuffled = orders.iter().filter(is_shuffled).cloned();
-        let replicas = shuffled.map(|(id, old)| (id, Some(old))).collect();
+        let replicas = shuffled.map(|(id, old)| (id, Some(old))).collect_btree();
         let results = self.admin.run(ReassignPartitions { replicas }).wait()?;
         Ok(results.all()?.is_empty())
     }
@@ -216,7 +217,7 @@ impl Session<'_> {
 
     fn start(self, batch: &[Move], schedule: &mut Schedule) -> Result<(), Error> {
         let replicas = batch.iter().map(|it| (it.id.clone(), Some(it.to.clone())));
-        let replicas: BTreeMap<_, _> = replicas.collect();
+        let replicas: BTreeMap<_, _> = replicas.collect_btree();
         let results = self.admin.run(ReassignPartitions { replicas }).wait()?;
         let (started, errors) = results.split();
         started.keys().for_each(|id| schedule.on_started(id));

@@ -17,7 +17,7 @@ use ottla_client::admin::{
     AlterConfigs, DescribeConfigs, DescribeQuorum, ListFencedBrokers, Resource, UnregisterBroker,
 };
 use ottla_client::{Blocking, Error, ErrorCode, ErrorKind};
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use serde::Serialize;
 
 use super::apply::Options;
@@ -63,12 +63,17 @@ impl Session<'_> {
     /// do without them.
     pub fn plan_decommission(self, layout: &Layout, goal: Goal) -> Result<Decommission, Error> {
         let voters: BTreeSet<i32> = match self.admin.run(DescribeQuorum {}).wait() {
-            Ok(quorum) => quorum.voters.iter().map(|it| it.id).collect(),
+            Ok(quorum) => quorum.voters.iter().map(|it| it.id).collect_btree(),
             // The cluster uses ZooKeeper.
             Err(error) if error.is(ErrorCode::UnsupportedVersion) => BTreeSet::new(),
             Err(error) => return Err(error),
         };
-        let mut known: BTreeSet<i32> = layout.brokers.keys().chain(&voters).copied().collect();
+        let mut known: BTreeSet<i32> = layout
+            .brokers
+            .keys()
+            .chain(&voters)
+            .copied()
+            .collect_btree();
         match self.admin.run(ListFencedBrokers {}).wait() {
             Ok(fenced) => known.extend(fenced.iter().map(|it| it.id)),
             Err(error) if error.is(ErrorCode::UnsupportedVersion) => known.extend(&goal.drain),

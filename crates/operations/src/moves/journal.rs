@@ -13,6 +13,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use ottla_client::{Error, ErrorKind, TopicPartition};
+use ottla_machine::CollectBTree;
 use serde::{Deserialize, Serialize};
 
 use super::layout::{Layout, Move};
@@ -38,7 +39,7 @@ pub(super) struct Entries {
 
 impl Entries {
     pub fn remember_orders(&mut self, moves: &[Move]) {
-        let ids: BTreeSet<&TopicPartition> = moves.iter().map(|it| &it.id).collect();
+        let ids: BTreeSet<&TopicPartition> = moves.iter().map(|it| &it.id).collect_btree();
         self.orders.retain(|(id, _)| !ids.contains(id));
         let is_cancellable = |it: &&Move| it.added().chain(it.removed()).next().is_some();
         let moves = moves.iter().filter(is_cancellable);

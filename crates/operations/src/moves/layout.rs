@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::TopicPartition;
+use ottla_machine::CollectBTree;
 
 /// Where a cluster's replicas are, and where new ones can go.
 #[derive(Clone, Debug, Default)]
@@ -157,13 +158,16 @@ impl Layout {
     pub fn racks(&self, replicas: &[i32]) -> usize {
         let brokers = replicas.iter().filter_map(|id| self.brokers.get(id));
         let known = brokers.filter(|it| it.state != BrokerState::Down || it.rack.is_some());
-        known.map(|it| &it.rack).collect::<BTreeSet<_>>().len()
+        known
+            .map(|it| &it.rack)
+            .collect_btree::<BTreeSet<_>>()
+            .len()
     }
 
     /// The load of each broker.
     pub fn loads(&self) -> BTreeMap<i32, Load> {
         let brokers = self.brokers.keys();
-        let mut loads: BTreeMap<_, _> = brokers.map(|id| (*id, Load::default())).collect();
+        let mut loads: BTreeMap<_, _> = brokers.map(|id| (*id, Load::default())).collect_btree();
         for partition in self.partitions.values() {
             for (position, broker) in partition.replicas.iter().enumerate() {
                 let load = loads.entry(*broker).or_default();

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::{Error, TopicPartition};
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use serde::{Deserialize, Serialize};
 
 use super::layout::{Layout, Move, broker_list, name};
@@ -133,7 +133,7 @@ fn log_dirs(entry: &Entry) -> Option<BTreeMap<i32, String>> {
     }
     let pairs = entry.replicas.iter().copied().zip(paths.iter().cloned());
     let named = pairs.filter(|(_, path)| path != ANY_DIRECTORY);
-    (paths.len() == entry.replicas.len()).then(|| named.collect())
+    (paths.len() == entry.replicas.len()).then(|| named.collect_btree())
 }
 
 #[cfg(test)]

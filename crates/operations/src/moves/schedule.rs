@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_client::{Error, ErrorKind, TopicPartition};
+use ottla_machine::CollectBTree;
 
 use super::layout::{BrokerState, Layout, Move, broker_list, name};
 use super::safety::Limits;
@@ -77,7 +78,7 @@ impl Schedule {
             };
             (change.id.clone(), task)
         };
-        let mut tasks: BTreeMap<_, _> = adopted.iter().map(|it| task(it, true)).collect();
+        let mut tasks: BTreeMap<_, _> = adopted.iter().map(|it| task(it, true)).collect_btree();
         tasks.extend(planned.iter().map(|it| task(it, false)));
         Schedule {
             tasks,
@@ -186,7 +187,7 @@ impl Layout {
             return Some(format!("broker {broker} is down"));
         }
         let kept = change.to.iter().filter(|it| change.from.contains(it));
-        let lagging: BTreeSet<&i32> = kept.filter(|it| !isr.contains(it)).collect();
+        let lagging: BTreeSet<&i32> = kept.filter(|it| !isr.contains(it)).collect_btree();
         let in_sync_before = change.from.iter().filter(|it| isr.contains(it)).count();
         let is_weaker = change.to.len() - lagging.len() < in_sync_before.min(change.to.len());
         is_weaker.then(|| format!("replica {} is not in sync", broker_list(lagging)))

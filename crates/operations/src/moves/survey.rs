@@ -7,6 +7,7 @@ use ottla_client::admin::{
     ListReassignments, ListTopics, LogDirDescription, Reassignment, Resource,
 };
 use ottla_client::{Admin, Blocking, Error, ErrorCode, TopicPartition};
+use ottla_machine::CollectBTree;
 
 use super::layout::{Broker, BrokerState, Disk, InFlight, Layout, Move, Partition};
 use super::polling::{Session, from_broker};
@@ -26,7 +27,11 @@ impl Session<'_> {
 /// Reads the layout for a plan. Fails if a running broker does not report its disks.
 pub async fn survey(admin: &Admin) -> Result<Layout, Error> {
     let mut layout = observe(admin).await?;
-    let topics: BTreeSet<&str> = layout.partitions.keys().map(|id| &*id.topic).collect();
+    let topics: BTreeSet<&str> = layout
+        .partitions
+        .keys()
+        .map(|id| &*id.topic)
+        .collect_btree();
     let resources = topics.into_iter().map(|it| Resource::Topic(it.into()));
     let configs = admin.run(DescribeResourceConfigs {
         resources: resources.collect(),

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::admin::{AlterResourceConfigs, DescribeResourceConfigs, Resource};
 use ottla_client::{Admin, Blocking, Error, ErrorCode};
+use ottla_machine::CollectBTree;
 use serde::Serialize;
 
 use super::journal::{Journal, Pair};
@@ -39,7 +40,11 @@ pub struct Throttle {
 
 /// The throttles of all topics and running brokers.
 pub fn list_throttles(admin: &Admin, layout: &Layout) -> Result<Vec<Throttle>, Error> {
-    let topics: BTreeSet<&str> = layout.partitions.keys().map(|id| &*id.topic).collect();
+    let topics: BTreeSet<&str> = layout
+        .partitions
+        .keys()
+        .map(|id| &*id.topic)
+        .collect_btree();
     let topics = topics.into_iter().map(|it| Resource::Topic(it.into()));
     let brokers = layout.running().map(Resource::Broker);
     let found = read(admin, topics.chain(brokers).chain([Resource::Cluster]))?;
@@ -55,7 +60,10 @@ pub fn list_throttles(admin: &Admin, layout: &Layout) -> Result<Vec<Throttle>, E
 /// Removes throttles.
 pub fn clear_throttles(admin: &Admin, throttles: &[Throttle]) -> Result<(), Error> {
     let resources = throttles.iter().map(|it| it.resource.clone());
-    write_all(admin, &resources.map(|it| (it, [None, None])).collect())
+    write_all(
+        admin,
+        &resources.map(|it| (it, [None, None])).collect_btree(),
+    )
 }
 
 /// Keeps the throttles in line with the moves in flight.
@@ -68,7 +76,10 @@ pub(super) struct Throttler {
 
 impl Throttler {
     pub fn new(rate: Option<u64>, journal: &Journal) -> Throttler {
-        let written = earlier(journal).into_keys().map(|it| (it, None)).collect();
+        let written = earlier(journal)
+            .into_keys()
+            .map(|it| (it, None))
+            .collect_btree();
         Throttler { rate, written }
     }
 
@@ -82,14 +93,17 @@ impl Throttler {
     ) -> Result<Vec<i32>, Error> {
         let copying = moves.iter().filter(|it| it.added().next().is_some());
         let moves: Vec<&Move> = copying.filter(|_| self.rate.is_some()).copied().collect();
-        let running: BTreeSet<i32> = layout.running().collect();
+        let running: BTreeSet<i32> = layout.running().collect_btree();
         let brokers = moves.iter().flat_map(|it| it.from.iter().chain(&it.to));
-        let brokers: BTreeSet<i32> = brokers.filter(|it| running.contains(it)).copied().collect();
+        let brokers: BTreeSet<i32> = brokers
+            .filter(|it| running.contains(it))
+            .copied()
+            .collect_btree();
         let topics = moves
             .iter()
             .map(|it| Resource::Topic(it.id.topic.to_string()));
         let resources = topics.chain(brokers.iter().copied().map(Resource::Broker));
-        let earlier = remember(admin, journal, resources.collect())?;
+        let earlier = remember(admin, journal, resources.collect_btree())?;
 
         let mut wanted: BTreeMap<Resource, Pair> = BTreeMap::new();
         for it in moves {
@@ -114,7 +128,7 @@ impl Throttler {
         let obsolete = self.written.keys().filter(|it| is_reachable(layout, it));
         let obsolete = obsolete.filter(|it| !wanted.contains_key(it));
         let obsolete = obsolete.filter_map(|it| Some((it.clone(), earlier.get(it)?.clone())));
-        let mut changes: BTreeMap<Resource, Pair> = obsolete.collect();
+        let mut changes: BTreeMap<Resource, Pair> = obsolete.collect_btree();
         let is_written = |it, pair| self.written.get(it).and_then(Option::as_ref) == Some(pair);
         let new = wanted.iter().filter(|(it, pair)| !is_written(*it, *pair));
         changes.extend(new.map(|(it, pair)| (it.clone(), pair.clone())));
@@ -220,7 +234,7 @@ fn earlier(journal: &Journal) -> BTreeMap<Resource, Pair> {
     let brokers = brokers.map(|(id, pair)| (Resource::Broker(*id), pair.clone()));
     let topics = journal.entries.topics.iter();
     let topics = topics.map(|(name, pair)| (Resource::Topic(name.clone()), pair.clone()));
-    brokers.chain(topics).collect()
+    brokers.chain(topics).collect_btree()
 }
 
 /// Only a broker itself accepts changes of its configs.
@@ -238,7 +252,7 @@ fn names(resource: &Resource) -> [&'static str; 2] {
 /// Adds replicas to a list of throttled replicas.
 fn extend(list: &mut Option<String>, partition: i32, brokers: impl Iterator<Item = i32>) {
     let entries = list.iter().flat_map(|it| it.split(',')).map(str::trim);
-    let mut entries: BTreeSet<String> = entries.map(String::from).collect();
+    let mut entries: BTreeSet<String> = entries.map(String::from).collect_btree();
     if !entries.contains("*") {
         entries.remove("");
         entries.extend(brokers.map(|broker| format!("{partition}:{broker}")));
@@ -253,10 +267,10 @@ fn write(
 ) -> Result<BTreeMap<Resource, Error>, Error> {
     let change = |(resource, pair): (&Resource, &Pair)| {
         let configs = names(resource).map(String::from).into_iter();
-        (resource.clone(), configs.zip(pair.clone()).collect())
+        (resource.clone(), configs.zip(pair.clone()).collect_btree())
     };
     let alter = AlterResourceConfigs {
-        changes: values.iter().map(change).collect(),
+        changes: values.iter().map(change).collect_btree(),
         validate_only: false,
     };
     let (_, mut errors) = admin.run(alter).wait()?.split();

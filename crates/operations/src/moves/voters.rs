@@ -11,6 +11,7 @@ use ottla_client::admin::{
     QuorumReplica, RemoveRaftVoter,
 };
 use ottla_client::{Blocking, Error, ErrorCode};
+use ottla_machine::CollectBTree;
 
 use super::layout::broker_list;
 use super::polling::Session;
@@ -77,7 +78,7 @@ impl Session<'_> {
             let is_working =
                 |it: &&QuorumReplica| it.id == quorum.leader || since < it.last_caught_up_ms;
             let working = quorum.voters.iter().filter(is_working).map(|it| it.id);
-            let working: BTreeSet<i32> = working.collect();
+            let working: BTreeSet<i32> = working.collect_btree();
             let remaining = quorum.voters.iter().filter(|it| !nodes.contains(&it.id));
             let is_certain = working.len() == quorum.voters.len()
                 || FETCH_WAIT <= elapsed

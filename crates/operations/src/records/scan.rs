@@ -11,6 +11,7 @@ use ottla_client::admin::{DescribeTopic, ListPartitionOffsets};
 use ottla_client::{
     Admin, Batch, Builder, Consumer, ConsumerRecord, Error, Polled, Start, TopicPartition,
 };
+use ottla_machine::CollectBTree;
 
 use super::codec::Codec;
 use super::ends::Ends;
@@ -204,7 +205,7 @@ impl Query {
         let mut call = ListPartitionOffsets::new(partitions.iter().cloned(), at);
         call.read_committed = !self.read_uncommitted;
         let found = admin.run(call).await?.all()?.into_iter();
-        Ok(found.map(|(id, it)| (id, it.offset)).collect())
+        Ok(found.map(|(id, it)| (id, it.offset)).collect_btree())
     }
 
     /// The value of the consumer setting `isolation.level`.
@@ -318,7 +319,9 @@ impl Scan {
     /// The offset at which to continue in each partition; see [`Query::resume`].
     pub fn positions(&self) -> BTreeMap<i32, i64> {
         let positions = self.positions.iter();
-        positions.map(|(id, at)| (id.partition, *at)).collect()
+        positions
+            .map(|(id, at)| (id.partition, *at))
+            .collect_btree()
     }
 
     /// The partitions that are left out because they had no leader. A live tail adds each one when
@@ -389,7 +392,7 @@ impl Scan {
         };
         // `Committed` keeps the position of a partition that is already assigned.
         let keep = |id: &TopicPartition| (id.clone(), Start::Committed);
-        let mut starts: BTreeMap<_, _> = self.positions.keys().map(keep).collect();
+        let mut starts: BTreeMap<_, _> = self.positions.keys().map(keep).collect_btree();
         for id in online {
             let was_offline = self.offline.contains(&id.partition);
             self.offline.retain(|it| *it != id.partition);
@@ -429,7 +432,8 @@ impl Scan {
             .query
             .offsets(&self.admin, &self.online, Position::End)
             .await?;
-        let mut missing: BTreeMap<_, _> = found.keys().map(|id| (id.clone(), count)).collect();
+        let mut missing: BTreeMap<_, _> =
+            found.keys().map(|id| (id.clone(), count)).collect_btree();
         let (mut width, mut bytes) = (count.saturating_add(1), 0);
         loop {
             let ends = found.clone();
@@ -446,7 +450,12 @@ impl Scan {
             if missing.is_empty() || is_spent || self.exceeded().is_some() {
                 return Ok(found);
             }
-            self.assign(&missing.keys().map(|id| (id.clone(), found[id])).collect())?;
+            self.assign(
+                &missing
+                    .keys()
+                    .map(|id| (id.clone(), found[id]))
+                    .collect_btree(),
+            )?;
             for (id, last) in self
                 .read_last(Ends::new(ends), &missing, &mut bytes)
                 .await?

@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use ottla_client::{Consumer, Error, ErrorCode, ErrorKind, Polled, Start, TopicPartition};
+use ottla_machine::CollectBTree;
 
 use super::ends::Ends;
 
@@ -30,7 +31,7 @@ pub(crate) async fn first_since(
     // A partition that stayed assigned would also stay paused.
     consumer.assign([])?;
     consumer.assign(ranges().map(|(id, it)| (id, Start::Offset(it.start))))?;
-    let mut ends = Ends::new(ranges().map(|(id, it)| (id, it.end)).collect());
+    let mut ends = Ends::new(ranges().map(|(id, it)| (id, it.end)).collect_btree());
     let mut is_readable = true;
     while is_readable && 0 < ends.remaining(consumer)? {
         if let Some(limit) = limit.filter(|it| *it < started.elapsed()) {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use ottla_client::admin::*;
 use ottla_client::{Admin, Error, ErrorCode, ErrorKind, Start, TopicPartition};
+use ottla_machine::CollectBTree;
 
 use super::state::{Broker, BrokerState, Group, Offsets, Part, STALL_MS, Snapshot};
 use crate::connection::Probe;
@@ -59,7 +60,7 @@ impl Snapshot {
         if let Some(moves) = moves {
             let moves = snapshot.accept(Part::Reassignments, moves.await);
             let entry = |it: Reassignment| (TopicPartition::new(&*it.topic, it.partition), it);
-            snapshot.reassignments = moves.into_iter().flatten().map(entry).collect();
+            snapshot.reassignments = moves.into_iter().flatten().map(entry).collect_btree();
         }
         Ok(snapshot)
     }
@@ -160,7 +161,7 @@ impl Snapshot {
     async fn read_topics(&mut self, admin: &Admin) -> Result<(), Error> {
         let fenced = admin.run(ListFencedBrokers {});
         let topics = admin.run(ListTopics { internal: true }).await?;
-        self.topics = (topics.into_iter().map(|it| (it.name.clone(), it))).collect();
+        self.topics = (topics.into_iter().map(|it| (it.name.clone(), it))).collect_btree();
         // Before Kafka 4.0, only their replicas reveal the brokers that are down.
         for it in fenced.await.unwrap_or_default() {
             self.brokers.insert(it.id, broker(it, BrokerState::Down));
@@ -211,7 +212,7 @@ impl Snapshot {
         let brokers = describe(brokers.map(Resource::Broker).collect(), BROKER_CONFIGS);
         for results in [topics.await?, brokers.await?] {
             for (resource, entries) in self.values(Part::Configs, results) {
-                let configs = (entries.into_iter().map(|it| (it.name.clone(), it))).collect();
+                let configs = (entries.into_iter().map(|it| (it.name.clone(), it))).collect_btree();
                 match resource {
                     Resource::Topic(name) => _ = self.topic_configs.insert(name, configs),
                     Resource::Broker(id) => _ = self.broker_configs.insert(id, configs),
@@ -263,7 +264,7 @@ impl Snapshot {
             self.offsets.range(first..=last)
         });
         let others = partitions.filter(|(id, _)| !committed.contains(&(&*id.topic, id.partition)));
-        (others.map(|(id, it)| (id.clone(), it.end - it.start))).collect()
+        (others.map(|(id, it)| (id.clone(), it.end - it.start))).collect_btree()
     }
 
     async fn read_transactions(&mut self, admin: &Admin) -> Result<(), Error> {
@@ -292,14 +293,14 @@ impl Snapshot {
         let positions = self.groups.values().flat_map(Group::positions);
         let lagging =
             positions.filter(|(id, it)| Some(0) < it.lag && self.offsets.contains_key(id));
-        let lagging: BTreeSet<_> = lagging.map(|(id, _)| id).collect();
+        let lagging: BTreeSet<_> = lagging.map(|(id, _)| id).collect_btree();
         let since = |age_ms: i64| Start::Timestamp(self.taken_ms.saturating_sub(age_ms).max(0));
         let expiring = lagging.iter().filter_map(|id| {
             let retention_ms = self.retention(&id.topic, "retention.ms")?;
             Some((id.clone(), since(retention_ms / 10 * 9)))
         });
         let expiring = admin.run(ListPartitionOffsets {
-            at: expiring.collect(),
+            at: expiring.collect_btree(),
             read_committed: false,
         });
         let overdue = admin.run(ListPartitionOffsets::new(lagging, since(STALL_MS)));
@@ -318,7 +319,7 @@ impl Snapshot {
             ..0 => Some((id.clone(), self.offsets.get(&id)?.end)),
             offset => Some((id, offset)),
         };
-        found.filter_map(boundary).collect()
+        found.filter_map(boundary).collect_btree()
     }
 }
 
@@ -328,7 +329,7 @@ fn with_dependencies(parts: &[Part]) -> BTreeSet<Part> {
         Part::Groups | Part::Producers => &[Part::Offsets],
         _ => &[],
     });
-    parts.iter().chain(dependencies).copied().collect()
+    parts.iter().chain(dependencies).copied().collect_btree()
 }
 
 /// A network error already names the broker.

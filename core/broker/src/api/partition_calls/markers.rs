@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use ottla_coordinator::transaction::{Markers, Partitions};
-use ottla_machine::{Level, NodeId, Now, plant};
+use ottla_machine::{CollectBTree, Level, NodeId, Now, plant};
 use ottla_metadata::Image;
 use ottla_protocol::messages::WriteTxnMarkersResponse;
 use ottla_protocol::{ErrorCode, Reader};
@@ -91,8 +91,10 @@ pub(super) fn on_response(
     decisions: &[Decision],
     response: Option<(i16, &[u8])>,
 ) {
-    let by_producer: BTreeMap<i64, Decision> =
-        decisions.iter().map(|key| (key.0.0.0, *key)).collect();
+    let by_producer: BTreeMap<i64, Decision> = decisions
+        .iter()
+        .map(|key| (key.0.0.0, *key))
+        .collect_btree();
     let decode = |(version, body)| WriteTxnMarkersResponse::decode(&mut Reader::new(body), version);
     let results = match response.map(decode).transpose() {
         Ok(response) => response.map_or_else(Vec::new, |it| it.markers),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_machine::CollectBTree;
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::share_acknowledge_request::{
     self, AcknowledgePartition, AcknowledgeTopic,
@@ -90,7 +91,7 @@ pub(super) fn fetch(
     };
     let mut batches = batches(acks);
     let added = wanted.difference(cached);
-    let listed: BTreeSet<_> = added.chain(batches.keys()).copied().collect();
+    let listed: BTreeSet<_> = added.chain(batches.keys()).copied().collect_btree();
     let partitions = listed.into_iter().map(|key| {
         let batches = batches.remove(&key).into_iter().flatten();
         let partition = FetchPartition {

@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::Time;
+use ottla_machine::{CollectBTree, Time};
 use ottla_protocol::messages::ShareAcknowledgeResponse;
 use ottla_protocol::{ErrorCode, Uuid};
 
@@ -94,8 +94,8 @@ impl Session {
         acks: Vec<Ack>,
         max_records: usize,
     ) {
-        let cached = self.partitions.keys().copied().collect();
-        let partitions = (&cached, &wanted.keys().copied().collect());
+        let cached = self.partitions.keys().copied().collect_btree();
+        let partitions = (&cached, &wanted.keys().copied().collect_btree());
         let call = requests::fetch(cx, &self.header(member), partitions, &acks, max_records);
         cx.cluster.network.call(node, Lane::Fetch, call);
         (self.state, self.partitions, self.in_flight) = (State::Fetching, wanted, acks);

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::Emit;
+use ottla_machine::{CollectBTree, Emit};
 use ottla_protocol::ErrorCode;
 
 use super::groups::ClassicGroups;
@@ -111,7 +111,7 @@ impl ClassicGroup {
             };
             Some((&**id, &member.assignment))
         });
-        let assignments: std::collections::BTreeMap<&str, &Bytes> = assignments.collect();
+        let assignments: std::collections::BTreeMap<&str, &Bytes> = assignments.collect_btree();
         let metadata =
             self.metadata(|id| assignments.get(id).copied().cloned().unwrap_or_default());
         let members = metadata.members.into_iter().zip(self.members.values());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{Emit, Level, Ticket, quoted};
+use ottla_machine::{CollectBTree, Emit, Level, Ticket, quoted};
 use ottla_protocol::ErrorCode;
 
 use super::subscriptions::SubscribedTopics;
@@ -147,7 +147,7 @@ impl ClassicGroup {
             let it = Member::stored(member, metadata.protocol.as_ref());
             (Arc::clone(&member.id), it)
         });
-        let members: BTreeMap<Arc<str>, Member> = members.collect();
+        let members: BTreeMap<Arc<str>, Member> = members.collect_btree();
         let instances = members
             .iter()
             .filter_map(|(id, member)| Some((member.instance.clone()?, Arc::clone(id))));
@@ -164,7 +164,7 @@ impl ClassicGroup {
             protocol_type: Arc::clone(&metadata.protocol_type),
             protocol: metadata.protocol.clone(),
             leader: leader.or_else(|| members.keys().next().cloned()),
-            instances: instances.collect(),
+            instances: instances.collect_btree(),
             members,
             pending: BTreeSet::new(),
             since: metadata.since,
@@ -242,7 +242,7 @@ impl ClassicGroup {
         let names = first.protocols.iter().map(|(name, _)| name);
         let candidates: BTreeSet<&Arc<str>> = names
             .filter(|name| self.members.values().all(|member| member.has(name)))
-            .collect();
+            .collect_btree();
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
         for member in self.members.values() {
             let mut names = member.protocols.iter().map(|(name, _)| name);

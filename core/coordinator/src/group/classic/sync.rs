@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{Emit, Ticket, plant, sometimes};
+use ottla_machine::{CollectBTree, Emit, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
 
 use super::groups::ClassicGroups;
@@ -114,8 +114,10 @@ impl ClassicGroup {
 
     /// Stores the leader's assignment, and responds to the parked SyncGroup requests.
     fn assign<E: Emit>(&mut self, turn: &mut Turn<'_, E>, assignments: &[(Arc<str>, Bytes)]) {
-        let assignments: BTreeMap<&str, &Bytes> =
-            assignments.iter().map(|(id, it)| (&**id, it)).collect();
+        let assignments: BTreeMap<&str, &Bytes> = assignments
+            .iter()
+            .map(|(id, it)| (&**id, it))
+            .collect_btree();
         let assignment = |id: &str| assignments.get(id).copied().cloned().unwrap_or_default();
         let metadata = self.metadata(assignment);
         turn.store(&Arc::clone(&self.group), metadata);

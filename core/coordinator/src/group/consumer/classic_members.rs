@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket};
+use ottla_machine::{CollectBTree, Emit, Ticket};
 use ottla_protocol::ErrorCode;
 
 use super::draft::Draft;
@@ -124,7 +124,7 @@ fn check_join<E>(
     let capacity = check_capacity(turn.view, group, &join.member, join.instance.as_ref());
     capacity.map_err(|(error, _)| error)?;
     // A downgrade needs a protocol that all classic members have.
-    let mut common: BTreeSet<&Arc<str>> = join.protocols.iter().map(|it| &it.0).collect();
+    let mut common: BTreeSet<&Arc<str>> = join.protocols.iter().map(|it| &it.0).collect_btree();
     for classic in group
         .membership
         .members
@@ -132,7 +132,7 @@ fn check_join<E>(
         .filter_map(|it| it.classic.as_ref())
     {
         let names = classic.protocols.iter().map(|it| &it.0);
-        common = names.filter(|name| common.contains(name)).collect();
+        common = names.filter(|name| common.contains(name)).collect_btree();
     }
     let is_compatible = *join.protocol_type == *CONSUMER && !common.is_empty();
     let first = join.protocols.first().filter(|_| is_compatible);

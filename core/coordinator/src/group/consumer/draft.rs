@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_machine::Emit;
+use ottla_machine::{CollectBTree, Emit};
 
 use super::members::{Sender, log_member};
 use super::settings::consumer_assignors;
@@ -91,7 +91,7 @@ impl<'a> Draft<'a> {
         let topics = self
             .remaining(&self.stored.subscribers)
             .chain(sets.flatten());
-        topics.map(|it| &**it).collect()
+        topics.map(|it| &**it).collect_btree()
     }
 
     /// The enabled assignor that most members prefer, or the default one.

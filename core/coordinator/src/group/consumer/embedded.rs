@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_machine::CollectBTree;
 use ottla_metadata::Image;
 use ottla_protocol::Reader;
 use ottla_protocol::messages::consumer_protocol_assignment::TopicPartition;
@@ -53,7 +54,7 @@ pub(super) fn decode_subscription(image: &Image, bytes: &[u8]) -> Option<Subscri
     let it = subscription(bytes)?;
     let owned = it.owned_partitions.iter();
     Some(Subscription {
-        topics: it.topics.iter().map(|it| (**it).into()).collect(),
+        topics: it.topics.iter().map(|it| (**it).into()).collect_btree(),
         rack: it
             .rack_id
             .as_deref()

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{Emit, plant};
+use ottla_machine::{CollectBTree, Emit, plant};
 use ottla_metadata::Image;
 use ottla_protocol::Uuid;
 
@@ -50,7 +50,7 @@ fn compute<E: Emit>(turn: &Turn<'_, E>, draft: &Draft<'_>) -> BTreeMap<Arc<str>,
             let matches = draft.matches(member.regex.as_ref()).into_iter().flatten();
             let names = member.topics.iter().chain(matches);
             let indexes = names.filter_map(|name| topics.index(&turn.view.image, name));
-            let indexes: BTreeSet<usize> = indexes.collect();
+            let indexes: BTreeSet<usize> = indexes.collect_btree();
             input.subscriptions.push(indexes.into_iter().collect());
             input.subscriptions.len() - 1
         });
@@ -81,7 +81,7 @@ fn compute<E: Emit>(turn: &Turn<'_, E>, draft: &Draft<'_>) -> BTreeMap<Arc<str>,
         }
         (Arc::clone(id), Arc::new(target))
     });
-    targets.collect()
+    targets.collect_btree()
 }
 
 /// Numbers the subscribed topics that exist.

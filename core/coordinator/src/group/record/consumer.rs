@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_machine::CollectBTree;
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::{
     self as wire, GroupRecord, consumer_group_current_member_assignment_value as current,
@@ -95,8 +96,8 @@ impl ConsumerAssignment {
 /// Drops the epochs in which partitions were assigned.
 pub(in crate::group) fn without_epochs(assigned: &AssignedPartitions) -> Partitions {
     let topics = assigned.iter();
-    let topics = topics.map(|(topic, epochs)| (*topic, epochs.keys().copied().collect()));
-    topics.collect()
+    let topics = topics.map(|(topic, epochs)| (*topic, epochs.keys().copied().collect_btree()));
+    topics.collect_btree()
 }
 
 /// The records that only consumer groups have.
@@ -166,7 +167,7 @@ pub(super) fn decode(record: GroupRecord<'_>) -> Option<(Arc<str>, ConsumerRecor
         GroupRecord::ConsumerGroupRegularExpression(key, value) => {
             let value = value.map(|it| {
                 Arc::new(ResolvedRegex {
-                    topics: it.topics.into_iter().map(owned).collect(),
+                    topics: it.topics.into_iter().map(owned).collect_btree(),
                     version: it.version,
                     timestamp: it.timestamp,
                 })
@@ -202,7 +203,7 @@ fn decode_member(value: wire::ConsumerGroupMemberMetadataValue<'_>) -> ConsumerM
             .subscribed_topic_names
             .into_iter()
             .map(owned)
-            .collect(),
+            .collect_btree(),
         regex: regex.map(owned),
         rebalance_timeout_ms: value.rebalance_timeout_ms,
         assignor: value.server_assignor.map(owned),
@@ -222,10 +223,10 @@ fn decode_current(value: wire::ConsumerGroupCurrentMemberAssignmentValue) -> Con
             let epochs = epochs.chain(std::iter::repeat(default_epoch));
             (
                 topic.topic_id,
-                topic.partitions.into_iter().zip(epochs).collect(),
+                topic.partitions.into_iter().zip(epochs).collect_btree(),
             )
         });
-        topics.collect()
+        topics.collect_btree()
     };
     ConsumerAssignment {
         epoch: value.member_epoch,

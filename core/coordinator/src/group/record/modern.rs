@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use ottla_machine::CollectBTree;
 use ottla_protocol::Uuid;
 
 /// Partitions by topic id. A topic without partitions has no entry.
@@ -99,8 +100,8 @@ impl MemberState {
 pub(super) fn partitions(topics: impl Iterator<Item = (Uuid, Vec<i32>)>) -> Partitions {
     let topics = topics.filter(|(_, partitions)| !partitions.is_empty());
     topics
-        .map(|(topic, partitions)| (topic, partitions.into_iter().collect()))
-        .collect()
+        .map(|(topic, partitions)| (topic, partitions.into_iter().collect_btree()))
+        .collect_btree()
 }
 
 pub(super) fn owned(text: impl AsRef<str>) -> Arc<str> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_machine::CollectBTree;
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::{
     self as wire, GroupRecord, share_group_current_member_assignment_value as current,
@@ -83,7 +84,11 @@ pub(super) fn decode(record: GroupRecord<'_>) -> Option<(Arc<str>, ShareGroupRec
                     rack: it.rack_id.map(owned),
                     client_id: owned(it.client_id),
                     client_host: owned(it.client_host),
-                    topics: it.subscribed_topic_names.into_iter().map(owned).collect(),
+                    topics: it
+                        .subscribed_topic_names
+                        .into_iter()
+                        .map(owned)
+                        .collect_btree(),
                 })
             });
             (
@@ -136,10 +141,10 @@ fn decode_current(value: wire::ShareGroupCurrentMemberAssignmentValue) -> ShareA
 fn decode_state(value: wire::ShareGroupStatePartitionMetadataValue<'_>) -> StatePartitions {
     let named = |topics: Vec<state::TopicPartitionsInfo<'_>>| {
         let topics = topics.into_iter().map(|it| {
-            let partitions = it.partitions.into_iter().collect();
+            let partitions = it.partitions.into_iter().collect_btree();
             (it.topic_id, (owned(it.topic_name), partitions))
         });
-        topics.collect()
+        topics.collect_btree()
     };
     let deleting = value.deleting_topics.into_iter();
     StatePartitions {
@@ -147,7 +152,7 @@ fn decode_state(value: wire::ShareGroupStatePartitionMetadataValue<'_>) -> State
         initialized: named(value.initialized_topics),
         deleting: deleting
             .map(|it| (it.topic_id, owned(it.topic_name)))
-            .collect(),
+            .collect_btree(),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_machine::CollectBTree;
 use ottla_protocol::messages::{
     self as wire, GroupRecord, streams_group_current_member_assignment_value as current,
     streams_group_member_metadata_value as member, streams_group_metadata_value as metadata,
@@ -227,7 +228,7 @@ fn decode_epoch(value: wire::StreamsGroupMetadataValue<'_>) -> StreamsEpoch {
         configs
             .into_iter()
             .map(|it| (owned(it.key), owned(it.value)))
-            .collect()
+            .collect_btree()
     });
     StreamsEpoch {
         epoch: value.epoch,
@@ -250,7 +251,9 @@ fn decode_member(value: wire::StreamsGroupMemberMetadataValue<'_>) -> StreamsMem
         topology_epoch: value.topology_epoch,
         process: owned(value.process_id),
         endpoint: value.user_endpoint.map(|it| (owned(it.host), it.port)),
-        tags: tags.map(|it| (owned(it.key), owned(it.value))).collect(),
+        tags: tags
+            .map(|it| (owned(it.key), owned(it.value)))
+            .collect_btree(),
     }
 }
 
@@ -260,10 +263,10 @@ fn decode_target(value: wire::StreamsGroupTargetAssignmentMemberValue<'_>) -> Ta
         ids.map(|it| {
             (
                 owned(it.subtopology_id),
-                it.partitions.into_iter().collect(),
+                it.partitions.into_iter().collect_btree(),
             )
         })
-        .collect()
+        .collect_btree()
     };
     TaskRoles {
         active: tasks(value.active_tasks),
@@ -279,10 +282,10 @@ fn decode_current(value: wire::StreamsGroupCurrentMemberAssignmentValue<'_>) -> 
         ids.map(|it| {
             (
                 owned(it.subtopology_id),
-                it.partitions.into_iter().collect(),
+                it.partitions.into_iter().collect_btree(),
             )
         })
-        .collect()
+        .collect_btree()
     };
     let with_epochs = |ids: Vec<current::TaskIds<'_>>| {
         let ids = ids.into_iter().filter(|it| !it.partitions.is_empty());
@@ -293,10 +296,10 @@ fn decode_current(value: wire::StreamsGroupCurrentMemberAssignmentValue<'_>) -> 
             let epochs = epochs.chain(std::iter::repeat(default_epoch));
             (
                 owned(ids.subtopology_id),
-                ids.partitions.into_iter().zip(epochs).collect(),
+                ids.partitions.into_iter().zip(epochs).collect_btree(),
             )
         });
-        ids.collect()
+        ids.collect_btree()
     };
     StreamsAssignment {
         epoch: value.member_epoch,

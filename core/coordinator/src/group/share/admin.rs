@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Offset, Ticket, plant};
+use ottla_machine::{CollectBTree, Emit, Offset, Ticket, plant};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::calls::{Admin, Purpose, StateCalls};
@@ -123,7 +123,7 @@ impl Change<'_> {
             let response = Response::Share(ShareGroupResponse::OffsetsAltered(BTreeMap::new()));
             return turn.respond_when_committed(group, self.ticket, response);
         }
-        let mut new_topics: BTreeSet<Uuid> = offsets.keys().map(|it| it.0).collect();
+        let mut new_topics: BTreeSet<Uuid> = offsets.keys().map(|it| it.0).collect_btree();
         new_topics.retain(|id| !self.state.initialized.contains_key(id));
         for topic in new_topics.into_iter().filter_map(|id| image.topic(id)) {
             for index in lookup::indexes(topic) {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Level, plant, quoted};
+use ottla_machine::{CollectBTree, Emit, Level, plant, quoted};
 use ottla_protocol::ErrorCode;
 
 use super::assignor::{self, Subscriber};
@@ -190,7 +190,9 @@ impl Sender<'_> {
     /// The topics that the group subscribes to after the heartbeat.
     fn group_topics(&self) -> BTreeSet<&str> {
         let own = self.metadata.topics.iter().map(|it| &**it);
-        topics_of_others(self.stored, self.id).chain(own).collect()
+        topics_of_others(self.stored, self.id)
+            .chain(own)
+            .collect_btree()
     }
 }
 

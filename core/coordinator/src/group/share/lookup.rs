@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_machine::CollectBTree;
 use ottla_metadata::{Image, Topic};
 use ottla_protocol::ErrorCode;
 
@@ -112,5 +113,5 @@ pub(super) fn assignable<'n>(
         let initialized = initialized.range(indexes(topic)).copied();
         Some((name, (topic.id, initialized.collect())))
     });
-    topics.collect()
+    topics.collect_btree()
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Level, plant, quoted};
+use ottla_machine::{CollectBTree, Emit, Level, plant, quoted};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::calls::{Purpose, StateCalls};
@@ -72,7 +72,7 @@ fn failures<E>(turn: &Turn<'_, E>, call: &StateCall) -> Failures {
             request.operation == Operation::Delete && turn.view.image.topic(key.0).is_none();
         (!is_moot).then(|| (key, (*error, message.clone())))
     });
-    failures.collect()
+    failures.collect_btree()
 }
 
 fn update_backoff<E: Emit>(

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_machine::CollectBTree;
+
 use crate::group::record::{ModernRecord, Protocol, TargetEpoch};
 
 /// The last value of each record that all modern groups have. The maps are keyed by member id.
@@ -62,7 +64,7 @@ impl<P: Protocol> Membership<P> {
     /// another order, or that has the group's tombstone before them.
     pub(super) fn member_tombstones(&self) -> Vec<ModernRecord<P>> {
         let ids = self.members.keys().chain(self.targets.keys());
-        let ids: BTreeSet<&Arc<str>> = ids.chain(self.currents.keys()).collect();
+        let ids: BTreeSet<&Arc<str>> = ids.chain(self.currents.keys()).collect_btree();
         let ids = || ids.iter().map(|id| Arc::clone(id));
         let currents = ids().map(|id| ModernRecord::Current(id, None));
         let targets = ids().map(|id| ModernRecord::Target(id, None));

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_machine::CollectBTree;
 use ottla_metadata::Image;
 
 use super::limits;
@@ -63,7 +64,7 @@ fn derive(topology: &Topology, image: &Image) -> Result<Layout, Problem> {
     let sources = topology.subtopologies.iter();
     let sources = sources.flat_map(|it| &it.source_topics);
     let absent = sources.filter(|it| image.topic_named(it).is_none());
-    let absent: BTreeSet<&Arc<str>> = absent.collect();
+    let absent: BTreeSet<&Arc<str>> = absent.collect_btree();
     if !absent.is_empty() {
         let why = format!("Source topics {} are missing.", summary(absent.into_iter()));
         return Err((StreamsStatus::MissingSourceTopics, why));
@@ -77,7 +78,7 @@ fn derive(topology: &Topology, image: &Image) -> Result<Layout, Problem> {
     }
     let shapes = topology.subtopologies.iter();
     let shapes = shapes.map(|it| (Arc::clone(&it.id), plan.shape(it)));
-    let subtopologies: BTreeMap<Arc<str>, Shape> = shapes.collect();
+    let subtopologies: BTreeMap<Arc<str>, Shape> = shapes.collect_btree();
     check_sizes(&subtopologies).map_err(incorrect)?;
     let missing = plan.missing(topology, &subtopologies).map_err(incorrect)?;
     if missing.is_empty() {
@@ -158,7 +159,7 @@ impl<'a> Plan<'a> {
         let (given, flexible): (Vec<_>, Vec<_>) =
             repartitions.partition(|it| self.fixed.contains_key(*it));
         let given = sources.chain(given).map(|it| (it, self.count(it)));
-        let given: BTreeMap<&Arc<str>, i32> = given.collect();
+        let given: BTreeMap<&Arc<str>, i32> = given.collect_btree();
         let first = given.iter().next();
         let other = first.and_then(|(_, first)| given.iter().find(|(_, it)| *it != first));
         if let Some(((a, of_a), (b, of_b))) = first.zip(other) {

@@ -11,7 +11,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::{Switch, plant};
+use ottla_machine::{CollectBTree, Switch, plant};
 
 /// The number of passes that move standbys to less loaded members. The first does nearly all of the
 /// work, and the bound keeps the cost linear.
@@ -251,7 +251,7 @@ impl Loads {
         Loads {
             tasks: vec![0; members.len()],
             process_of,
-            ranking: processes.iter().map(Process::rank).zip(0..).collect(),
+            ranking: processes.iter().map(Process::rank).zip(0..).collect_btree(),
             processes,
         }
     }

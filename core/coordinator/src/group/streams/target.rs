@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::Switch;
+use ottla_machine::{CollectBTree, Switch};
 
 use super::groups::LiveGroup;
 use super::layout::Layout;
@@ -53,7 +53,7 @@ pub(super) fn compute(
         Candidate {
             process: &member.process,
             previous: previous.unwrap_or_default(),
-            offsets: offsets.collect(),
+            offsets: offsets.collect_btree(),
         }
     });
     let candidates: Vec<Candidate<'_>> = candidates.collect();
@@ -67,5 +67,5 @@ pub(super) fn compute(
         };
         (Arc::clone(id), Arc::new(target))
     });
-    targets.collect()
+    targets.collect_btree()
 }

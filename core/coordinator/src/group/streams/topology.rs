@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 
 use super::limits;
 use crate::group::record::{Subtopology, Topology};
@@ -104,7 +104,7 @@ fn repartition_names(subtopology: &Subtopology) -> impl Iterator<Item = &Arc<str
 pub(super) fn are_equal(a: &Topology, b: &Topology) -> bool {
     let [of_a, of_b] = [a, b].map(|it| {
         let by_id = it.subtopologies.iter().map(|it| (&it.id, it));
-        by_id.collect::<BTreeMap<_, _>>()
+        by_id.collect_btree::<BTreeMap<_, _>>()
     });
     a.epoch == b.epoch && of_a == of_b
 }
@@ -115,7 +115,7 @@ pub(super) fn required_topics(topology: &Topology) -> impl Iterator<Item = &str>
         let internal = it.internal_topics().map(|it| &it.name);
         it.source_topics.iter().chain(internal)
     });
-    let names: BTreeSet<&str> = names.map(|it| &**it).collect();
+    let names: BTreeSet<&str> = names.map(|it| &**it).collect_btree();
     names.into_iter()
 }
 
@@ -124,7 +124,9 @@ pub(super) fn fixed_counts(topology: &Topology) -> Counts {
     let topics = topology.subtopologies.iter();
     let topics = topics.flat_map(|it| &it.repartition_sources);
     let fixed = topics.filter(|it| it.partitions != 0);
-    fixed.map(|it| (it.name.clone(), it.partitions)).collect()
+    fixed
+        .map(|it| (it.name.clone(), it.partitions))
+        .collect_btree()
 }
 
 /// Gives each repartition topic the largest partition count among the inputs of its writer. Kafka

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_machine::CollectBTree;
+
 use super::placement::{Placement, Scope};
 
 /// Brokers count as even if their bytes differ by at most this share of the average. Sizes change
@@ -211,7 +213,7 @@ fn by_size(
 ) -> BTreeSet<(i128, usize)> {
     let candidates = placement.candidates(from, to, scope).into_iter();
     let sized = candidates.map(|it| (placement.entries[it].bytes, it));
-    sized.collect()
+    sized.collect_btree()
 }
 
 pub(super) fn average_bytes(placement: &Placement<'_>) -> i128 {

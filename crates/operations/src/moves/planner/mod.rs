@@ -18,7 +18,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use ottla_client::Error;
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 
 use self::placement::{Placement, Scope};
 use super::layout::{Layout, Move};
@@ -50,7 +50,11 @@ impl Goal {
 
 /// The moves that reach `goal`, sorted by partition. Fails if they would break its limits.
 pub fn plan(layout: &Layout, goal: &Goal) -> Result<Vec<Move>, Error> {
-    let known: BTreeSet<&str> = layout.partitions.keys().map(|id| &*id.topic).collect();
+    let known: BTreeSet<&str> = layout
+        .partitions
+        .keys()
+        .map(|id| &*id.topic)
+        .collect_btree();
     if let Some(topic) = goal.topics.iter().find(|it| !known.contains(it.as_str())) {
         return Err(Error::invalid(format!(
             "topic {} does not exist: `ottla topic list` shows the topics",

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::TopicPartition;
+use ottla_machine::CollectBTree;
 
 use super::Goal;
 use crate::moves::layout::{BrokerState, Layout, Move, Partition};
@@ -49,7 +50,7 @@ pub(super) struct Placement<'a> {
 
 impl<'a> Placement<'a> {
     pub fn new(layout: &'a Layout, goal: &Goal) -> Placement<'a> {
-        let mut ids: BTreeSet<i32> = layout.brokers.keys().copied().collect();
+        let mut ids: BTreeSet<i32> = layout.brokers.keys().copied().collect_btree();
         ids.extend(layout.partitions.values().flat_map(|it| &it.replicas));
         let mut racks = BTreeMap::new();
         let node = |id: &i32| {
@@ -69,7 +70,7 @@ impl<'a> Placement<'a> {
             }
         };
         let mut nodes: Vec<Node> = ids.iter().map(node).collect();
-        let indexes: BTreeMap<i32, usize> = ids.into_iter().zip(0..).collect();
+        let indexes: BTreeMap<i32, usize> = ids.into_iter().zip(0..).collect_btree();
         let mut entries = Vec::new();
         for (id, before) in &layout.partitions {
             if !goal.includes(&id.topic) {
