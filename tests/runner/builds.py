@@ -8,6 +8,10 @@ from .commands import run
 from .paths import CACHE, PYTHON, TARGET
 from .prerequisites import pip_install, python_environment
 
+# The crates and files that each package is built from, as inputs of a stage.
+PYTHON_PACKAGE = ("ottla-python", "python/ottla/*", "pyproject.toml")
+NODE_PACKAGE = ("ottla-node", "node/*", "package.json")
+
 
 @functools.cache
 def server(profile: str) -> str:

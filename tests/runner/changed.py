@@ -16,7 +16,13 @@ from .paths import ROOT
 WORKSPACES = ("Cargo.toml", "sim/Cargo.toml", "tests/codec-comparison/Cargo.toml")
 
 # A change of these affects every stage.
-EVERYTHING = ("Cargo.toml", "Cargo.lock", "clippy.toml", "rust-toolchain*", "tests/vectors/*")
+EVERYTHING = ("Cargo.toml", "Cargo.lock", "rust-toolchain*", "tests/vectors/*")
+# Files that the tests of a crate read from outside its folder.
+READ_BY_TESTS = {
+    "ottla": ("bindings/*scenarios.json", "docs/client/rust.md", "docs/client/settings.md"),
+    "ottla-fuzz-targets": ("core/protocol/tests/protocol/recode.rs",),
+    "ottla-server": ("deploy/image/ottla.toml", "docs/configuration.md", "docs/metrics.md"),
+}
 # The tests of these crates belong to other stages, or they have none.
 UNTESTED_CRATES = ("ottla-tidy", "ottla-generator", "ottla-bench", "ottla-c", "ottla-node", "ottla-python")
 
@@ -55,15 +61,15 @@ def files() -> list[str]:
         return done.stdout.splitlines() if done.returncode == 0 else []
 
     main = next(iter(git("merge-base", "HEAD", "origin/main") or git("merge-base", "HEAD", "main")), "HEAD")
-    return sorted({*git("diff", "--name-only", main), *git("ls-files", "--others", "--exclude-standard")})
+    return sorted({*git("diff", "--name-only", "--no-renames", main), *git("ls-files", "--others", "--exclude-standard")})
 
 
 class Change:
     def __init__(self, paths: Iterable[str], known: dict[str, Crate]) -> None:
         self.paths, self.known = list(paths), known
-        self.everything = any(fnmatch(path, pattern) for path in self.paths for pattern in EVERYTHING)
+        self.everything = self.matches(EVERYTHING)
         self.sources: set[str] = set()
-        self.tests: set[str] = set()
+        self.tests = {name for name, patterns in READ_BY_TESTS.items() if self.matches(patterns)}
         for path in self.paths:
             owners = [name for name, crate in known.items() if path.startswith(crate.folder + "/")]
             if owners and not path.endswith(".md"):
@@ -71,6 +77,9 @@ class Change:
                 inside = path.removeprefix(known[owner].folder + "/")
                 # Nobody else is built from the tests of a crate.
                 (self.tests if inside.startswith(("tests/", "benches/")) else self.sources).add(owner)
+
+    def matches(self, patterns: Iterable[str]) -> bool:
+        return any(fnmatch(path, pattern) for pattern in patterns for path in self.paths)
 
     def goes_into(self, name: str) -> set[str]:
         """The crate and all of ours that it is built from."""
@@ -92,6 +101,4 @@ class Change:
 
     def noticed_by(self, notices: Iterable[str]) -> bool:
         """Whether one of these crates is built from what has changed, or one of these patterns fits a file that has."""
-        return self.everything or any(
-            self.goes_into(one) & self.sources if one in self.known else any(fnmatch(path, one) for path in self.paths)
-            for one in notices)
+        return self.everything or any(self.goes_into(one) & self.sources if one in self.known else self.matches([one]) for one in notices)

@@ -1,6 +1,10 @@
 """`./test changed` leaves out only what cannot notice a change."""
 
+import pytest
+
+from runner import changed
 from runner.changed import Change, Crate, crates
+from runner.main import affected_stages
 
 KNOWN = {
     "log": Crate("core/log", frozenset(), frozenset({"disk"})),
@@ -37,3 +41,24 @@ def test_the_lock_file_is_noticed_by_all() -> None:
 def test_cargo_tells_what_the_server_is_built_from() -> None:
     parts = Change([], crates()).goes_into("ottla-server")
     assert {"ottla-server", "ottla-log", "ottla-protocol"} <= parts and "ottla-testdisk" not in parts
+
+
+@pytest.mark.parametrize(("path", "stages"), [
+    ("bindings/client-scenarios.json", {"rust", "client", "c", "python", "node"}),
+    ("crates/console/assets/console.js", {"rust", "browser"}),
+    ("docs/cli.md", {"cli"}),
+    ("docs/client/rust.md", {"rust"}),
+    ("docs/metrics.md", {"rust", "deploy"}),
+    ("jepsen/run", {"lint", "jepsen"}),
+    ("python/ottla/aio.py", {"python", "client", "schemas", "jepsen"}),
+    ("tests/fuzz-targets/corpus/found.txt", {"rust"}),
+    ("tests/support/wire.py", {"protocol", "java", "groups", "compatibility"}),
+])
+def test_file_selects_the_stages_that_read_it(monkeypatch: pytest.MonkeyPatch, path: str, stages: set[str]) -> None:
+    monkeypatch.setattr(changed, "files", lambda: [path])
+    assert stages <= set(affected_stages())
+
+
+def test_page_that_no_test_reads_selects_only_tidy(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(changed, "files", lambda: ["GLOSSARY.md"])
+    assert affected_stages() == ["tidy"]

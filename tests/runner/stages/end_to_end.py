@@ -81,7 +81,8 @@ def transactions() -> None:
     pytest("transactions", workers=4, **count_api_versions("transactions"))
 
 
-@stage()
+# Its inputs also select the stages that record the API versions.
+@stage(*SHARED_INPUTS)
 def compatibility() -> None:
     """`protocol`, `java` and `groups` exercised every API version in docs/compatibility.md"""
     run(sys.executable, TESTS / "support" / "compatibility.py")
@@ -125,7 +126,7 @@ def security() -> None:
     pytest("security", "--dist=loadfile")
 
 
-@folder_stage("tests/e2e/cluster/*", "tests/e2e/protocol/*")
+@folder_stage("tests/e2e/cluster/*", "tests/e2e/protocol/*", "docs/cli.md")
 def cli() -> None:
     """the commands of `ottla` and the console's pages, against real nodes"""
     pytest("cli", "--dist=loadfile", workers=4)
@@ -140,7 +141,7 @@ def browser() -> None:
     run("node", "--test", TESTS / "browser" / "console.test.mjs", OTTLA_BIN=builds.server(options.profile))
 
 
-@folder_stage("tests/e2e/cli/*", "ottla-python", "python/ottla/*", "ottla-node", "node/client/*")
+@folder_stage("tests/e2e/cli/*", *builds.PYTHON_PACKAGE, *builds.NODE_PACKAGE)
 def schemas() -> None:
     """the Schema Registry and the HTTP API: Confluent's serializers, our commands, and writers while nodes are killed"""
     builds.python_package()
@@ -149,7 +150,7 @@ def schemas() -> None:
     pytest("schemas", "--dist=loadfile", workers=4)
 
 
-@folder_stage("ottla-python", "bindings/client-scenarios.json")
+@folder_stage(*builds.PYTHON_PACKAGE, "python/tests/*", "bindings/client-scenarios.json")
 def client() -> None:
     """our client against Apache Kafka, and in groups with Java and librdkafka consumers"""
     builds.python_package()
@@ -158,7 +159,7 @@ def client() -> None:
     pytest("client", "--dist=loadgroup")
 
 
-@folder_stage("deploy/*")
+@folder_stage("deploy/*", "docs/metrics.md", "package.json", "pyproject.toml")
 def deploy() -> None:
     """the alerts, the dashboard and the versions in deploy/ agree with the server"""
     pytest("deploy", workers=0)

@@ -19,7 +19,7 @@ def inject_faults(seconds: int, seed: int, *arguments: object) -> None:
         "--server", builds.server(options.profile), *arguments)
 
 
-@stage("ottla-server", "jepsen/*", "tests/support/*")
+@stage("ottla-server", "jepsen/*", "tests/support/*", "tests/requirements.txt", "tests/node/*", *builds.PYTHON_PACKAGE)
 def jepsen() -> None:
     """fault injection and overload on real clusters; the checkers detect planted violations"""
     builds.python_package()

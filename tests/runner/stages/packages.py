@@ -21,14 +21,14 @@ def c() -> None:
     run(sys.executable, ROOT / "bindings" / "c" / "tests" / "run.py", PROFILE=options.profile)
 
 
-@stage("ottla-python", "python/*", SCENARIOS, "pyproject.toml", "docs/client/python.md", *GUIDES)
+@stage(*builds.PYTHON_PACKAGE, "python/*", "tests/requirements.txt", SCENARIOS, "docs/client/python.md", *GUIDES)
 def python() -> None:
     """the Python package: builds and installs the wheel, and tests it with third-party clients"""
     builds.python_package()
     run(PYTHON, "-m", "pytest", "--quiet", *options.pytest_arguments, ROOT / "python" / "tests")
 
 
-@stage("ottla-node", "node/*", SCENARIOS, "package.json", "docs/client/node.md", *GUIDES)
+@stage(*builds.NODE_PACKAGE, "tests/node/*", SCENARIOS, "docs/client/node.md", *GUIDES)
 def node() -> None:
     """the npm package: tests its client and its broker, then installs it and tests it with Jest, Vitest, node:test and TypeScript"""
     node_modules()

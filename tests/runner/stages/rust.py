@@ -26,7 +26,8 @@ def core() -> None:
     cargo_test(name for name, crate in changed.crates().items() if crate.folder.startswith("core/"))
 
 
-@stage("*.rs", "*.toml", "*.spec", "tests/vectors/*")
+# `./test changed` runs it if any crate is affected.
+@stage("*")
 def rust() -> None:
     """all Rust tests; those that enumerate crash points run a sample"""
     cargo_test(options.crates or changed.tested_crates(changed.crates()))

@@ -13,7 +13,7 @@ def fmt() -> None:
     run("cargo", "fmt", "--all", "--check")
 
 
-@stage("*.py", "*.js", "*.ts", "*.mjs", "test", "bench/run", "scripts/*", "tests/*")
+@stage("*.py", "*.js", "*.ts", "*.mjs", "test", "bench/run", "jepsen/run", "jepsen/check", "scripts/*", "tests/*")
 def lint() -> None:
     """ruff, mypy and biome on Python and JavaScript; the tests of ./test itself"""
     python_environment()
