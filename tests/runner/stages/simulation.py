@@ -77,7 +77,7 @@ def sim_clusters() -> None:
 def sim_profiles() -> None:
     """300 new seeds of each other profile"""
     build()
-    for profile in ("single", "quorum", "calm", "crashes", "network", "idle", "client", "security", "groups", "share"):
+    for profile in ("mixed", "single", "quorum", "calm", "crashes", "network", "idle", "client", "security", "groups", "share"):
         search("hunt", "--profile", profile, "--seeds", new_seeds(300))
 
 
@@ -107,7 +107,8 @@ def check_coverage_sites(server: Path) -> None:
 def find_planted_bugs(profile: str, *files: str) -> None:
     build()
     bugs = [bug for file in files for bug in re.findall(r'\(id: "([^"]+)"', (SIM / "planted" / f"{file}.ron").read_text())]
-    run(SIMULATOR, "mutants", "--profile", profile, "--starts", "1", "--within", "10000", *(f"--only={bug}" for bug in bugs))
+    limits = ("--within", 10_000, "--seconds", 600 if profile == "client" else 120)
+    run(SIMULATOR, "mutants", "--profile", profile, "--starts", "1", *limits, *(f"--only={bug}" for bug in bugs))
 
 
 @stage(kind="nightly")
