@@ -28,7 +28,7 @@ def missing(kind: str) -> str:
     """What a kind of program lacks here, as a sentence; nothing if it can run."""
     if kind == "ottla":
         return "" if importlib.util.find_spec("ottla") else "the Python package is not installed; run ./test python once"
-    program, folder, stage = ("node", MODULES, "foreign") if kind == "kafkajs" else ("java", JARS, "java")
+    program, folder, stage = ("node", MODULES, "protocol") if kind == "kafkajs" else ("java", JARS, "java")
     if not shutil.which(program):
         return f"{program} is not installed"
     return "" if folder.exists() else f"its dependencies are missing; run ./test {stage} once to download them"

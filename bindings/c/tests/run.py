@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests the installed C interface: the headers compile, the examples run, and the broker and the client pass every scenario.
 
-It runs `make install` for a debug build in a temporary directory.
+It runs `make install` into a temporary directory. PROFILE in the environment names the Cargo profile; the default is `dev`.
 """
 
 import ctypes as c

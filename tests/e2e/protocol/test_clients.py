@@ -29,8 +29,8 @@ from wire import Record, batch
 
 WRITERS = [KCAT, CONFLUENT, KAFKA_PYTHON, KAFKAJS]
 READERS = [KCAT, CONFLUENT, KAFKA_PYTHON]
-# `./test quick` prepares no node modules
-SMOKE = READERS
+# `./test quick` installs only the Python clients.
+SMOKE = [CONFLUENT, KAFKA_PYTHON]
 TABLE = Table(*WRITERS)
 
 

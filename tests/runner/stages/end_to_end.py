@@ -70,6 +70,7 @@ def java() -> None:
 @folder_stage()
 def groups() -> None:
     """consumer groups: kcat, confluent-kafka, kafka-python, aiokafka, KafkaJS and Kafka's tools"""
+    programs("openssl")
     third_party_clients()
     pytest("groups", workers=4, **count_api_versions("groups"))
 
@@ -112,7 +113,7 @@ def crash() -> None:
 @folder_stage("tests/e2e/migration/*")
 def cluster() -> None:
     """real clusters: crashes under load, rolling restarts, reassignment, coordinator failover and dedicated controllers"""
-    programs("strace")
+    programs("openssl", "strace")
     kafka_jars()
     pytest("cluster", workers=4)
 
@@ -129,6 +130,7 @@ def security() -> None:
 @folder_stage("tests/e2e/cluster/*", "tests/e2e/protocol/*", "docs/cli.md")
 def cli() -> None:
     """the commands of `ottla` and the console's pages, against real nodes"""
+    programs("openssl")
     pytest("cli", "--dist=loadfile", workers=4)
 
 
@@ -144,6 +146,7 @@ def browser() -> None:
 @folder_stage("tests/e2e/cli/*", *builds.PYTHON_PACKAGE, *builds.NODE_PACKAGE)
 def schemas() -> None:
     """the Schema Registry and the HTTP API: Confluent's serializers, our commands, and writers while nodes are killed"""
+    programs("openssl")
     builds.python_package()
     node_modules()
     builds.node_addon()
@@ -153,6 +156,7 @@ def schemas() -> None:
 @folder_stage(*builds.PYTHON_PACKAGE, "python/tests/*", "bindings/client-scenarios.json")
 def client() -> None:
     """our client against Apache Kafka, and in groups with Java and librdkafka consumers"""
+    programs("openssl")
     builds.python_package()
     kafka_jars()
     # Each secured broker is one group, so that only one worker starts it.
@@ -195,6 +199,7 @@ def slow_clients() -> None:
 @stage(kind="nightly")
 def slow_tools() -> None:
     """the tests of `cli` and `schemas` that are marked `nightly`, including the commands against Apache Kafka"""
+    programs("openssl")
     third_party_clients()
     builds.python_package()
     pytest("cli", "--dist=loadfile", marked="nightly")
