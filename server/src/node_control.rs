@@ -23,11 +23,10 @@ impl NodeControl for NodeHandle {
 
     fn unready(&self) -> Option<String> {
         let reason = self.inspect(Broker::unready_reason);
-        reason
+        let reason = reason
             .unwrap_or(Some("the node has stopped"))
-            .or_else(|| (!self.is_ready()).then_some("the node is starting or stopping"))
-            .map(str::to_owned)
-            .or_else(|| self.closed_listener())
+            .or_else(|| (!self.is_ready()).then_some("the node is starting or stopping"));
+        first_reason(reason, self.closed_listener())
     }
 
     fn snapshot(&self) -> Option<Snapshot> {
@@ -38,5 +37,32 @@ impl NodeControl for NodeHandle {
             broker.inspect(&mut snapshot);
             snapshot
         })
+    }
+}
+
+/// A full disk comes last, because `/readyz?ignore=full-disk` ignores that reason.
+fn first_reason(of_broker: Option<&str>, closed_listener: Option<String>) -> Option<String> {
+    let serious = of_broker.filter(|it| *it != Broker::FULL_DISK);
+    let serious = serious.map(str::to_owned).or(closed_listener);
+    serious.or_else(|| of_broker.map(str::to_owned))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_disk_does_not_hide_a_closed_listener() {
+        let (full, closed) = (Some(Broker::FULL_DISK), Some("closed"));
+        for (of_broker, listener, expected) in [
+            (full, closed, closed),
+            (full, None, full),
+            (Some("fenced"), closed, Some("fenced")),
+            (None, closed, closed),
+            (None, None, None),
+        ] {
+            let found = first_reason(of_broker, listener.map(str::to_owned));
+            assert_eq!(found.as_deref(), expected);
+        }
     }
 }
