@@ -47,6 +47,13 @@ pub fn unescape(value: &str) -> String {
     text + rest
 }
 
+/// Whether a value may be meant literally, although [`unescape`] changes it. Continued lines and
+/// PEM text have no other reading.
+pub fn is_ambiguous(value: &str) -> bool {
+    let joined = value.replace("\\\n", "").replace("\\\r", "");
+    !value.contains("-----BEGIN") && unescape(&joined) != joined
+}
+
 /// The setting for one of Bitnami's variables `KAFKA_TLS_CLIENT_AUTH` and
 /// `KAFKA_TLS_LISTENER_CLIENT_AUTH`.
 pub fn client_auth_key(name: &str) -> Option<String> {
@@ -73,7 +80,17 @@ pub fn add_bitnami(settings: &mut Settings, variables: &[(String, String)]) {
         if let Some(key) = client_auth_key(name).filter(|_| protocols().any(|it| it.uses_tls())) {
             let (value, source) = (value.trim().to_owned(), Source::Environment(name.clone()));
             let setting = Setting { value, source };
-            if settings.find(&key).is_none_or(|it| setting.wins_over(it)) {
+            // The variable never weakens a value that the operator has set for the same key.
+            let is_off = setting.value.eq_ignore_ascii_case("none");
+            let replaces = |it: &Setting| {
+                setting.wins_over(it) && !is_off && !it.value.eq_ignore_ascii_case("required")
+            };
+            // Bitnami ignores the variable of a listener that the node does not have.
+            let is_for = |it: &String| {
+                key.eq_ignore_ascii_case(&format!("listener.name.{it}.ssl.client.auth"))
+            };
+            let is_needed = !is_off || listeners.protocols.keys().any(is_for);
+            if is_needed && settings.find(&key).is_none_or(replaces) {
                 settings.set(&key, setting.value, setting.source);
             }
         }
@@ -106,6 +123,16 @@ mod tests {
             ("two\nlines", "two\nlines"),
         ] {
             assert_eq!(unescape(value), expected);
+        }
+    }
+
+    #[test]
+    fn only_an_escape_that_may_be_literal_is_ambiguous() {
+        for value in [r"pass\tword", r"a\\b", r"CN=a\;b"] {
+            assert!(is_ambiguous(value), "{value}");
+        }
+        for value in ["a \\\n b \\\r\n c", r"(\w+)", r"-----BEGIN X-----\nAA"] {
+            assert!(!is_ambiguous(value), "{value}");
         }
     }
 }

@@ -79,7 +79,14 @@ fn add_environment(settings: &mut Settings, variables: &[(String, String)]) {
         } else if image_variables::client_auth_key(name).is_none()
             && let Some(key) = environment::key(name)
         {
-            let value = match name.starts_with("KAFKA_") {
+            let has_escapes = name.starts_with("KAFKA_");
+            if has_escapes && image_variables::is_ambiguous(value) {
+                settings.warnings.push(format!(
+                    "the backslashes in {name} are read as escapes, as in Kafka's image: for a \
+                     literal value, or to remove this warning, use an OTTLA_* variable"
+                ));
+            }
+            let value = match has_escapes {
                 true => image_variables::unescape(value),
                 false => value.clone(),
             };

@@ -362,3 +362,27 @@ fn variables_are_read_as_the_images_read_them() {
         "{warnings:?}"
     );
 }
+
+#[test]
+fn bitnami_variable_neither_weakens_a_setting_nor_stops_a_start_for_nothing() {
+    let (key, tls) = ("ssl.client.auth", "listeners=SSL://localhost:1");
+    for (in_file, name, value, expected) in [
+        ("required", "KAFKA_TLS_CLIENT_AUTH", "none", "required"),
+        ("required", "KAFKA_TLS_CLIENT_AUTH", "requested", "required"),
+        ("requested", "KAFKA_TLS_CLIENT_AUTH", "required", "required"),
+        (
+            "required",
+            "KAFKA_TLS_OTHER_CLIENT_AUTH",
+            "none",
+            "required",
+        ),
+    ] {
+        let text = format!("{}\n{tls}\n{key}={in_file}", stores());
+        let found = gather("a", &text, &[(name, value)], Serve::default()).unwrap();
+        assert_eq!(
+            found.statics.configured(key),
+            Some(expected),
+            "{name}={value}"
+        );
+    }
+}
