@@ -386,3 +386,29 @@ fn bitnami_variable_neither_weakens_a_setting_nor_stops_a_start_for_nothing() {
         );
     }
 }
+
+#[test]
+fn copy_of_dynamic_stores_for_another_host_does_not_stop_the_start() {
+    let dir = TempDir::new().unwrap();
+    let (now, year) = (SystemTime::now(), Duration::from_secs(365 * 86_400));
+    let authority = Authority::generate("CA", now, year).unwrap();
+    let path = |name: &str| dir.path().join(name).display().to_string();
+    for host in ["localhost", "former"] {
+        let issued = authority.issue("node", &[host], now, year).unwrap();
+        fs::write(path(host), issued.keystore()).unwrap();
+    }
+    fs::write(path("ca"), authority.certificate()).unwrap();
+    let copy = format!("listener.name.ssl.ssl.keystore.location={}", path("former"));
+    fs::write(path(".ottla_dynamic_stores"), copy).unwrap();
+    let text = format!(
+        "{VOTERS}\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\nprocess.roles=broker,controller\n\
+         listeners=SSL://localhost:1,CONTROLLER://localhost:2\ninter.broker.listener.name=SSL\n\
+         controller.listener.names=CONTROLLER\n\
+         listener.security.protocol.map=SSL:SSL,CONTROLLER:SSL\n\
+         ssl.keystore.location={}\nssl.truststore.location={}\nlog.dirs={}",
+        path("localhost"),
+        path("ca"),
+        dir.path().display()
+    );
+    properties(&text, &[]).unwrap();
+}

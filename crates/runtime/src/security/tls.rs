@@ -150,6 +150,12 @@ pub(super) fn load(
             }
             entry => entry?,
         };
+        // The node corrects its copy of the dynamic stores only while it runs, so that copy must
+        // not stop a start.
+        let entry = match is_dialed && has_peers && entry.tls.check_host(&host).is_err() {
+            true => TlsEntry::load(listener, usage, (statics.0, None)).unwrap_or(entry),
+            false => entry,
+        };
         match entry
             .tls
             .check_host(&host)
