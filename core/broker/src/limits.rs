@@ -425,6 +425,10 @@ pub const QUOTA_CLIENT_ID_BYTES: usize = 256;
 /// The longest delay for exceeding a quota, so that one burst does not lock a client out for days.
 pub const LONGEST_THROTTLE_S: f64 = 3_600.0;
 
+/// How far ahead of their quota consumers can get by taking turns. It is well below
+/// [`LONGEST_THROTTLE_S`], beyond which an excess is never repaid.
+pub const FETCH_TURN_EXCESS_MS: i32 = 600_000;
+
 /// Request bytes that wait in muted connections: the read-ahead of 512 of them. This is lowered
 /// to a quarter of `queued.max.request.bytes`, but always fits `socket.request.max.bytes`.
 pub const MUTED_BYTES: usize = 128 << 20;

@@ -10,6 +10,7 @@
 //! - One delay: every response reports how long its connection remains muted.
 //! - Turns: a connection that has waited for `consumer_byte_rate` gets its next fetch, even if
 //!   others have used the quota meanwhile. Otherwise the first of them to resume would always win.
+//!   Turns end at [`limits::FETCH_TURN_EXCESS_MS`], so more connections do not get more bytes.
 //! - Forwarding: the broker charges `request_percentage` and mutes the client. The controller
 //!   charges `controller_mutation_rate`, and never mutes the broker.
 //! - Exempt: logins, authorized requests that only nodes send, and a node's handshake and probes.
@@ -21,6 +22,7 @@ use ottla_protocol::{ApiKey, Reader, RequestHeader};
 
 use super::RequestContext;
 use crate::auth::{Operation, Resource};
+use crate::limits;
 use crate::pending_request::{ApiCall, ReplyTarget};
 use crate::quota::{Account, Payer, Throttle, cost, throttle_field};
 use crate::request_class::is_node_api;
@@ -128,10 +130,10 @@ impl RequestContext {
     pub fn throttle_fetch(&mut self, call: &ApiCall, bytes: usize) -> Option<i32> {
         let (conn, payer) = self.payer(call)?;
         let has_turn = self.connections.get(conn)?.has_fetch_turn;
-        let of_bytes = match has_turn {
-            true => (0, QuotaKey::ConsumerByteRate),
-            false => self.delay(&payer, QuotaKey::ConsumerByteRate, bytes as f64),
-        };
+        let mut of_bytes = self.delay(&payer, QuotaKey::ConsumerByteRate, bytes as f64);
+        if has_turn && of_bytes.0 <= limits::FETCH_TURN_EXCESS_MS {
+            of_bytes.0 = 0;
+        }
         let delay = of_bytes.max(self.delay(&payer, QuotaKey::RequestPercentage, 0.0));
         let has_turn = delay.0 > 0 && (has_turn || of_bytes.0 > 0);
         self.connections.set_fetch_turn(conn, has_turn);

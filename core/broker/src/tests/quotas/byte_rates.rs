@@ -282,6 +282,21 @@ fn consumers_that_share_a_quota_take_turns() {
 }
 
 #[test]
+fn turns_of_many_connections_do_not_multiply_the_quota() {
+    let mut harness = limited(EACH_CLIENT, CONSUMED, 1_000.0);
+    let mut consumers = vec![Consumer::new(&mut harness, 200, 1_000)];
+    consumers.extend((1..100).map(|_| Consumer::new(&mut harness, 0, 1_000)));
+    for _ in 0..2 {
+        for consumer in &mut consumers {
+            consumer.fetch(&mut harness);
+        }
+        harness.pass_ms(15_000);
+    }
+    let bytes: usize = consumers.iter().map(|it| it.bytes).sum();
+    assert!((500_000..650_000).contains(&bytes), "{bytes}");
+}
+
+#[test]
 fn throttled_full_fetch_opens_no_session_and_is_not_charged() {
     let mut harness = limited(EACH_CLIENT, CONSUMED, 1_000.0);
     let mut first = Consumer::new(&mut harness, 20, 1_000);
