@@ -237,9 +237,11 @@ impl Log {
                 self.write_indexes(base);
             }
         }
-        // Without any snapshot, Kafka does not replay the producers after a clean shutdown.
-        let is_optional = self.producers.len() == 0 || !self.snapshots.is_empty();
+        // After a clean shutdown, Kafka replays the producers only if a snapshot remains. It first
+        // deletes those below the active segment that are not at a segment's base offset.
         let end = self.written;
+        let base = self.active().map_or(end.0, |active| active.base);
+        let is_optional = self.producers.len() == 0 || self.snapshots.last() >= Some(&base);
         if end > Offset(0) && !(self.will_truncate && is_optional) {
             let bytes = self.producers.to_bytes();
             let purpose = Purpose::Snapshot(end.0);

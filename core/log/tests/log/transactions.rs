@@ -5,7 +5,7 @@ use ottla_log::{EndTransaction, LogConfig, LogPhase, RejectionKind, Start};
 use ottla_machine::{Fault, LeaderEpoch, Offset, ProducerId};
 use ottla_record::{Builder, BuilderSettings};
 
-use crate::harness::{World, plain};
+use crate::harness::{World, drop_file, plain, put};
 
 const EPOCH: LeaderEpoch = LeaderEpoch(0);
 
@@ -140,5 +140,42 @@ fn recovery_restores_open_and_aborted_transactions() {
     assert_eq!(world.unstable(), Some(0));
     assert!(world.log.is_in_transaction(ProducerId(7), 0));
     assert!(!world.log.is_in_transaction(ProducerId(8), 0));
+    assert_eq!(world.log.aborted(Offset(0), Offset(9)), [(8, 1)]);
+}
+
+/// Kafka would delete the only snapshot, and then start without the open transaction.
+#[test]
+fn close_for_truncation_writes_a_snapshot_if_the_active_segment_has_none() {
+    let config = LogConfig {
+        segment_bytes: 250,
+        ..LogConfig::default()
+    };
+    let snapshot = |offset: i64| format!("t-0/{offset:020}.snapshot");
+    let mut world = World::new(config.clone());
+    world.transact(7, 0, 0);
+    let mut world = world.restarted();
+    let stray = world.disk.bytes(&snapshot(1)).expect("a snapshot");
+    world.transact(8, 0, 0);
+    world.append(plain(1, 200, 999_000), 0).expect("a batch");
+    assert_eq!(world.end(end(8, 1, false)), Ok(Offset(3)));
+    world.commit();
+
+    // The process is killed before it has written the snapshots of the two new segments.
+    let mut disk = world.disk.killed();
+    drop_file(&mut disk, &snapshot(2));
+    drop_file(&mut disk, &snapshot(3));
+    put(&mut disk, &snapshot(1), &stray);
+    let start = Start::Recover {
+        from: Offset(0),
+        log_start: Offset(0),
+        show: false,
+    };
+    let mut world = World::opened(disk, config, start, 1);
+    world.log.stop_for_truncation(world.now, &mut world.fx);
+    world.run();
+    assert!(world.disk.bytes(&snapshot(4)).is_some());
+
+    let world = world.restarted();
+    assert_eq!(world.unstable(), Some(0));
     assert_eq!(world.log.aborted(Offset(0), Offset(9)), [(8, 1)]);
 }
