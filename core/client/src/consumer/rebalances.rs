@@ -44,7 +44,12 @@ impl Consumer {
                     .iter()
                     .filter_map(|id| self.assignment.slots.get(id))
                 {
-                    self.assignment.partitions[*slot].finished = None;
+                    let partition = &mut self.assignment.partitions[*slot];
+                    partition.finished = None;
+                    if partition.is_revoked {
+                        // A commit of all positions can still follow, as in the handler of `close`.
+                        partition.position = None;
+                    }
                 }
             }
             Rebalance::Lost(_) => {}
