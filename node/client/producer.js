@@ -166,6 +166,8 @@ class Producer {
     const [{ timeout }] = parameters('close', given, { options: closeOptions })
     return this.#link.close(async () => {
       const endFlush = this.#outbox.startFlush()
+      // The accepted records must not linger while another topic uses up the timeout.
+      this.#outbox.onAwaited()
       const left = this.#outbox.backlog?.bytes ? await serialized(this.#outbox, timeout) : timeout
       this.#outbox.backlog?.discard('timed-out', 'the producer was closed')
       this.#outbox.cross()

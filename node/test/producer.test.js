@@ -198,3 +198,13 @@ test('headers and timestamps may have the forms of KafkaJS', async (t) => {
   const [{ timestamp, headerList }] = await consumer().poll()
   assert.deepEqual([timestamp, headerList.map(String)], [1_700_000_000_000, ['h,1', 'h,2', 'i,3']])
 })
+
+test('close delivers lingering records while it waits for another topic', async (t) => {
+  const { kafka, producer } = await setup(t)
+  const p = producer({ lingerMs: 60_000, topicMetadataPropagationMaxMs: 600_000 })
+  await p.send('t', 'first')
+  p.send('t', 'second')
+  p.send('missing', 'v')
+  await assert.rejects(p.close(500), /1 record was not delivered/)
+  assert.deepEqual(values(await kafka.records('t')), ['first', 'second'])
+})

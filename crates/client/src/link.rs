@@ -279,7 +279,14 @@ impl Flush<'_> {
     /// Waits until its sends are accepted or have failed. Returns the rest of the timeout.
     pub(crate) async fn drain(&self, timeout: Duration, what: &str) -> Result<Duration, Error> {
         let (link, start) = (self.link, Instant::now());
-        let check = |state: &mut State| Ok(state.backlog.is_drained(self.sends).then_some(()));
+        let check = |state: &mut State| {
+            let is_drained = state.backlog.is_drained(self.sends);
+            if !is_drained {
+                // The accepted records must not linger while another topic uses up the timeout.
+                state.client.producer().hurry();
+            }
+            Ok(is_drained.then_some(()))
+        };
         let drained = link.until_event(Interest::SendsBelow(self.sends), timeout, check);
         (drained.await?).ok_or_else(|| link.timed_out(what, timeout))?;
         // Whole milliseconds, so that a later error can name the original timeout.
