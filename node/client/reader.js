@@ -26,6 +26,8 @@ class Reader {
   #deserializers
   #maxRecords
   #isPolling = false
+  /** Whether a poll is waiting for `onRevoked`. */
+  #isRevoking = false
   /** When the event loop last ran, as far as the reader knows. */
   #yieldedAt = 0
   /** The records that are being handed out one by one, and the index of the next. */
@@ -68,6 +70,8 @@ class Reader {
   /** Runs the callbacks for the partitions that `close` gives up. Unless they succeed in time, it commits nothing. */
   async leave(timeout) {
     const deadline = performance.now() + timeout
+    // Waiting for the callback would deadlock if it is the caller of `close`.
+    if (this.#isRevoking) this.#link.call((consumer) => consumer.failRebalance())
     const next = () => this.#link.call((consumer) => consumer.rebalanceBeforeClose())
     for (let change = next(); change; change = next()) {
       const done = this.#callbacks[change.kind]?.(change.partitions)
@@ -152,10 +156,14 @@ class Reader {
 
   async #callBack({ kind, partitions }) {
     try {
-      await this.#callbacks[kind]?.(partitions)
+      const done = this.#callbacks[kind]?.(partitions)
+      this.#isRevoking = kind === 'onRevoked' && typeof done?.then === 'function'
+      await done
     } catch (error) {
       if (!this.#link.isReleased) this.#link.call((consumer) => consumer.failRebalance())
       throw error
+    } finally {
+      this.#isRevoking = false
     }
   }
 

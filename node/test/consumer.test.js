@@ -261,6 +261,22 @@ test('close commits the finished records only after onRevoked has succeeded', as
   assert.deepEqual(await committed(), [2])
 })
 
+test('close does not commit the partitions whose onRevoked is still running', async (t) => {
+  const { consumer, fill, committed } = await setup(t, ['t', 'other'])
+  await fill(3)
+  const onRevoked = async ([{ topic }]) => {
+    if (topic !== 't') return
+    await null
+    await c.close()
+    assert.fail('the sink is down')
+  }
+  const c = consumer({ onRevoked, groupProtocol: 'consumer', heartbeatIntervalMs: undefined, autoCommitIntervalMs: 600_000 })
+  await c.poll()
+  c.subscribe(['other'])
+  await assert.rejects(c.poll(), /the sink is down/)
+  assert.deepEqual(await committed(), [])
+})
+
 test('an error names the partition to seek', async (t) => {
   const { consumer } = await setup(t)
   await assert.rejects(consumer({ topics: undefined, assign: [{ ...T0, start: 7 }] }).poll(), { code: 'OFFSET_OUT_OF_RANGE', partition: T0 })

@@ -180,7 +180,7 @@ class Cleanup:
         return CLOSE_SECONDS if self._original is None else HURRIED_CLOSE_SECONDS
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> bool | None:
-        if self._original is None or not isinstance(error, _ottla.KafkaError):
+        if self._original is None or not isinstance(error, Exception):
             return None
         logger().error("cannot %s after %s: %s", self._what, type(self._original).__name__, error)
         return True

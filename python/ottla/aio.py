@@ -227,13 +227,14 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
     async def close(self, timeout: Duration = _runtime.CLOSE_SECONDS) -> None:
         """See `ottla.Consumer.close`."""
         seconds = check.timeout(timeout)
-        if self._lifetime.needs_close:
-            with self._lifetime:
-                try:
-                    while rebalance := self._rebalance_before_close():
-                        await self._run_callback(*rebalance)
-                finally:
-                    await run(self._close(seconds))
+        if self._lifetime.needs_close and self._closer is not asyncio.current_task():
+            async with self._close_lock:
+                with self._closing(asyncio.current_task()):
+                    try:
+                        while rebalance := self._rebalance_before_close():
+                            await self._run_callback(*rebalance)
+                    finally:
+                        await run(self._close(seconds))
 
     async def __aenter__(self) -> Self:
         return self
@@ -241,6 +242,10 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         with _runtime.Cleanup("close the consumer", error) as timeout:
             await self.close(timeout)
+
+    @staticmethod
+    def _new_lock() -> Any:
+        return asyncio.Lock()
 
     async def _run_callback(self, name: str, partitions: list[tuple[str, int]]) -> None:
         if inspect.isawaitable(result := self._call_back(name, partitions)):

@@ -1,6 +1,7 @@
 """The blocking consumer, and the parts that it shares with the asyncio one."""
 
 import math
+import threading
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from contextlib import contextmanager
@@ -35,6 +36,8 @@ class BaseConsumer(_ottla.Consumer[K, V]):
     """The methods that never wait. Any thread or task may call them."""
 
     _is_async = False
+    _closer: object = None
+    """The thread or task that is inside `close`. Another `close` would commit before `on_revoked` has returned."""
 
     def __init__(
         self,
@@ -66,6 +69,7 @@ class BaseConsumer(_ottla.Consumer[K, V]):
             self._start(_runtime.current(), native, self._deserializers, listens)
         close = self._close if on_revoked is None else self._close_without_callbacks
         self._lifetime = _runtime.Lifetime(self, close(_runtime.HURRIED_CLOSE_SECONDS))
+        self._close_lock = self._new_lock()
         if topics is not None:
             self.subscribe(topics)
         if pattern is not None:
@@ -115,6 +119,22 @@ class BaseConsumer(_ottla.Consumer[K, V]):
     def _call_back(self, name: str, partitions: list[tuple[str, int]]) -> object:
         callback = self._callbacks[name]
         return None if callback is None else callback(self, [TopicPartition(*it) for it in partitions])
+
+    @staticmethod
+    def _new_lock() -> Any:
+        return threading.RLock()
+
+    @contextmanager
+    def _closing(self, closer: object) -> Iterator[None]:
+        self._closer = closer
+        try:
+            with self._lifetime:
+                running = self._rebalance()
+                if running and running[0] == "on_revoked" and self._callbacks["on_revoked"] is not None:
+                    self._end_rebalance(RuntimeError("the consumer was closed before on_revoked had returned"))
+                yield
+        finally:
+            self._closer = None
 
     @contextmanager
     def _handling_rebalance(self) -> Iterator[None]:
@@ -173,8 +193,8 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
     def close(self, timeout: Duration = _runtime.CLOSE_SECONDS) -> None:
         """Calls `on_revoked`, commits the finished records and leaves the group. The timeout starts after the callback."""
         seconds = check.timeout(timeout)
-        if self._lifetime.needs_close:
-            with self._lifetime:
+        if self._lifetime.needs_close and self._closer != threading.get_ident():
+            with self._close_lock, self._closing(threading.get_ident()):
                 try:
                     while rebalance := self._rebalance_before_close():
                         self._run_callback(*rebalance)

@@ -352,6 +352,47 @@ def test_partitions_are_not_committed_unless_on_revoked_returns(kafka: ottla.Bro
     assert (kafka.groups()["g"].members, committed(kafka)) == ([], [])
 
 
+def test_failure_of_on_revoked_does_not_replace_the_exception_of_a_with_block(kafka: ottla.Broker, caplog: pytest.LogCaptureFixture) -> None:
+    fill(kafka, "a")
+    with pytest.raises(LookupError), ottla.Consumer(kafka, group="g", topics=["t"], on_revoked=lambda *_: 1 / 0) as consumer:
+        raise LookupError(next(consumer))
+    assert "cannot close the consumer after LookupError: division by zero" in caplog.text
+
+
+def test_second_close_does_not_commit_while_on_revoked_runs(kafka: ottla.Broker) -> None:
+    fill(kafka, "a", "b")
+
+    def fail(consumer: ottla.Consumer, _: object) -> None:
+        second.start()
+        second.join(0.3)
+        consumer.close()
+        raise LookupError
+
+    consumer = ottla.Consumer(kafka, group="g", topics=["t"], auto_commit_interval_ms=600_000, on_revoked=fail)
+    second = threading.Thread(target=consumer.close)
+    assert [next(consumer).value, next(consumer).value] == [b"a", b"b"]
+    with pytest.raises(LookupError):
+        consumer.close()
+    second.join()
+    assert committed(kafka) == []
+
+
+def test_commit_leaves_out_the_partitions_whose_on_revoked_has_failed(kafka: ottla.Broker) -> None:
+    fill(kafka, "a")
+    kafka.produce("out", "b")
+
+    def commit(consumer: ottla.Consumer, partitions: list[ottla.TopicPartition]) -> None:
+        if T0 in partitions:
+            raise LookupError
+        consumer.commit()
+
+    with pytest.raises(LookupError), ottla.Consumer(kafka, group="g", topics=["t", "out"], enable_auto_commit=False, on_revoked=commit) as consumer:
+        assert {next(consumer).value, next(consumer).value} == {b"a", b"b"}
+        consumer.subscribe(["out"])
+        consumer.poll(30)
+    assert [it.topic for it in kafka.groups()["g"].offsets] == ["out"]
+
+
 def test_loop_continues_after_on_assigned_fails_and_repeats_it(kafka: ottla.Broker) -> None:
     fill(kafka, "a", "b")
     starts = iter(["unknown", 1])

@@ -229,6 +229,19 @@ async def test_waiting_send_holds_up_only_its_own_topic(kafka: ottla.Broker) -> 
 
 
 @in_loop
+async def test_close_delivers_lingering_records_while_it_waits_for_another_topic(kafka: ottla.Broker) -> None:
+    producer = aio.Producer(kafka, linger_ms=60_000, topic_metadata_propagation_max_ms=600_000)
+    delivery = await producer.send("t", "v")
+    missing = asyncio.create_task(producer.send("missing", "v"))
+    closing = asyncio.create_task(producer.close(600))
+    await asyncio.sleep(0)
+    await asyncio.to_thread(kafka.records, "t", 1, 5)
+    missing.cancel()
+    await closing
+    assert (await delivery).offset == 0
+
+
+@in_loop
 async def test_loops_continue_after_a_timeout(kafka: ottla.Broker) -> None:
     async with aio.Consumer(kafka, assign=[T0]) as consumer, aio.ShareConsumer(kafka, group="q", topics=["t"]) as queue:
         for loop in consumer.batches(), queue.batches(), aiter(queue):
@@ -246,6 +259,40 @@ async def test_close_awaits_on_revoked(kafka: ottla.Broker) -> None:
             consumer.stop()
     on_revoked.assert_awaited_once_with(consumer, [T0])
     assert kafka.groups()["g"].offsets[0].offset == 1
+
+
+@in_loop
+async def test_second_close_waits_for_on_revoked(kafka: ottla.Broker) -> None:
+    kafka.produce("t", "v")
+
+    async def commit(consumer: aio.Consumer, _: object) -> None:
+        await asyncio.sleep(0.05)
+        await consumer.close()
+        await consumer.commit({T0: 1})
+
+    consumer = aio.Consumer(kafka, group="g", topics=["t"], enable_auto_commit=False, on_revoked=commit)
+    await anext(consumer)
+    await asyncio.gather(consumer.close(), consumer.close())
+    assert kafka.groups()["g"].offsets[0].offset == 1
+
+
+@in_loop
+async def test_close_does_not_commit_the_partitions_whose_on_revoked_is_still_running(kafka: ottla.Broker) -> None:
+    kafka.produce("t", "v")
+    started = asyncio.Event()
+
+    async def hang(_: aio.Consumer, partitions: list[ottla.TopicPartition]) -> None:
+        if T0 in partitions:
+            started.set()
+            await asyncio.Event().wait()
+
+    async with aio.Consumer(kafka, group="g", topics=["t"], auto_commit_interval_ms=600_000, on_revoked=hang) as consumer:
+        await anext(consumer)
+        consumer.subscribe(["out"])
+        poll = asyncio.create_task(consumer.poll())
+        await started.wait()
+    assert poll.cancel()
+    assert not kafka.groups()["g"].offsets
 
 
 def test_mock_of_send_is_awaitable() -> None:
