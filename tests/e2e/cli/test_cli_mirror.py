@@ -231,28 +231,67 @@ def test_restart_notices_a_source_that_was_truncated_and_has_grown_again(pair: P
     assert [it.value for it in stored(pair.target, pair.topic)[0]] == [b"a", b"b"]
 
 
-def test_compacted_source_is_translated_exactly(pair: Pair, own: Callable[..., Any], tmp_path: Path) -> None:
-    source = own(settings={**SETTINGS, "log.cleaner.backoff.ms": "50"}).start()
-    pair = Pair(tmp_path, source, pair.target, pair.topic)
-    topic, group = pair.topic, pair.topic
-    pair.old("topic", "create", topic, "-c", "cleanup.policy=compact", "-c", "segment.ms=1", "-c", "min.cleanable.dirty.ratio=0")
+def compact(pair: Pair, lines: str, survivors: int) -> None:
+    pair.old("produce", pair.topic, "-K", "=", stdin=lines)
 
-    def compact(lines: str, survivors: int) -> None:
-        pair.old("produce", topic, "-K", "=", stdin=lines)
+    def is_compacted() -> bool:
+        pair.old("produce", pair.topic, "-k", "roll", "-v", "")
+        return len(pair.old("consume", pair.topic, "--until", "end", "--filter", "key!=roll").split()) == survivors
+    eventually(is_compacted, "compaction")
 
-        def is_compacted() -> bool:
-            pair.old("produce", topic, "-k", "roll", "-v", "")
-            return len(pair.old("consume", topic, "--until", "end", "--filter", "key!=roll").split()) == survivors
-        eventually(is_compacted, "compaction")
 
-    # Every second offset disappears, which makes more runs than the mirror keeps.
-    compact("".join(f"{number}=v\nsame={number}\n" for number in range(10_000)), 10_001)
+@pytest.fixture
+def sparse(pair: Pair, own: Callable[..., Any], tmp_path: Path) -> Pair:
+    """Every second offset of the source's topic has disappeared, which makes more runs than the mirror keeps."""
+    pair = Pair(tmp_path, own(settings={**SETTINGS, "log.cleaner.backoff.ms": "50"}).start(), pair.target, pair.topic)
+    pair.old("topic", "create", pair.topic, "-c", "cleanup.policy=compact", "-c", "segment.ms=1", "-c", "min.cleanable.dirty.ratio=0")
+    compact(pair, "".join(f"{number}=v\nsame={number}\n" for number in range(10_000)), 10_001)
+    return pair
+
+
+def test_compacted_source_is_translated_exactly(sparse: Pair) -> None:
+    pair, source, topic, group = sparse, sparse.source, sparse.topic, sparse.topic
     commit(source, group, topic, {0: 1001})
     assert "continues with the same records" in pair.cut_over()
     ahead = [[it for it in stored(side, topic, committed(side, group, topic))[0] if it.key != b"roll"] for side in (source, pair.target)]
     assert ahead[0] == ahead[1] and ahead[0][0].key == b"501"
-    compact("0=new\n", 10_001)
+    compact(pair, "0=new\n", 10_001)
     pair.cut_over()
+
+
+def test_repeated_cutover_does_not_rewind_an_idle_group(sparse: Pair) -> None:
+    pair, topic, group = sparse, sparse.topic, sparse.topic
+    pair.old("topic", "alter", topic, "-c", "cleanup.policy=delete", "--yes")
+    pair.cut_over()
+    # Only the comparison can translate this offset exactly, and it leaves out a topic in use.
+    commit(pair.source, group, topic, {0: 1001})
+    pair.cut_over()
+    exact = committed(pair.target, group, topic)
+    pair.new("produce", topic, "-v", "live")
+    pair.cut_over()
+    assert committed(pair.target, group, topic) == exact
+
+
+def test_group_that_follows_a_cutover_reports_deleted_records(pair: Pair) -> None:
+    topic = group = pair.topic
+    pair.old("produce", topic, stdin="a\nb\n")
+    commit(pair.source, group, topic, {0: 0})
+    pair.cut_over("--exclude-groups", group)
+    pair.new("produce", topic, "-v", "live")
+    pair.new("topic", "trim", topic, "--before", 1, "--yes")
+    assert "would skip records" in pair.cut_over(code=1)
+
+
+def test_advice_after_a_cutover_covers_every_partition_with_late_records(pair: Pair) -> None:
+    topic = pair.topic
+    pair.old("topic", "create", topic, "-p", 3)
+    pair.old("produce", topic, "-p", 2, "-v", "copied")
+    pair.cut_over()
+    pair.new("produce", topic, "-v", "live")
+    for partition in (0, 2):
+        pair.old("produce", topic, "-p", partition, "-v", "late")
+    output = pair.cut_over(code=1)
+    assert "-p 0 --from 0 " in output and "-p 2 --from 1 " in output and "-p 1 " not in output
 
 
 def test_repeated_cutover_leaves_a_topic_in_use_alone(pair: Pair) -> None:

@@ -168,7 +168,8 @@ pub(super) async fn plan(
     let source_starts = source.offsets(used.clone(), Start::Earliest).await?;
     let starts = target.offsets(used, Start::Earliest).await?;
     let copied: BTreeSet<_> = session.partitions().cloned().collect_btree();
-    let has_moved = session.topics.values().any(|it| it.is_in_use);
+    let topics = &session.topics;
+    let has_moved = topics.values().any(|it| it.is_in_use);
     let (state, mut changes) = (&mut session.state, Changes::default());
     for (group, offsets) in &groups.offsets {
         let mut status = GroupStatus::Exact;
@@ -177,7 +178,12 @@ pub(super) async fn plan(
             let (at, is_exact) =
                 found.unwrap_or_else(|| state.partitions[id].map.translate(*offset));
             status = if is_exact { status } else { GroupStatus::Early };
-            (id.clone(), at.max(starts[id]))
+            // No comparison refines a topic in use, so an estimate must not undo an exact offset.
+            let floor = match !is_exact && topics[&*id.topic].is_in_use {
+                true => last_commit(state, group, id).unwrap_or(0),
+                false => 0,
+            };
+            (id.clone(), at.max(floor).max(starts[id]))
         };
         let wanted: Offsets = offsets.iter().map(translate).collect_btree();
         let skips = offsets.iter().any(|(id, offset)| {
@@ -196,7 +202,8 @@ pub(super) async fn plan(
             status = GroupStatus::StaleOnTarget;
         }
         let was_cut_over = |id| state.partitions[id].cutover.is_some();
-        if has_moved && !status.is_success() && offsets.keys().all(was_cut_over) {
+        let is_new = status == GroupStatus::Skips && current[group].is_empty();
+        if has_moved && !is_new && !status.is_success() && offsets.keys().all(was_cut_over) {
             status = GroupStatus::Moved;
         }
         changes.statuses.insert(group.clone(), status);
@@ -214,6 +221,12 @@ pub(super) async fn plan(
         .map(|it| (it.clone(), GroupStatus::ShareGroup));
     changes.statuses.extend(shared);
     Ok(changes)
+}
+
+/// The offset that the mirror has last chosen for a group in a partition.
+fn last_commit(state: &State, group: &str, id: &TopicPartition) -> Option<i64> {
+    let key = (group.to_owned(), id.topic.to_string());
+    Some(state.groups.get(&key)?.get(&id.partition)?[1])
 }
 
 impl Changes {

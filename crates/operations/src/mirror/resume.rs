@@ -78,7 +78,7 @@ pub(super) async fn inspect(
         let has_grown = plan.partitions < plan.target_partitions;
         plan.is_in_use = was_cut_over && (has_grown || written.contains(&plan.topic));
         if plan.is_in_use {
-            (plan.ids()).try_for_each(|id| check_idle(&id, &found[&id].0, sources[&id].end))?;
+            check_idle(plan, &found, &sources)?;
             tails.retain(|id, _| *id.topic != plan.topic);
             plan.action = Action::Keep;
         } else if has_grown {
@@ -124,23 +124,35 @@ async fn find_writers(
 }
 
 /// Fails if the source has grown since the cutover of a topic that clients use on the target.
-fn check_idle(id: &TopicPartition, copied: &Copied, end: i64) -> Result {
-    if copied.cutover.is_some_and(|it| it.end == end) {
+fn check_idle(
+    plan: &TopicPlan,
+    found: &BTreeMap<TopicPartition, (Copied, i64)>,
+    sources: &Ranges,
+) -> Result {
+    let topic = &plan.topic;
+    let (mut time, mut commands) = (String::new(), Vec::new());
+    for id in plan.ids() {
+        let copied = &found[&id].0;
+        if let Some(cutover) = copied.cutover {
+            time = format!(" at {}", units::time(cutover.time_ms));
+        }
+        if copied.cutover.is_none_or(|it| it.end != sources[&id].end) {
+            let (index, next) = (id.partition, copied.next);
+            commands.push(format!(
+                "`ottla consume {topic} -p {index} --from {next} --until end --json`"
+            ));
+        }
+    }
+    if commands.is_empty() {
         return Ok(());
     }
-    let time = copied
-        .cutover
-        .map(|it| format!(" at {}", units::time(it.time_ms)));
-    let (topic, index, next) = (&id.topic, id.partition, copied.next);
     Err(Failure::stop(
-        format!(
-            "{id} has changed in both clusters since its cutover{}",
-            time.unwrap_or_default()
-        ),
+        format!("topic {topic} has changed in both clusters since its cutover{time}"),
         format!(
             "Move its remaining producers to the target, and leave the topic out. To bring over \
-             the records that were not copied, pipe `ottla consume {topic} -p {index} --from {next} \
-             --until end --json` on the source into `ottla produce {topic} --json` on the target."
+             the records that were not copied, run each of these commands once on the source, and \
+             pipe it into `ottla produce {topic} --json` on the target: {}.",
+            commands.join(", ")
         ),
     ))
 }
