@@ -64,12 +64,14 @@ fn parse_line(line: &str, columns: &mut Columns) -> Result<Option<Entry>, String
     }
 }
 
-/// Splits a line at the separators that are not within quotes.
+/// Splits a line at the separators that are not within quotes. If the first separator is another
+/// one, a comma is not: the offset `1,234` must not be read as 1.
 fn split(line: &str) -> Vec<&str> {
-    let mut is_quoted = false;
-    let fields = line.split(|c| {
+    let (mut is_quoted, mut first) = (false, None);
+    let fields = line.split(|c: char| {
         is_quoted ^= c == '"';
-        !is_quoted && matches!(c, ',' | ';' | '\t')
+        let is_separator = !is_quoted && matches!(c, ',' | ';' | '\t');
+        is_separator && (*first.get_or_insert(c) == ',' || c != ',')
     });
     fields.map(|it| it.trim().trim_matches('"')).collect()
 }
@@ -139,6 +141,8 @@ mod tests {
             ("a,0,2", "two offsets"),
             ("g,a,0,1", "column 2 is not a valid partition"),
             ("a,1,1e3", "column 3 is not a valid offset"),
+            ("a;1;1,234", "column 3 is not a valid offset"),
+            ("a\t1\t1,234", "column 3 is not a valid offset"),
             (",1,1", "topic is empty"),
             ("{}", "missing field"),
             ("topic,partition,lag,end", "no column \"offset\""),
