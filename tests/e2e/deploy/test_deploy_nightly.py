@@ -210,6 +210,13 @@ def test_platform_can_assign_the_user_id():
     assert "runAsUser" not in pod["securityContext"] and pod["securityContext"]["fsGroup"] == 2000
 
 
+def test_values_of_an_earlier_chart_keep_the_user_id():
+    # Null removes the key, as `helm upgrade --reuse-values` from such a chart does.
+    manifests = parse_yaml(template({"podSecurityContext": None, "podLabels": None, "extraPorts": None}))
+    pod = next(it["spec"]["template"]["spec"] for it in manifests if it["kind"] == "StatefulSet")
+    assert [pod["securityContext"][it] for it in ("runAsUser", "runAsGroup", "fsGroup")] == [10001] * 3
+
+
 def test_only_changed_settings_restart_the_pods():
     def pod(**values):
         return next(it["spec"]["template"] for it in parse_yaml(template(values)) if it["kind"] == "StatefulSet")

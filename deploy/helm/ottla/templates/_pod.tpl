@@ -5,7 +5,10 @@ enableServiceLinks: false
 automountServiceAccountToken: false
 securityContext:
   {{- $fixed := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
-  {{- mergeOverwrite $fixed (.Values.podSecurityContext | default dict) | toYaml | nindent 2 }}
+  {{- /* `helm upgrade --reuse-values` keeps the defaults of a chart that did not have this value. */}}
+  {{- $ids := dict "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001 }}
+  {{- $chosen := hasKey .Values "podSecurityContext" | ternary .Values.podSecurityContext $ids }}
+  {{- mergeOverwrite $fixed ($chosen | default dict) | toYaml | nindent 2 }}
 {{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
 {{- with index $.Values $key }}
 {{ $key }}: {{ toJson . }}
