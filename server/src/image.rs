@@ -1,6 +1,7 @@
 //! What Kafka's container images do besides mapping variables to settings, so that Ottla's image
 //! can replace them in a compose file.
 
+use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -9,6 +10,9 @@ use ottla_runtime::listeners::protocol_map;
 use ottla_runtime::settings::{Misuse, Settings, Source};
 
 const ADVERTISED: &str = "advertised.listeners";
+
+/// The settings with the addresses of a node's HTTP servers.
+const HTTP_SERVERS: [&str; 4] = ["metrics", "console", "schema-registry", "http"];
 
 /// Where compose files mount the data volumes of the Apache, Confluent and Bitnami images.
 pub(crate) const VOLUMES: [&str; 4] = [
@@ -65,6 +69,39 @@ pub(crate) fn derive_listeners(settings: &mut Settings) -> Result<(), Misuse> {
         _ => settings.set("listeners", derived, source),
     }
     Ok(())
+}
+
+/// Gives up the second port that [`derive_listeners`] has added if it cannot be bound, and returns
+/// a warning. A proxy that forwards to the file's port may have it, or it may be privileged.
+pub(crate) fn release_unavailable_port(settings: &mut Settings) -> Option<String> {
+    let listen = settings.find("listen")?;
+    let source = listen.source.clone();
+    let is_derived = matches!(&source, Source::Environment(it) if it.starts_with("KAFKA_"));
+    let listeners = Named::parse_list(&listen.value).ok()?;
+    let (true, [added, default]) = (is_derived, &listeners[..]) else {
+        return None;
+    };
+    let (added, default) = (&added.address, &default.address);
+    let is_own = |key: &str| {
+        let address = settings.value(key).and_then(|it| Address::parse(it).ok());
+        address.is_some_and(|it| it.port == added.port)
+    };
+    let host = match added.host.as_str() {
+        "" => "0.0.0.0",
+        host => host,
+    };
+    let why = match HTTP_SERVERS.into_iter().any(is_own) {
+        true => "one of the node's HTTP servers uses that port".to_owned(),
+        false => TcpListener::bind((host, added.port)).err()?.to_string(),
+    };
+    let advertised = settings.value(ADVERTISED)?.split(',').next()?.to_owned();
+    settings.set("listen", default.to_string(), source.clone());
+    settings.set(ADVERTISED, advertised, source);
+    Some(format!(
+        "cannot listen on the advertised port {}: {why}; if that port is forwarded to {default}, \
+         set KAFKA_LISTENERS=PLAINTEXT://{default}",
+        added.port
+    ))
 }
 
 /// A warning if one of `volumes` is mounted, but the node uses its default data directory.

@@ -118,8 +118,10 @@ fn configure(flags: &Serve) -> Result<Configuration, Misuse> {
         Ok::<_, Misuse>(ConfigFile { name, bytes })
     };
     let file = named.map(read).transpose()?;
-    let settings = gather(flags, &variables, file.as_ref())?;
+    let mut settings = gather(flags, &variables, file.as_ref())?;
+    let released = image::release_unavailable_port(&mut settings);
     let mut configuration = Configuration::of(&settings)?;
+    configuration.warnings.extend(released);
     let warning = image::warn_of_unused_volume(&settings, &image::VOLUMES);
     configuration.warnings.extend(warning);
     Ok(configuration)

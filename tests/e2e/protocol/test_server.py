@@ -308,6 +308,18 @@ def broker_config(address, *names):
         return {c.name: c.value for c in got.configs}
 
 
+@pytest.mark.parametrize("holder", ["proxy", "metrics"])
+def test_node_starts_although_its_advertised_port_is_taken(own, tmp_path, holder):
+    config, port = tmp_path / "ottla.toml", brokers.free_port()
+    config.write_text('listen = "127.0.0.1:0"\n')
+    with socket.create_server(("127.0.0.1", port if holder == "proxy" else 0)):
+        metrics = f"127.0.0.1:{port if holder == 'metrics' else 0}"
+        node = own(kind=Bare, arguments=["--config", str(config), "--data-dir", str(tmp_path / "data"), "--metrics", metrics],
+                   environment={"KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://127.0.0.1:{port}"}).start()
+        assert len(node.listeners()) == 1
+        wait_until(lambda: f"cannot listen on the advertised port {port}" in node.stderr(), "the warning")
+
+
 def test_a_properties_file(own, tmp_path):
     config = tmp_path / "server.properties"
     config.write_text("# Kafka's own\nprocess.roles=broker,controller\nnode.id=1\nnum.partitions = 3\n"
