@@ -142,6 +142,16 @@ pub(super) struct Changes {
     statuses: BTreeMap<String, GroupStatus>,
 }
 
+/// For each group of a cluster, whether its offsets can be changed.
+async fn idle_groups(side: &Side) -> Result<BTreeMap<String, bool>> {
+    let listed = side.run(ListGroups::default()).await?.into_iter();
+    let groups = listed.map(|it| {
+        let is_idle = matches!(&*it.state, "Empty" | "Dead") && it.group_type != "share";
+        (it.group, is_idle)
+    });
+    Ok(groups.collect_btree())
+}
+
 /// Decides on the changes, and applies them to the session's state.
 pub(super) async fn plan(
     session: &mut Session<'_>,
@@ -149,21 +159,10 @@ pub(super) async fn plan(
     refined: &Refined,
 ) -> Result<Changes> {
     let target = &session.setup.target;
-    let listed = target.run(ListGroups::default()).await?.into_iter();
-    let is_idle: BTreeMap<_, _> = listed
-        .map(|it| {
-            (
-                it.group,
-                matches!(&*it.state, "Empty" | "Dead") && it.group_type != "share",
-            )
-        })
-        .collect_btree();
+    let is_idle = idle_groups(target).await?;
     let current = committed(target, groups.offsets.keys().cloned().collect()).await?;
-    let used: BTreeSet<_> = groups
-        .offsets
-        .values()
-        .flat_map(Offsets::keys)
-        .collect_btree();
+    let used = groups.offsets.values().flat_map(Offsets::keys);
+    let used: BTreeSet<_> = used.collect_btree();
     let source = &session.setup.source;
     let source_starts = source.offsets(used.clone(), Start::Earliest).await?;
     let starts = target.offsets(used, Start::Earliest).await?;
