@@ -20,8 +20,10 @@ pub(crate) fn schema(bytes: &[u8]) {
     let parse = |text: &str| Schema::parse(format, text, &dependencies);
     let text = String::from_utf8_lossy(text);
     let Ok(schema) = parse(&text) else {
-        // Two versions usually define the same names, so one cannot depend on the other.
-        if let Ok(schema) = Schema::parse(format, &text, &[]) {
+        // A stored schema may have defects. Two versions usually define the same names, so one
+        // cannot depend on the other.
+        let stored = Schema::parse_stored(format, &text, &dependencies);
+        if let Ok(schema) = stored.or_else(|_| Schema::parse_stored(format, &text, &[])) {
             exercise(&schema, version.as_ref(), payload);
         }
         return;

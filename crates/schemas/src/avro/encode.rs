@@ -330,9 +330,6 @@ impl<'a> Encoder<'a> {
                 ranked.push(((index, 0, 0), choice));
                 continue;
             }
-            if let Value::Named(name, _) = value {
-                named.extend(wrapper_rank(branch, name).map(|it| ((0, it, 0), choice)));
-            }
             if let [(name, value)] = members {
                 let rank = wrapper_rank(branch, name);
                 ranked.extend(rank.map(|it| ((0, it, 0), Choice { index, value })));
@@ -342,6 +339,11 @@ impl<'a> Encoder<'a> {
                 _ => rank(branch, value.unnamed()),
             };
             ranked.extend(rank.map(|it| ((1, it.0, it.1), choice)));
+            if let Value::Named(name, _) = value {
+                // Several namespaces may have this simple name.
+                let fit = rank.unwrap_or((usize::MAX, 0));
+                named.extend(wrapper_rank(branch, name).map(|it| ((it, fit.0, fit.1), choice)));
+            }
         }
         let mut choices = if named.is_empty() { ranked } else { named };
         choices.sort_by_key(|it| it.0);

@@ -14,6 +14,8 @@ const OPERATIONS: usize = 100_000;
 const DEPTH: usize = 50;
 /// The alternatives and the captures that a match may have to return to.
 const PENDING: usize = 1 << 20;
+/// The bytes of a class that count as one step. `regex-lite` scans a class's ranges in order.
+const CLASS_BYTES_PER_STEP: usize = 512;
 
 const TOO_LARGE: &str = "it exceeds the size limit for patterns";
 const SYNTAX: &str = "it has a syntax error or an unsupported kind of group";
@@ -39,7 +41,8 @@ enum Operation {
     Backreference(usize),
     /// The next `length` operations are the body, including its `Match`.
     Look {
-        behind: bool,
+        /// For a lookbehind, the number of positions at which the body may start.
+        behind: Option<usize>,
         wanted: bool,
         length: usize,
     },
@@ -212,8 +215,14 @@ impl<'a> Compiler<'a> {
             Some(slot) => (Save(slot), Save(slot + 1)),
             None if opening == "(?:" => return Ok(body),
             None => {
-                let (behind, wanted) = (opening.contains('<'), opening.ends_with('='));
-                let length = body.len() + 1;
+                let (wanted, length) = (opening.ends_with('='), body.len() + 1);
+                // Without these, each operation consumes at most one character.
+                let is_unbounded = |it: &Operation| matches!(it, Progress(_) | Backreference(_));
+                let starts = match body.iter().any(is_unbounded) {
+                    true => usize::MAX,
+                    false => length,
+                };
+                let behind = opening.contains('<').then_some(starts);
                 (
                     Look {
                         behind,
@@ -342,9 +351,13 @@ impl Search<'_> {
             let consumed = match program.operations[next] {
                 Match => return Ok(end.is_none_or(|it| it == at)),
                 Literal(it) => rest.starts_with(it).then_some(it.len_utf8()),
-                Class(it) => program.classes[it]
-                    .is_match(character)
-                    .then_some(character.len()),
+                Class(it) => {
+                    let class = &program.classes[it];
+                    if !character.is_ascii() {
+                        self.spend(class.as_str().len() / CLASS_BYTES_PER_STEP)?;
+                    }
+                    class.is_match(character).then_some(character.len())
+                }
                 Start => (at == 0).then_some(0),
                 End => rest.is_empty().then_some(0),
                 Boundary(wanted) => {
@@ -389,12 +402,13 @@ impl Search<'_> {
         }
     }
 
-    fn look(&mut self, body: usize, at: usize, behind: bool) -> Outcome<bool> {
-        if !behind {
+    fn look(&mut self, body: usize, at: usize, behind: Option<usize>) -> Outcome<bool> {
+        let Some(count) = behind else {
             return self.run(body, at, None);
-        }
+        };
         let text = self.text;
-        for start in (0..=at).rev().filter(|it| text.is_char_boundary(*it)) {
+        let starts = (0..=at).rev().filter(|it| text.is_char_boundary(*it));
+        for start in starts.take(count) {
             if self.run(body, start, Some(at))? {
                 return Ok(true);
             }

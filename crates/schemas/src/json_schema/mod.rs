@@ -15,6 +15,8 @@ mod pattern;
 mod tests;
 mod validate;
 
+use std::collections::BTreeSet;
+
 use self::documents::Documents;
 use self::graph::Graph;
 use crate::defects::Defects;
@@ -29,6 +31,8 @@ use crate::value::Value;
 pub struct JsonSchema {
     canonical: String,
     title: Option<String>,
+    /// The properties that the root schema declares.
+    fields: BTreeSet<String>,
     /// Decoding needs no graph, so records stay readable if their schema does not compile.
     graph: Result<Graph, Error>,
     pub defects: Defects,
@@ -40,6 +44,12 @@ impl JsonSchema {
         let root = Value::from_json(text.as_bytes())?;
         let canonical = root.to_json();
         let title = root.get("title").and_then(Value::to_text).map(String::from);
+        let mut fields = BTreeSet::new();
+        if let Some(Value::Object(members)) = root.get("properties") {
+            for (name, _) in members {
+                fields.insert(name.clone());
+            }
+        }
         let mut sources = vec![("", documents::comparable(root))];
         for Dependency { name, text } in dependencies {
             let value = Value::from_json(text.as_bytes())
@@ -54,6 +64,7 @@ impl JsonSchema {
         Ok(JsonSchema {
             canonical,
             title,
+            fields,
             graph,
             defects,
         })
@@ -66,19 +77,14 @@ impl JsonSchema {
 
     /// Compact JSON, with the members of every object sorted by name.
     pub fn normalized(&self) -> String {
-        let mut root = self.root();
+        let mut root = Value::from_json(self.canonical.as_bytes()).expect("it was parsed before");
         documents::sort(&mut root);
         root.to_json()
     }
 
     /// Whether the root schema declares this property.
     pub fn has_field(&self, name: &str) -> bool {
-        let root = self.root();
-        root.get("properties").and_then(|it| it.get(name)).is_some()
-    }
-
-    fn root(&self) -> Value {
-        Value::from_json(self.canonical.as_bytes()).expect("it was parsed before")
+        self.fields.contains(name)
     }
 
     /// The schema's title.

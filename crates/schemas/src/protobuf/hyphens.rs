@@ -20,10 +20,14 @@ pub fn escape(text: &str) -> Option<String> {
     if text.contains(HYPHEN) || text.contains(DIGIT) {
         return None;
     }
+    let is_digit = |it: char| it.is_ascii_digit();
     let (mut out, mut rest, mut in_name) = (String::new(), text, false);
     while !rest.is_empty() {
         let (token, after) = rest.split_at(token_length(rest).ok()?);
-        let is_number = token.starts_with(|it: char| it.is_ascii_digit());
+        // In `5.e-3`, the `e` continues a number.
+        let before_point = out.strip_suffix('.').filter(|_| !in_name);
+        let is_number =
+            token.starts_with(is_digit) || before_point.is_some_and(|it| it.ends_with(is_digit));
         match token {
             "-" if in_name => out.push_str(HYPHEN),
             _ if in_name && is_number && out.ends_with('.') => out.extend([DIGIT, token]),
@@ -31,7 +35,8 @@ pub fn escape(text: &str) -> Option<String> {
         }
         in_name = match token {
             // An enum may reserve `-9 to-1`.
-            "to" | "-" | "." => in_name,
+            "to" if after.trim_start_matches('-').starts_with(is_digit) => in_name,
+            "-" | "." => in_name,
             _ => token.starts_with(is_word) && (in_name || !is_number),
         };
         rest = after;

@@ -315,6 +315,18 @@ fn union_never_guesses_between_two_named_types() {
 }
 
 #[test]
+fn simple_name_of_two_branches_selects_the_one_that_fits_best() {
+    let id = "{'name':'id','type':'int'}";
+    let more = format!("{id},{{'name':'note','type':['null','string']}}");
+    let (new, old) = (record("v2.Created", &more), record("v1.Created", id));
+    let union = schema(&format!("[{new},{old}]"));
+    for (value, hex) in [("{'id':1}", "0202"), ("{'id':1,'note':null}", "000200")] {
+        let value = Value::Named("Created".into(), Box::new(json(value)));
+        assert_eq!(encoded(&union, &value), Ok(unhex(hex)));
+    }
+}
+
+#[test]
 fn conversions_are_reported_only_for_the_chosen_branch() {
     let millis = "{'type':'long','logicalType':'timestamp-millis'}";
     let (a, b) = (

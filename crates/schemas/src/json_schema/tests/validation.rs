@@ -67,6 +67,24 @@ fn patterns_have_ecmascript_syntax() {
 }
 
 #[test]
+fn short_lookbehind_checks_a_long_text() {
+    let schema = parse("{'not':{'pattern':'(?<=é{2})b'}}");
+    let text = "éb".repeat(2_000);
+    assert_eq!(check(&schema, &format!("'{text}'")), "");
+    let error = check(&schema, &format!("'{text}ééb'"));
+    assert!(!error.is_empty() && !error.contains("cannot check"));
+}
+
+#[test]
+fn large_class_counts_as_several_steps() {
+    let members = (0x20000..0x28000).step_by(2).filter_map(char::from_u32);
+    let class: String = members.collect();
+    let schema = parse(&format!("{{'pattern':'(?:[{class}]|é)*(?=b)'}}"));
+    let error = check(&schema, &format!("'{}'", "é".repeat(300)));
+    assert!(error.contains("cannot check the pattern"), "{error}");
+}
+
+#[test]
 fn work_of_a_pattern_is_bounded() {
     let text = format!("'{}!'", "a".repeat(2_000));
     assert!(check(&parse("{'pattern':'^(a+)+$'}"), &text).contains("does not match"));

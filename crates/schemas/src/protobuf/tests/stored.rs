@@ -176,3 +176,13 @@ fn confluent_decimal_is_written_from_a_number() {
     let (_, json) = round_trip(&schema, r#"{"d":"123.45"}"#);
     assert_eq!(json, r#"{"d":{"value":"MDk=","precision":5,"scale":2}}"#);
 }
+
+#[test]
+fn hyphen_in_a_name_differs_from_a_minus_sign() {
+    let schema = stored(
+        "package to-do; message M { optional double a = 1 [default = 5.e-3]; } \
+         enum E { A = 0; reserved -9 to-1; }",
+    );
+    assert_eq!(descriptor(&schema).package(), "to-do");
+    assert!(schema.canonical().contains("0.005"));
+}
