@@ -57,7 +57,10 @@ function unnamed(value, path) {
 
 function child(value, path, key, kept) {
   const original = kept?.get(key)
-  if (original !== undefined && Object.is(original.value, value)) return JSON.stringify(original.tagged)
+  if (original !== undefined && Object.is(original.value, value)) {
+    // `JSON.stringify` drops the sign of -0.
+    return Object.is(original.tagged[1], -0) ? named(original.tagged[0].slice(2), numberOf(-0)) : JSON.stringify(original.tagged)
+  }
   path.push(key)
   const json = toTagged(value, path)
   path.pop()

@@ -99,6 +99,13 @@ describe('round trips', { concurrency: true, timeout: 300_000 }, () => {
     assert.equal((await registry.serializer(Schema.json('{}')).serialize('j', new Deleted())).toString('utf8', 5), '{"id":7}')
   })
 
+  test('negative zero in a union keeps its sign', async (t) => {
+    const registry = await start(t)
+    const serializer = registry.serializer(Schema.avro(record('Row', { rate: ['double', 'string'] })))
+    const data = await serializer.serialize('t', { rate: -0 })
+    assert.deepEqual(await serializer.serialize('t', await registry.deserializer().deserialize(data)), data)
+  })
+
   test('a long JSON number keeps its digits', async (t) => {
     const registry = await start(t)
     const serializer = registry.serializer(Schema.json('{}'))

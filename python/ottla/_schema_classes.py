@@ -32,13 +32,14 @@ _COLLECTIONS: dict[Any, Callable[[Any], object]] = {
 class Record(dict[str, Any]):
     """A record that remembers its branch of an Avro union, so that writing it again selects the same one."""
 
-    branch: str
+    # `dataclasses.asdict` makes a copy of the same class without attributes.
+    branch = ""
 
 
 class Symbol(str):
     """The same for a string or the symbol of an enum."""
 
-    branch: str
+    branch = ""
 
 
 def converter(into: Any) -> Callable[[Any, str, bytes | None], object]:
@@ -65,6 +66,29 @@ def aliases(model: type) -> list[tuple[str, str]]:
 
 
 @functools.cache
+def may_be_masked(model: type) -> bool:
+    """Whether a model's JSON form may replace a value: a secret with asterisks, or an untyped NaN with null."""
+    return any(
+        it in (Any, object, dict, list, tuple) or hasattr(it, "get_secret_value") or (_is_model(it) and getattr(it, "model_config", {}).get("extra") == "allow")
+        for it in _reachable(model, set())
+    )
+
+
+@functools.cache
+def _input_keys(model: Any) -> dict[str, str]:
+    """For each ``serialization_alias`` that a model does not read, the key under which it reads the field."""
+    fields = model.model_fields if _is_model(model) else {}
+    keys = {name: it.validation_alias if isinstance(it.validation_alias, str) else name for name, it in fields.items()}
+    known = {None, *keys, *keys.values()}
+    return {it.serialization_alias: keys[name] for name, it in fields.items() if it.serialization_alias not in known}
+
+
+@functools.cache
+def _has_output_aliases(model: type) -> bool:
+    return any(_input_keys(it) for it in _reachable(model, set()) if _is_model(it))
+
+
+@functools.cache
 def _has_choices(kind: type) -> bool:
     return any(len(_choices(it)) > 1 for it in _reachable(kind, set()))
 
@@ -79,12 +103,13 @@ def _needs_builder(model: type, format: str) -> bool:
 
 def _reachable(hint: Any, seen: set[int]) -> Iterator[Any]:
     # A recursive type refers to itself through a class or an alias.
-    if isinstance(hint, type) or hasattr(hint, "__value__"):
-        if id(hint) in seen:
+    bare = _bare(hint)
+    if isinstance(bare, type) or bare is not hint:
+        if id(bare) in seen:
             return
-        seen.add(id(hint))
-    yield (hint := _bare(hint))
-    for it in _resolved_fields(hint).values() if _is_record_class(hint) else typing.get_args(hint):
+        seen.add(id(bare))
+    yield bare
+    for it in _resolved_fields(bare).values() if _is_record_class(bare) else typing.get_args(bare):
         yield from _reachable(it, seen)
 
 
@@ -143,16 +168,24 @@ def _parameters(kind: Any) -> tuple[frozenset[str], frozenset[str]]:
     if typing.is_typeddict(kind):
         return frozenset(_fields(kind)), kind.__required_keys__
     parameters = inspect.signature(kind).parameters
-    taken = frozenset(_fields(kind)).intersection(parameters)
-    return taken, frozenset(it for it in taken if parameters[it].default is inspect.Parameter.empty)
+    taken = {name: it for name in _fields(kind) if (it := parameters.get(name, parameters.get(_keywords(kind).get(name, name)))) is not None}
+    return frozenset(taken), frozenset(name for name, it in taken.items() if it.default is inspect.Parameter.empty)
+
+
+@functools.cache
+def _keywords(kind: Any) -> dict[str, str]:
+    """The constructor of a Pydantic dataclass takes a field by its alias."""
+    fields = getattr(kind, "__pydantic_fields__", {}) if getattr(kind, "__pydantic_config__", {}).get("validate_by_alias", True) else {}
+    return {name: it.validation_alias for name, it in fields.items() if isinstance(it.validation_alias, str)}
 
 
 def _validate(model: Any, value: Any, format: str, text: bytes | None) -> object:
     options, reads_json = _validation(model if isinstance(model, type) else type(model))
+    if _is_model(model) and (_has_output_aliases(model) or (format != "JSON" and _needs_builder(model, format))):
+        built = _Builder(format, for_model=True).build(model, value)
+        value, text = built, text if text is not None and built == value else None
     if text is not None and reads_json:
         return model.model_validate_json(text, **options)
-    if format != "JSON" and _is_model(model) and _needs_builder(model, format):
-        value = _Builder(format, for_model=True).build(model, value)
     return model.model_validate(value, **options)
 
 
@@ -168,7 +201,7 @@ def _validation(model: Any) -> tuple[dict[str, bool], bool]:
 class _Builder:
     """Follows annotations, and leaves a value as it is where it does not match them.
 
-    With `for_model`, it converts only what Pydantic cannot: unions, enums by name, and Confluent's Protobuf decimals.
+    With `for_model`, it converts only what Pydantic cannot: unions, enums by name, serialization aliases, and Confluent's Protobuf decimals.
     """
 
     format: str
@@ -201,12 +234,13 @@ class _Builder:
         if self.for_model and getattr(kind, "__pydantic_root_model__", False):
             return self.build(hints["root"], value)
         if self.for_model or typing.is_typeddict(kind):
-            return {name: self.build(hints.get(name, Any), it) for name, it in value.items()}
+            keys = {alias: key for alias, key in _input_keys(kind).items() if key not in value}
+            return {keys.get(name, name): self.build(hints.get(keys.get(name, name), Any), it) for name, it in value.items()}
         taken, required = _parameters(kind)
         # Protobuf leaves out a field that was written as None.
         unset = {name: None for name in required if name not in value and _NONE in typing.get_args(_bare(hints[name]))}
         built = {name: self.build(hint, value[name]) for name, hint in hints.items() if name in value}
-        result = kind(**unset, **{name: it for name, it in built.items() if name in taken})
+        result = kind(**{_keywords(kind).get(name, name): it for name, it in (unset | built).items() if name in taken})
         for name in built.keys() - taken:
             object.__setattr__(result, name, built[name])
         return result

@@ -4,6 +4,7 @@ import copy
 import dataclasses
 import enum
 import ipaddress
+import math
 import numbers
 import pathlib
 from collections.abc import Mapping, Sequence, Set
@@ -14,7 +15,7 @@ from uuid import UUID
 
 from ottla import _arguments as check
 from ottla import _ottla
-from ottla._schema_classes import Record, Symbol, aliases
+from ottla._schema_classes import Record, Symbol, aliases, may_be_masked
 
 _EPOCH = datetime(1970, 1, 1)
 _MICROSECOND = timedelta(microseconds=1)
@@ -81,13 +82,28 @@ def _copied(value: Any) -> object:
     if value is None or isinstance(value, (str, bytes, int, float, enum.Enum, date, time, Decimal, UUID)):
         return value
     if _is_model(value):
-        return copy.deepcopy(value)
+        return _detached(value)
     name, plain = _name(value), _plain(value)
     if isinstance(plain, dict):
         plain = {key: _copied(it) for key, it in plain.items()}
     elif isinstance(plain, list):
         plain = [_copied(it) for it in plain]
     return plain if name is None else _Named(name, plain)
+
+
+def _detached(value: Any) -> object:
+    """A deep copy that shares what cannot be copied, such as a lock in a model's private attribute."""
+    try:
+        return copy.deepcopy(value)
+    except Exception:
+        if type(value) is dict:
+            return {key: _detached(it) for key, it in value.items()}
+        if type(value) in (list, tuple):
+            return type(value)(map(_detached, value))
+        if _is_model(value):
+            value = copy.copy(value)
+            vars(value).update({name: _detached(it) for name, it in vars(value).items()})
+        return value
 
 
 def _is_model(value: object) -> bool:
@@ -98,7 +114,7 @@ def _name(value: object) -> str | None:
     if isinstance(value, _Named):
         return value.name
     if isinstance(value, Record | Symbol):
-        return value.branch
+        return value.branch or None
     is_typed = isinstance(value, enum.Enum) or dataclasses.is_dataclass(value) or hasattr(value, "_fields") or _is_model(value)
     return type(value).__name__ if is_typed else None
 
@@ -140,8 +156,31 @@ def _dump(model: Any, writer: _ottla.SchemaWriter) -> object:
         has_names, has_aliases = (any(map(writer.mentions, it)) for it in zip(*pairs))
         if has_names != has_aliases and writer.format != "PROTOBUF":
             options["by_alias"] = has_aliases
+        elif not has_aliases:
+            # The schema prefers neither, so the model's configuration decides.
+            options.pop("by_alias", None)
     dumped = model.model_dump(**options)
-    return dumped if is_json else _with_names(model, dumped)
+    if not is_json:
+        return _with_names(model, dumped)
+    if not may_be_masked(kind):
+        return dumped
+    try:
+        original = model.model_dump(**options | {"mode": "python", "warnings": False})
+    except TypeError:
+        # A set of models has only a JSON form.
+        return dumped
+    return _unmasked(original, dumped)
+
+
+def _unmasked(original: Any, dumped: object) -> object:
+    """Compares a model's two dumps. It restores NaN and the infinities, and rejects a secret that became asterisks."""
+    if isinstance(dumped, dict) and isinstance(original, dict) and len(dumped) == len(original):
+        return {key: _unmasked(original.get(key, it), dumped[key]) for key, it in zip(dumped, original.values())}
+    if isinstance(dumped, list) and isinstance(original, list | tuple) and len(dumped) == len(original):
+        return [_unmasked(*it) for it in zip(original, dumped)]
+    if hasattr(original, "get_secret_value") and dumped == "*" * 10:
+        raise TypeError(f"a {type(original).__name__} would be written as asterisks: exclude its field, or give it a field_serializer")
+    return original if dumped is None and isinstance(original, float) and not math.isfinite(original) else dumped
 
 
 def _with_names(original: Any, dumped: object) -> object:

@@ -7,6 +7,7 @@ import json
 import pickle
 import random
 import struct
+import threading
 import types
 import typing
 from collections.abc import Callable
@@ -228,6 +229,67 @@ def test_model_is_written_with_the_names_of_its_json_schema(kafka: ottla.Broker,
     data = registry.serializer(Schema.json(Job.model_json_schema(by_alias))).serialize("t", job) or b""
     assert json.loads(data[5:])[key] == 500
     assert registry.deserializer(Job).deserialize(data) == job
+
+
+def test_model_keeps_its_names_unless_the_schema_declares_the_aliases(kafka: ottla.Broker) -> None:
+    class Row(pydantic.BaseModel):
+        type_: str = pydantic.Field(alias="type")
+
+    registry = SchemaRegistry(kafka)
+    for number, schema in enumerate([{}, {"type": "object"}, Row.model_json_schema(by_alias=False)]):
+        data = registry.serializer(Schema.json(schema)).serialize(f"t{number}", Row(type="a")) or b""
+        assert json.loads(data[5:]) == {"type_": "a"}
+
+
+def test_field_is_read_by_its_serialization_alias(kafka: ottla.Broker) -> None:
+    class Row(pydantic.BaseModel):
+        total_cents: int = pydantic.Field(0, serialization_alias="totalCents")
+
+    registry, row = SchemaRegistry(kafka), Row(total_cents=500)
+    for schema in Schema.json(Row.model_json_schema(mode="serialization")), Schema.avro(record("Row", totalCents="int")):
+        assert registry.deserializer(Row).deserialize(registry.serializer(schema).serialize(schema.format, row)) == row
+
+
+def test_pydantic_dataclass_with_an_alias_is_built(kafka: ottla.Broker) -> None:
+    @pydantic.dataclasses.dataclass
+    class Row:
+        total_cents: int = pydantic.Field(alias="totalCents")
+
+    registry = SchemaRegistry(kafka)
+    data = registry.serializer(Schema.avro(record("Row", total_cents="int"))).serialize("t", {"total_cents": 500})
+    assert vars(registry.deserializer(Row).deserialize(data)) == {"total_cents": 500}
+
+
+def test_json_form_of_a_model_masks_no_value(kafka: ottla.Broker) -> None:
+    class Row(pydantic.BaseModel):
+        token: pydantic.SecretStr | None = None
+        details: dict[str, Any] = {}
+
+    serializer = SchemaRegistry(kafka).serializer(Schema.json("{}"))
+    data = serializer.serialize("t", Row(details={"rate": float("inf")})) or b""
+    assert json.loads(data[5:]) == {"token": None, "details": {"rate": "Infinity"}}
+    with pytest.raises(TypeError, match="SecretStr would be written as asterisks"):
+        serializer.serialize("t", Row(token=pydantic.SecretStr("a")))
+
+
+class Tree(pydantic.BaseModel):
+    children: list[Annotated["Tree", "a child"]] = []
+    _lock: object = pydantic.PrivateAttr(default_factory=threading.Lock)
+
+
+def test_recursive_model_with_a_lock_round_trips(kafka: ottla.Broker) -> None:
+    registry = SchemaRegistry(kafka)
+    data = registry.serializer(Schema.json(Tree.model_json_schema())).serialize("t", Tree(children=[Tree()]))
+    tree: Any = registry.deserializer(Tree).deserialize(data)
+    assert tree.model_dump() == {"children": [{"children": []}]}
+
+
+def test_copy_without_its_branch_is_rejected(kafka: ottla.Broker) -> None:
+    registry = SchemaRegistry(kafka)
+    serializer, into = registry.serializer(EVENT), dataclasses.make_dataclass("Event", [("change", dict)])
+    event: Any = registry.deserializer(into).deserialize(serializer.serialize("t", {"change": Deleted(7)}))
+    with pytest.raises(SchemaError, match="fits both"):
+        serializer.serialize("t", dataclasses.asdict(event))
 
 
 def test_long_json_number_keeps_its_digits(kafka: ottla.Broker) -> None:

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla::schemas::{Options, Part, Serializer, Source, Subject, Value, Writer};
+use ottla::schemas::{Format, Options, Part, Serializer, Source, Subject, Value, Writer};
 use pyo3::prelude::*;
 
 use super::background::Background;
@@ -84,10 +84,15 @@ impl SchemaWriter {
         self.0.format().name()
     }
 
-    /// Whether the schema's JSON has this string.
+    /// Whether an Avro or JSON schema seems to declare a field with this name, at any depth.
     fn mentions(&self, name: &str) -> bool {
         let quoted = Value::String(name.into()).to_json();
-        self.0.resolved.schema.canonical().contains(&quoted)
+        // A keyword such as `type`, or a title, is not a field.
+        let declaration = match self.0.format() {
+            Format::Json => format!("{quoted}:{{"),
+            _ => format!("\"name\":{quoted}"),
+        };
+        self.0.resolved.schema.canonical().contains(&declaration)
     }
 
     /// Returns the record and a warning. `message` is the type of a generated Protobuf message.
