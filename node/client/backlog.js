@@ -6,7 +6,7 @@ const { Pending, Serializer } = require('./serializers.js')
 const { measure, pairsOf, toMessage } = require('./stage.js')
 
 const copy = (data) => (ArrayBuffer.isView(data) ? Buffer.from(data) : data)
-const waitingBytes = (data) => (data instanceof Pending ? data.json.length : 0)
+const waitingBytes = (data) => (data instanceof Pending ? data.snapshot.size : 0)
 
 function serialize(serializer, topic, data, isKey) {
   if (serializer === undefined || data === undefined || data === null) return data

@@ -5,7 +5,7 @@ const { types } = require('node:util')
 
 const { boolean, isObject, object, optional, parameters, reject, string } = require('../arguments.js')
 const { attempt, fromNative } = require('../errors.js')
-const { fromTagged, toTagged } = require('./schema-values.js')
+const { Snapshot, fromTagged } = require('./schema-values.js')
 
 const ID_BYTES = 5
 const GUID_BYTES = 17
@@ -33,14 +33,14 @@ function shared(requests, key, start) {
 
 /** A copy of a value that waits for its schema. */
 class Pending {
-  constructor(writer, json) {
+  constructor(writer, snapshot) {
     this.writer = writer
-    this.json = json
+    this.snapshot = snapshot
   }
 
   async encode() {
     const writer = await this.writer
-    return attempt(() => writer.encode(this.json))
+    return this.snapshot.encode((json) => attempt(() => writer.encode(json)))
   }
 }
 
@@ -65,9 +65,9 @@ class Serializer {
   /** Returns a Buffer, or a `Pending` if the schema is not cached. */
   static start(serializer, topic, value, isKey) {
     const { native, requests } = isKey ? serializer.#forKeys : serializer.#forValues
-    const json = toTagged(value)
-    const encoded = requests.has(topic) ? null : attempt(() => native.tryEncode(topic, json))
-    return encoded ?? new Pending(shared(requests, topic, () => native.load(topic)), json)
+    const snapshot = new Snapshot(value)
+    const encoded = requests.has(topic) ? null : snapshot.encode((json) => attempt(() => native.tryEncode(topic, json)))
+    return encoded ?? new Pending(shared(requests, topic, () => native.load(topic)), snapshot)
   }
 }
 

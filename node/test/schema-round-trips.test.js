@@ -117,6 +117,59 @@ describe('round trips', { concurrency: true, timeout: 300_000 }, () => {
     assert.equal((await serializer.serialize('t', value)).toString('utf8', 5), '{"total":1}')
   })
 
+  test('classes, Maps and decoded unions may have as many levels as plain objects', async (t) => {
+    class Link {
+      constructor(next) {
+        this.next = next
+      }
+    }
+    const registry = await start(t)
+    const chain = (levels, make) => numbers(levels).reduce((next) => make(next), 7)
+    for (const schema of [Schema.avro(record('Link', { next: ['int', 'Link'] })), Schema.json('{}')]) {
+      const serialize = (value) => registry.serializer(schema).serialize(schema.format, value)
+      for (const levels of [49, 50, 51, 70, 98, 99, 100]) {
+        const data = await serialize(chain(levels, (next) => ({ next })))
+        const values = [chain(levels, (next) => new Link(next)), chain(levels, (next) => new Map([['next', next]])), await registry.deserializer().deserialize(data)]
+        for (const value of values) assert.deepEqual(await serialize(value), data, `${levels} levels`)
+      }
+      await assert.rejects(serialize(chain(101, (next) => new Link(next))), { reason: 'data', message: /more than 100 levels/ })
+    }
+    // Without its name, a `Link` would be written as the `Bare` that fits better.
+    const other = Schema.avro(record('Bare', { next: ['int', 'Bare', record('Link', { next: ['int', 'Bare', 'Link'], note: ['null', 'string'] })] }))
+    await assert.rejects(registry.serializer(other).serialize('other', chain(70, (next) => new Link(next))), { reason: 'data', message: /needs the names/ })
+  })
+
+  test('a schema that rejects the branch or digits of a scalar gets the scalar itself', async (t) => {
+    const registry = await start(t)
+    const serializer = (fields) => registry.serializer(Schema.avro(record('Row', fields)))
+    const at = [{ type: 'long', logicalType: 'timestamp-millis' }, 'string']
+    const data = await serializer({ at, count: ['int', 'long'] }).serialize('from', { at: new Date(5), count: { long: 1 } })
+    const value = await registry.deserializer({ timestamps: 'string' }).deserialize(data)
+    const other = serializer({ at: ['long', 'string'], count: ['int', 'long'] })
+    // Only the second call finds the schema cached.
+    for (const _ of numbers(2)) {
+      assert.deepEqual(await registry.deserializer({ unions: 'named' }).deserialize(await other.serialize('to', value)), { at: { string: value.at }, count: { long: 1 } })
+    }
+    await assert.rejects(serializer({ at: 'boolean', count: 'long' }).serialize('wrong', value), { reason: 'data', message: /Row\.at/ })
+
+    const digits = '12345678901234567.89'
+    const json = Buffer.concat([(await registry.serializer(Schema.json('{}')).serialize('json', {})).subarray(0, 5), Buffer.from(`{"a":${digits},"b":${digits}}`)])
+    const b = { type: 'bytes', logicalType: 'decimal', precision: 38, scale: 2 }
+    for (const [form, a, expected] of [['string', 'string', digits], ['number', 'double', Number(digits)]]) {
+      const written = await serializer({ a, b }).serialize(form, await registry.deserializer({ numbers: form }).deserialize(json))
+      assert.deepEqual(await registry.deserializer().deserialize(written), { a: expected, b: digits })
+    }
+  })
+
+  test('a Map selects the map branch unless only a record accepts it', async (t) => {
+    const registry = await start(t)
+    const serializer = registry.serializer(Schema.avro([record('Row', { a: ['int', 'string'] }), { type: 'map', values: 'int' }]))
+    const written = async (value) => registry.deserializer({ unions: 'named' }).deserialize(await serializer.serialize('t', value))
+    assert.deepEqual(await written(new Map([['a', 1]])), { map: { a: 1 } })
+    assert.deepEqual(await written(new Map([['a', 'x']])), { Row: { a: { string: 'x' } } })
+    assert.deepEqual(await written({ a: 1 }), { Row: { a: { int: 1 } } })
+  })
+
   test('a string for bytes gets a warning, and a strict serializer rejects it', async (t) => {
     const [registry, schema] = [await start(t), Schema.avro(record('Row', { data: 'bytes' }))]
     await assert.rejects(registry.serializer(schema, { strict: true }).serialize('t', { data: 'test' }), { reason: 'data', message: /Row\.data: .* strict/ })

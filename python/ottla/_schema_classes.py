@@ -7,6 +7,7 @@ import enum
 import functools
 import inspect
 import ipaddress
+import json
 import pathlib
 import types
 import typing
@@ -75,6 +76,57 @@ def may_be_masked(model: type) -> bool:
 
 
 @functools.cache
+def computed_fields(model: type) -> frozenset[str]:
+    """The names and aliases of the computed fields in a model and in those inside it."""
+    return frozenset(key for it in _reachable(model, set()) if _is_model(it) for key in _computed_keys(it))
+
+
+@functools.cache
+def forbids_own_fields(model: type) -> bool:
+    """Whether a model, or one inside it, rejects the computed fields of its own dump."""
+    return any(_forbidden_keys(it) for it in _reachable(model, set()) if _is_model(it))
+
+
+@functools.cache
+def has_json_fields(model: type) -> bool:
+    """Whether a model, or one inside it, uses Pydantic's ``Json``."""
+
+    def uses(hint: Any) -> bool:
+        return _is_json(hint) or any(map(uses, typing.get_args(hint)))
+
+    return any(uses(hint) for it in _reachable(model, set()) if _is_model(it) for field in it.model_fields.values() for hint in (field.annotation, *field.metadata))
+
+
+def _is_json(hint: Any) -> bool:
+    if typing.get_origin(hint) is typing.Annotated:
+        return any(map(_is_json, hint.__metadata__))
+    kind = hint if isinstance(hint, type) else type(hint)
+    return (kind.__module__, kind.__name__) == ("pydantic.types", "Json")
+
+
+def _computed_keys(model: Any) -> set[str]:
+    return {key for name, it in getattr(model, "model_computed_fields", {}).items() for key in (name, it.alias or name)}
+
+
+@functools.cache
+def _forbidden_keys(model: Any) -> set[str]:
+    is_closed = _is_model(model) and getattr(model, "model_config", {}).get("extra") == "forbid"
+    return _computed_keys(model) - _fields(model).keys() if is_closed else set()
+
+
+@functools.cache
+def _json_keys(model: Any) -> set[str]:
+    """The names and aliases of the fields that take only JSON text, or ``None``."""
+
+    def is_text(field: Any) -> bool:
+        members = typing.get_args(field.annotation) if _choices(field.annotation) else [field.annotation]
+        return any(map(_is_json, field.metadata)) or all(it is _NONE or _is_json(it) for it in members)
+
+    fields = model.model_fields if _is_model(model) and has_json_fields(model) else {}
+    return {key for name, it in fields.items() if is_text(it) for key in (name, it.alias or name)}
+
+
+@functools.cache
 def _input_keys(model: Any) -> dict[str, str]:
     """For each ``serialization_alias`` that a model does not read, the key under which it reads the field."""
     fields = model.model_fields if _is_model(model) else {}
@@ -84,8 +136,9 @@ def _input_keys(model: Any) -> dict[str, str]:
 
 
 @functools.cache
-def _has_output_aliases(model: type) -> bool:
-    return any(_input_keys(it) for it in _reachable(model, set()) if _is_model(it))
+def _has_output_form(model: type) -> bool:
+    """Whether a model's dump differs from the input that it takes."""
+    return any(_input_keys(it) or _forbidden_keys(it) or _json_keys(it) for it in _reachable(model, set()) if _is_model(it))
 
 
 @functools.cache
@@ -181,7 +234,7 @@ def _keywords(kind: Any) -> dict[str, str]:
 
 def _validate(model: Any, value: Any, format: str, text: bytes | None) -> object:
     options, reads_json = _validation(model if isinstance(model, type) else type(model))
-    if _is_model(model) and (_has_output_aliases(model) or (format != "JSON" and _needs_builder(model, format))):
+    if _is_model(model) and (_has_output_form(model) or (format != "JSON" and _needs_builder(model, format))):
         built = _Builder(format, for_model=True).build(model, value)
         value, text = built, text if text is not None and built == value else None
     if text is not None and reads_json:
@@ -201,7 +254,7 @@ def _validation(model: Any) -> tuple[dict[str, bool], bool]:
 class _Builder:
     """Follows annotations, and leaves a value as it is where it does not match them.
 
-    With `for_model`, it converts only what Pydantic cannot: unions, enums by name, serialization aliases, and Confluent's Protobuf decimals.
+    With `for_model`, it converts only what Pydantic cannot: unions, enums by name, a model's output form, and Confluent's Protobuf decimals.
     """
 
     format: str
@@ -235,7 +288,9 @@ class _Builder:
             return self.build(hints["root"], value)
         if self.for_model or typing.is_typeddict(kind):
             keys = {alias: key for alias, key in _input_keys(kind).items() if key not in value}
-            return {keys.get(name, name): self.build(hints.get(keys.get(name, name), Any), it) for name, it in value.items()}
+            members = {keys.get(name, name): it for name, it in value.items() if name not in _forbidden_keys(kind)}
+            texts = _json_keys(kind) if self.format == "JSON" else set()
+            return {name: _json_text(it) if name in texts else self.build(hints.get(name, Any), it) for name, it in members.items()}
         taken, required = _parameters(kind)
         # Protobuf leaves out a field that was written as None.
         unset = {name: None for name in required if name not in value and _NONE in typing.get_args(_bare(hints[name]))}
@@ -287,6 +342,11 @@ class _Builder:
             return value
         converted = (self._scalar(it, value) for it in choices if not _is_enum(it) or _is_member(it, value))
         return next((it for it in converted if it is not value), value)
+
+
+def _json_text(value: object) -> object:
+    """A ``Json`` field takes text, although the model's serialization schema has it parsed."""
+    return value if value is None or isinstance(value, str) else json.dumps(value)
 
 
 def _from_base64(text: str) -> bytes:

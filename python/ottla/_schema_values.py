@@ -15,7 +15,8 @@ from uuid import UUID
 
 from ottla import _arguments as check
 from ottla import _ottla
-from ottla._schema_classes import Record, Symbol, aliases, may_be_masked
+from ottla._schema_classes import Record, Symbol, aliases, computed_fields, forbids_own_fields, has_json_fields, may_be_masked
+from ottla.schemas import HasIntEnum
 
 _EPOCH = datetime(1970, 1, 1)
 _MICROSECOND = timedelta(microseconds=1)
@@ -64,6 +65,8 @@ def lower(value: Any, writer: _ottla.SchemaWriter | None) -> tuple[str, object]:
         return "uuid", value.int
     if _is_model(value):
         return "plain", None if writer is None else _dump(value, writer)
+    if isinstance(value, enum.Enum) and isinstance(value, int) and writer is not None and writer.format == "PROTOBUF":
+        raise HasIntEnum
     name, plain = _name(value), _plain(value)
     if name is None or writer is None or writer.format != "AVRO":
         return "plain", plain
@@ -147,11 +150,21 @@ def _plain(value: Any) -> object:
     check.reject("a value for a schema", "a dict, a dataclass, a list, a scalar, a Decimal, a date, a time without a zone or a UUID", value)
 
 
-def _dump(model: Any, writer: _ottla.SchemaWriter) -> object:
+def without_computed_fields(value: object, writer: _ottla.SchemaWriter) -> object | None:
+    """Another form for a model that was rejected: its own JSON schema may forbid the fields that it computes."""
+    kind: type = type(value)
+    applies = writer.format == "JSON" and _is_model(value) and forbids_own_fields(kind) and not any(map(writer.mentions, computed_fields(kind)))
+    return _dump(value, writer, round_trip=True) if applies else None
+
+
+def _dump(model: Any, writer: _ottla.SchemaWriter, round_trip: bool = False) -> object:
     """A model's own JSON schema describes its JSON form, with aliases. A schema that spells the fields the other way gets that spelling."""
     is_json = writer.format == "JSON" and hasattr(model, "model_dump_json")
     options: dict[str, object] = {"mode": "json", "by_alias": True} if is_json else {}
     kind: type = type(model)
+    # The schema declares a `Json` field as text. Only `round_trip` gives that, and it leaves out computed fields.
+    if round_trip or (is_json and has_json_fields(kind) and writer.mentions("contentSchema") and not any(map(writer.mentions, computed_fields(kind)))):
+        options["round_trip"] = True
     if pairs := aliases(kind):
         has_names, has_aliases = (any(map(writer.mentions, it)) for it in zip(*pairs))
         if has_names != has_aliases and writer.format != "PROTOBUF":

@@ -192,6 +192,10 @@ class SchemaRegistry:
         return f"<ottla.SchemaRegistry {','.join(self._native.urls)}>"
 
 
+class HasIntEnum(Exception):
+    """Interrupts the conversion of a value for Protobuf, because the form of an `IntEnum` depends on its field."""
+
+
 class Pending:
     """A copy of a value that waits for its schema."""
 
@@ -214,6 +218,7 @@ class Serializer:
         self._for_values = _ottla.SchemaSerializer(registry, arguments, False)
         self._message, self._is_strict, self._has_warned = message, is_strict, False
         self._loads: dict[tuple[str, bool], _ottla.SchemaLoad[_ottla.SchemaWriter]] = {}
+        self._enum_forms: dict[object, int | str] = {}
 
     def serialize(self, topic: str, value: object, *, is_key: bool = False) -> bytes | None:
         """Returns a value or a key in the wire format, and ``None`` for ``None``. The first call for a topic makes a request."""
@@ -246,11 +251,26 @@ class Serializer:
             return Pending(self._loads[topic, is_key], lambda writer: self._encode(writer, copy, message))
 
     def _encode(self, writer: _ottla.SchemaWriter, value: object, message: str | None) -> bytes:
-        data, warning = writer.encode(_ottla.SchemaValue(value, writer), message, self._is_strict)
+        converted = self._converted(writer, value)
+        try:
+            data, warning = writer.encode(converted, message, self._is_strict)
+        except _ottla.SchemaError:
+            from ottla._schema_values import without_computed_fields
+
+            if (stored := without_computed_fields(value, writer)) is None:
+                raise
+            data, warning = writer.encode(self._converted(writer, stored), message, self._is_strict)
         if warning is not None and not self._has_warned:
             warnings.warn(warning, stacklevel=4)
             self._has_warned = True
         return data
+
+    def _converted(self, writer: _ottla.SchemaWriter, value: object) -> _ottla.SchemaValue:
+        try:
+            return _ottla.SchemaValue(value, writer)
+        except HasIntEnum:
+            from ottla._schema_enums import resolve
+        return _ottla.SchemaValue(resolve(value, writer, self._enum_forms), writer)
 
 
 class Deserializer(Generic[T]):

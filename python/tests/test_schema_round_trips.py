@@ -260,6 +260,58 @@ def test_pydantic_dataclass_with_an_alias_is_built(kafka: ottla.Broker) -> None:
     assert vars(registry.deserializer(Row).deserialize(data)) == {"total_cents": 500}
 
 
+@pytest.mark.parametrize("mode", ["validation", "serialization"])
+def test_json_and_computed_fields_round_trip_under_the_models_own_schema(kafka: ottla.Broker, mode: Any) -> None:
+    class Square(pydantic.BaseModel, extra="forbid"):
+        side: int
+
+        @pydantic.computed_field  # type: ignore[prop-decorator]
+        @property
+        def area(self) -> int:
+            return self.side**2
+
+    class Drawing(pydantic.BaseModel):
+        square: Square
+        layers: pydantic.Json[list[int]]
+        notes: pydantic.Json[dict[str, int]] | None = None
+
+    registry = SchemaRegistry(kafka)
+    drawing = Drawing.model_validate({"square": {"side": 3}, "layers": "[1, 2]", "notes": '{"a": 1}'})
+    for value in drawing.square, drawing:
+        kind = type(value)
+        data = registry.serializer(Schema.json(kind.model_json_schema(mode=mode))).serialize(kind.__name__, value) or b""
+        assert (b'"area":9' in data) == (mode == "serialization")
+        assert registry.deserializer(kind).deserialize(data) == value
+        # A schema that accepts the model's usual dump gets it.
+        assert json.loads((registry.serializer(Schema.json("{}")).serialize("any", value) or b"")[5:]) == value.model_dump()
+    with pytest.raises(SchemaError, match="area"):
+        registry.serializer(Schema.json({"properties": {"area": {"maximum": 1}}})).serialize("small", drawing.square)
+
+
+@pytest.mark.parametrize(("syntax", "label"), [("proto3", ""), ("proto2", "required")])
+def test_int_enum_is_written_to_a_protobuf_enum_by_its_name(kafka: ottla.Broker, syntax: str, label: str) -> None:
+    registry = SchemaRegistry(kafka)
+    serializer = registry.serializer(Schema.protobuf(f"""
+        syntax = "{syntax}"; import "google/protobuf/struct.proto";
+        message Row {{
+            {label} Level level = 1; {label} int32 number = 2; repeated Level all = 3; map<string, Level> named = 4;
+            {label} Other other = 5; {label} google.protobuf.Value untyped = 6;
+        }}
+        enum Level {{ NONE = 0; HIGH = 1; LOW = 5; }}
+        enum Other {{ OTHER_NONE = 0; OTHER_LOW = 1; }}"""))
+    value = {"level": Level.LOW, "number": Level.LOW, "all": [*Level], "named": {"a": Level.HIGH}, "other": Level.LOW, "untyped": Level.LOW}
+    expected = {"level": "LOW", "number": 1, "all": ["LOW", "HIGH"], "named": {"a": "HIGH"}, "other": "OTHER_LOW", "untyped": 1}
+    rows = dataclasses.make_dataclass("Row", list(value)), pydantic.create_model("Row", **dict.fromkeys(value, (Any, ...)))  # type: ignore[call-overload]
+    for it in value, *(row(**value) for row in rows):
+        assert registry.deserializer().deserialize(serializer.serialize("t", it)) == expected
+
+
+def test_int_enum_that_would_be_read_as_another_member_is_rejected(kafka: ottla.Broker) -> None:
+    schema = Schema.protobuf('syntax = "proto3"; message Row { Level level = 1; } enum Level { NONE = 0; HIGH = 1; }')
+    with pytest.raises(SchemaError, match=r"Level\.LOW would be read as HIGH"):
+        SchemaRegistry(kafka).serializer(schema).serialize("t", {"level": Level.LOW})
+
+
 def test_json_form_of_a_model_masks_no_value(kafka: ottla.Broker) -> None:
     class Row(pydantic.BaseModel):
         token: pydantic.SecretStr | None = None
