@@ -102,7 +102,10 @@ export class Consumer<K = Buffer, V = Buffer> implements AsyncIterable<ConsumerR
    */
   commit(offsets?: readonly PartitionOffset[], options?: SignalOptions): Promise<void>
   status(): Status
-  /** Calls `onRevoked`, commits the finished records, leaves the group and closes the connections. It ends by the timeout. */
+  /**
+   * Calls `onRevoked`, commits the finished records, leaves the group and closes the connections. It
+   * ends by the timeout. A further `close` inside that callback returns immediately.
+   */
   close(options?: number | TimeoutOptions): Promise<void>
   [Symbol.asyncDispose](): Promise<void>
 }

@@ -191,6 +191,8 @@ class Consumer {
 
   async close(...given) {
     const [{ timeout }] = parameters('close', given, { options: options.closeOptions })
+    // The `close` that runs this callback continues when the callback returns.
+    if (this.#reader.isInsideLeave) return
     return this.#link.close(async () => {
       const start = performance.now()
       const close = () => this.#link.run((consumer) => consumer.close(Math.max(0, timeout - Math.floor(performance.now() - start))))

@@ -4,6 +4,7 @@
 // the application iterates over single records, the reader therefore puts the unread ones back
 // before any call that depends on the position.
 
+const { AsyncLocalStorage } = require('node:async_hooks')
 const { performance } = require('node:perf_hooks')
 const { setImmediate } = require('node:timers')
 
@@ -28,6 +29,8 @@ class Reader {
   #isPolling = false
   /** Whether a poll is waiting for `onRevoked`. */
   #isRevoking = false
+  /** Marks the code that the callbacks of `leave` run. */
+  #leaving = new AsyncLocalStorage()
   /** When the event loop last ran, as far as the reader knows. */
   #yieldedAt = 0
   /** The records that are being handed out one by one, and the index of the next. */
@@ -73,12 +76,22 @@ class Reader {
     // Waiting for the callback would deadlock if it is the caller of `close`.
     if (this.#isRevoking) this.#link.call((consumer) => consumer.failRebalance())
     const next = () => this.#link.call((consumer) => consumer.rebalanceBeforeClose())
-    for (let change = next(); change; change = next()) {
-      const done = this.#callbacks[change.kind]?.(change.partitions)
-      if (typeof done?.then === 'function' && !(await Link.within(Promise.resolve(done), Math.max(0, deadline - performance.now())))) {
-        throw new KafkaError({ kind: 'timed-out', message: `${change.kind} did not finish within ${timeout} ms, so close has not committed` })
+    try {
+      for (let change = next(); change; change = next()) {
+        const done = this.#leaving.run(true, () => this.#callbacks[change.kind]?.(change.partitions))
+        if (typeof done?.then === 'function' && !(await Link.within(Promise.resolve(done), Math.max(0, deadline - performance.now())))) {
+          throw new KafkaError({ kind: 'timed-out', message: `${change.kind} did not finish within ${timeout} ms, so close has not committed` })
+        }
       }
+    } finally {
+      // An enabled storage slows down every promise of the process.
+      this.#leaving.disable()
     }
+  }
+
+  /** Whether the caller is a callback that `leave` waits for. */
+  get isInsideLeave() {
+    return this.#leaving.getStore() === true
   }
 
   /** Makes the next poll return the unfinished record or batch again. */

@@ -277,6 +277,20 @@ test('close does not commit the partitions whose onRevoked is still running', as
   assert.deepEqual(await committed(), [])
 })
 
+test('close returns immediately inside the onRevoked that close runs, and waits elsewhere', async (t) => {
+  const { consumer, fill, committed } = await setup(t)
+  await fill(3)
+  const onRevoked = async () => {
+    await new Promise(setImmediate)
+    await c.close()
+    await c.commit()
+  }
+  const c = consumer({ onRevoked, enableAutoCommit: false })
+  await read(c, 3)
+  await Promise.all([c.close(), c.close().then(() => assert.equal(c.status().state, 'closed'))])
+  assert.deepEqual(await committed(), [2])
+})
+
 test('an error names the partition to seek', async (t) => {
   const { consumer } = await setup(t)
   await assert.rejects(consumer({ topics: undefined, assign: [{ ...T0, start: 7 }] }).poll(), { code: 'OFFSET_OUT_OF_RANGE', partition: T0 })
