@@ -10,6 +10,8 @@ public sealed class Producer : Client
     private readonly Lock gate = new();
     /// <summary>One wait per batch, so that a wake does not check every pending record.</summary>
     private readonly Dictionary<ulong, Task> batches = [];
+    /// <summary>The end of each topic's last waiting send. Sends wait in a chain, so that a wake checks only the first of each topic.</summary>
+    private readonly Dictionary<string, Task> lastSends = [];
 
     /// <summary>Creates a producer for <paramref name="servers"/>, a comma-separated list of <c>HOST:PORT</c>.</summary>
     public Producer(string servers, Settings? settings = null) : this(Open<ProducerHandle>(Native.ottla_producer_new, servers, settings)) { }
@@ -103,16 +105,44 @@ public sealed class Producer : Client
     private Task<DeliveryHandle> Queue(string topic, in Message message, CancellationToken token)
     {
         OperationHandle operation = null!;
-        Interop.Check(message.Pin(handle, (producer, in record, out output) =>
+        var ended = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        Task previous;
+        // The lock gives the chain the order in which the native producer accepts the records.
+        lock (gate)
         {
-            output = 0;
-            return Native.ottla_producer_send_start(producer, topic, record, out operation);
-        }, out _));
-        return AcceptAsync(operation, token);
-    }
+            Interop.Check(message.Pin(handle, (producer, in record, out output) =>
+            {
+                output = 0;
+                return Native.ottla_producer_send_start(producer, topic, record, out operation);
+            }, out _));
+            previous = lastSends.GetValueOrDefault(topic, Task.CompletedTask);
+            lastSends[topic] = ended.Task;
+        }
+        return AcceptAsync();
 
-    private async Task<DeliveryHandle> AcceptAsync(OperationHandle operation, CancellationToken token) =>
-        Interop.Own<DeliveryHandle>((await Readiness.RunAsync(operation, token).ConfigureAwait(false)).Delivery);
+        async Task<DeliveryHandle> AcceptAsync()
+        {
+            try
+            {
+                await previous.WaitAsync(token).ConfigureAwait(false);
+                return Interop.Own<DeliveryHandle>((await Readiness.RunAsync(operation, token).ConfigureAwait(false)).Delivery);
+            }
+            finally
+            {
+                operation.Dispose();
+                _ = LeaveChainAsync();
+            }
+        }
+
+        async Task LeaveChainAsync()
+        {
+            // After a cancellation, the previous send may still be waiting.
+            await previous.ConfigureAwait(false);
+            lock (gate)
+                if (lastSends[topic] == ended.Task) lastSends.Remove(topic);
+            ended.SetResult();
+        }
+    }
 
     private async Task<Position> DeliverAsync(ValueTask<DeliveryHandle> accepted, CancellationToken token)
     {
