@@ -47,7 +47,11 @@ public abstract class Client : IAsyncDisposable, IDisposable
 {
     private static readonly TimeSpan DefaultCloseTimeout = TimeSpan.FromSeconds(30);
     private readonly Handle handle;
-    private volatile bool isClosing;
+    private readonly Lock gate = new();
+    /// <summary>Set for a rebalance handler that a close is running. It would deadlock if it waited for that close.</summary>
+    private readonly AsyncLocal<bool> isInsideClose = new();
+    /// <summary>Completes when all closes so far have ended, and never fails. It is null before the first one.</summary>
+    private volatile Task? closes;
 
     private protected delegate nint Create<T>(string servers, in Native.ClientOptions options, out T handle);
 
@@ -87,24 +91,46 @@ public abstract class Client : IAsyncDisposable, IDisposable
     /// <summary>
     /// Closes the client within the timeout, 30 seconds by default. A producer delivers its records first, and throws if
     /// any has failed unobserved. A consumer runs its rebalance handler, commits its finished records and leaves its group.
+    /// The timeout starts after the handler, and a concurrent close also waits for the handler.
     /// </summary>
     public Task CloseAsync(TimeSpan? timeout = null)
     {
         _ = Interop.Milliseconds(timeout ?? DefaultCloseTimeout);
-        isClosing = true;
-        return ShutDownAsync(timeout ?? DefaultCloseTimeout);
+        return isInsideClose.Value ? Task.CompletedTask : RunCloseAsync(timeout ?? DefaultCloseTimeout);
     }
 
-    /// <summary>Calls <see cref="CloseAsync"/> unless the application has, and frees the client even if that throws.</summary>
+    private async Task RunCloseAsync(TimeSpan timeout)
+    {
+        var ended = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        lock (gate) closes = Task.WhenAll(closes ?? Task.CompletedTask, ended.Task);
+        isInsideClose.Value = true;
+        try
+        {
+            await ShutDownAsync(timeout).ConfigureAwait(false);
+        }
+        finally
+        {
+            ended.SetResult();
+        }
+    }
+
+    /// <summary>Calls <see cref="CloseAsync"/>, or waits for the application's call, and frees the client even if that throws.</summary>
     public async ValueTask DisposeAsync()
     {
         try
         {
-            if (!isClosing) await CloseAsync().ConfigureAwait(false);
+            if (closes is null) await CloseAsync().ConfigureAwait(false);
         }
         finally
         {
-            Readiness.Dispose();
+            var freed = FreeAsync();
+            if (!isInsideClose.Value) await freed.ConfigureAwait(false);
+        }
+
+        async Task FreeAsync()
+        {
+            await closes!.ConfigureAwait(false);
+            await Readiness.DisposeAsync().ConfigureAwait(false);
             handle.Dispose();
         }
     }

@@ -10,7 +10,13 @@ public sealed class Consumer : Client
 {
     private readonly ConsumerHandle handle;
     private readonly Func<Rebalance, Task>? onRebalance;
+    /// <summary>Ensures that a close sees every revocation that a poll has taken.</summary>
+    private readonly Lock gate = new();
     private int isPolling;
+    /// <summary>The revocation whose handler a poll is running.</summary>
+    private BatchHandle? revocation;
+    /// <summary>Completes when the first close has run the handler, and never fails.</summary>
+    private Task? handlerOfClose;
 
     /// <summary>Creates a consumer.</summary>
     /// <param name="servers">A comma-separated list of <c>HOST:PORT</c>.</param>
@@ -105,20 +111,26 @@ public sealed class Consumer : Client
                 Interop.Check(Native.ottla_consumer_fail_rebalance(handle, change));
                 throw;
             }
+            finally
+            {
+                lock (gate) revocation = null;
+            }
         }
     }
 
     /// <summary>Returns false if there is nothing yet. Both outputs are null once the consumer is stopped.</summary>
     private bool TryPoll(int maxRecords, out (Batch? Batch, BatchHandle? Change) polled)
     {
+        using var scope = gate.EnterScope();
         Interop.Check(Native.ottla_consumer_poll(handle, (nuint)maxRecords, 0, out var batch));
         if (Native.ottla_batch_len(batch) is > 0 and var count)
         {
             polled = (new Batch(handle, batch, (int)count), null);
             return true;
         }
-        if (Rebalance.Of(batch) is not null)
+        if (Rebalance.Of(batch) is { } change)
         {
+            if (change.Kind == RebalanceKind.Revoked) revocation = batch;
             polled = (null, batch);
             return true;
         }
@@ -199,22 +211,27 @@ public sealed class Consumer : Client
 
     private protected override async Task ShutDownAsync(TimeSpan timeout)
     {
+        var handled = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         try
         {
-            while (onRebalance is not null)
-            {
-                Interop.Check(Native.ottla_consumer_rebalance_before_close(handle, out var batch));
-                using (batch)
-                {
-                    if (Rebalance.Of(batch) is not { } change) break;
-                    await onRebalance(change).ConfigureAwait(false);
-                }
-            }
+            // Only the first close takes the rebalances. Another call would mark the current one as handled.
+            if (Interlocked.CompareExchange(ref handlerOfClose, handled.Task, null) is { } first) await first.ConfigureAwait(false);
+            else while (onRebalance is not null && NextBeforeClose() is { } change) await onRebalance(change).ConfigureAwait(false);
         }
         finally
         {
+            handled.SetResult();
             Interop.Check(Native.ottla_consumer_close_start(handle, Interop.Milliseconds(timeout), out var operation));
             await Readiness.RunAsync(operation, default).ConfigureAwait(false);
         }
+    }
+
+    private Rebalance? NextBeforeClose()
+    {
+        using var scope = gate.EnterScope();
+        // Waiting for the poll's handler would deadlock if it is the caller of the close.
+        if (revocation is not null) Interop.Check(Native.ottla_consumer_fail_rebalance(handle, revocation));
+        Interop.Check(Native.ottla_consumer_rebalance_before_close(handle, out var batch));
+        using (batch) return Rebalance.Of(batch);
     }
 }

@@ -1,9 +1,10 @@
 // Turns a client's descriptor into tasks. The runtime's socket engine watches it, so waiting takes no thread.
 using System.Net.Sockets;
+using System.Runtime.CompilerServices;
 
 namespace Ottla;
 
-internal sealed class Readiness(Handle client, int fd, Action<nint> clear) : IDisposable
+internal sealed class Readiness(Handle client, int fd, Action<nint> clear) : IAsyncDisposable
 {
     private readonly Socket socket = new(new SafeSocketHandle(fd, ownsHandle: false));
     private readonly CancellationTokenSource disposal = new();
@@ -21,6 +22,7 @@ internal sealed class Readiness(Handle client, int fd, Action<nint> clear) : IDi
             if (isDone()) return;
             ObjectDisposedException.ThrowIf(next is null, typeof(Client));
             await next.WaitAsync(token).ConfigureAwait(false);
+            await YieldAsync();
             token.ThrowIfCancellationRequested();
         }
     }
@@ -35,6 +37,9 @@ internal sealed class Readiness(Handle client, int fd, Action<nint> clear) : IDi
             return result;
         }
     }
+
+    /// <summary>A wake resumes its waiters on one thread, so a caller that blocks there would hold up the others.</summary>
+    private static ConfiguredTaskAwaitable YieldAsync() => Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
 
     private Task? NextWake()
     {
@@ -61,10 +66,13 @@ internal sealed class Readiness(Handle client, int fd, Action<nint> clear) : IDi
         }
     }
 
-    public void Dispose()
+    /// <summary>Completes when the watch has released the client's handle.</summary>
+    public async ValueTask DisposeAsync()
     {
         // The asynchronous form keeps the waiters' continuations out of the lock.
         lock (gate) _ = disposal.CancelAsync();
         socket.Dispose();
+        await wake.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await YieldAsync();
     }
 }

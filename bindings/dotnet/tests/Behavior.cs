@@ -61,10 +61,23 @@ internal static class Behavior
         return consumer;
     }
 
-    private static async Task<long> Committed(Broker broker)
+    /// <summary>A member that has finished the first record of t, and has not committed it.</summary>
+    private static async Task<Consumer> MemberWithFinishedRecord(Broker broker, Func<Consumer, Task> onRevoked)
+    {
+        await using (var producer = new Producer(broker.BootstrapServers)) await producer.SendAsync("t", new() { Value = "v" });
+        Consumer? consumer = null;
+        consumer = new Consumer(broker.BootstrapServers, new() { ["group.id"] = "g", ["auto.commit.interval.ms"] = "600000" },
+            change => change.Kind == RebalanceKind.Revoked && change.Partitions.Contains(First) ? onRevoked(consumer!) : Task.CompletedTask);
+        consumer.Subscribe("t");
+        (await consumer.PollAsync(Forever))!.Dispose();
+        Expect(await consumer.PollAsync(TimeSpan.Zero) is null);
+        return consumer;
+    }
+
+    private static async Task<long?> Committed(Broker broker)
     {
         await using var admin = new Admin(broker.BootstrapServers);
-        return (long)(await admin.RunAsync("list_group_offsets", new() { ["group"] = "g" }))![0]!["offset"]!;
+        return (long?)(await admin.RunAsync("list_group_offsets", new() { ["group"] = "g" }))!.AsArray().FirstOrDefault()?["offset"];
     }
 
     public static async Task UnawaitedSendsKeepTheirOrderWhenTheBufferIsFull()
@@ -84,6 +97,33 @@ internal static class Behavior
             Expect(batch.All(record => BitConverter.ToInt32(record.Value) == record.Offset));
             if (batch[^1].Offset == sends.Count - 1) break;
         }
+    }
+
+    public static async Task WaitingSendsCostNothingPerWake()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers, new() { ["buffer.memory"] = "8192" });
+        // With a token, each check of a waiting send allocates, which makes the checks countable.
+        using var cancellation = new CancellationTokenSource();
+        var (value, before) = (new byte[1000], GC.GetTotalAllocatedBytes(precise: true));
+        var sends = await Task.WhenAll(Enumerable.Range(0, 2000).Select(_ => producer.SendAsync("t", new() { Value = value }, cancellation.Token)));
+        var bytesPerSend = (GC.GetTotalAllocatedBytes(precise: true) - before) / sends.Length;
+        Expect(bytesPerSend < 4000, $"less than {bytesPerSend} bytes per send");
+    }
+
+    public static async Task WaitingSendIsRecalledAndHoldsUpOnlyItsTopic()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers, new() { Quiet = true });
+        using var cancellation = new CancellationTokenSource();
+        var sends = Enumerable.Range(0, 4).Select(index => producer.SendAsync("late", default, index % 2 == 0 ? cancellation.Token : default)).ToList();
+        await producer.SendAsync("t", default);
+        cancellation.Cancel();
+        await Throws<OperationCanceledException>(() => sends[0]);
+        await Throws<OperationCanceledException>(() => sends[2]);
+        broker.CreateTopic("late");
+        await producer.DisposeAsync();
+        Expect(await Task.WhenAll(sends[1], sends[3]) is [{ Offset: 0 }, { Offset: 1 }]);
     }
 
     public static async Task ConcurrentSendersAllGetTheirResults()
@@ -212,6 +252,70 @@ internal static class Behavior
             using var batch = await consumer.PollAsync(Forever);
         }
         Expect(changes is [RebalanceKind.Assigned, RebalanceKind.Assigned, RebalanceKind.Revoked]);
+    }
+
+    public static async Task SecondCloseDoesNotCommitWhileTheHandlerRuns()
+    {
+        using var broker = StartBroker();
+        var handler = new TaskCompletionSource();
+        await using var consumer = await MemberWithFinishedRecord(broker, _ => handler.Task);
+        var (first, second) = (consumer.CloseAsync(), consumer.CloseAsync());
+        await Task.WhenAny(second, Task.Delay(200));
+        handler.SetException(new IOException());
+        await Throws<IOException>(() => first);
+        await second;
+        Expect(await Committed(broker) is null);
+    }
+
+    public static async Task DisposalWaitsForACloseWhoseHandlerClosesAndCommits()
+    {
+        using var broker = StartBroker();
+        var resume = new TaskCompletionSource();
+        var consumer = await MemberWithFinishedRecord(broker, async consumer =>
+        {
+            await resume.Task;
+            await consumer.CloseAsync();
+            await consumer.DisposeAsync();
+            await consumer.CommitAsync();
+        });
+        var (close, disposal) = (consumer.CloseAsync(), consumer.DisposeAsync().AsTask());
+        resume.SetResult();
+        await Task.WhenAll(close, disposal);
+        Expect(await Committed(broker) == 1);
+    }
+
+    public static async Task BlockingDisposalAfterAPollDoesNotHoldUpTheClose()
+    {
+        using var broker = StartBroker();
+        var consumer = await MemberWithFinishedRecord(broker, _ => Task.CompletedTask);
+        var loop = Loop();
+        await consumer.CloseAsync();
+        await loop;
+        Expect(await Committed(broker) == 1);
+
+        async Task Loop()
+        {
+            using (consumer) await Throws<OttlaException>(async () => await consumer.PollAsync(Forever));
+        }
+    }
+
+    public static async Task CloseDoesNotCommitThePartitionsWhoseHandlerIsStillRunning()
+    {
+        using var broker = StartBroker();
+        broker.CreateTopic("other");
+        var (started, handler) = (new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously), new TaskCompletionSource());
+        await using var consumer = await MemberWithFinishedRecord(broker, _ =>
+        {
+            started.SetResult();
+            return handler.Task;
+        });
+        consumer.Subscribe("other");
+        var poll = consumer.PollAsync(Forever).AsTask();
+        await started.Task;
+        await consumer.CloseAsync();
+        handler.SetException(new IOException());
+        await Throws<IOException>(() => poll);
+        Expect(await Committed(broker) is null);
     }
 
     public static async Task DisposedTransactionRewindsTheConsumer()
