@@ -37,6 +37,10 @@ class ExactFloat(float):
         return self.text
 
 
+class DecimalText(str):
+    """A `Decimal` in the JSON form of a model."""
+
+
 @dataclasses.dataclass(frozen=True)
 class _Named:
     """A value and the name of its type, which selects the branch of an Avro union."""
@@ -45,7 +49,7 @@ class _Named:
     value: object
 
 
-def lower(value: Any, writer: _ottla.SchemaWriter | None) -> tuple[str, object]:
+def lower(value: Any, writer: _ottla.SchemaWriter | None, marks_decimals: bool = False) -> tuple[str, object]:
     """Returns a logical type and its number or text, ``"named"`` and a name with its value, or ``"plain"`` and an object of a built-in type."""
     if isinstance(value, ExactFloat):
         return "number", value.text
@@ -64,7 +68,7 @@ def lower(value: Any, writer: _ottla.SchemaWriter | None) -> tuple[str, object]:
     if isinstance(value, UUID):
         return "uuid", value.int
     if _is_model(value):
-        return "plain", None if writer is None else _dump(value, writer)
+        return "plain", None if writer is None else _dump(value, writer, marks_decimals=marks_decimals)
     if isinstance(value, enum.Enum) and isinstance(value, int) and writer is not None and writer.format == "PROTOBUF":
         raise HasIntEnum
     name, plain = _name(value), _plain(value)
@@ -154,10 +158,10 @@ def without_computed_fields(value: object, writer: _ottla.SchemaWriter) -> objec
     """Another form for a model that was rejected: its own JSON schema may forbid the fields that it computes."""
     kind: type = type(value)
     applies = writer.format == "JSON" and _is_model(value) and forbids_own_fields(kind) and not any(map(writer.mentions, computed_fields(kind)))
-    return _dump(value, writer, round_trip=True) if applies else None
+    return _dump(value, writer, round_trip=True, marks_decimals=True) if applies else None
 
 
-def _dump(model: Any, writer: _ottla.SchemaWriter, round_trip: bool = False) -> object:
+def _dump(model: Any, writer: _ottla.SchemaWriter, round_trip: bool = False, marks_decimals: bool = False) -> object:
     """A model's own JSON schema describes its JSON form, with aliases. A schema that spells the fields the other way gets that spelling."""
     is_json = writer.format == "JSON" and hasattr(model, "model_dump_json")
     options: dict[str, object] = {"mode": "json", "by_alias": True} if is_json else {}
@@ -175,7 +179,7 @@ def _dump(model: Any, writer: _ottla.SchemaWriter, round_trip: bool = False) -> 
     dumped = model.model_dump(**options)
     if not is_json:
         return _with_names(model, dumped)
-    if not may_be_masked(kind):
+    if not (marks_decimals or may_be_masked(kind)):
         return dumped
     try:
         original = model.model_dump(**options | {"mode": "python", "warnings": False})
@@ -186,11 +190,16 @@ def _dump(model: Any, writer: _ottla.SchemaWriter, round_trip: bool = False) -> 
 
 
 def _unmasked(original: Any, dumped: object) -> object:
-    """Compares a model's two dumps. It restores NaN and the infinities, and rejects a secret that became asterisks."""
+    """Compares a model's two dumps. It restores NaN and the infinities, marks decimals, and rejects a secret that became asterisks."""
     if isinstance(dumped, dict) and isinstance(original, dict) and len(dumped) == len(original):
         return {key: _unmasked(original.get(key, it), dumped[key]) for key, it in zip(dumped, original.values())}
     if isinstance(dumped, list) and isinstance(original, list | tuple) and len(dumped) == len(original):
         return [_unmasked(*it) for it in zip(original, dumped)]
+    if isinstance(dumped, list) and isinstance(original, Set):
+        decimals = {str(it) for it in original if isinstance(it, Decimal)}
+        return [DecimalText(it) if isinstance(it, str) and it in decimals else it for it in dumped]
+    if isinstance(original, Decimal) and dumped == str(original):
+        return DecimalText(dumped)
     if hasattr(original, "get_secret_value") and dumped == "*" * 10:
         raise TypeError(f"a {type(original).__name__} would be written as asterisks: exclude its field, or give it a field_serializer")
     return original if dumped is None and isinstance(original, float) and not math.isfinite(original) else dumped

@@ -251,19 +251,30 @@ class Serializer:
             return Pending(self._loads[topic, is_key], lambda writer: self._encode(writer, copy, message))
 
     def _encode(self, writer: _ottla.SchemaWriter, value: object, message: str | None) -> bytes:
-        converted = self._converted(writer, value)
         try:
-            data, warning = writer.encode(converted, message, self._is_strict)
+            data, warning = self._attempt(writer, value, message)
         except _ottla.SchemaError:
             from ottla._schema_values import without_computed_fields
 
             if (stored := without_computed_fields(value, writer)) is None:
                 raise
-            data, warning = writer.encode(self._converted(writer, stored), message, self._is_strict)
+            data, warning = self._attempt(writer, stored, message)
         if warning is not None and not self._has_warned:
             warnings.warn(warning, stacklevel=4)
             self._has_warned = True
         return data
+
+    def _attempt(self, writer: _ottla.SchemaWriter, value: object, message: str | None) -> tuple[bytes, str | None]:
+        converted = self._converted(writer, value)
+        try:
+            return writer.encode(converted, message, self._is_strict)
+        except _ottla.SchemaError as error:
+            if writer.format != "JSON" or message is not None:
+                raise
+            rejection = error
+        from ottla._schema_decimals import encode_with_numbers
+
+        return encode_with_numbers(value, writer, rejection, self._is_strict)
 
     def _converted(self, writer: _ottla.SchemaWriter, value: object) -> _ottla.SchemaValue:
         try:

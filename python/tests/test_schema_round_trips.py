@@ -355,6 +355,50 @@ def test_long_json_number_keeps_its_digits(kafka: ottla.Broker) -> None:
         assert vars(registry.deserializer(row).deserialize(data)) == {"total": Decimal(number)}
 
 
+NUMBER, STRING = {"type": "number"}, {"type": "string"}
+
+
+@pytest.mark.parametrize("title", [{}, {"title": "Row"}])
+def test_decimal_is_a_json_number_only_where_a_string_is_rejected(kafka: ottla.Broker, title: dict[str, str]) -> None:
+    registry, price = SchemaRegistry(kafka), Decimal("19.90")
+    fields: dict[str, tuple[object, object, str]] = {
+        "a": (NUMBER, price, "19.90"),
+        "b": (STRING, price, '"19.90"'),
+        "either": ({"type": ["number", "string"]}, price, '"19.90"'),
+        "optional": ({"anyOf": [NUMBER, {"type": "null"}]}, price, "19.90"),
+        "unit price": ({"type": "integer"}, Decimal("1E+2"), "100"),
+        "inner": ({"properties": {"a": STRING, "b": NUMBER}}, {"a": price, "b": price}, '{"a":"19.90","b":19.90}'),
+        "list": ({"items": NUMBER}, [price, price], "[19.90,19.90]"),
+        "pair": ({"items": [STRING, NUMBER]}, (price, price), '["19.90",19.90]'),
+        "map": ({"additionalProperties": NUMBER}, {1: price, "é": price}, '{"1":19.90,"é":19.90}'),
+    }
+    serializer = registry.serializer(Schema.json(title | {"properties": {name: it[0] for name, it in fields.items()}}))
+    value = {name: it[1] for name, it in fields.items()}
+    expected = "{" + ",".join(f'"{name}":{it[2]}' for name, it in fields.items()) + "}"
+    # The first call writes a copy, because it waits for the schema.
+    for _ in range(2):
+        assert (serializer.serialize("t", value) or b"")[5:].decode() == expected
+    assert value["list"] == [price, price]
+    assert (registry.serializer(Schema.json(title | NUMBER)).serialize("root", price) or b"")[5:] == b"19.90"
+
+
+def test_decoded_decimal_is_written_to_its_json_number_field(kafka: ottla.Broker) -> None:
+    registry = SchemaRegistry(kafka)
+    serializer = registry.serializer(Schema.json({"properties": {"total": NUMBER, "tax": STRING, "rates": {"items": NUMBER}}}))
+    data = (serializer.serialize("t", {}) or b"")[:5] + b'{"total":12345678901234567.89,"tax":"1.50","rates":[0.1]}'
+    hints: dict[str, Any] = {"total": Decimal, "tax": Decimal, "rates": set[Decimal]}
+    definitions: dict[str, Any] = {name: (it, ...) for name, it in hints.items()}
+    for row in dataclasses.make_dataclass("Row", hints.items()), pydantic.create_model("Row", **definitions):
+        assert serializer.serialize("t", registry.deserializer(row).deserialize(data)) == data
+
+
+def test_json_number_field_validates_a_decimal_and_rejects_a_string(kafka: ottla.Broker) -> None:
+    serializer = SchemaRegistry(kafka).serializer(Schema.json({"additionalProperties": NUMBER | {"maximum": 10}}))
+    for value, reason in (Decimal("10.5"), "at most 10"), (Decimal("NaN"), "found the string"), ("1.5", "found the string"):
+        with pytest.raises(SchemaError, match=f"b: .*{reason}"):
+            serializer.serialize("t", {"a": Decimal(1), "b": value})
+
+
 def test_value_that_would_change_is_rejected(kafka: ottla.Broker) -> None:
     registry = SchemaRegistry(kafka)
     serializer = registry.serializer(Schema.avro({"type": "map", "values": "double"}))
