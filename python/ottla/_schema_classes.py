@@ -45,6 +45,11 @@ class Symbol(str):
 
 def converter(into: Any) -> Callable[[Any, str, bytes | None], object]:
     """Returns the function that makes the application's object from a decoded value, its format and its JSON text."""
+    if choices := _choices(_bare(into)):
+        if not all(dataclasses.is_dataclass(it) or _is_model(it) for it in choices):
+            raise TypeError(f"each member of a union in into must be a dataclass or a Pydantic model, but it is {into}")
+        converters = {it: converter(it) for it in choices}
+        return lambda value, *rest: None if value is None else converters[_class_of(choices, value)](value, *rest)
     if hasattr(into, "model_validate"):
         return functools.partial(_validate, into)
     if isinstance(into, type) and dataclasses.is_dataclass(into):
@@ -54,9 +59,23 @@ def converter(into: Any) -> Callable[[Any, str, bytes | None], object]:
     return lambda value, *_: into(value)
 
 
+def is_union(into: Any) -> bool:
+    return bool(_choices(_bare(into)))
+
+
 def needs_branches(into: Any) -> bool:
-    """Whether a class has a union whose choice may depend on the name of an Avro branch."""
-    return isinstance(into, type) and (dataclasses.is_dataclass(into) or _is_model(into)) and _has_choices(into)
+    """Whether `into` is or has a union whose choice may depend on the name of an Avro branch."""
+    return is_union(into) or (isinstance(into, type) and (dataclasses.is_dataclass(into) or _is_model(into)) and _has_choices(into))
+
+
+def _class_of(choices: list[Any], value: object) -> Any:
+    """The member of a top-level union for a value: by its Avro branch if it has one, and otherwise by its fields."""
+    branch = getattr(value, "branch", "")
+    named = [it for it in choices if not branch or it.__name__ == branch.rpartition(".")[2]]
+    if isinstance(value, dict) and (kind := named[0] if len(named) == 1 else _closest(named, value)) is not Any:
+        return kind
+    subject = f"the branch {branch}" if branch else "the record"
+    raise data_error(f"{subject} matches none of {', '.join(it.__name__ for it in choices)}: add a class for it to the union")
 
 
 @functools.cache

@@ -5,6 +5,7 @@ import json
 import re
 import warnings
 from collections.abc import Callable, Mapping
+from types import UnionType
 from typing import Any, Generic, Literal, Self, TypeVar, overload
 
 from ottla import _arguments as check
@@ -149,17 +150,21 @@ class SchemaRegistry:
     @overload
     def deserializer(self, into: Callable[..., T], *, reader: Schema | None = None, unions: Unions = "plain") -> "Deserializer[T]": ...
     @overload
-    def deserializer(self, into: None = None, *, reader: Schema | None = None, unions: Unions = "plain") -> "Deserializer[Any]": ...
+    def deserializer(self, into: UnionType | None = None, *, reader: Schema | None = None, unions: Unions = "plain") -> "Deserializer[Any]": ...
     def deserializer(self, into: Any = None, *, reader: Schema | None = None, unions: Unions = "plain") -> "Deserializer[Any]":
         """Returns a consumer's ``key_deserializer`` or ``value_deserializer``, for records of any format.
 
-        :param into: a dataclass, a Pydantic model, a generated Protobuf class, or a function that takes the decoded value.
+        :param into: a dataclass, a Pydantic model, a union of those, a generated Protobuf class, or a function that takes the decoded value.
         :param reader: an Avro schema to which it resolves Avro records.
         :param unions: ``"named"`` returns ``{branch: value}`` for an Avro union that has two or more branches besides null.
         """
         if isinstance(into, Schema):
             raise TypeError("a deserializer needs no schema, because each record names its own; to resolve records to an Avro schema, pass it as reader=")
-        check.optional_function("into", into)
+        # Its imports would slow down `import ottla`.
+        from ottla._schema_classes import converter, is_union, needs_branches
+
+        if not is_union(into):
+            check.optional_function("into", into)
         if reader is not None and _schema("reader", reader).format != "AVRO":
             raise ValueError("reader must be an Avro schema: the other formats have no schema resolution")
         if unions not in ("plain", "named"):
@@ -167,9 +172,6 @@ class SchemaRegistry:
         bundle = None if reader is None else reader._bundle()
         if _is_message_class(into):
             return Deserializer(_ottla.SchemaDeserializer(self._native, bundle, _parser(into), into.DESCRIPTOR.full_name, unions))
-        # Its imports would slow down `import ottla`.
-        from ottla._schema_classes import converter, needs_branches
-
         if unions == "named" and needs_branches(into):
             raise TypeError("a class that has unions selects their branches itself: leave out unions='named'")
         convert = None if into is None else converter(into)

@@ -215,6 +215,33 @@ def test_models_in_a_union_keep_their_classes(kafka: ottla.Broker) -> None:
         assert registry.deserializer(event).deserialize(registry.serializer(EVENT).serialize("t", value)) == value
 
 
+def test_top_level_union_selects_a_class_by_its_branch(kafka: ottla.Broker) -> None:
+    registry = SchemaRegistry(kafka)
+    serializer = registry.serializer(Schema.avro(["null", *(record(f"shop.{it}", id="long") for it in ("Created", "Deleted", "Moved"))]))
+    created, deleted = (pydantic.create_model(name, id=(int, ...)) for name in ("Created", "Deleted"))
+    unions: list[Any] = [Created | Deleted, created | deleted, Annotated[Created | deleted | None, "an event"]]
+    for union, values in zip(unions, [(Created(7), Deleted(7)), (created(id=7), deleted(id=7)), (Created(7), deleted(id=7))]):
+        deserializer = registry.deserializer(union)
+        assert tuple(deserializer.deserialize(serializer.serialize("t", it)) for it in values) == values
+        with pytest.raises(SchemaError, match=r"shop\.Moved matches none of Created, Deleted"):
+            deserializer.deserialize(serializer.serialize("t", {"shop.Moved": {"id": 7}}))
+    with pytest.raises(TypeError, match="must be a dataclass or a Pydantic model"):
+        registry.deserializer(Created | int)
+
+
+def test_top_level_union_selects_a_class_by_the_fields_of_a_json_record(kafka: ottla.Broker) -> None:
+    class Paid(pydantic.BaseModel, strict=True):
+        day: date
+
+    registry = SchemaRegistry(kafka)
+    serializer = registry.serializer(Schema.json("{}"))
+    for value in Created(7), Paid(day=date(2026, 1, 31)):
+        assert registry.deserializer(Created | Paid).deserialize(serializer.serialize("t", value)) == value
+    for other, reason in ({"id": 7}, "fits both"), ({"name": "a"}, "matches none"), (7, "matches none"):
+        with pytest.raises(SchemaError, match=reason):
+            registry.deserializer(Created | Deleted).deserialize(serializer.serialize("t", other))
+
+
 class Job(pydantic.BaseModel, strict=True):
     total_cents: int = pydantic.Field(0, alias="totalCents")
     url: pydantic.HttpUrl
