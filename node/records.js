@@ -1,9 +1,13 @@
 // Unpacks a page of records. bindings/node/src/page.rs describes the format.
 
+const { markAsUntransferable } = require('node:worker_threads')
+
 const STATES = ['committed', 'aborted', 'ongoing']
 
 /** Returns the records of a page. Their keys and values are views of the page, which saves memory. */
 function unpack(page, partition) {
+  // Transferring one record's buffer would empty all the others.
+  markAsUntransferable(page.buffer)
   let at = 0
   const take = (length) => {
     at += length

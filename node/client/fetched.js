@@ -2,6 +2,7 @@
 // describes the format.
 
 const { inspect } = require('node:util')
+const { markAsUntransferable } = require('node:worker_threads')
 
 const FLOATS_PER_ENTRY = 4
 const INTEGERS_PER_ENTRY = 8
@@ -108,6 +109,8 @@ class ConsumerRecord {
 }
 
 function unpack({ packed, slices }, decoding) {
+  // Transferring one record's buffer would empty all the others.
+  markAsUntransferable(packed.buffer)
   const total = slices.reduce((sum, { count }) => sum + count, 0)
   const floats = new Float64Array(packed.buffer, packed.byteOffset, total * FLOATS_PER_ENTRY)
   const index = new Int32Array(packed.buffer, packed.byteOffset, total * INTEGERS_PER_ENTRY)

@@ -239,6 +239,25 @@ test('a copy of a record has its key, value and headers', async (t) => {
   }
 })
 
+test("a transfer of one record's buffer leaves the other records intact", async (t) => {
+  const { kafka, consumer, producer } = await setup(t)
+  await producer().sendAll('t', ['1', '2'])
+  const { port1 } = new MessageChannel()
+  t.after(() => port1.close())
+  for (const records of [await consumer().poll(), await kafka.records('t')]) {
+    const { value } = records[0]
+    for (const transfer of [() => structuredClone(value, { transfer: [value.buffer] }), () => port1.postMessage(value, [value.buffer])]) {
+      try {
+        transfer()
+      } catch (error) {
+        // Node 20 copies the buffer instead.
+        assert.equal(error.name, 'DataCloneError')
+      }
+      assert.deepEqual(records.map((it) => String(it.value)), ['1', '2'])
+    }
+  }
+})
+
 test('a new loop repeats an onAssigned that has failed', async (t) => {
   const { consumer, fill } = await setup(t)
   await fill(5)
