@@ -156,7 +156,7 @@ fn close_for_truncation_writes_a_snapshot_if_the_active_segment_has_none() {
     let mut world = world.restarted();
     let stray = world.disk.bytes(&snapshot(1)).expect("a snapshot");
     world.transact(8, 0, 0);
-    world.append(plain(1, 200, 999_000), 0).expect("a batch");
+    world.append(plain(1, 150, 999_000), 0).expect("a batch");
     assert_eq!(world.end(end(8, 1, false)), Ok(Offset(3)));
     world.commit();
 
