@@ -22,8 +22,8 @@ def cargo_test(packages: Iterable[str], **environment: Any) -> None:
 
 @stage(kind="quick")
 def core() -> None:
-    """the part of `rust` that tests the crates in core/"""
-    cargo_test(name for name, crate in changed.crates().items() if crate.folder.startswith("core/"))
+    """the part of `rust` that tests storage, replication and KRaft"""
+    cargo_test(f"ottla-{name}" for name in ("record", "driver", "log", "journal", "replica", "replicated", "quorum"))
 
 
 # `./test changed` runs it if any crate is affected.
