@@ -210,8 +210,13 @@ async def test_every_flush_that_waits_for_a_failed_record_raises(kafka: ottla.Br
     kafka.refuse("Produce", "INVALID_RECORD")
     async with aio.Producer(kafka, linger_ms=60_000, topic_metadata_propagation_max_ms=0) as producer:
         for topic in "t", "missing":
+            # The record must not fail before all flushes wait for it.
+            kafka.pause()
             send = asyncio.create_task(producer.send(topic, "v"))
-            errors = await asyncio.gather(*(producer.flush() for _ in range(3)), return_exceptions=True)
+            flushes = [asyncio.create_task(producer.flush()) for _ in range(3)]
+            await asyncio.sleep(0)
+            kafka.resume()
+            errors = await asyncio.gather(*flushes, return_exceptions=True)
             assert ["1 record was not delivered" in str(it) for it in errors] == [True] * 3
             await producer.flush()
             await asyncio.gather(send, return_exceptions=True)
