@@ -23,7 +23,7 @@ const CLUSTER_ID: [&str; 2] = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 /// The directory in which Kafka's image expects stores and files of passwords.
 const SECRETS: &str = "/etc/kafka/secrets";
 
-/// The setting and its value for a variable that names a file in [`SECRETS`].
+/// The setting and its value for a variable that names a file in `SECRETS`.
 pub fn secret_file(name: &str, file: &str) -> Option<(&'static str, String)> {
     let (path, content) = (
         format!("{SECRETS}/{file}"),

@@ -318,6 +318,7 @@ def test_node_starts_although_its_advertised_port_is_taken(own, tmp_path, holder
                    environment={"KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://127.0.0.1:{port}"}).start()
         assert len(node.listeners()) == 1
         wait_until(lambda: f"cannot listen on the advertised port {port}" in node.stderr(), "the warning")
+        assert broker_config(node.address, "num.partitions") == {"num.partitions": "1"}
 
 
 def test_a_properties_file(own, tmp_path):

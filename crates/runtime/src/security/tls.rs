@@ -13,7 +13,7 @@ use ottla_pki::rustls::server::ResolvesServerCertUsingSni;
 use ottla_pki::rustls::{ClientConfig, ServerConfig};
 use ottla_pki::{Certificate, ClientKeys, Tls, Usage};
 
-use super::inputs::{Inputs, Served};
+use super::inputs::Inputs;
 
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
 
@@ -127,10 +127,8 @@ pub(super) fn load(
         }
     }
     let mut entries = Vec::new();
-    for Served {
-        index, name, host, ..
-    } in inputs.served()
-    {
+    for served in inputs.served() {
+        let (index, name, host) = (served.index, served.name, served.host);
         let listener = (index, name, config.protocol(index));
         if !listener.2.uses_tls() {
             continue;
@@ -156,11 +154,8 @@ pub(super) fn load(
             true => TlsEntry::load(listener, usage, (statics.0, None)).unwrap_or(entry),
             false => entry,
         };
-        match entry
-            .tls
-            .check_host(&host)
-            .map_err(|it| format!("listener {name}: {it}"))
-        {
+        let checked = entry.tls.check_host(&host);
+        match checked.map_err(|it| format!("listener {name}: {it}")) {
             Err(why) if is_dialed && has_peers => return Err(why),
             checked => warnings.extend(checked.err()),
         }
