@@ -4,7 +4,7 @@ In: the scripts and answers of tests/kafka-replay, spoken by its tool. Out: a fa
 listed in its file `differences`, and everything listed there that differs no more.
 With OTTLA_TEST_BROKER=apache the recording itself is tried: Apache Kafka says the same again, with no difference.
 
-`python tests/e2e/protocol/test_conversations.py [SCRIPT ..]` records all scripts, or those, from Apache Kafka anew.
+`python tests/e2e/protocol/test_conversations.py [SCRIPT ..]` records the named scripts, or all of them, from Apache Kafka again.
 """
 
 import subprocess
