@@ -203,10 +203,6 @@ pub const SHARE_REREADS: usize = 8;
 /// A cached fetch session that was idle this long may be replaced by any other.
 pub const SESSION_IDLE_MS: i64 = 120_000;
 
-/// Reads of a follower's idle partitions per `replica.lag.time.max.ms`. This sets the resolution of
-/// its lag.
-pub const SWEEPS: i64 = 10;
-
 /// The bytes from the tail caches in one response to a consumer; the rest is sent from files. It
 /// covers hundreds of partitions of a consumer that keeps up.
 pub const CONSUMER_CACHED_BYTES: Limit = Limit::new("cached bytes for a consumer", 256 << 10, 1);

@@ -528,6 +528,13 @@ impl Machine for Broker {
         self.track_disk_operations(known, fx);
     }
 
+    fn express_lane(op: Op) -> Option<u8> {
+        match op.owner.part {
+            QUORUM | QUORUM_LOG => Some(1),
+            _ => Shard::express_lane(op),
+        }
+    }
+
     fn deadline(&self) -> Option<Time> {
         if matches!(self.state, NodeState::Ended) {
             return None;

@@ -18,7 +18,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::{Dir, DiskOp, File, Op, Time};
+use ottla_machine::{Dir, DiskOp, File, IdMap, Op, Time};
 
 /// The least number of checks per timeout.
 const CHECKS: i64 = 10;
@@ -29,7 +29,7 @@ const MAX_INTERVAL_MS: i64 = 1_000;
 pub(crate) struct StallDetector {
     timeout_ms: i64,
     /// Each operation's position in the order of issue, and its directory once a check has seen it.
-    in_flight: BTreeMap<Op, (u64, Option<Dir>, OpClass)>,
+    in_flight: IdMap<Op, (u64, Option<Dir>, OpClass)>,
     /// The number of coming checks that probe the directories.
     probes: u8,
     issued: u64,
@@ -107,8 +107,10 @@ impl StallDetector {
     pub fn on_time(&mut self, now: Time, dir_of: impl Fn(Op) -> Option<Dir>) {
         let interval_ms = (self.timeout_ms / CHECKS).clamp(1, MAX_INTERVAL_MS);
         self.check_at = now.after_ms(interval_ms);
-        for (op, (_, dir, _)) in &mut self.in_flight {
-            *dir = dir.or_else(|| dir_of(*op));
+        for op in self.in_flight.keys_where(|(_, dir, _)| dir.is_none()) {
+            if let Some((_, dir, _)) = self.in_flight.get_mut(&op) {
+                *dir = dir_of(op);
+            }
         }
         let before = std::mem::take(&mut self.waits);
         for (dir, positions) in self.foreground() {
@@ -132,7 +134,7 @@ impl StallDetector {
 
     /// The positions of each directory's operations that background work cannot delay.
     fn foreground(&self) -> BTreeMap<Dir, Vec<u64>> {
-        let mut in_order: Vec<_> = self.in_flight.values().copied().collect();
+        let mut in_order: Vec<_> = self.in_flight.sorted().map(|(_, it)| *it).collect();
         in_order.sort_unstable_by_key(|(position, ..)| *position);
         let (mut busy_dirs, mut delayed_files) = (BTreeSet::new(), BTreeSet::new());
         let mut by_dir: BTreeMap<Dir, Vec<u64>> = BTreeMap::new();

@@ -48,13 +48,15 @@ pub enum Lane {
     /// Any thread, for calls that are short on a healthy disk. Calls run in any order, and possibly
     /// concurrently. A driver without I/O threads makes them on the machine's thread.
     Inline,
-    /// Like [`Lane::Inline`], for writes to the page cache.
+    /// Like [`Lane::Inline`], for writes to the page cache and allocations.
     Write,
-    /// The log directory's flush lane, for calls on the path to durability. Calls run in order,
-    /// except that a sync may pass a `Fallocate` or another sync.
+    /// The log directory's flush lane, for syncs that something waits for. They run concurrently.
     Flush,
-    /// The log directory's bulk lane, for potentially slow calls that must not delay a flush. Calls
-    /// run in the same order, and a `Pread` that would not block may run ahead.
+    /// One of the log directory's express lanes. Each call starts when the previous one has ended,
+    /// so a sync covers a write that is ahead of it.
+    Express(u8),
+    /// The log directory's bulk lane, for potentially slow calls that must not delay a flush. They
+    /// run in any order.
     Bulk,
 }
 

@@ -44,6 +44,7 @@ pub(crate) struct Descriptors {
     held: usize,
     /// The number of files that release their descriptors once they are synced.
     leaving: usize,
+    pub(crate) eviction_syncs: u64,
     /// The slot key and last known use of each file that holds a descriptor. May include files that
     /// have since been closed.
     queue: VecDeque<(u64, u64)>,
@@ -63,6 +64,7 @@ impl Descriptors {
             most: HELD_FILES.of(switch),
             held: 0,
             leaving: 0,
+            eviction_syncs: 0,
             queue: VecDeque::new(),
             time: 0,
             waiting: BTreeMap::new(),
@@ -137,6 +139,7 @@ impl Disk {
             } else {
                 file.sync_to_close();
                 self.descriptors.leaving += 1;
+                self.descriptors.eviction_syncs += 1;
                 self.runnable.push_back(slot);
             }
         }

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Op, Switch};
+use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, IdMap, Op, Switch};
 
 use crate::call::{CallDone, Errno, Fd, FileCall, Lane};
 use crate::descriptors::{Descriptor, Descriptors, Outgoing};
@@ -48,6 +48,8 @@ pub(crate) struct Disk {
     held: VecDeque<(Op, DiskOp)>,
     /// The directories held by the renames in `held`.
     holding: Vec<Dir>,
+    /// The lanes of the express directory syncs that have not started yet.
+    express_dirs: IdMap<Op, Lane>,
     /// Files whose background sync delays a `Sync`.
     pub(crate) promotions: BTreeSet<(Dir, Fd)>,
 }
@@ -64,12 +66,20 @@ impl Disk {
             runnable: VecDeque::new(),
             held: VecDeque::new(),
             holding: Vec::new(),
+            express_dirs: IdMap::default(),
             promotions: BTreeSet::new(),
         }
     }
 
-    /// Accepts a disk operation from the machine.
-    pub(crate) fn take(&mut self, op: Op, what: DiskOp, out: &mut VecDeque<Outcome>) {
+    /// Accepts a disk operation from the machine. If it is a `Sync` or a `SyncDir`, it runs in
+    /// `sync_lane`.
+    pub(crate) fn take(
+        &mut self,
+        op: Op,
+        what: DiskOp,
+        sync_lane: Lane,
+        out: &mut VecDeque<Outcome>,
+    ) {
         let file = match &what {
             DiskOp::Allocate { file, .. }
             | DiskOp::Write { file, .. }
@@ -78,7 +88,12 @@ impl Disk {
             | DiskOp::SyncAside(file)
             | DiskOp::Truncate { file, .. }
             | DiskOp::Close(file) => *file,
-            _ => return self.start(op, what, out),
+            _ => {
+                if matches!(what, DiskOp::SyncDir(_)) && sync_lane != Lane::Flush {
+                    self.express_dirs.insert(op, sync_lane);
+                }
+                return self.start(op, what, out);
+            }
         };
         let Some(&slot) = self.table.by_file.get(&file) else {
             out.push_back(Outcome::Done(op, Err(Fault::Gone)));
@@ -92,7 +107,7 @@ impl Disk {
                 if open.promote_sync() {
                     self.promotions.insert((open.root(), open.fd()));
                 }
-                open.sync(op, Lane::Flush);
+                open.sync(op, sync_lane);
             }
             DiskOp::SyncAside(_) => open.sync(op, Lane::Bulk),
             DiskOp::Truncate { len, .. } => open.truncate(op, len),
@@ -115,7 +130,10 @@ impl Disk {
         match self.try_start(op, &what) {
             Ok(()) => {}
             Err(NoPath::Held) => self.held.push_back((op, what)),
-            Err(NoPath::Gone) => out.push_back(Outcome::Done(op, Err(Fault::Gone))),
+            Err(NoPath::Gone) => {
+                self.express_dirs.remove(&op);
+                out.push_back(Outcome::Done(op, Err(Fault::Gone)));
+            }
         }
     }
 
@@ -162,7 +180,8 @@ impl Disk {
                 let path = self.dirs.path(*dir)?;
                 let root = path.root;
                 let call = FileCall::FsyncDir { path };
-                (*dir, Lane::Flush, root, call)
+                let lane = self.express_dirs.remove(&op).unwrap_or(Lane::Flush);
+                (*dir, lane, root, call)
             }
             DiskOp::Space(dir) => {
                 let path = self.dirs.path(*dir)?;
@@ -332,7 +351,7 @@ impl Disk {
             }
             Waiting::Allocate { slot } => {
                 let again = self.table.open(slot).allocated(plain(done), out);
-                self.resume(slot, Lane::Flush, waiting, again);
+                self.resume(slot, Lane::Write, waiting, again);
             }
             Waiting::Net(_) => unreachable!("network calls are completed by `Net`"),
         }

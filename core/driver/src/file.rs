@@ -4,6 +4,8 @@
 //!   writes are merged.
 //! - Sync barrier: a sync starts once all earlier writes, truncations and allocations have
 //!   completed. It does not delay later ones.
+//! - One handover: an express sync follows the last write before it into their lane, which keeps
+//!   their order. It is repeated unless that write is known to have completed in one call.
 //! - One sync at a time: a file has at most one outstanding `fdatasync`. It completes exactly the
 //!   syncs that were ready when it started.
 //! - Pinned ranges: no write affects a range that is queued for sending.
@@ -69,6 +71,17 @@ struct Allocation {
     to: u64,
 }
 
+/// How the sync of a file relates to a write that went ahead of it in an express lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Chain {
+    /// There is no such write, or it has completed.
+    None,
+    /// The write's result has not arrived.
+    Writing,
+    /// The write was short or has failed, so the sync may not cover it.
+    Broken,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FileState {
     Open,
@@ -99,6 +112,9 @@ pub(crate) struct OpenFile {
     syncing: Vec<Option<Op>>,
     /// The lane of the outstanding sync.
     sync_lane: Lane,
+    chain: Chain,
+    /// Whether the next call is the sync that follows such a write.
+    is_sync_next: bool,
     /// Whether a sync without an `Op` failed. The failure is reported to the next sync that has
     /// one.
     sync_failed: bool,
@@ -151,6 +167,8 @@ impl OpenFile {
             syncs: VecDeque::new(),
             syncing: Vec::new(),
             sync_lane: Lane::Flush,
+            chain: Chain::None,
+            is_sync_next: false,
             sync_failed: false,
             changed: 0,
             covered: 0,
@@ -266,10 +284,13 @@ impl OpenFile {
         self.syncs.push_back((Some(op), self.issued, lane));
     }
 
-    /// Assigns the outstanding sync to the flush lane. Returns whether it was on the bulk lane.
+    /// Moves an outstanding sync from the bulk lane to the flush lane. Returns whether there is one.
     pub(crate) fn promote_sync(&mut self) -> bool {
-        !self.syncing.is_empty()
-            && std::mem::replace(&mut self.sync_lane, Lane::Flush) == Lane::Bulk
+        let is_bulk = !self.syncing.is_empty() && self.sync_lane == Lane::Bulk;
+        if is_bulk {
+            self.sync_lane = Lane::Flush;
+        }
+        is_bulk
     }
 
     pub(crate) fn read(&mut self, op: Op, at: u64, len: u32) -> (Waiting, FileCall) {
@@ -330,8 +351,9 @@ impl OpenFile {
         out: &mut VecDeque<Outcome>,
     ) -> Option<(Waiting, Lane, FileCall)> {
         let slot = self.slot;
-        shrink!(self.changes, self.spare, self.unfinished);
-        shrink!(self.syncs, self.syncing, self.allocations);
+        if std::mem::take(&mut self.is_sync_next) {
+            return Some(self.sync_call());
+        }
         if matches!(self.flight, Flight::None)
             && let Some(change) = self.changes.pop_front()
         {
@@ -354,31 +376,50 @@ impl OpenFile {
                 len: allocation.to - from,
             };
             self.allocation = Some(allocation);
-            return Some((Waiting::Allocate { slot }, Lane::Flush, call));
+            return Some((Waiting::Allocate { slot }, Lane::Write, call));
         }
-        if self.syncing.is_empty() {
-            let lane = self.take_ready_syncs();
+        if self.syncing.is_empty() && !self.syncs.is_empty() {
+            self.take_syncs(self.unfinished.iter().min().copied());
             if !self.syncing.is_empty() {
-                let call = FileCall::Fdatasync { file: self.fd() };
-                return Some((Waiting::Sync { slot, lane }, lane, call));
+                return Some(self.sync_call());
             }
         }
+        shrink!(self.changes, self.spare, self.unfinished);
+        shrink!(self.syncs, self.syncing, self.allocations);
         self.next_of_shut(out)
     }
 
-    /// Takes the syncs that are ready and returns their lane, which is the bulk lane only if all
+    /// Takes the syncs that precede the change `oldest`. Their lane is the bulk lane only if all
     /// queued syncs are background syncs: those that are not ready wait for this call too.
-    fn take_ready_syncs(&mut self) -> Lane {
-        let oldest = self.unfinished.iter().min().copied();
-        let is_awaited = self.syncs.iter().any(|(.., lane)| *lane == Lane::Flush);
-        self.sync_lane = if is_awaited { Lane::Flush } else { Lane::Bulk };
+    fn take_syncs(&mut self, oldest: Option<u64>) {
+        let mut lanes = self.syncs.iter().map(|(.., lane)| *lane);
+        self.sync_lane = lanes.find(|it| *it != Lane::Bulk).unwrap_or(Lane::Bulk);
         self.covered = self.changed;
-        while let Some(&(op, seq, _)) = self.syncs.front()
-            && oldest.is_none_or(|oldest| oldest > seq)
-        {
+        let is_ready = |(_, seq, _): &mut (_, u64, _)| oldest.is_none_or(|oldest| oldest > *seq);
+        while let Some((op, ..)) = self.syncs.pop_front_if(is_ready) {
             self.syncing.push(op);
-            self.syncs.pop_front();
         }
+    }
+
+    fn sync_call(&self) -> (Waiting, Lane, FileCall) {
+        let (slot, lane, file) = (self.slot, self.sync_lane, self.fd());
+        let call = FileCall::Fdatasync { file };
+        (Waiting::Sync { slot, lane }, lane, call)
+    }
+
+    /// The lane of a write that merges `ops`. If only these delay an express sync, it follows them.
+    fn write_lane(&mut self, ops: &VecDeque<(Op, u64, usize)>) -> Lane {
+        let Some((_, last, Lane::Express(_))) = self.syncs.front().copied() else {
+            return Lane::Write;
+        };
+        let others = self.unfinished.iter().copied();
+        let oldest = others.filter(|seq| ops.iter().all(|it| it.1 != *seq)).min();
+        if !self.syncing.is_empty() || oldest.is_some_and(|seq| seq <= last) {
+            return Lane::Write;
+        }
+        self.take_syncs(oldest);
+        self.covered += ops.len() as u64;
+        (self.chain, self.is_sync_next) = (Chain::Writing, true);
         self.sync_lane
     }
 
@@ -428,10 +469,10 @@ impl OpenFile {
                         total += len;
                     }
                 }
+                let (file, lane) = (self.fd(), self.write_lane(&ops));
                 self.flight = Flight::Write { ops, at };
-                let file = self.fd();
                 let call = FileCall::Pwritev { file, at, bufs };
-                (Waiting::Change { slot }, Lane::Write, call)
+                (Waiting::Change { slot }, lane, call)
             }
         }
     }
@@ -509,6 +550,14 @@ impl OpenFile {
                 at += left as u64;
             }
         }
+        if self.chain == Chain::Writing {
+            let is_complete = ops.is_empty() && result.is_ok();
+            self.chain = if is_complete {
+                Chain::None
+            } else {
+                Chain::Broken
+            };
+        }
         if ops.is_empty() {
             self.spare = ops;
             return None;
@@ -552,6 +601,12 @@ impl OpenFile {
         // After any sync error, it is unknown which data reached the disk.
         let failed = result.is_err() || self.sync_failed;
         self.sync_failed = failed;
+        if std::mem::replace(&mut self.chain, Chain::None) != Chain::None {
+            for op in self.syncing.drain(..).rev() {
+                self.syncs.push_front((op, self.issued, self.sync_lane));
+            }
+            return None;
+        }
         if !failed {
             self.synced = self.covered;
         }

@@ -9,8 +9,7 @@
 //! 3. Pass each result to [`DriverCore::back`].
 //! 4. Deliver each event from [`DriverCore::event`] to the machine.
 //!
-//! Results may arrive in any order. The only guarantee is that calls in the same lane of a log
-//! directory run in order, with the exceptions listed at [`Lane`].
+//! Results may arrive in any order. Only the calls of a [`Lane::Express`] must run in order.
 //!
 //! Invariants, in addition to those in each module:
 //! - Single completion: each `Op` gets exactly one `Done`, and each `Conn` gets exactly one
@@ -175,6 +174,11 @@ impl DriverCore {
         self.disk.spare_descriptors();
     }
 
+    /// The number of files that were synced only to release their descriptors.
+    pub fn eviction_syncs(&self) -> u64 {
+        self.disk.descriptors.eviction_syncs
+    }
+
     /// Starts a turn: resets the send budgets and queues `Sent` events.
     pub fn turn(&mut self) {
         self.net.turn(&mut self.events);
@@ -188,7 +192,8 @@ impl DriverCore {
                 if let DiskOp::Truncate { file, len } = what {
                     self.net.on_truncate(file, len, &mut self.disk);
                 }
-                self.disk.take(op, what, &mut self.events);
+                let sync_lane = M::express_lane(op).map_or(Lane::Flush, Lane::Express);
+                self.disk.take(op, what, sync_lane, &mut self.events);
             }
             Effect::Receive(conn, want) => self.net.receive(conn, want, &mut self.events),
             Effect::Send(conn, parts) => self.net.send(conn, parts, &mut self.disk),

@@ -1,8 +1,8 @@
 //! The table of open files, indexed by descriptor slot, handle, inode and name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use ottla_machine::{Dir, File, Name};
+use ottla_machine::{Dir, File, IdMap, Name};
 
 use crate::file::OpenFile;
 use crate::slots::Slots;
@@ -11,7 +11,7 @@ use crate::slots::Slots;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
     pub(crate) slots: Slots<Option<OpenFile>>,
-    pub(crate) by_file: BTreeMap<File, u32>,
+    pub(crate) by_file: IdMap<File, u32>,
     /// The open slots by inode.
     pub(crate) nodes: BTreeSet<(Dir, u64, u32)>,
     /// The open slots by file name. `None` sorts before all names and serves as a range bound.

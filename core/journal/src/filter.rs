@@ -3,7 +3,7 @@
 //! | operation on a segment | treatment |
 //! |---|---|
 //! | `Write` that appends | passes; its bytes are retained if they are few |
-//! | `Sync` | waits for the next block if all unsynced bytes are retained; otherwise passes |
+//! | `Sync` | waits for the next commit if all unsynced bytes are retained; otherwise passes |
 //! | `Write` or `Truncate` that reaches journaled bytes; `Close` | held until they are retired |
 //! | `Rename`, `Remove` or writable `Open` of it or its directory | the same |
 //! | creation of the log's next segment | held until the segment has had a real sync |
@@ -29,6 +29,9 @@ pub(crate) enum Observed {
 impl Journal {
     /// Takes one of the owner's operations, or returns it if the owner must issue it now. The result
     /// of a taken operation comes from the disk or from [`Journal::completion`].
+    ///
+    /// A `Write` with a single buffer is retained without a copy, so that buffer should not be a
+    /// slice of a much larger one.
     pub fn take(&mut self, now: Time, op: Op, what: DiskOp, fx: &mut impl Emit) -> Option<DiskOp> {
         let passes = match &what {
             DiskOp::Read { .. } | DiskOp::SyncDir(_) | DiskOp::List { .. } | DiskOp::Space(_) => {
@@ -71,11 +74,12 @@ impl Journal {
                 }
             }
             (Some(Observed::Sync(file)), _) => {
-                self.real_syncs -= 1;
-                let Some(segment) = self.segments.get(file) else {
+                let Some(segment) = self.segments.end_sync(file) else {
                     return true;
                 };
-                segment.syncing -= 1;
+                if segment.syncing == 0 && !segment.waiters.is_empty() {
+                    self.queue.push_back(file);
+                }
                 // A later sync could succeed although the segment has lost journaled bytes.
                 if result.is_err() && self.store.is_live(segment.generation) {
                     self.fail();
@@ -111,8 +115,10 @@ impl Journal {
             && segment.can_journal()
             && self.stage == JournalStage::Running
         {
+            if segment.waiters.is_empty() && segment.syncing == 0 {
+                self.queue.push_back(file);
+            }
             segment.waiters.push(op);
-            self.queue.push_back(file);
             return None;
         }
         if conflicts && self.block_if_live(file, fx) {
@@ -270,7 +276,7 @@ impl Journal {
         self.segments.release(file, false);
     }
 
-    /// Turns the syncs that wait for the next block into real ones.
+    /// Turns the syncs that wait for the next commit into real ones.
     pub(crate) fn bypass(&mut self, file: File, fx: &mut impl Emit) {
         let segment = self.segments.get(file);
         let waiters = segment.filter(|it| !it.waiters.is_empty());
@@ -280,7 +286,7 @@ impl Journal {
         }
     }
 
-    /// Issues a real sync in place of a journaled one whose block was lost.
+    /// Issues a real sync in place of a journaled one whose commit has failed.
     pub(crate) fn sync_really(&mut self, op: Op, file: File, fx: &mut impl Emit) {
         self.on_real_sync(op, file);
         fx.disk(op, DiskOp::Sync(file));
@@ -289,10 +295,7 @@ impl Journal {
 
     fn on_real_sync(&mut self, op: Op, file: File) {
         self.segments.release(file, true);
-        if let Some(segment) = self.segments.get(file) {
-            segment.syncing += 1;
-        }
-        self.real_syncs += 1;
+        self.segments.begin_sync(file);
         self.observed.insert(op, Observed::Sync(file));
     }
 }

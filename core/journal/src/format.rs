@@ -146,6 +146,20 @@ fn parse_row(table: &mut &[u8], data: &mut Bytes) -> Option<(Entry, bool)> {
     Some((entry, is_anchor))
 }
 
+/// A buffer of an entry, with its checksum.
+#[derive(Clone, Debug)]
+pub(crate) struct Piece {
+    bytes: Bytes,
+    crc: u32,
+}
+
+impl From<Bytes> for Piece {
+    fn from(bytes: Bytes) -> Piece {
+        let crc = crc32c(&bytes);
+        Piece { bytes, crc }
+    }
+}
+
 /// Builds a block without copying its data. Each buffer has its own checksum in the table.
 #[derive(Debug)]
 pub(crate) struct BlockBuilder {
@@ -170,6 +184,10 @@ impl BlockBuilder {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.size() == HEADER_LEN
+    }
+
     pub(crate) fn size(&self) -> usize {
         self.head.len() + self.data_len
     }
@@ -178,7 +196,7 @@ impl BlockBuilder {
     /// changes nothing.
     pub(crate) fn add_anchor(&mut self, path: &str, at: u64, data: &[u8]) {
         let pieces = [Bytes::new(), Bytes::copy_from_slice(data)];
-        self.add(path, at, pieces.into_iter());
+        self.add(path, at, pieces.map(Piece::from).into_iter());
     }
 
     /// Adds an entry. The journal's limits keep all lengths within their fields.
@@ -186,18 +204,18 @@ impl BlockBuilder {
         &mut self,
         path: &str,
         at: u64,
-        buffers: impl ExactSizeIterator<Item = Bytes>,
+        pieces: impl ExactSizeIterator<Item = Piece>,
     ) {
         self.head.put_u16(path.len() as u16);
         self.head.put_slice(path.as_bytes());
         self.head.put_u64(at);
-        self.head.put_u16(buffers.len() as u16);
-        for buffer in buffers {
-            self.head.put_u32(buffer.len() as u32);
-            self.head.put_u32(crc32c(&buffer));
-            self.data_len += buffer.len();
-            if !buffer.is_empty() {
-                self.buffers.push(buffer);
+        self.head.put_u16(pieces.len() as u16);
+        for Piece { bytes, crc } in pieces {
+            self.head.put_u32(bytes.len() as u32);
+            self.head.put_u32(crc);
+            self.data_len += bytes.len();
+            if !bytes.is_empty() {
+                self.buffers.push(bytes);
             }
         }
     }
@@ -226,8 +244,9 @@ mod tests {
 
     fn block() -> Vec<u8> {
         let mut builder = BlockBuilder::new(2);
-        builder.add("t-0/0.log", 7, ["ab", "c"].map(Bytes::from).into_iter());
-        builder.add("t-1/0.log", 0, [Bytes::from("def")].into_iter());
+        let piece = |text: &'static str| Piece::from(Bytes::from(text));
+        builder.add("t-0/0.log", 7, ["ab", "c"].map(piece).into_iter());
+        builder.add("t-1/0.log", 0, [piece("def")].into_iter());
         builder.finish(42).concat()
     }
 

@@ -4,7 +4,8 @@
 //! through [`Journal::take`], and still gets the guarantees of `core/machine/CONTRACT.md`, provided
 //! that it runs a [`Replay`] after a crash. Writes go to their segments as usual. When several
 //! segments need a sync at once, the journal appends copies of their unsynced bytes to one file and
-//! syncs only that. A *real* sync is one that reaches the segment itself.
+//! syncs only that. One such *commit* is in flight at a time, and the next one takes everything that
+//! has waited for it. A *real* sync is one that reaches the segment itself.
 //!
 //! The entries form *generations*. A generation is *retired* by syncing its segments in the
 //! background and erasing it; until then it is *live*.
@@ -44,9 +45,10 @@ pub use comparison::{Comparison, Mismatch, Run, Runs};
 use filter::Observed;
 use format::BlockBuilder;
 use limits::{BLOCK_BYTES, CONCURRENT_SYNCS, RETAINED_MS};
+pub use operations::is_express;
 pub use replay::{Replay, ReplayProgress};
 use segments::Segments;
-use store::{Purpose, Store};
+use store::{Commit, Purpose, Store};
 
 /// The result of one of the owner's operations that did not reach the disk.
 pub type Completion = (Op, Result<DiskOutput, Fault>);
@@ -67,17 +69,15 @@ pub struct Journal {
     root: Dir,
     segments: Segments,
     store: Store,
-    /// The segments with syncs that wait for the next block.
+    /// The segments with syncs that wait for the next commit.
     queue: VecDeque<File>,
-    /// Whether that block waits for an allocation. Real syncs would take longer.
+    /// Whether that commit waits for an allocation. Real syncs would take longer.
     waits_for_space: bool,
     /// The owner's operations that wait for a retirement, and the segments that they block.
     held: Vec<(Op, DiskOp)>,
     blocked: Vec<File>,
     /// The owner's operations in flight whose results matter here.
     observed: BTreeMap<Op, Observed>,
-    /// The number of the owner's real syncs of segments in flight.
-    real_syncs: usize,
     completions: VecDeque<Completion>,
     /// When to drop retained writes that no sync has requested.
     sweep_at: Option<Time>,
@@ -98,7 +98,6 @@ impl Journal {
             held: Vec::new(),
             blocked: Vec::new(),
             observed: BTreeMap::new(),
-            real_syncs: 0,
             completions: VecDeque::new(),
             sweep_at: None,
             journaled_syncs: 0,
@@ -128,7 +127,7 @@ impl Journal {
             self.fail();
             return Err(why);
         }
-        self.complete_blocks(fx);
+        self.complete_commit(fx);
         if let Some((op, what)) = rolled {
             self.resubmit(now, op, what, fx);
         }
@@ -138,22 +137,26 @@ impl Journal {
         Ok(())
     }
 
-    /// Completes the syncs of the blocks that are durable, and redirects those of lost blocks.
-    fn complete_blocks(&mut self, fx: &mut impl Emit) {
-        while let Some(block) = self.store.completed_block() {
-            if block.is_lost {
-                for (op, file) in block.waiters {
+    /// Completes the syncs of a commit that is durable, or redirects them if it has failed.
+    fn complete_commit(&mut self, fx: &mut impl Emit) {
+        match self.store.completed_commit() {
+            Some(commit) if commit.is_lost => {
+                for (op, file) in commit.waiters {
                     self.sync_really(op, file, fx);
                 }
-            } else {
-                self.journaled_syncs += block.waiters.len() as u64;
-                let done = |(op, _)| (op, Ok(DiskOutput::Done));
-                self.completions.extend(block.waiters.into_iter().map(done));
             }
+            Some(commit) => self.complete(commit.waiters.into_iter()),
+            None => {}
         }
     }
 
-    /// Writes the syncs of this turn as one block, and advances retirement.
+    fn complete(&mut self, waiters: impl ExactSizeIterator<Item = (Op, File)>) {
+        self.journaled_syncs += waiters.len() as u64;
+        let done = |(op, _)| (op, Ok(DiskOutput::Done));
+        self.completions.extend(waiters.map(done));
+    }
+
+    /// Starts the next commit, and advances retirement.
     pub fn settle(&mut self, now: Time, fx: &mut impl Emit) {
         if self.stage == JournalStage::Failed {
             return;
@@ -175,12 +178,13 @@ impl Journal {
     }
 
     fn can_commit(&self) -> bool {
-        !self.queue.is_empty() && !self.waits_for_space
+        !self.queue.is_empty() && !self.waits_for_space && !self.store.is_committing()
     }
 
     fn commit(&mut self, now: Time, fx: &mut impl Emit) {
         let is_running = self.stage == JournalStage::Running;
-        if is_running && self.queue.len() + self.real_syncs >= CONCURRENT_SYNCS.of(fx.switch()) {
+        let concurrent = self.queue.len() + self.segments.syncing();
+        if is_running && concurrent >= CONCURRENT_SYNCS.of(fx.switch()) {
             self.store.start_generation(now, fx);
         }
         let Some(generation) = self.store.writable(fx.switch()) else {
@@ -189,21 +193,41 @@ impl Journal {
             }
             return;
         };
-        let mut block = BlockBuilder::new(self.queue.len());
-        let (mut waiters, mut added) = (Vec::with_capacity(self.queue.len()), Vec::new());
-        while (waiters.is_empty() || block.size() < BLOCK_BYTES.of(fx.switch()))
+        let mut commit = Commit::new(generation, self.queue.len());
+        while !self.queue.is_empty() && self.store.writable(fx.switch()).is_some() {
+            self.add_block(&mut commit, fx);
+        }
+        sometimes!(fx, "one journal block synced several segments", if commit.waiters.len() > 1);
+        if !commit.waiters.is_empty() {
+            self.store.begin_commit(commit, fx);
+        }
+    }
+
+    /// Moves the writes of the first queued segments into a block.
+    fn add_block(&mut self, commit: &mut Commit, fx: &mut impl Emit) {
+        let mut block = BlockBuilder::new(self.queue.len().min(limits::EXPECTED_ENTRIES));
+        let (mut added, mut covered) = (Vec::new(), Vec::new());
+        while (block.is_empty() || block.size() < BLOCK_BYTES.of(fx.switch()))
             && let Some(file) = self.queue.pop_front()
         {
-            if let Some(segment) = self.segments.journal(file, generation, &mut block) {
-                waiters.extend(segment.waiters.drain(..).map(|op| (op, file)));
-                if std::mem::replace(&mut segment.generation, generation) != generation {
-                    added.push(file);
-                }
+            let size = block.size();
+            let Some(segment) = self.segments.journal(file, commit.generation, &mut block) else {
+                continue;
+            };
+            let waiters = segment.waiters.drain(..).map(|op| (op, file));
+            if block.size() == size {
+                // An earlier commit has taken its writes.
+                covered.extend(waiters);
+                continue;
+            }
+            commit.waiters.extend(waiters);
+            if std::mem::replace(&mut segment.generation, commit.generation) != commit.generation {
+                added.push(file);
             }
         }
-        sometimes!(fx, "one journal block synced several segments", if waiters.len() > 1);
-        if !waiters.is_empty() {
-            self.store.append(block, waiters, added, fx);
+        self.complete(covered.into_iter());
+        if !block.is_empty() {
+            self.store.place(block, added, commit, fx.switch());
         }
     }
 
@@ -242,11 +266,8 @@ impl Journal {
     pub fn fail(&mut self) {
         self.stage = JournalStage::Failed;
         let mut failed: Vec<Op> = self.store.abandon().map(|(op, _)| op).collect();
-        for file in self.queue.drain(..) {
-            if let Some(segment) = self.segments.get(file) {
-                failed.append(&mut segment.waiters);
-            }
-        }
+        self.queue.clear();
+        failed.extend(self.segments.take_waiters());
         let broken = |op| (op, Err(Fault::Broken));
         self.completions.extend(failed.into_iter().map(broken));
         for purpose in self.store.operations.purposes_mut() {

@@ -18,8 +18,11 @@ pub const RETAINED_BYTES: Limit = Limit::new("bytes retained for the journal", 1
 /// How long they are held, in milliseconds. Waiters request a sync much sooner.
 pub const RETAINED_MS: i64 = 1000;
 
-/// A block ends with the entry that brings it to this size, which bounds the work of a settle.
+/// A block ends with the entry that brings it to this size, so that a replay reads it at once.
 pub const BLOCK_BYTES: Limit = Limit::new("bytes of a journal block", 256 << 10, 1);
+
+/// The most entries for which a block reserves memory in advance.
+pub(crate) const EXPECTED_ENTRIES: usize = 256;
 
 /// A bound on the size of a block. The last term covers the header, and the last entry's table and
 /// anchor.
@@ -41,7 +44,7 @@ pub const GENERATION_MS: Limit = Limit::new("age of a journal generation", 30_00
 /// needs no commit of the file system's metadata.
 pub const GROWTH_BYTES: Limit = Limit::new("growth of a journal file", 512 << 10, 1);
 
-/// The segments that an urgent retirement syncs at a time. A driver may combine their syncs, but
+/// The segments that an urgent retirement syncs at a time. A driver runs them in parallel, and
 /// they delay the journal's own. Other retirements sync one segment at a time.
 pub const RETIRED_SEGMENTS: Limit = Limit::new("segments retired at a time", 1024, 1);
 

@@ -4,6 +4,14 @@ use std::collections::BTreeMap;
 
 use ottla_machine::{DiskOp, Emit, Name, Names, Owner};
 
+/// The bit that marks the sequence number of an express sync.
+const EXPRESS: u64 = 1 << 62;
+
+/// Whether a journal's operation with this sequence number belongs in an express lane.
+pub fn is_express(seq: u64) -> bool {
+    seq & EXPRESS != 0
+}
+
 /// Operations in flight, each with a purpose of type `P`.
 #[derive(Clone, Debug)]
 pub(crate) struct Operations<P> {
@@ -25,9 +33,18 @@ impl<P> Operations<P> {
     }
 
     pub(crate) fn issue(&mut self, purpose: P, what: DiskOp, fx: &mut impl Emit) {
+        self.issue_as(0, purpose, what, fx);
+    }
+
+    /// Issues a sync that must not wait for those of other files.
+    pub(crate) fn issue_express(&mut self, purpose: P, what: DiskOp, fx: &mut impl Emit) {
+        self.issue_as(EXPRESS, purpose, what, fx);
+    }
+
+    fn issue_as(&mut self, flag: u64, purpose: P, what: DiskOp, fx: &mut impl Emit) {
         self.last += 1;
-        self.in_flight.insert(self.last, purpose);
-        fx.disk(self.owner.op(self.last), what);
+        self.in_flight.insert(self.last | flag, purpose);
+        fx.disk(self.owner.op(self.last | flag), what);
     }
 
     pub(crate) fn complete(&mut self, seq: u64) -> P {

@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_machine::{Dir, File, Name, Op, Switch, Time, shrink};
+use ottla_machine::{Dir, File, IdMap, Name, Op, Switch, Time, shrink};
 
-use crate::format::{BATCH_ID_LEN, BlockBuilder};
+use crate::format::{BATCH_ID_LEN, BlockBuilder, Piece};
 use crate::limits::{RETAINED_BYTES, SEGMENT_BUFFERS, SEGMENT_BYTES};
 
 /// The range and the first bytes of a write.
@@ -25,8 +25,12 @@ pub(crate) struct WriteHead {
 
 impl WriteHead {
     fn of(at: u64, len: usize, buffers: &[Bytes]) -> WriteHead {
-        let mut written = buffers.iter().flatten().copied();
-        let bytes = std::array::from_fn(|_| written.next().unwrap_or(0));
+        let (mut bytes, mut filled) = ([0; BATCH_ID_LEN], 0);
+        for buffer in buffers {
+            let count = buffer.len().min(BATCH_ID_LEN - filled);
+            bytes[filled..][..count].copy_from_slice(&buffer[..count]);
+            filled += count;
+        }
         WriteHead { at, len, bytes }
     }
 }
@@ -37,7 +41,7 @@ pub(crate) struct Segment {
     /// `directory/file`.
     path: Box<str>,
     /// The retained writes, which are contiguous from `at` and were first issued at `since`.
-    buffers: Vec<Bytes>,
+    buffers: Vec<Piece>,
     at: u64,
     len: usize,
     since: Time,
@@ -52,7 +56,7 @@ pub(crate) struct Segment {
     is_complete: bool,
     /// The number of the owner's real syncs in flight.
     pub(crate) syncing: u32,
-    /// The owner's syncs that wait for the next block.
+    /// The owner's syncs that wait for the next commit.
     pub(crate) waiters: Vec<Op>,
     /// The number of the last generation with an entry for it, or 0.
     pub(crate) generation: u64,
@@ -65,9 +69,9 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// Whether the next block can complete a sync of this segment.
+    /// Whether a block can complete a sync of this segment, once no real sync is in flight.
     pub(crate) fn can_journal(&self) -> bool {
-        self.is_complete && self.syncing == 0 && !self.is_sealed
+        self.is_complete && !self.is_sealed
     }
 }
 
@@ -77,9 +81,11 @@ pub(crate) struct Segments {
     /// The names of the log directory's subdirectories, by handle.
     directories: BTreeMap<Dir, Name>,
     handles: BTreeSet<(Name, Dir)>,
-    by_file: BTreeMap<File, Box<Segment>>,
+    by_file: IdMap<File, Box<Segment>>,
     by_path: BTreeMap<Box<str>, File>,
     retained: usize,
+    /// The number of segments with a real sync in flight.
+    syncing: usize,
     /// The owner's limit on the retained bytes of one segment.
     max_bytes: usize,
 }
@@ -144,12 +150,31 @@ impl Segments {
     pub(crate) fn remove(&mut self, file: File) {
         if let Some(segment) = self.by_file.remove(&file) {
             self.retained -= segment.len;
+            self.syncing -= usize::from(0 < segment.syncing);
             self.by_path.remove(&segment.path);
         }
     }
 
     pub(crate) fn get(&mut self, file: File) -> Option<&mut Segment> {
         self.by_file.get_mut(&file).map(Box::as_mut)
+    }
+
+    pub(crate) fn begin_sync(&mut self, file: File) {
+        if let Some(segment) = self.by_file.get_mut(&file) {
+            self.syncing += usize::from(segment.syncing == 0);
+            segment.syncing += 1;
+        }
+    }
+
+    pub(crate) fn end_sync(&mut self, file: File) -> Option<&mut Segment> {
+        let segment = self.by_file.get_mut(&file)?;
+        segment.syncing -= 1;
+        self.syncing -= usize::from(segment.syncing == 0);
+        Some(segment)
+    }
+
+    pub(crate) fn syncing(&self) -> usize {
+        self.syncing
     }
 
     pub(crate) fn at_path(&self, path: &str) -> Option<File> {
@@ -187,8 +212,12 @@ impl Segments {
         if is_retained {
             // An empty piece marks an anchor.
             if 0 < len {
-                // A slice would keep its entire request or fetch response alive.
-                segment.buffers.push(bytes.concat().into());
+                // Slices would keep their entire request or fetch response alive.
+                let owned = match bytes {
+                    [owned] => owned.clone(),
+                    slices => slices.concat().into(),
+                };
+                segment.buffers.push(owned.into());
             }
             segment.len += len;
             self.retained += len;
@@ -214,11 +243,10 @@ impl Segments {
         block: &mut BlockBuilder,
     ) -> Option<&mut Segment> {
         let segment = self.by_file.get_mut(&file)?;
-        if segment.waiters.is_empty() {
+        if segment.waiters.is_empty() || 0 < segment.syncing {
             return None;
         }
         assert!(segment.can_journal(), "complete history: {}", segment.path);
-        // An earlier block may have taken the writes. The sync then only has to wait for it.
         if segment.len > 0 {
             let end = segment.at + segment.len as u64;
             if segment.run_end != (generation, segment.at) {
@@ -241,8 +269,13 @@ impl Segments {
 
     /// The segments that have retained writes since `time` without a request for a sync.
     pub(crate) fn unwanted_since(&self, time: Time) -> Vec<File> {
-        let all = self.by_file.iter();
-        let old = all.filter(|(_, it)| it.len > 0 && it.since <= time && it.waiters.is_empty());
-        old.map(|(file, _)| *file).collect()
+        (self.by_file).keys_where(|it| it.len > 0 && it.since <= time && it.waiters.is_empty())
+    }
+
+    /// Takes the syncs that wait for a block.
+    pub(crate) fn take_waiters(&mut self) -> Vec<Op> {
+        let waiting = self.by_file.keys_where(|it| !it.waiters.is_empty());
+        let take = |file| Some(std::mem::take(&mut self.get(file)?.waiters));
+        waiting.into_iter().filter_map(take).flatten().collect()
     }
 }

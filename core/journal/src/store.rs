@@ -1,15 +1,15 @@
 //! The journal's two files: their creation, the generations in them, and their removal. The
-//! journal supplies blocks and completions, and gets back the outcome of each block.
+//! journal supplies blocks and completions, and gets back the outcome of each commit.
 //!
 //! | a generation is | event | next |
 //! |---|---|---|
 //! | active | it is full, old or in the way, and the other file is free | Syncing |
-//! | Syncing | its blocks have completed, and its segments are synced | Erasing |
+//! | Syncing | its last commit has completed, and its segments are synced | Erasing |
 //! | Erasing | its first header is overwritten, or else the file is truncated; and that is synced | retired |
 //!
 //! Invariants
-//! - In order: a block is durable only if all earlier blocks are, because a replay stops at the
-//!   first invalid one, and a segment's entries build on each other.
+//! - In order: a commit starts when the previous one is durable, because a replay stops at the first
+//!   invalid block, and a segment's entries build on each other.
 //! - Allocated first: blocks are written only to allocated space, so the journal does not use up
 //!   the driver's reserve. If space runs out, the journal removes its files.
 //! - Erased last: a generation is erased only after its segments are synced. No sync of a segment
@@ -38,10 +38,10 @@ pub(crate) enum Purpose {
     Opening(File, VecDeque<DiskOp>),
     /// Allocating the file with this index up to this length.
     Allocating(usize, u64),
-    /// The write of the block with this number.
-    Writing(u64),
-    /// The sync of the block with this number.
-    Committing(u64),
+    /// The write of a commit.
+    Writing,
+    /// The sync of a commit.
+    Committing,
     /// The sync of a retiring generation's segment.
     Retiring,
     Erasing,
@@ -83,15 +83,32 @@ enum RetireStep {
     Backoff(Time),
 }
 
-/// A block whose write or sync is in flight, or that waits for an earlier block.
+/// Consecutive blocks that share one write and one sync.
 #[derive(Clone, Debug)]
-pub(crate) struct PendingBlock {
-    generation: u64,
+pub(crate) struct Commit {
+    pub(crate) generation: u64,
+    /// The blocks, until they are written.
+    bytes: Vec<Bytes>,
+    len: u64,
     outstanding: u8,
-    /// Whether it or an earlier block could not be written, so that its segments need real syncs.
+    /// Whether it could not be written, so that its segments need real syncs.
     pub(crate) is_lost: bool,
     /// The syncs that it completes.
     pub(crate) waiters: Vec<(Op, File)>,
+}
+
+impl Commit {
+    /// Creates an empty commit for about this many segments.
+    pub(crate) fn new(generation: u64, segments: usize) -> Commit {
+        Commit {
+            generation,
+            bytes: Vec::new(),
+            len: 0,
+            outstanding: 2,
+            is_lost: false,
+            waiters: Vec::with_capacity(segments),
+        }
+    }
 }
 
 /// The files of one journal.
@@ -113,9 +130,7 @@ pub(crate) struct Store {
     retired: u64,
     /// The number of the last generation that must be retired as soon as possible.
     unwanted: u64,
-    blocks: VecDeque<PendingBlock>,
-    /// The number of the first of `blocks`.
-    first_block: u64,
+    commit: Option<Commit>,
 }
 
 impl Store {
@@ -133,8 +148,7 @@ impl Store {
             retiring: None,
             retired: 0,
             unwanted: 0,
-            blocks: VecDeque::new(),
-            first_block: 0,
+            commit: None,
         }
     }
 
@@ -228,39 +242,44 @@ impl Store {
         self.operations.issue(purpose, next, fx);
     }
 
-    /// Writes and syncs a block in the writable generation. `added` lists the segments that have
-    /// their first entry of the generation in it.
-    pub(crate) fn append(
+    /// Adds a block to a commit, at the end of the writable generation. `added` lists the segments
+    /// that have their first entry of the generation in it.
+    pub(crate) fn place(
         &mut self,
         block: BlockBuilder,
-        waiters: Vec<(Op, File)>,
         added: Vec<File>,
-        fx: &mut impl Emit,
+        commit: &mut Commit,
+        switch: Switch,
     ) {
         let active = self.active.as_mut().expect("a generation is writable");
-        let target = &mut self.files[index(active.number)];
-        let (file, at) = (target.file, active.end);
+        commit.len += block.size() as u64;
         active.end += block.size() as u64;
-        active.is_full = active.end >= GENERATION_BYTES.of(fx.switch()) as u64;
+        active.is_full = active.end >= GENERATION_BYTES.of(switch) as u64;
         active.segments.extend(added);
-        let mut bytes = block.finish(active.id);
+        commit.bytes.append(&mut block.finish(active.id));
+    }
+
+    /// Writes and syncs the placed blocks.
+    pub(crate) fn begin_commit(&mut self, mut commit: Commit, fx: &mut impl Emit) {
+        let active = self.active.as_ref().expect("the blocks were placed in it");
+        let target = &mut self.files[index(active.number)];
+        let (file, at) = (target.file, active.end - commit.len);
+        let mut bytes = std::mem::take(&mut commit.bytes);
         if active.end > target.len {
             let grown = active.end + GROWTH_BYTES.of(fx.switch()) as u64;
             target.len = grown.min(target.allocated);
             bytes.push(vec![0; (target.len - active.end) as usize].into());
         }
-        let number = self.first_block + self.blocks.len() as u64;
-        self.blocks.push_back(PendingBlock {
-            generation: active.number,
-            outstanding: 2,
-            is_lost: false,
-            waiters,
-        });
+        self.commit = Some(commit);
         let (write, sync) = (DiskOp::Write { file, at, bytes }, DiskOp::Sync(file));
         plant!(fx, "journal-block-not-synced" => let sync = DiskOp::Allocate { file, to: 0 });
-        self.operations.issue(Purpose::Writing(number), write, fx);
-        self.operations.issue(Purpose::Committing(number), sync, fx);
+        self.operations.issue(Purpose::Writing, write, fx);
+        (self.operations).issue_express(Purpose::Committing, sync, fx);
         self.allocate_ahead(fx);
+    }
+
+    pub(crate) fn is_committing(&self) -> bool {
+        self.commit.is_some()
     }
 
     /// Doubles the active file's space when a quarter of it is used.
@@ -279,16 +298,18 @@ impl Store {
         }
     }
 
-    /// Takes the oldest block if its outcome is known.
-    pub(crate) fn completed_block(&mut self) -> Option<PendingBlock> {
-        let block = self.blocks.pop_front_if(|it| it.outstanding == 0)?;
-        self.first_block += 1;
-        Some(block)
+    /// Takes the commit if its outcome is known.
+    pub(crate) fn completed_commit(&mut self) -> Option<Commit> {
+        self.commit.take_if(|it| it.outstanding == 0)
     }
 
-    /// Takes the waiters of all blocks, because the log directory has failed.
+    /// Takes the waiters of the commit, because the log directory has failed.
     pub(crate) fn abandon(&mut self) -> impl Iterator<Item = (Op, File)> {
-        self.blocks.drain(..).flat_map(|block| block.waiters)
+        self.commit.take().into_iter().flat_map(|it| it.waiters)
+    }
+
+    fn commit_mut(&mut self) -> &mut Commit {
+        (self.commit.as_mut()).expect("a commit outlives its operations")
     }
 
     /// Handles a completion. Fails with the reason to take the log directory offline.
@@ -319,12 +340,8 @@ impl Store {
                 self.allocate_ahead(fx);
             }
             (Purpose::Allocating(..), Err(Fault::Full | Fault::Busy)) => self.back_off(now),
-            (Purpose::Writing(number) | Purpose::Committing(number), Ok(())) => {
-                self.blocks[(number - self.first_block) as usize].outstanding -= 1;
-            }
-            (Purpose::Writing(number), Err(Fault::Full | Fault::Busy)) => {
-                self.on_lost(now, (number - self.first_block) as usize, fx);
-            }
+            (Purpose::Writing | Purpose::Committing, Ok(())) => self.commit_mut().outstanding -= 1,
+            (Purpose::Writing, Err(Fault::Full | Fault::Busy)) => self.on_lost(now, fx),
             (Purpose::Retiring, Ok(())) => {
                 if let Some((_, RetireStep::Syncing(in_flight))) = &mut self.retiring {
                     *in_flight -= 1;
@@ -354,14 +371,12 @@ impl Store {
         Ok(())
     }
 
-    /// Handles a block that could not be written. No later block can be relied on.
-    fn on_lost(&mut self, now: Time, index: usize, fx: &mut impl Emit) {
+    /// Handles a commit that could not be written. No later block could be replayed.
+    fn on_lost(&mut self, now: Time, fx: &mut impl Emit) {
         sometimes!(fx, "a journal block could not be written");
-        self.blocks[index].outstanding -= 1;
+        self.commit_mut().outstanding -= 1;
         plant!(fx, "lost-journal-block-acknowledged" => return);
-        for block in self.blocks.range_mut(index..) {
-            block.is_lost = true;
-        }
+        self.commit_mut().is_lost = true;
         self.back_off(now);
     }
 
@@ -443,8 +458,8 @@ impl Store {
     /// When the retiring generation can take its next step.
     fn step_due(&self) -> Option<Time> {
         let (generation, step) = self.retiring.as_ref()?;
-        let first = self.blocks.front();
-        let has_blocks = first.is_some_and(|it| it.generation == generation.number);
+        let commit = self.commit.as_ref();
+        let has_blocks = commit.is_some_and(|it| it.generation == generation.number);
         match *step {
             RetireStep::Syncing(0) if !generation.segments.is_empty() || !has_blocks => {
                 Some(Time::ZERO)

@@ -14,6 +14,7 @@ mod collect;
 mod disk;
 mod effect;
 mod event;
+mod id_map;
 mod ids;
 mod inspect;
 mod job;
@@ -33,6 +34,7 @@ pub use collect::CollectBTree;
 pub use disk::{BadName, DirEntry, DiskOp, DiskOutput, Fault, Kind, Mode, Name};
 pub use effect::{Effect, Effects, Emit, NullEmit, Spend, Spent};
 pub use event::{Event, Output};
+pub use id_map::{IdMap, IdSet};
 pub use ids::{Conn, Dir, File, LeaderEpoch, Names, NodeId, Offset, Op, Owner, ProducerId, Ticket};
 pub use inspect::Inspect;
 pub use job::{Job, NoJob};
@@ -78,4 +80,13 @@ pub trait Machine {
 
     /// Reports metrics and state without modifying the machine.
     fn inspect(&self, out: &mut dyn Inspect);
+
+    /// The express lane of a `Sync` or `SyncDir`, if it must not wait for unrelated syncs. A log
+    /// directory has one thread for each lane.
+    fn express_lane(_: Op) -> Option<u8>
+    where
+        Self: Sized,
+    {
+        None
+    }
 }

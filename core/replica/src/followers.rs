@@ -77,6 +77,16 @@ impl Followers {
         keeps_up
     }
 
+    /// Records that a follower repeated its last fetch at `time`, when the leader's log still ended
+    /// at `end`.
+    pub fn on_repeated_fetch(&mut self, time: Time, by: Follower, end: Offset) {
+        let known = self.known.get_mut(by.node);
+        if let Some(follower) = known.filter(|it| it.epoch == by.epoch && end <= it.promised) {
+            follower.caught_up = follower.caught_up.max(time);
+            follower.last_fetch.0 = follower.last_fetch.0.max(time);
+        }
+    }
+
     /// Records a follower's log start offset.
     pub fn on_log_start(&mut self, node: NodeId, log_start: Offset) {
         if let Some(follower) = self.known.get_mut(node) {
@@ -88,6 +98,11 @@ impl Followers {
     pub fn log_start(&self, node: NodeId) -> Offset {
         let follower = self.known.get(node);
         follower.map_or(Offset(-1), |follower| follower.log_start)
+    }
+
+    /// The nodes whose progress is known.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.known.nodes()
     }
 
     /// Forgets the followers that `keep` rejects. Their promises count again after a new fetch.

@@ -182,13 +182,20 @@ impl Leader {
         }
         self.handover.take_if(|it| it.until <= now);
         let keeps_up = self.followers.on_fetch(now, by, from, end);
-        self.joining.remove(&by.node);
-        self.joining.retain(|_, (_, until)| *until > now);
+        if !self.joining.is_empty() {
+            self.joining.remove(&by.node);
+            self.stop_waiting(now);
+        }
         if keeps_up && !self.promised.contains(by.node) {
             let waited = (from, now.after_ms(JOINING_MS));
             self.joining.insert(by.node, waited);
         }
         self.on_promise(by.node, from)
+    }
+
+    /// Records that a follower repeated its last fetch at `time`, when the log still ended at `end`.
+    pub fn on_repeated_fetch(&mut self, time: Time, by: Follower, end: Offset) {
+        self.followers.on_repeated_fetch(time, by, end);
     }
 
     /// Starts or continues a handover, unless a follower is silent. Returns whether every in-sync
@@ -257,6 +264,9 @@ impl Leader {
     /// controller would reject any proposal that includes one, which would keep other replicas out
     /// too. An ISR member stays until the controller removes it.
     pub fn forget_non_members(&mut self, is_inactive: impl Fn(NodeId) -> bool) {
+        if self.followers.nodes().all(|it| self.promised.contains(it)) && self.joining.is_empty() {
+            return;
+        }
         let stays = |node| self.promised.contains(node) || !is_inactive(node);
         self.followers.retain(stays);
         self.joining.retain(|node, _| stays(*node));
@@ -374,6 +384,9 @@ impl Leader {
         }
         let slowest = self.promised.values().min();
         plant!(self.switch, "members-behind-not-waited-for" => let slowest = self.promised.values().filter(|to| **to >= self.high_watermark).min());
+        if slowest.is_some_and(|to| *to <= self.high_watermark) {
+            return false;
+        }
         let joining = self.joining.values().map(|(to, _)| to);
         let least = joining.chain(slowest).min().copied();
         match least.filter(|least| *least > self.high_watermark) {

@@ -29,7 +29,11 @@ impl<V> FromIterator<(NodeId, V)> for NodeMap<V> {
 
 impl<V> NodeMap<V> {
     fn search(&self, node: NodeId) -> Result<usize, usize> {
-        self.0.binary_search_by_key(&node, |(node, _)| *node)
+        // With so few entries, a scan is faster than a binary search.
+        match self.0.iter().position(|(other, _)| node <= *other) {
+            Some(at) if self.0[at].0 == node => Ok(at),
+            at => Err(at.unwrap_or(self.0.len())),
+        }
     }
 
     pub fn contains(&self, node: NodeId) -> bool {

@@ -322,6 +322,9 @@ impl Replica {
         if moved {
             self.log.set_high_watermark(high_watermark);
         }
+        if self.all.len() + self.written.len() == 0 {
+            return moved;
+        }
         let written = self.log.written();
         let before = out.len();
         let safe = leader

@@ -2,6 +2,7 @@
 //! directory that follow one leader. Fetched records are written and synced before the next fetch,
 //! because a fetch offset promises all records below it. A slow disk delays only its own fetchers.
 //! Replicas outside their ISRs have separate fetchers, so producers never wait for their backlog.
+//! With `num.replica.fetchers`, one fetcher's transfer overlaps with another's sync.
 //!
 //! | a fetcher | event | next |
 //! |---|---|---|
@@ -26,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ottla_log::{AppendRejection, Log, RejectionKind};
 use ottla_machine::{
-    Emit, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, plant, sometimes,
+    Emit, IdSet, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, plant, sometimes,
 };
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::ErrorCode;
@@ -47,7 +48,7 @@ use crate::{
 /// A leader, and one of the fetchers for it.
 pub(crate) type FetcherKey = (NodeId, FetcherId);
 
-/// The fetchers of this node's followers, two per leader and log directory.
+/// The fetchers of this node's followers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fetchers {
     by_key: BTreeMap<FetcherKey, Fetcher>,
@@ -55,6 +56,8 @@ pub(crate) struct Fetchers {
     following: Vec<Option<FetcherKey>>,
     /// `follower.replication.throttled.rate`.
     quota: Throttle,
+    /// `num.replica.fetchers`, which applies to each leader and log directory.
+    count: u32,
 }
 
 /// The next step for a partition after its part of a fetch response.
@@ -68,14 +71,14 @@ pub(crate) enum FetchAction {
 #[derive(Clone, Debug, Default)]
 struct Fetcher {
     slots: BTreeMap<u32, PartitionId>,
-    /// Slots that have joined or left their ISR, and stay with the other fetcher until this one's
+    /// Slots that move here, and stay with another fetcher of their leader until this one's
     /// fetch returns. An idle leader holds a fetch for `replica.fetch.wait.max.ms`.
     arriving: BTreeSet<u32>,
     /// The slots that the next round lists.
-    changed: BTreeSet<u32>,
+    changed: IdSet<u32>,
     forgotten: BTreeSet<PartitionId>,
     /// Slots with fetched records that are not promised yet.
-    unpromised: BTreeSet<u32>,
+    unpromised: IdSet<u32>,
     /// The size of the records in the last response.
     fetched_bytes: usize,
     /// The number of the fetch in flight.
@@ -121,7 +124,7 @@ impl Fetcher {
 
     fn end_delays(&mut self, by: Time) {
         while let Some(slot) = self.delayed.due(by) {
-            self.changed.insert(slot);
+            self.changed.insert(slot, ());
         }
     }
 
@@ -134,8 +137,28 @@ impl Fetcher {
 }
 
 impl Fetchers {
-    /// Applies the quota. A new rate ends all delays.
-    pub fn reconfigure(&mut self, now: Now, config: &StaticConfig, timers: &mut ShardTimers) {
+    pub fn start(&mut self, config: &StaticConfig) {
+        self.count = u32::try_from(config.integer("num.replica.fetchers")).unwrap_or(1);
+    }
+
+    /// Applies the number of fetchers and the quota. A new rate ends all delays.
+    pub fn reconfigure(
+        &mut self,
+        now: Now,
+        config: &StaticConfig,
+        partitions: &mut Partitions,
+        timers: &mut ShardTimers,
+        fx: &ShardEffects,
+    ) {
+        let before = self.count;
+        self.start(config);
+        if self.count != before {
+            for slot in 0..self.following.len() as u32 {
+                if self.key_of(slot).is_some() {
+                    self.on_role(slot, partitions, fx);
+                }
+            }
+        }
         if self
             .quota
             .configure(now.mono, config, "follower.replication.throttled.rate")
@@ -155,8 +178,13 @@ impl Fetchers {
             return self.unfollow(slot);
         }
         let catches_up = !partition.metadata.isr.contains(&partition.node);
-        let key = (leader, FetcherId { dir, catches_up });
-        if self.key_of(slot) == Some(sibling(key))
+        let id = FetcherId {
+            dir,
+            catches_up,
+            index: fetcher_index(partition.id, self.count),
+        };
+        let key = (leader, id);
+        if self.is_with_sibling(slot, key)
             && let Some(fetcher) = self.by_key.get_mut(&key)
             && fetcher.in_flight.is_some()
         {
@@ -188,7 +216,7 @@ impl Fetchers {
             .map(|it| std::mem::take(&mut it.arriving))
             .unwrap_or_default()
         {
-            if self.key_of(slot) == Some(sibling(key)) {
+            if self.is_with_sibling(slot, key) {
                 self.on_role(slot, partitions, fx);
             }
         }
@@ -210,14 +238,14 @@ impl Fetchers {
         let Some(fetcher) = self.fetcher_of(slot) else {
             return;
         };
-        fetcher.changed.insert(slot);
+        fetcher.changed.insert(slot, ());
         let partition = &mut partitions[slot];
         let replica = partition.replica().expect("a follower has a log");
         let (promised, end) = (replica.promised(), replica.log().assigned());
         plant!(fx, "follower-fetches-before-sync" => let promised = end);
         if promised >= end {
             fetcher.unpromised.remove(&slot);
-        } else if fetcher.unpromised.insert(slot) {
+        } else if fetcher.unpromised.insert(slot, ()).is_none() {
             partition.request_promise(end);
             partitions.mark_dirty(slot);
         }
@@ -293,7 +321,7 @@ impl Fetchers {
             if !fetcher.is_due(&dirs[id.dir]) || !fetcher.backlog.is_empty() {
                 continue;
             }
-            let wanted: Vec<FetchPosition> = std::mem::take(&mut fetcher.changed)
+            let wanted: Vec<FetchPosition> = (fetcher.changed.take_keys())
                 .into_iter()
                 .filter(|slot| !fetcher.delayed.has(*slot))
                 .filter_map(|slot| partitions.get(slot))
@@ -413,16 +441,25 @@ impl Fetchers {
         *self.following.get(slot as usize)?
     }
 
+    /// Whether the slot has another fetcher for the same leader and log directory.
+    fn is_with_sibling(&self, slot: u32, key: FetcherKey) -> bool {
+        let own = self.key_of(slot).filter(|own| *own != key);
+        own.is_some_and(|(leader, id)| (leader, id.dir) == (key.0, key.1.dir))
+    }
+
     fn fetcher_of(&mut self, slot: u32) -> Option<&mut Fetcher> {
         let key = self.key_of(slot)?;
         self.by_key.get_mut(&key)
     }
 }
 
-/// The other fetcher for the same leader and log directory.
-fn sibling((leader, id): FetcherKey) -> FetcherKey {
-    let catches_up = !id.catches_up;
-    (leader, FetcherId { catches_up, ..id })
+/// Spreads partitions over `count` fetchers. A leader has every n-th partition of a topic, so a
+/// remainder could put them all on one. Multiples of the golden ratio spread any such series.
+fn fetcher_index(id: PartitionId, count: u32) -> u32 {
+    let [a, b, c, d, ..] = id.topic_id.0;
+    let turn = (id.index as u32).wrapping_mul(0x9e37_79b9);
+    let turn = turn.wrapping_add(u32::from_le_bytes([a, b, c, d]));
+    ((u64::from(turn) * u64::from(count)) >> 32) as u32
 }
 
 fn is_throttled(partition: &Partition) -> bool {

@@ -103,10 +103,13 @@ impl IsrTracker {
             .filter(|_| slots.len() == limit)
             .map(|last| last + 1);
         for slot in slots {
-            if let Some(partition) = partitions.get_mut(slot) {
-                self.maybe_propose(now, slot, partition, fx);
-            }
+            self.maybe_propose(now, slot, partitions, fx);
         }
+    }
+
+    /// A follower that has not caught up since this time leaves the ISR.
+    pub fn lags_before(&self, now: Now) -> Time {
+        Time(now.mono.0.saturating_sub(self.max_lag.as_nanos() as u64))
     }
 
     /// Checks whether a follower that has just fetched can join the ISR.
@@ -114,24 +117,30 @@ impl IsrTracker {
         &self,
         now: Now,
         slot: u32,
-        partition: &mut Partition,
+        partitions: &mut Partitions,
         follower: NodeId,
         timers: &mut ShardTimers,
         fx: &mut ShardEffects,
     ) {
-        if partition
+        if partitions[slot]
             .leader_mut()
             .is_some_and(|leader| !is_member(leader, follower))
         {
-            self.maybe_propose(now, slot, partition, fx);
-            let until = partition
+            self.maybe_propose(now, slot, partitions, fx);
+            let until = partitions[slot]
                 .leader_mut()
                 .and_then(|leader| leader.waits_until());
             timers.set(ShardTimer::Joining(slot), until);
         }
     }
 
-    fn maybe_propose(&self, now: Now, slot: u32, partition: &mut Partition, fx: &mut ShardEffects) {
+    fn maybe_propose(
+        &self,
+        now: Now,
+        slot: u32,
+        partitions: &mut Partitions,
+        fx: &mut ShardEffects,
+    ) {
         if self
             .backoffs
             .get(&slot)
@@ -139,7 +148,10 @@ impl IsrTracker {
         {
             return;
         }
-        let since = Time(now.mono.0.saturating_sub(self.max_lag.as_nanos() as u64));
+        let Some(partition) = partitions.credit_followers(slot) else {
+            return;
+        };
+        let since = self.lags_before(now);
         // A log that closes for a move gets a new leader state, which would not know the proposal.
         let log = partition.replica().map(Replica::log);
         let open = log.filter(|it| it.phase() == LogPhase::Open);

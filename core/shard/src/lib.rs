@@ -217,7 +217,7 @@ impl Shard {
     fn on_command(&mut self, now: Now, command: ShardCommand, fx: &mut ShardEffects) {
         match command {
             ShardCommand::Start(start) => self.start(now, &start, fx),
-            ShardCommand::Image(image) => self.on_image(now, image),
+            ShardCommand::Image(image) => self.on_image(now, image, fx),
             ShardCommand::Append(ticket, append) => {
                 if let Some(slot) = self.route_write(now, ticket, append.partition, fx) {
                     self.on_append(now, slot, ticket, append, fx);
@@ -264,8 +264,12 @@ impl Shard {
             ShardCommand::AbortRebalances => self.coordinator_host().abort_rebalances(fx),
             ShardCommand::Unwatch(key, id) => {
                 if let Some(slot) = self.partitions.slot_of(id) {
-                    self.partitions[slot].watches.disarm(key);
+                    self.partitions.unwatch(slot, key);
                 }
+            }
+            ShardCommand::FollowerFetched(session) => {
+                let forgotten = self.isr.lags_before(now);
+                (self.partitions.fetch_times).record(session, now.mono, forgotten);
             }
             ShardCommand::Altered(id, epoch, outcome) => {
                 self.on_isr_outcome(now, id, epoch, outcome, fx);
@@ -424,6 +428,11 @@ impl Machine for Shard {
     fn settle(&mut self, now: Now, fx: &mut Effects<Shard>) {
         self.filtered(now, fx, |shard, fx| shard.settle_turn(now, fx));
         self.journals.settle(now, fx);
+    }
+
+    fn express_lane(op: Op) -> Option<u8> {
+        let is_journal = op.owner.part == OWN && matches!(OpKind::of(op.owner), OpKind::Journal(_));
+        (is_journal && ottla_journal::is_express(op.seq)).then_some(0)
     }
 
     fn deadline(&self) -> Option<Time> {

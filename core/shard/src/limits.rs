@@ -30,6 +30,10 @@ pub const REMOVING: Limit = Limit::new("directories removed at once", 2, 1);
 /// `queued.max.request.bytes` bounds their bytes; this bounds the number of small ones.
 pub const APPENDS: usize = 4096;
 
+/// The syncs in flight for one file. The journal and the driver merge them, so this only bounds their
+/// memory while a disk is stalled.
+pub const SYNCS: usize = 32;
+
 /// Producers per partition whose lowest sequence number is remembered until their first transaction
 /// ends. Only a producer that gives up after a rejected batch leaves an entry behind.
 pub const FIRST_SEQUENCES: usize = 1024;

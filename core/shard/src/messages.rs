@@ -70,6 +70,9 @@ pub enum ShardCommand {
     Delivered(Delivered),
     /// Cancels a watch.
     Unwatch(WatchKey, PartitionId),
+    /// A follower has sent a fetch in the session with this [`WatchKey::generation`]. That repeats
+    /// its fetch offset in every partition that the session watches.
+    FollowerFetched(u32),
     /// Cancels the wait for this ticket.
     Forget(Ticket),
     /// No pending response uses a read from before this time, so files released earlier can be
@@ -216,6 +219,8 @@ pub struct FetcherId {
     pub dir: usize,
     /// Whether it fetches the replicas that are not in their ISRs.
     pub catches_up: bool,
+    /// Below `num.replica.fetchers`.
+    pub index: u32,
 }
 
 /// One fetch from one leader.
@@ -324,7 +329,7 @@ pub struct Read {
 pub struct WatchKey {
     /// The fetch session or pending request.
     pub session: u32,
-    /// The session's generation.
+    /// The session's generation, which no other fetch session shares.
     pub generation: u32,
     /// The partition's position in the session.
     pub slot: u32,

@@ -3,9 +3,7 @@
 //!
 //! Every operation completes exactly once.
 
-use std::collections::BTreeMap;
-
-use ottla_machine::{DiskOp, Emit, Names, Op, Owner};
+use ottla_machine::{DiskOp, Emit, IdMap, Names, Op, Owner};
 
 use crate::OWN;
 
@@ -106,7 +104,7 @@ pub(crate) struct PartitionOp {
 #[derive(Clone, Debug)]
 pub(crate) struct Operations {
     last: u64,
-    for_partitions: BTreeMap<u64, PartitionOp>,
+    for_partitions: IdMap<u64, PartitionOp>,
     /// Allocates the handles of the shard's own files.
     pub names: Names,
 }
@@ -115,7 +113,7 @@ impl Default for Operations {
     fn default() -> Operations {
         Operations {
             last: 0,
-            for_partitions: BTreeMap::new(),
+            for_partitions: IdMap::default(),
             names: Names::new(OWN),
         }
     }
@@ -170,10 +168,7 @@ impl Operations {
 
     /// The number of registered operations of this kind.
     pub fn in_flight(&self, kind: OpKind) -> usize {
-        self.for_partitions
-            .values()
-            .filter(|op| op.kind == kind)
-            .count()
+        self.for_partitions.keys_where(|op| op.kind == kind).len()
     }
 }
 

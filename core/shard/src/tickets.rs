@@ -2,9 +2,7 @@
 //!
 //! A claim is redeemed at most once, and never after its ticket was forgotten or reused.
 
-use std::collections::BTreeMap;
-
-use ottla_machine::{Offset, Ticket};
+use ottla_machine::{IdMap, Offset, Ticket};
 use ottla_protocol::ErrorCode;
 use ottla_replica::Released;
 
@@ -21,7 +19,7 @@ pub(crate) struct Claim {
 /// The tickets that wait for a response.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tickets {
-    waiting: BTreeMap<Ticket, u64>,
+    waiting: IdMap<Ticket, u64>,
     given: u64,
 }
 

@@ -49,10 +49,18 @@ pub(crate) enum Want {
     File,
 }
 
-/// The maximum number of file descriptors that a machine caches: a quarter of the process limit.
-pub(crate) fn held_files() -> usize {
+/// The maximum number of file descriptors that a machine caches. One that `owns_process` leaves
+/// three eighths of the limit for connections; any other leaves most to its host program.
+pub(crate) fn held_files(owns_process: bool) -> usize {
     let limit = getrlimit(Resource::Nofile).current;
-    limit.map_or(usize::MAX, |limit| limit as usize / 4)
+    let eighths = if owns_process { 5 } else { 2 };
+    limit.map_or(usize::MAX, |limit| limit as usize / 8 * eighths)
+}
+
+/// The most threads of one lane that sync concurrently. A directory's sync needs a descriptor, and a
+/// low limit leaves few of them.
+pub(crate) fn sync_threads() -> usize {
+    (held_files(false) / 32).clamp(1, 16)
 }
 
 /// Whether the next descriptor may be used for `want`. `any` is any open descriptor.

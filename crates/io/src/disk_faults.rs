@@ -160,6 +160,10 @@ impl Files for FaultyFiles {
         self.files.roots()
     }
 
+    fn held_files(&self) -> usize {
+        self.files.held_files()
+    }
+
     fn wake_by(&mut self, notifier: Arc<Notifier>) {
         self.notifier = Some(notifier.clone());
         self.files.wake_by(notifier);

@@ -22,11 +22,12 @@ use std::time::Duration;
 
 use ottla_driver::{DriverCore, Syscall};
 use ottla_machine::limits::{TURN_BYTES, TURN_EVENTS, TURN_ROUNDS};
-use ottla_machine::{Effect, Effects, Event, Job, Machine, Note, Now, Op, Output, Switch, Time};
+use ottla_machine::{
+    Effect, Effects, Event, Job, Level, Machine, Note, Now, Op, Output, Switch, Time,
+};
 use tokio::task::yield_now;
 
 use crate::clock::Clock;
-use crate::descriptors::held_files;
 use crate::files::{Files, Finished, Threads};
 use crate::handle::{FromMachine, Gone, Inspection, Product, Shared};
 use crate::notifier::{CatchUp, locked};
@@ -37,6 +38,9 @@ use crate::timer::{Sleep, sleep_until};
 
 /// A longer time between two turns may be a pause of the process.
 const GAP: Duration = Duration::from_millis(100);
+
+/// The syncs for releasing descriptors from which the operator is warned.
+const COSTLY_EVICTIONS: u64 = 1000;
 
 /// The sink for a machine's log messages.
 pub(crate) type Notes = Box<dyn FnMut(Note) + Send>;
@@ -81,6 +85,7 @@ struct Running<M: Machine> {
     /// The number of catch-ups since the last turn.
     catch_ups: u8,
     catching_up: Weak<CatchUp>,
+    has_warned_of_evictions: bool,
 }
 
 /// The event loop, as a future that completes when the machine has stopped.
@@ -96,7 +101,7 @@ pub(crate) struct Driver<M: Machine> {
 impl<M: Machine> Driver<M> {
     pub(crate) fn new(machine: M, resources: Resources<M>) -> Driver<M> {
         let mut core = DriverCore::new(resources.files.roots(), Switch::default());
-        core.hold_files(held_files());
+        core.hold_files(resources.files.held_files());
         let running = Running {
             machine,
             core,
@@ -118,6 +123,7 @@ impl<M: Machine> Driver<M> {
             had_gap: false,
             catch_ups: 0,
             catching_up: Weak::new(),
+            has_warned_of_evictions: false,
         };
         Driver {
             running: Some(running),
@@ -409,6 +415,13 @@ impl<M: Machine> Running<M> {
         if self.files.lacks_descriptors() | self.sockets.lacks_descriptors() {
             self.core.spare_descriptors();
             self.make_ready_calls();
+        }
+        if COSTLY_EVICTIONS < self.core.eviction_syncs() && !self.has_warned_of_evictions {
+            self.has_warned_of_evictions = true;
+            let text = "more files are in use than the open file limit allows, so each one is synced \
+                        and reopened often, which slows writes: raise the limit (ulimit -n)";
+            let (level, text) = (Level::Warn, text.to_owned());
+            (self.notes)(Note { level, text });
         }
         while let Some(note) = self.files.note().or_else(|| self.sockets.note()) {
             (self.notes)(note);

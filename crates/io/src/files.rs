@@ -10,6 +10,7 @@ use bytes::Bytes;
 use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane};
 use ottla_machine::{Dir, Note};
 
+use crate::descriptors::held_files;
 use crate::notifier::Notifier;
 
 /// A completed call and its result.
@@ -30,6 +31,11 @@ pub enum Range {
 pub trait Files {
     /// The machine's handles for the log directories.
     fn roots(&self) -> Vec<Dir>;
+
+    /// The most descriptors that idle files keep.
+    fn held_files(&self) -> usize {
+        held_files(false)
+    }
 
     /// Sets the notifier to call when a call completes. Called once, before any call is submitted.
     fn wake_by(&mut self, notifier: Arc<Notifier>);

@@ -1,6 +1,6 @@
 //! The I/O threads of one log directory. They make the calls that are short on a healthy disk:
-//! writes, opens, closes, renames, truncations and directory creations. The calls of one round of a
-//! turn are handed over together, and each chunk of them reports its results together.
+//! writes, allocations, opens, closes, renames, truncations and directory creations. The calls of one
+//! round of a turn are handed over together, and each chunk of them reports its results together.
 //!
 //! Dropping this waits for the calls in progress and discards the rest, so no file changes after
 //! the machine has stopped.
@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ottla_driver::{CallId, Errno, FileCall};
 
+use crate::completions::{Completion, Completions};
 use crate::descriptors::{Want, may_have};
-use crate::lanes::{Completion, Completions, is_open};
 use crate::log_dir::LogDir;
-use crate::perform::{CallTarget, perform};
+use crate::perform::{CallTarget, is_open, perform};
 use crate::pool::Pool;
 
 /// The fixed cost of a call, as the number of bytes that take as long to copy.

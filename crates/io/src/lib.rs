@@ -32,6 +32,7 @@
 
 mod arena;
 mod clock;
+mod completions;
 mod connections;
 mod descriptors;
 #[cfg(not(simulated_network))]
@@ -70,7 +71,6 @@ mod socket;
 mod sockets;
 #[cfg(not(simulated_network))]
 mod stream;
-mod sync_combiner;
 #[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "linux.rs")]
 #[cfg_attr(
     not(all(target_os = "linux", not(feature = "portable"))),
@@ -106,6 +106,5 @@ pub use notifier::{CatchUp, Notifier};
 pub use real::RealFiles;
 pub use recording::{Recording, RecordingFiles};
 pub use sockets::{Accepted, OpenSockets, Sockets};
-pub use sync_combiner::combines_syncs;
 pub use tcp::{tcp, tcp_with_tls, threaded_tcp, tls_client};
 pub use tls::Tls;

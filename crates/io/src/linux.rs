@@ -1,11 +1,5 @@
 //! The Linux-specific system calls. `portable.rs` has the same functions for other systems, and
 //! `lib.rs` selects one of the two.
-//!
-//! One `syncfs` replaces per-file syncs only where it reports the same errors: on ext4 with Linux
-//! 6.13 or later. Before 5.8, `syncfs` did not report earlier writeback errors. Before 6.13, ext4
-//! reported success after it had shut itself down. Neither call reports a failure to allocate a
-//! block during writeback, but that cannot occur: logs write to preallocated space, and ext4
-//! reserves space for the rest.
 
 use std::fs::File;
 use std::io;
@@ -170,18 +164,6 @@ pub(crate) fn sync_dir(dir: impl AsFd) -> Result<(), Os> {
     fs::fsync(dir)
 }
 
-/// Whether [`sync_whole`] can replace the syncs of individual files in this directory.
-pub(crate) fn can_sync_whole(dir: impl AsFd) -> bool {
-    let release = rustix::system::uname();
-    let is_reliable = syncfs_reports_errors(&release.release().to_string_lossy());
-    is_reliable && file_system(dir).as_deref() == Some("ext4")
-}
-
-/// Syncs a whole file system.
-pub(crate) fn sync_whole(dir: impl AsFd) -> Result<(), Os> {
-    fs::syncfs(dir)
-}
-
 /// Preallocates space without changing the file's length.
 pub(crate) fn allocate(file: impl AsFd, at: u64, len: u64) -> Result<(), Os> {
     fs::fallocate(file, FallocateFlags::KEEP_SIZE, at, len)
@@ -259,16 +241,6 @@ fn ofd(file: &File, command: libc::c_int, kind: libc::c_int) -> io::Result<libc:
     Ok(what)
 }
 
-/// Whether `syncfs` in this Linux release reports every error that `fdatasync` would.
-fn syncfs_reports_errors(release: &str) -> bool {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit());
-    let mut number = || numbers.next().and_then(|it| it.parse::<u32>().ok());
-    match (number(), number()) {
-        (Some(major), Some(minor)) => (major, minor) >= (6, 13),
-        _ => false,
-    }
-}
-
 /// The type of a directory's file system, if it can be determined.
 fn file_system(dir: impl AsFd) -> Option<String> {
     let device = fs::fstat(dir).ok()?.st_dev;
@@ -287,7 +259,7 @@ fn mounted<'a>(mounts: &'a str, device: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use super::{is_cached, mounted, syncfs_reports_errors};
+    use super::{is_cached, mounted};
 
     #[test]
     fn range_is_cached_only_if_all_of_its_pages_are() {
@@ -300,23 +272,6 @@ mod tests {
                 assert!(is_cached(&file, at + 5, 9_995));
             }
             assert!(!is_cached(&file, 5, 64 << 20));
-        }
-    }
-
-    #[test]
-    fn only_releases_whose_syncfs_reports_errors_are_trusted() {
-        for trusted in ["6.13.0", "6.18.44-amd64", "7.0", "10.0.1"] {
-            assert!(syncfs_reports_errors(trusted), "{trusted}");
-        }
-        for untrusted in [
-            "6.12.74+deb13-amd64",
-            "6.1.0",
-            "5.15.0",
-            "3.10.0-1160.el7.x86_64",
-            "",
-            "new",
-        ] {
-            assert!(!syncfs_reports_errors(untrusted), "{untrusted}");
         }
     }
 

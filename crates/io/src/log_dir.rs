@@ -7,7 +7,6 @@
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Mutex;
-use std::sync::atomic::AtomicBool;
 
 use rustix::fs::{self, FallocateFlags};
 use rustix::io::Errno as Os;
@@ -26,8 +25,6 @@ pub(crate) struct LogDir {
     /// Whether sockets may reference the pages of its files, because a truncation can evict them.
     /// An error means that the probe has failed.
     pub(crate) zero_copy: std::io::Result<bool>,
-    /// Whether a sync of the entire file system has failed, on any lane.
-    pub(crate) has_failed_sync: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -52,7 +49,6 @@ impl LogDir {
             descriptor,
             reserve,
             zero_copy,
-            has_failed_sync: AtomicBool::new(false),
         };
         dir.is_whole();
         dir

@@ -61,6 +61,10 @@ pub(crate) fn of_io(error: &io::Error) -> Errno {
 /// The result of a call. A newly opened descriptor still has to be stored in its slot.
 pub(crate) type Performed = (CallDone, Option<(Fd, OwnedFd)>, Option<CallError>);
 
+pub(crate) fn is_open(call: &FileCall) -> bool {
+    matches!(call, FileCall::Openat { .. })
+}
+
 /// Makes the call.
 pub(crate) fn perform(call: FileCall, place: CallTarget<'_>) -> Performed {
     let named = call.path().cloned();
@@ -287,11 +291,23 @@ fn write(file: &OwnedFd, at: u64, bufs: &[Bytes]) -> Result<usize, Os> {
         return rustix::io::pwrite(file, one, at);
     }
     let mut slices = [IoSlice::new(&[]); SLICES.most()];
-    let count = bufs.len().min(SLICES.most());
-    for (slice, buf) in slices.iter_mut().zip(bufs) {
-        *slice = IoSlice::new(buf);
+    let mut total = 0;
+    for bufs in bufs.chunks(slices.len()) {
+        for (slice, buf) in slices.iter_mut().zip(bufs) {
+            *slice = IoSlice::new(buf);
+        }
+        let written = match rustix::io::pwritev(file, &slices[..bufs.len()], at + total as u64) {
+            Ok(written) => written,
+            Err(os) if total == 0 => return Err(os),
+            // The call for the rest runs into the same error.
+            Err(_) => break,
+        };
+        total += written;
+        if written < bufs.iter().map(Bytes::len).sum() {
+            break;
+        }
     }
-    rustix::io::pwritev(file, &slices[..count], at)
+    Ok(total)
 }
 
 fn read(file: &OwnedFd, at: u64, len: usize, buf: &mut Vec<u8>) -> Result<usize, Os> {

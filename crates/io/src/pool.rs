@@ -1,15 +1,18 @@
 //! A pool of threads that share one queue of tasks. The host has one for jobs, and the real file
-//! backend has one per log directory, so that a write never waits for a job.
+//! backend has several per log directory, so that a write never waits for a job or a sync.
 //!
 //! - Few wakeups: a submission wakes at most one thread, which wakes the next if tasks remain. The
 //!   thread that ran last is woken first, and a new thread starts only if all others are busy.
 //! - Exit: dropping the pool discards the queued tasks and waits for the running ones.
+//!   [`Pool::close`] leaves the waiting to the caller.
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle, Thread};
 
+use crate::files::Threads;
 use crate::notifier::locked;
 
 /// The least cost of a chunk, in bytes copied: about ten times that of waking a thread.
@@ -25,7 +28,8 @@ struct State {
     idle: Vec<Thread>,
     /// Whether a thread has been woken and has not yet looked at the queue.
     is_waking: bool,
-    threads: Vec<JoinHandle<()>>,
+    /// Each thread, with a channel that closes when it ends.
+    threads: Vec<(Receiver<()>, JoinHandle<()>)>,
     is_closed: bool,
 }
 
@@ -55,7 +59,6 @@ impl Pool {
     }
 
     /// Splits `items` into chunks of similar cost, and submits the task that `task` makes of each.
-    /// If no thread can start, runs the tasks on the calling thread.
     pub(crate) fn submit<T>(
         &self,
         items: Vec<T>,
@@ -63,8 +66,18 @@ impl Pool {
         task: impl Fn(Vec<T>) -> Task,
     ) {
         let chunks = chunks(items, cost, self.queue.most);
+        self.push(&mut chunks.into_iter().map(task));
+    }
+
+    /// Submits one task.
+    pub(crate) fn run(&self, task: Task) {
+        self.push(&mut std::iter::once(task));
+    }
+
+    /// If no thread can start, runs the tasks on the calling thread.
+    fn push(&self, tasks: &mut dyn Iterator<Item = Task>) {
         let mut state = locked(&self.queue.state);
-        state.tasks.extend(chunks.into_iter().map(task));
+        state.tasks.extend(tasks);
         let woken = self.queue.recruit(&mut state);
         let stranded = state.threads.is_empty();
         let stranded = stranded.then(|| std::mem::take(&mut state.tasks));
@@ -72,17 +85,22 @@ impl Pool {
         woken.iter().for_each(Thread::unpark);
         stranded.into_iter().flatten().for_each(|task| task());
     }
-}
 
-impl Drop for Pool {
-    fn drop(&mut self) {
+    /// Discards the queued tasks, and appends the threads to `threads`.
+    pub(crate) fn close(&self, threads: &mut Threads) {
         let mut state = locked(&self.queue.state);
         state.is_closed = true;
         state.tasks.clear();
         state.idle.drain(..).for_each(|thread| thread.unpark());
-        let threads = std::mem::take(&mut state.threads);
-        drop(state);
-        for thread in threads {
+        threads.list.append(&mut state.threads);
+    }
+}
+
+impl Drop for Pool {
+    fn drop(&mut self) {
+        let mut threads = Threads::default();
+        self.close(&mut threads);
+        for (_, thread) in threads.list {
             // Tasks do not panic.
             let _ = thread.join();
         }
@@ -102,9 +120,13 @@ impl Queue {
         if state.threads.len() < self.most {
             let (queue, number) = (self.clone(), state.threads.len());
             let thread = thread::Builder::new().name(format!("{}{number}", self.name));
-            let thread = thread.spawn(move || queue.work());
+            let (end, ended) = channel();
+            let thread = thread.spawn(move || {
+                queue.work();
+                drop((queue, end));
+            });
             state.is_waking = thread.is_ok();
-            state.threads.extend(thread);
+            state.threads.extend(thread.map(|thread| (ended, thread)));
         }
         None
     }

@@ -125,16 +125,6 @@ pub(crate) fn sync_dir(dir: impl AsFd) -> Result<(), Os> {
     sync_file(dir)
 }
 
-/// Always `false`: files are synced individually.
-pub(crate) fn can_sync_whole(_dir: impl AsFd) -> bool {
-    false
-}
-
-/// See [`can_sync_whole`].
-pub(crate) fn sync_whole(_dir: impl AsFd) -> Result<(), Os> {
-    Err(Os::OPNOTSUPP)
-}
-
 /// Always fails, because there is no portable way to preallocate without changing the length.
 pub(crate) fn allocate(file: impl AsFd, _at: u64, _len: u64) -> Result<(), Os> {
     let is_written = fs::fcntl_getfl(file)?.intersects(OFlags::WRONLY | OFlags::RDWR);

@@ -1,5 +1,5 @@
 //! The file backend for the real file system. Each log directory has its own threads, so that a
-//! stalled disk delays no other: the flush and bulk lanes, and optionally I/O threads for short
+//! stalled disk delays no other: its lanes, and optionally I/O threads for short
 //! calls. Without those, the machine's thread makes the short calls.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,15 +12,16 @@ use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane};
 use ottla_machine::{Dir, Note};
 use rustix::fs::{self, OFlags};
 
-use crate::descriptors::{Want, are_scarce, may_have};
+use crate::completions::{Completion, Completions};
+use crate::descriptors::{Want, are_scarce, held_files, may_have};
 use crate::error_log::ErrorLog;
 use crate::files::{Files, Finished, Range, Threads};
 use crate::io_threads::{IoThreads, ShortCall};
-use crate::lanes::{Claim, Completion, Completions, LaneThread, Submission, is_open};
+use crate::lanes::{Claim, Lanes, Submission};
 use crate::load::Offload;
 use crate::log_dir::LogDir;
 use crate::notifier::Notifier;
-use crate::perform::read_now;
+use crate::perform::{is_open, read_now};
 
 /// A read up to this size runs inline if the data is cached, which is cheaper than waking a lane.
 const SHORT_READ: usize = 64 << 10;
@@ -28,10 +29,7 @@ const SHORT_READ: usize = 64 << 10;
 #[derive(Debug)]
 struct Root {
     dir: Arc<LogDir>,
-    flush: LaneThread,
-    bulk: LaneThread,
-    /// A separate lane for opens that wait for a descriptor, so that they block no other calls.
-    wait: LaneThread,
+    lanes: Lanes,
     io: Option<IoThreads>,
 }
 
@@ -51,11 +49,11 @@ pub struct RealFiles {
     probe: io::PipeReader,
     /// The syncs on the bulk lanes.
     background_syncs: BTreeMap<CallId, (Fd, Claim)>,
+    owns_process: bool,
 }
 
 impl RealFiles {
-    /// Opens the log directories, which must exist. The threads are named `<name>-flush<n>`,
-    /// `<name>-bulk<n>` and `<name>-wait<n>`, where `n` is the directory's number.
+    /// Opens the log directories, which must exist. The threads' names start with `name`.
     pub fn open(name: &str, dirs: Vec<(Dir, PathBuf)>) -> io::Result<RealFiles> {
         let completions = Arc::new(Completions::default());
         let (mut roots, mut error_log) = (BTreeMap::new(), ErrorLog::default());
@@ -75,15 +73,9 @@ impl RealFiles {
                     path.display()
                 ));
             }
-            let lane = |kind| {
-                let name = format!("{name}-{kind}{}", dir.0);
-                LaneThread::new(name, at.clone(), completions.clone())
-            };
             let root = Root {
                 dir: at.clone(),
-                flush: lane("flush"),
-                bulk: lane("bulk"),
-                wait: lane("wait"),
+                lanes: Lanes::new(name, at, completions.clone()),
                 io: None,
             };
             roots.insert(dir, root);
@@ -98,6 +90,7 @@ impl RealFiles {
             waiting: BTreeSet::new(),
             probe: io::pipe()?.0,
             background_syncs: BTreeMap::new(),
+            owns_process: false,
         })
     }
 
@@ -114,6 +107,12 @@ impl RealFiles {
         for root in self.roots.values_mut() {
             root.io = (offload.threads > 0).then(threads);
         }
+        self
+    }
+
+    /// Sets whether the machine is all that the process runs, and may use most of its descriptors.
+    pub fn owning_process(mut self, owns_process: bool) -> RealFiles {
+        self.owns_process = owns_process;
         self
     }
 
@@ -179,6 +178,10 @@ impl Files for RealFiles {
         self.roots.keys().copied().collect()
     }
 
+    fn held_files(&self) -> usize {
+        held_files(self.owns_process)
+    }
+
     fn wake_by(&mut self, notifier: Arc<Notifier>) {
         self.completions.wake_by(notifier);
     }
@@ -192,11 +195,9 @@ impl Files for RealFiles {
         if is_open(&call) && are_scarce(&self.probe) {
             self.are_scarce = true;
             if !may_have(Want::File, &self.probe) {
-                let refused = at.wait.submit(Submission::new(id, call, file));
-                if refused.is_none() {
-                    self.waiting.insert(id);
-                }
-                return refused;
+                at.lanes.open_later(Submission { id, call, file });
+                self.waiting.insert(id);
+                return None;
             }
         }
         if matches!(lane, Lane::Inline | Lane::Write) {
@@ -209,41 +210,36 @@ impl Files for RealFiles {
         {
             return Some(done);
         }
-        let root = self
-            .roots
-            .get_mut(&root)
-            .expect("the driver core knows its roots");
-        let mut order = Submission::new(id, call, file);
-        if let (Lane::Bulk, FileCall::Fdatasync { file }) = (lane, &order.call) {
-            let claim = order.claim.insert(Claim::default());
-            self.background_syncs.insert(id, (*file, claim.clone()));
+        let order = Submission { id, call, file };
+        match (lane, &order.call) {
+            (Lane::Express(lane), _) => at.lanes.express(lane, order),
+            (Lane::Bulk, FileCall::Fdatasync { file }) => {
+                let claim = Claim::default();
+                self.background_syncs.insert(id, (*file, claim.clone()));
+                at.lanes.sync_aside(order, claim, false);
+            }
+            (Lane::Bulk, _) => at.lanes.bulk(order),
+            _ => at.lanes.flush(order),
         }
-        match lane {
-            Lane::Bulk => root.bulk.submit(order).inspect(|_| {
-                self.background_syncs.remove(&id);
-            }),
-            _ => root.flush.submit(order),
-        }
+        None
     }
 
     fn promote(&mut self, root: Dir, file: Fd) {
         let syncs = self.background_syncs.iter();
         for (id, (_, claim)) in syncs.filter(|(_, (of, _))| *of == file) {
-            let descriptor = self.slots[file.0 as usize].clone();
-            let mut order = Submission::new(*id, FileCall::Fdatasync { file }, descriptor);
-            order.claim = Some(claim.clone());
-            let root = self
-                .roots
-                .get_mut(&root)
-                .expect("the driver core knows its roots");
-            // If the flush lane cannot start, the bulk lane still makes the call.
-            root.flush.submit(order);
+            let order = Submission {
+                id: *id,
+                call: FileCall::Fdatasync { file },
+                file: self.slots[file.0 as usize].clone(),
+            };
+            (self.roots[&root].lanes).sync_aside(order, claim.clone(), true);
         }
     }
 
     fn dispatch(&mut self, _: &mut Vec<Finished>) {
-        for threads in self.roots.values_mut().flat_map(|root| &mut root.io) {
-            threads.dispatch();
+        for root in self.roots.values_mut() {
+            root.lanes.dispatch();
+            root.io.iter_mut().for_each(IoThreads::dispatch);
         }
     }
 
@@ -277,9 +273,7 @@ impl Files for RealFiles {
     fn close(self: Box<Self>) -> Threads {
         let mut threads = Threads::default();
         for root in self.roots.into_values() {
-            root.flush.close(&mut threads);
-            root.bulk.close(&mut threads);
-            root.wait.close(&mut threads);
+            root.lanes.close(&mut threads);
         }
         threads
     }
@@ -292,38 +286,7 @@ mod tests {
     use ottla_driver::{CallDone, CallId, Errno, FileCall, Lane, Path};
     use ottla_machine::{Dir, Level};
 
-    use super::{Arc, Completions, Fd, Files, LaneThread, RealFiles};
-
-    #[test]
-    fn sync_does_not_wait_for_a_background_sync_behind_a_blocked_bulk_lane() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let files = RealFiles::open("test", vec![(Dir(0), dir.path().into())]);
-        let mut files = files.expect("files");
-        files.put(Fd(0), tempfile::tempfile().expect("a file").into());
-        // The bulk lane blocks when it reports its first result.
-        let blocked = Arc::new(Completions::default());
-        let root = files.roots.get_mut(&Dir(0)).expect("a root");
-        root.bulk = LaneThread::new("test".into(), root.dir.clone(), blocked.clone());
-        let guard = blocked.block();
-        let close = || FileCall::CloseFile { file: Fd(9) };
-        let calls = [close(), FileCall::Fdatasync { file: Fd(0) }, close()];
-        for (id, call) in (0..).zip(calls) {
-            files.submit(CallId(id), Lane::Bulk, Dir(0), call);
-        }
-        files.promote(Dir(0), Fd(0));
-        assert_eq!(wait_for(&files.completions, 1), [CallId(1)]);
-        drop(guard);
-        assert_eq!(wait_for(&blocked, 2), [CallId(0), CallId(2)]);
-    }
-
-    fn wait_for(completions: &Completions, count: usize) -> Vec<CallId> {
-        let (mut made, start) = (Vec::new(), std::time::Instant::now());
-        while made.len() < count && start.elapsed().as_secs() < 30 {
-            completions.take(&mut made);
-            std::thread::yield_now();
-        }
-        made.iter().map(|it| it.id).collect()
-    }
+    use super::{Files, RealFiles};
 
     #[test]
     fn os_error_is_logged_once_with_its_path() {

@@ -31,6 +31,7 @@ use crate::configuration::{Configuration, Data, directory_name};
 use crate::directory::{Claim, Untaken};
 pub use crate::failure::Failure;
 use crate::security::{Refresher, RefresherThread, ServerKeys, TlsListeners};
+use crate::settings::Asker;
 
 const JOURNAL_BYTES: &str = "log.flush.journal.max.bytes";
 
@@ -123,17 +124,6 @@ impl Storage {
                 level: Level::Error,
                 text,
             });
-        }
-    }
-
-    /// The default of [`JOURNAL_BYTES`], if syncs of segments are unusually cheap here.
-    fn journal_bytes(&self) -> Option<&'static str> {
-        match self {
-            Storage::Memory(_) => Some("0"),
-            // Writing more than a page twice costs more than a share of a combined sync.
-            Storage::Directories(claims, _) => (claims.iter())
-                .all(|claim| ottla_io::combines_syncs(&claim.path))
-                .then_some("4096"),
         }
     }
 
@@ -327,7 +317,7 @@ impl Node {
         storage.log_unusable(&mut notes);
         let threads = configuration.threads;
         let sockets = sockets(listeners, threads.network, tls.clone());
-        let files = files(&storage, threads.io)
+        let files = files(&storage, &configuration)
             .map_err(|error| broken("open the data directory", &error))?;
         let (sockets, files) = match faults {
             None => (sockets, files),
@@ -511,10 +501,11 @@ fn start_command(
         configuration.keep("listeners", &list(|told| &told.bound));
         configuration.keep("advertised.listeners", &list(|told| &told.address));
     }
-    if let Some(bytes) = storage.journal_bytes()
+    // Syncs in memory cost nothing, so a journal would only add copies.
+    if matches!(storage, Storage::Memory(_))
         && configuration.statics.explicit(JOURNAL_BYTES).is_none()
     {
-        configuration.keep(JOURNAL_BYTES, bytes);
+        configuration.keep(JOURNAL_BYTES, "0");
     }
     let address = |name: &str, at: &Address| ListenerAddress {
         name: name.to_owned(),
@@ -554,13 +545,14 @@ fn sockets(
     }
 }
 
-fn files(storage: &Storage, write_threads: usize) -> io::Result<Box<dyn Files + Send>> {
+fn files(storage: &Storage, configuration: &Configuration) -> io::Result<Box<dyn Files + Send>> {
     Ok(match storage {
         Storage::Directories(claims, _) => {
             let paths = claims.iter().map(|claim| claim.path.clone());
             let dirs = paths.enumerate().map(|(at, path)| (dir(at), path));
             let files = RealFiles::open("ottla", dirs.collect())?;
-            Box::new(files.with_write_threads("ottla", Offload::to(write_threads)))
+            let files = files.owning_process(configuration.asker == Asker::CommandLine);
+            Box::new(files.with_write_threads("ottla", Offload::to(configuration.threads.io)))
         }
         Storage::Memory(memory) => {
             let files = MemoryFiles::open(memory, vec![(dir(0), String::new())]);

@@ -5,7 +5,8 @@
 //! |---|---|
 //! | completion inline, on a thread or through a ring | lane calls take time; some incarnations delay some inline results |
 //! | writes on any thread | some incarnations spread writes over several lanes |
-//! | results in any order, though a lane runs in order | sometimes shuffles the results between two turns |
+//! | concurrent syncs, and express lanes that run in order | has several lanes for syncs, and one for each express lane |
+//! | results in any order | sometimes shuffles the results between two turns |
 //! | effects performed singly or together | in some turns, makes calls after each effect, so the process can die between them |
 //! | short, interrupted, failed and cold calls | chooses them by path or peer, in `files` and `sockets` |
 //! | `CloseConn` cancels other calls | still returns the results that are in flight |
@@ -19,6 +20,7 @@ mod sockets;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use ottla_broker::Broker;
 use ottla_driver::{CallDone, CallId, DriverCore, Lane as LaneOf, Syscall};
@@ -28,26 +30,24 @@ use self::files::Files;
 use self::lane::Lane;
 use self::sockets::Sockets;
 use super::{Host, HostEvent, Outside};
-use crate::draw::{Domain, entity};
+use crate::draw::{Domain, entity, mix};
 use crate::net::SocketEvent;
 
 /// The result of a call.
 type Finished = (CallId, CallDone);
 
-const FLUSH: u64 = 0;
-const BULK: u64 = 1;
-/// The stages of the lanes that stand for write threads.
-const FIRST_WRITER: u64 = 2;
-const LAST_WRITER: u64 = 4;
+/// The stages of the lanes, each of which stands for one thread.
+const EXPRESS: Range<u64> = 0..2;
+const FLUSH: Range<u64> = 2..5;
+const BULK: Range<u64> = 5..7;
+const WRITERS: Range<u64> = 7..10;
 
 /// The driver host of one incarnation.
 #[derive(Clone, Debug)]
 pub struct DriverHost {
     core: DriverCore,
     files: Files,
-    flush: Lane,
-    bulk: Lane,
-    writers: Vec<Lane>,
+    lanes: Vec<Lane>,
     /// Whether this incarnation has write threads.
     has_writers: bool,
     sockets: Sockets,
@@ -71,14 +71,12 @@ impl DriverHost {
         DriverHost {
             core: DriverCore::new([root], switch),
             files: Files::new(root),
-            flush: Lane::new(FLUSH),
-            bulk: Lane::new(BULK),
-            writers: (FIRST_WRITER..=LAST_WRITER).map(Lane::new).collect(),
+            lanes: (0..WRITERS.end).map(Lane::new).collect(),
             has_writers: false,
             sockets: Sockets::default(),
             finished: Vec::new(),
             late: BTreeMap::new(),
-            stages: LAST_WRITER,
+            stages: WRITERS.end,
             late_one_in: 0,
             turns: 0,
             eager: false,
@@ -103,22 +101,20 @@ impl DriverHost {
         self.may_have_calls = false;
         while let Some((id, call)) = self.core.next_call() {
             let made = match call {
-                Syscall::File(LaneOf::Inline | LaneOf::Write, _, call) if self.has_writers => {
-                    let writer = crate::draw::mix(id.0) % self.writers.len() as u64;
-                    self.writers[writer as usize].push(id, call, &mut self.files, outside);
-                    None
-                }
-                Syscall::File(LaneOf::Inline | LaneOf::Write, _, call) => {
+                Syscall::File(LaneOf::Inline | LaneOf::Write, _, call) if !self.has_writers => {
                     let place = self.files.place(&call, outside);
                     let done = self.files.perform(call, place, outside);
                     Some((done, place.bits))
                 }
                 Syscall::File(lane, _, call) => {
-                    let lane = match lane {
-                        LaneOf::Bulk => &mut self.bulk,
-                        _ => &mut self.flush,
+                    let any = |of: Range<u64>| of.start + mix(id.0) % (of.end - of.start);
+                    let stage = match lane {
+                        LaneOf::Express(lane) => EXPRESS.start + u64::from(lane),
+                        LaneOf::Flush => any(FLUSH),
+                        LaneOf::Bulk => any(BULK),
+                        LaneOf::Inline | LaneOf::Write => any(WRITERS),
                     };
-                    lane.push(id, call, &mut self.files, outside);
+                    self.lanes[stage as usize].push(id, call, &mut self.files, outside);
                     None
                 }
                 Syscall::Net(call) => self.sockets.submit(id, call, &mut self.files, outside),
@@ -148,7 +144,7 @@ impl DriverHost {
 /// Shuffles a list, with `bits` as the seed.
 fn shuffle<T>(list: &mut [T], mut bits: u64) {
     for last in (1..list.len()).rev() {
-        bits = crate::draw::mix(bits);
+        bits = mix(bits);
         list.swap(last, (bits % (last as u64 + 1)) as usize);
     }
 }
@@ -169,10 +165,8 @@ impl Host for DriverHost {
 
     fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>) {
         let came = match event {
-            HostEvent::Stage(FLUSH) => self.flush.on_stage(&mut self.files, outside),
-            HostEvent::Stage(BULK) => self.bulk.on_stage(&mut self.files, outside),
-            HostEvent::Stage(stage @ FIRST_WRITER..=LAST_WRITER) => {
-                self.writers[(stage - FIRST_WRITER) as usize].on_stage(&mut self.files, outside)
+            HostEvent::Stage(stage) if stage < WRITERS.end => {
+                self.lanes[stage as usize].on_stage(&mut self.files, outside)
             }
             HostEvent::Stage(late) => self.late.remove(&late),
             HostEvent::Poll(_) => {

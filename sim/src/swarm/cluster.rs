@@ -11,7 +11,8 @@ use crate::script::{
 pub(super) const STARTUP: Nanos = 2 * SECOND;
 
 /// Settings that make rare things common. Each is left alone in half of the seeds.
-const UNUSUAL: [(&str, &[&str]); 5] = [
+const UNUSUAL: [(&str, &[&str]); 6] = [
+    ("num.replica.fetchers", &["2", "3"]),
     ("replica.fetch.max.bytes", &["2000", "20000"]),
     ("replica.fetch.response.max.bytes", &["3000", "50000"]),
     ("replica.fetch.wait.max.ms", &["200", "1000"]),

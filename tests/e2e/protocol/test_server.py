@@ -381,7 +381,7 @@ def test_a_wrong_file_names_the_line(tmp_path):
 
 
 def test_settings_that_do_nothing_yet_are_listed_once(own):
-    idle = {"num.replica.fetchers": "3", "log.segment.delete.delay.ms": "1"}
+    idle = {"num.recovery.threads.per.data.dir": "3", "log.segment.delete.delay.ms": "1"}
     node = own(settings={**idle, "remote.log.storage.system.enable": "false"}).start()
     lines = [line for line in node.stderr().splitlines() if any(key in line for key in idle)]
     assert len(lines) == 1 and all(key in lines[0] for key in idle) and node.alive()

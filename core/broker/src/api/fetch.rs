@@ -100,7 +100,11 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         context.reply(call.reply_to, reply);
     }
     Ok(match taken {
-        Submitted::Session(index) => ApiOutcome::Later(Waiter::Session(index)),
+        Submitted::Session(index) => {
+            let report = context.sessions.report_follower(index);
+            context.shard_commands.extend(report);
+            ApiOutcome::Later(Waiter::Session(index))
+        }
         Submitted::Refused(call, code) => ApiOutcome::Now(reject(context, &call, code)),
     })
 }

@@ -34,7 +34,6 @@ impl Session {
             acl_generation: fetch.acl_generation,
             created: now,
             used: now,
-            swept: now,
             isolation: fetch.isolation,
             interests: Slab::new(),
             slots: BTreeMap::new(),
@@ -65,7 +64,7 @@ impl Session {
     }
 
     /// Queues every partition for reading.
-    pub(super) fn queue_all(&mut self) {
+    fn queue_all(&mut self) {
         let all: Vec<u32> = self.slots.values().copied().collect();
         all.into_iter().for_each(|slot| self.queue(slot));
     }

@@ -28,9 +28,8 @@
 //! - Changes only: an incremental response lists a partition only for data, an error, or a changed
 //!   high watermark or log start offset.
 //! - One principal: a session does not exist for any principal but the one that opened it.
-//! - Follower liveness: a follower's caught-up partitions are reread [`limits::SWEEPS`] times per
-//!   `replica.lag.time.max.ms`, so that the leader knows it still follows. Its other partitions are
-//!   read on every fetch.
+//! - Follower liveness: a follower's caught-up partitions are not reread. The shard credits each
+//!   fetch to the partitions that the session watches. The others are read on every fetch.
 
 mod cache;
 mod interest;
@@ -50,7 +49,6 @@ use crate::limits;
 use crate::pending_request::ApiCall;
 pub(crate) use interest::{Interest, PartitionFetch, ReadOutcome, TopicKey};
 use ottla_shard::{Answer, Isolation, PartitionId, ShardCommand, WatchKey};
-use replicas::Replicas;
 use round::FetchProgress;
 pub(crate) use round::FetchStatus;
 
@@ -91,8 +89,6 @@ struct Session {
     acl_generation: u64,
     created: Time,
     used: Time,
-    /// When all partitions were last read, to confirm a follower's liveness.
-    swept: Time,
     isolation: Isolation,
     interests: Slab<Interest>,
     slots: BTreeMap<(TopicKey, i32), u32>,
@@ -118,7 +114,8 @@ pub(crate) struct Sessions {
     active: VecDeque<u32>,
     cancelled_watches: VecDeque<(WatchKey, PartitionId)>,
     evicted: u64,
-    replicas: Replicas,
+    /// Until this time, followers' fetches wait at most [`limits::BRIEF_WAIT_MS`].
+    brief_until: Time,
     switch: Switch,
 }
 
@@ -146,7 +143,7 @@ impl Sessions {
             active: VecDeque::new(),
             cancelled_watches: VecDeque::new(),
             evicted: 0,
-            replicas: Replicas::new(config),
+            brief_until: Time::ZERO,
             switch,
         }
     }

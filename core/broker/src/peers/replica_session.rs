@@ -12,9 +12,7 @@
 //! The leader sends each high watermark once, so a replica that may have missed it sends a full
 //! fetch.
 
-use std::collections::BTreeMap;
-
-use ottla_machine::{LeaderEpoch, NodeId, Switch, age};
+use ottla_machine::{IdMap, LeaderEpoch, NodeId, Switch, age};
 use ottla_shard::{FetchPosition, FetchRound, Fetched, FetcherId, PartitionId};
 
 /// The session epoch of a full fetch. It closes the session that it names, and requests a new one.
@@ -48,7 +46,7 @@ pub(crate) struct ReplicaSession {
     id: i32,
     /// The epoch of the next fetch.
     epoch: i32,
-    partitions: BTreeMap<PartitionId, FetchPosition>,
+    partitions: IdMap<PartitionId, FetchPosition>,
     /// The first partition that last returned records. A full fetch starts after it, because the
     /// leader fills a response in request order and exceeds `replica.fetch.max.bytes` only for the
     /// first partition.
@@ -79,7 +77,7 @@ impl ReplicaSession {
         });
         if epoch == FULL {
             forgotten.clear();
-            wanted = self.partitions.values().copied().collect();
+            wanted = self.partitions.sorted().map(|(_, it)| *it).collect();
             let served = wanted.partition_point(|it| Some(it.partition) <= self.served);
             wanted.rotate_left(served);
         }

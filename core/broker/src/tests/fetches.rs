@@ -576,7 +576,7 @@ fn by_replica(id: i32, epoch: i32, of: &[(&'static str, i32, i64)]) -> Ask {
 }
 
 #[test]
-fn idle_partitions_of_a_follower_are_read_only_for_liveness() {
+fn idle_partitions_of_a_follower_are_not_read() {
     let mut harness = Harness::with(&[("replica.lag.time.max.ms", "10000")]);
     harness.topic("t", 50);
     let conn = harness.connect();
@@ -591,9 +591,9 @@ fn idle_partitions_of_a_follower_are_read_only_for_liveness() {
     ask(&mut harness, conn, &by_replica(id, 2, &[("t", 7, 1)]));
     assert_eq!(harness.reads.len(), 2);
     harness.reads.clear();
-    harness.pass_ms(10_000 / limits::SWEEPS);
+    harness.pass_ms(10_000);
     assert_eq!(ask(&mut harness, conn, &by_replica(id, 3, &[])).said, []);
-    assert_eq!(harness.reads.len(), all.len());
+    assert_eq!(harness.reads.len(), 0);
 }
 
 #[test]

@@ -528,6 +528,7 @@ impl Harness {
             | ShardCommand::Upkeep
             | ShardCommand::Stalled(..)
             | ShardCommand::Fetched(..)
+            | ShardCommand::FollowerFetched(_)
             | ShardCommand::Altered(..) => Vec::new(),
             ShardCommand::Coordinate(ticket, ..) => {
                 let error = ErrorCode::NotCoordinator;

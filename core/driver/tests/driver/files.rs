@@ -203,7 +203,7 @@ fn space_is_allocated_once_and_syncs_wait_for_it() {
     play_opened(
         "
         > allocate f1 100 #2
-        < 2 flush fallocate p0 @0 100
+        < 2 fallocate p0 @0 100
         > sync f1 #3
         > write f1 @0 ab #4
         < 3 pwritev p0 @0 ab
@@ -217,11 +217,11 @@ fn space_is_allocated_once_and_syncs_wait_for_it() {
         > allocate f1 90 #5
         ! #5 done
         > allocate f1 150 #6
-        < 5 flush fallocate p0 @100 50
+        < 5 fallocate p0 @100 50
         = 5 enospc
         ! #6 Full
         > allocate f1 150 #7
-        < 6 flush fallocate p0 @100 50
+        < 6 fallocate p0 @100 50
         = 6 eopnotsupp
         ! #7 done
         > truncate f1 1 #8
@@ -229,7 +229,7 @@ fn space_is_allocated_once_and_syncs_wait_for_it() {
         = 7 ok
         ! #8 done
         > allocate f1 10 #9
-        < 8 flush fallocate p0 @1 9
+        < 8 fallocate p0 @1 9
         = 8 ok
         ! #9 done
         ",
@@ -357,4 +357,54 @@ fn operations_on_unknown_file_fail_with_gone() {
         ! #6 Gone
         ",
     );
+}
+
+/// A write and its express sync, which are both issued.
+const CHAINED: &str = "
+    > write f1 @0 abcd #2 +
+    > sync f1 #90
+    < 2 express pwritev p0 @0 abcd
+    < 3 express fdatasync p0
+";
+
+#[test]
+fn express_sync_follows_its_write_without_waiting_for_the_result() {
+    play_opened(&format!(
+        "{CHAINED}
+        = 2 wrote 4
+        ! #2 done
+        = 3 ok
+        ! #90 done
+        "
+    ));
+}
+
+#[test]
+fn express_sync_is_repeated_after_a_short_write() {
+    play_opened(&format!(
+        "{CHAINED}
+        = 2 wrote 3
+        < 4 pwritev p0 @3 d
+        = 4 wrote 1
+        ! #2 done
+        = 3 ok
+        < 5 express fdatasync p0
+        = 5 ok
+        ! #90 done
+        "
+    ));
+}
+
+#[test]
+fn express_sync_that_returns_before_its_write_is_repeated_and_keeps_its_error() {
+    play_opened(&format!(
+        "{CHAINED}
+        = 3 eio
+        = 2 wrote 4
+        < 4 express fdatasync p0
+        ! #2 done
+        = 4 ok
+        ! #90 Broken
+        "
+    ));
 }

@@ -37,6 +37,11 @@ impl Machine for Nobody {
     }
 
     fn inspect(&self, _: &mut dyn ottla_machine::Inspect) {}
+
+    /// Operations from #90 on are express.
+    fn express_lane(op: ottla_machine::Op) -> Option<u8> {
+        (90 <= op.seq).then_some(0)
+    }
 }
 
 /// Plays a transcript and checks its output.
@@ -358,6 +363,7 @@ fn call_text(call: &Syscall) -> String {
             let lane = match lane {
                 Lane::Inline | Lane::Write => "",
                 Lane::Flush => "flush ",
+                Lane::Express(_) => "express ",
                 Lane::Bulk => "bulk ",
             };
             format!("{lane}{}", file_call_text(call))

@@ -77,7 +77,7 @@ fn retained_write_does_not_keep_its_request_alive() {
     logs.rig.issue(DiskOp::Write {
         file: logs.segments[0].1,
         at: logs.len as u64,
-        bytes: vec![request.slice(..10_000)],
+        bytes: vec![request.slice(..16), request.slice(16..10_000)],
     });
     logs.rig.run();
     assert!(request.is_unique());

@@ -5,6 +5,7 @@ use ottla_protocol::ErrorCode;
 use ottla_replica::{Leader, LeaderTerm, Replica};
 
 use super::read::visible;
+use super::watches::Fired;
 use super::{Partition, Partitions, Wait};
 use crate::tickets::Tickets;
 use crate::{Isolation, Read, ShardEffects, ShardReply, WatchKey};
@@ -70,13 +71,6 @@ impl Partition {
         }
     }
 
-    /// Fires the watches of caught-up followers after a change of the ISR or the log start offset.
-    pub fn wake_followers(&mut self, fx: &mut ShardEffects) {
-        for key in self.watches.take_followers() {
-            fx.reply(ShardReply::Ready(key));
-        }
-    }
-
     /// Fails the producers of the appends that were rolled back, and caps flush waits at `from`.
     pub fn on_undone(&mut self, from: Offset, tickets: &mut Tickets, fx: &mut ShardEffects) {
         self.unflushed.on_undone(from);
@@ -104,20 +98,27 @@ impl Partitions {
     ) -> Option<(bool, Offset)> {
         self.get(slot).filter(|it| it.is_open())?;
         let mut released = std::mem::take(&mut self.released);
-        let partition = &mut self[slot];
+        let (partition, fetch_times) = self.with_fetch_times(slot)?;
         let replica = partition
             .replica_mut()
             .expect("an open partition has a log");
         let moved = replica.advance(fx, &mut released);
         let log = replica.log();
         let (start, flushed, written) = (log.start_offset(), log.flushed(), log.written());
-        let (high_watermark, stable) = (replica.high_watermark(), replica.last_stable_offset());
-        let fired = partition
-            .watches
-            .take_fired(high_watermark, stable, written);
+        let mut fired = Fired::new();
+        if let Some(replica) = partition
+            .replica()
+            .filter(|_| !partition.watches.is_empty())
+        {
+            let (high_watermark, stable) = (replica.high_watermark(), replica.last_stable_offset());
+            partition.credit_followers(fetch_times, written);
+            fired = (partition.watches).take_fired(high_watermark, stable, written);
+        }
         sometimes!(fx, "several watches of one partition fired together", if fired.len() > 1);
         plant!(fx, "only-one-watch-fires" => let fired = fired.into_iter().take(1).collect());
-        tickets.release(released.drain(..), start, fx);
+        if !released.is_empty() {
+            tickets.release(released.drain(..), start, fx);
+        }
         self.released = released;
         for key in fired {
             fx.reply(ShardReply::Ready(key));

@@ -7,14 +7,17 @@
 //! |---|---|---|
 //! | clean | dirty | dirty |
 //! | dirty | a flush is requested, or the log has moved on to its next file | syncing, covering all writes so far |
-//! | syncing | dirty | syncing, dirty |
+//! | syncing | dirty | syncing, dirty; a requested flush adds another Sync |
 //! | syncing | done | clean, or dirty |
 //! | syncing | a fault | (the log directory goes offline: a failed sync is never retried) |
 //!
 //! Invariants
 //! - Data reported as durable was written before a completed Sync, in this file and all earlier
 //!   ones.
-//! - At most one Sync per file is in flight.
+//! - Syncs are credited in the order of their issue, because one can succeed after an earlier one
+//!   has lost data.
+//! - At most [`limits::SYNCS`] per file are in flight. New data does not wait for them, or it would
+//!   miss the journal's next commit.
 
 use std::collections::VecDeque;
 
@@ -23,12 +26,13 @@ use ottla_machine::{
     DiskOp, DiskOutput, Emit, Fault, File, Now, Offset, Time, plant, shrink, sometimes,
 };
 use ottla_replica::Promise;
+use smallvec::SmallVec;
 
 use super::{Partition, Partitions};
-use crate::ShardEffects;
 use crate::log_dir::LogDirs;
 use crate::operations::{OpKind, Operations, PartitionOp};
 use crate::timers::{ShardTimer, ShardTimers};
+use crate::{ShardEffects, limits};
 
 /// The files of one log that have unsynced data, and the offsets that waiters need durable.
 #[derive(Clone, Debug)]
@@ -48,14 +52,31 @@ struct DirtyFile {
     file: File,
     written: Offset,
     synced: Offset,
-    syncing: Option<(u64, Offset)>,
+    syncing: SmallVec<[PendingSync; 2]>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct PendingSync {
+    number: u64,
+    to: Offset,
+    is_done: bool,
 }
 
 impl DirtyFile {
     /// The offset up to which completed and in-flight Syncs cover this file.
     fn covered(&self) -> Offset {
-        self.syncing
-            .map_or(self.synced, |(_, to)| to.max(self.synced))
+        let last = self.syncing.last();
+        last.map_or(self.synced, |it| it.to.max(self.synced))
+    }
+
+    fn on_synced(&mut self, number: u64) {
+        for sync in &mut self.syncing {
+            sync.is_done |= sync.number == number;
+        }
+        while self.syncing.first().is_some_and(|it| it.is_done) {
+            self.synced = self.synced.max(self.syncing.remove(0).to);
+        }
+        shrink!(self.syncing);
     }
 }
 
@@ -79,7 +100,7 @@ impl Unflushed {
                 file: dirty.file,
                 written: dirty.to,
                 synced: Offset(-1),
-                syncing: None,
+                syncing: SmallVec::new(),
             }),
         }
     }
@@ -92,15 +113,18 @@ impl Unflushed {
         }
     }
 
-    /// The files to sync now; [`Unflushed::sync`] is to follow for each.
-    pub fn wanted(&self) -> Vec<File> {
+    /// The next file to sync; [`Unflushed::sync`] is to follow.
+    pub fn wanted(&self) -> Option<File> {
         let last = self.files.len().saturating_sub(1);
-        let files = self.files.iter().enumerate();
-        let wanted = files.filter(|(at, file)| {
+        if last == 0 && self.nearest.is_none() {
+            return None;
+        }
+        let mut files = self.files.iter().enumerate();
+        let wanted = files.find(|(at, file)| {
             let wanted = *at < last || self.nearest.is_some_and(|nearest| nearest <= file.written);
-            wanted && file.syncing.is_none() && file.written > file.synced
+            wanted && file.syncing.len() < limits::SYNCS && file.written > file.covered()
         });
-        wanted.map(|(_, file)| file.file).collect()
+        wanted.map(|(_, file)| file.file)
     }
 
     /// Records that Sync `number` was issued for a file, covering all writes so far.
@@ -111,7 +135,11 @@ impl Unflushed {
             .iter_mut()
             .find(of)
             .expect("only a dirty file is synced");
-        dirty.syncing = Some((number, dirty.written));
+        dirty.syncing.push(PendingSync {
+            number,
+            to: dirty.written,
+            is_done: false,
+        });
         self.update_nearest();
     }
 
@@ -141,9 +169,7 @@ impl Unflushed {
     /// Handles a completed Sync. Returns the durable offset if it advanced.
     pub fn on_synced(&mut self, number: u64) -> Option<Offset> {
         for file in &mut self.files {
-            if let Some((_, to)) = file.syncing.take_if(|(syncing, _)| *syncing == number) {
-                file.synced = file.synced.max(to);
-            }
+            file.on_synced(number);
         }
         let mut durable = self.durable;
         while let Some(first) = self.files.front() {
@@ -164,7 +190,9 @@ impl Unflushed {
         for file in &mut self.files {
             file.written = file.written.min(from);
             file.synced = file.synced.min(from);
-            file.syncing = file.syncing.map(|(number, to)| (number, to.min(from)));
+            for sync in &mut file.syncing {
+                sync.to = sync.to.min(from);
+            }
         }
         self.nearest = self.nearest.map(|nearest| nearest.min(from));
         self.furthest = self.furthest.min(from);
@@ -176,13 +204,13 @@ impl Unflushed {
     /// written to is registered again.
     pub fn on_started(&mut self, start: Offset) {
         while let Some(first) = self.files.front().filter(|first| first.written <= start) {
-            if first.syncing.is_some() {
+            if !first.syncing.is_empty() {
                 break;
             }
             self.files.pop_front();
             shrink!(self.files);
         }
-        // A Sync that is in flight is the last one.
+        // The Syncs in flight are the last ones.
         for file in self.files.iter_mut().filter(|file| file.written <= start) {
             file.written = file.covered();
         }
@@ -252,7 +280,7 @@ impl Partitions {
             timers.set(ShardTimer::Flush(slot), Some(at));
         }
         partition.want_rolled_file(fx);
-        for file in partition.unflushed.wanted() {
+        while let Some(file) = self[slot].unflushed.wanted() {
             let op = self.begin_op(slot, OpKind::Sync, operations);
             self[slot].unflushed.sync(file, op.seq);
             self.syncs += 1;
@@ -305,11 +333,12 @@ mod tests {
     use super::*;
 
     fn syncs(of: &mut Unflushed, number: u64) -> Vec<(u64, File)> {
-        let syncs: Vec<(u64, File)> = (number..).zip(of.wanted()).collect();
-        for (number, file) in &syncs {
-            of.sync(*file, *number);
-        }
-        syncs
+        let issue = |number| {
+            let file = of.wanted()?;
+            of.sync(file, number);
+            Some((number, file))
+        };
+        (number..).map_while(issue).collect()
     }
 
     fn dirty(file: u64, to: i64) -> Dirty {
@@ -354,10 +383,23 @@ mod tests {
         assert_eq!(syncs(&mut of, 1), [(1, File(1))]);
         of.dirty(dirty(1, 20));
         of.want(Offset(20));
-        assert_eq!(syncs(&mut of, 2), [], "one sync per file at a time");
-        assert_eq!(of.on_synced(1), Some(Offset(10)));
         assert_eq!(syncs(&mut of, 2), [(2, File(1))]);
+        assert_eq!(of.on_synced(1), Some(Offset(10)));
         assert_eq!(of.on_synced(2), Some(Offset(20)));
+    }
+
+    #[test]
+    fn syncs_of_a_file_are_limited_and_credited_in_order() {
+        let mut of = Unflushed::default();
+        let most = limits::SYNCS as u64;
+        for number in 1..=most + 1 {
+            of.dirty(dirty(1, number as i64));
+            of.want(Offset(number as i64));
+            assert_eq!(syncs(&mut of, number).len(), usize::from(number <= most));
+        }
+        assert_eq!(of.on_synced(2), None, "the first may still fail");
+        assert_eq!(of.on_synced(1), Some(Offset(2)));
+        assert_eq!(syncs(&mut of, 99), [(99, File(1))]);
     }
 
     #[test]

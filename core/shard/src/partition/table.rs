@@ -8,6 +8,7 @@ use ottla_protocol::Uuid;
 use ottla_replica::Released;
 
 use super::Partition;
+use super::idle_followers::FetchTimes;
 use super::slots_by_id::SlotsById;
 use crate::operations::{OpKind, Operations};
 use crate::{LOGS, PartitionId};
@@ -37,6 +38,7 @@ pub(crate) struct Partitions {
     offsets_changed: VecDeque<u32>,
     /// A buffer that replicas borrow for their results.
     pub(super) released: Vec<Released>,
+    pub fetch_times: FetchTimes,
     pub(super) appends: u64,
     pub(super) syncs: u64,
 }
@@ -99,6 +101,12 @@ impl Partitions {
 
     pub fn get_mut(&mut self, slot: u32) -> Option<&mut Partition> {
         self.slots.get_mut(slot as usize)?.partition.as_deref_mut()
+    }
+
+    /// A partition, and the fetch times that its watches refer to.
+    pub(super) fn with_fetch_times(&mut self, slot: u32) -> Option<(&mut Partition, &FetchTimes)> {
+        let partition = self.slots.get_mut(slot as usize)?.partition.as_deref_mut();
+        Some((partition?, &self.fetch_times))
     }
 
     pub fn slot_of(&self, id: PartitionId) -> Option<u32> {

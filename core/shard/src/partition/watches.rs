@@ -6,7 +6,7 @@
 use ottla_machine::{Offset, shrink};
 use smallvec::SmallVec;
 
-use crate::{Isolation, WatchKey};
+use crate::{Follower, Isolation, WatchKey};
 
 /// The keys of watches that have fired.
 pub(crate) type Fired = SmallVec<[WatchKey; 3]>;
@@ -53,6 +53,14 @@ impl Watches {
         self.armed.is_empty()
     }
 
+    /// The followers that watch, each with its session's generation and the end that it has seen.
+    pub fn followers(&self) -> impl Iterator<Item = (Follower, u32, Offset)> {
+        self.armed.iter().filter_map(|watch| match watch.isolation {
+            Isolation::Replica(follower) => Some((follower, watch.key.generation, watch.seen)),
+            Isolation::ReadUncommitted | Isolation::ReadCommitted => None,
+        })
+    }
+
     /// Takes the watches that have more to see than when they were armed.
     pub fn take_fired(
         &mut self,
@@ -78,8 +86,10 @@ impl Watches {
     }
 
     fn take(&mut self, fires: impl Fn(&Watch) -> bool) -> Fired {
-        let fired = self.armed.iter().filter(|watch| fires(watch));
-        let fired: Fired = fired.map(|watch| watch.key).collect();
+        let mut fired = Fired::new();
+        for watch in self.armed.iter().filter(|watch| fires(watch)) {
+            fired.push(watch.key);
+        }
         if !fired.is_empty() {
             self.armed.retain(|watch| !fires(watch));
             shrink!(self.armed);

@@ -15,7 +15,7 @@ use crate::timers::ShardTimer;
 use crate::{PartitionId, Shard, ShardEffects, ShardReply, limits};
 
 impl Shard {
-    pub(crate) fn on_image(&mut self, now: Now, image: Arc<Image>) {
+    pub(crate) fn on_image(&mut self, now: Now, image: Arc<Image>, fx: &ShardEffects) {
         let registration = image.broker(self.metadata.node());
         self.dirs.are_registered = registration.is_some_and(|it| !it.dirs.is_empty());
         let change = self.metadata.update(image);
@@ -26,7 +26,7 @@ impl Shard {
             self.dirs.reconfigure(config);
             self.relocations.reconfigure(now, config);
             self.isr.reconfigure(now, config);
-            self.fetchers.reconfigure(now, config, &mut self.timers);
+            (self.fetchers).reconfigure(now, config, &mut self.partitions, &mut self.timers, fx);
             self.cleaner.reconfigure(now, config, &mut self.timers);
         }
     }
@@ -196,7 +196,7 @@ impl Shard {
         self.isr.on_role(now, slot, partition, &mut self.timers);
         self.fetchers.on_role(slot, &mut self.partitions, fx);
         if before == after {
-            self.partitions[slot].wake_followers(fx);
+            self.partitions.wake_followers(slot, fx);
             self.retry_deletions(now, slot, fx);
             return self.partitions.mark_dirty(slot);
         }

@@ -21,6 +21,7 @@ impl Shard {
         self.coordinators.start(statics, start.rng.clone());
         self.relocations.start(start.rng.clone());
         self.isr.start(statics);
+        self.fetchers.start(statics);
         self.write_backlogs.start(statics);
         self.tail_budget.start(statics, fx.switch());
         self.checkpointer.start(now, start, timers);

@@ -155,8 +155,8 @@ impl Shard {
             query.start = Some(replica.log().start_offset());
         }
         partition.record_offsets(&mut self.dirs, fx);
-        partition.wake_followers(fx);
         let checkpoints = &self.dirs[partition.dir].checkpoints;
+        self.partitions.wake_followers(slot, fx);
         sometimes!(fx, "records were deleted while checkpoints were saved", if checkpoints.is_saving());
         self.partitions.mark_dirty(slot);
         let save = checkpoints.next_save();

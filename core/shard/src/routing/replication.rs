@@ -87,8 +87,8 @@ impl Shard {
         if effect == FetchEffect::Ignored {
             return;
         }
-        self.isr
-            .maybe_expand(now, slot, partition, follower.node, &mut self.timers, fx);
+        let (partitions, timers) = (&mut self.partitions, &mut self.timers);
+        (self.isr).maybe_expand(now, slot, partitions, follower.node, timers, fx);
         if effect == FetchEffect::Progress {
             self.partitions.mark_dirty(slot);
         }

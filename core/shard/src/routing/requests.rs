@@ -146,7 +146,7 @@ impl Shard {
         {
             replica.log_mut().advance_start(before);
             partition.record_offsets(&mut self.dirs, fx);
-            partition.wake_followers(fx);
+            self.partitions.wake_followers(slot, fx);
             self.partitions.mark_dirty(slot);
         }
     }

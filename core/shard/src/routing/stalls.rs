@@ -47,9 +47,9 @@ impl Shard {
     fn prepare_handover(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) -> bool {
         // An abandoned handover releases producers.
         self.partitions.mark_dirty(slot);
-        let partition = &mut self.partitions[slot];
         // Fetch sessions skip idle partitions, whose followers would look silent.
-        partition.wake_followers(fx);
+        self.partitions.wake_followers(slot, fx);
+        let partition = &mut self.partitions[slot];
         match partition.replica_mut().filter(|it| it.leader().is_some()) {
             Some(replica) => replica.prepare_handover(now),
             // The log is not open, so it accepts neither records nor fetches.

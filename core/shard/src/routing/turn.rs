@@ -179,11 +179,13 @@ impl Shard {
         let Some(replica) = partition.replica_mut() else {
             return; // it has no log yet
         };
-        let mut events = std::mem::take(&mut self.log_events);
-        if let Some(dirty) = replica.log_mut().settle(now, fx, &mut events) {
+        if let Some(dirty) = replica.log_mut().settle(now, fx, &mut self.log_events) {
             partition.unflushed.dirty(dirty);
         }
-        self.on_log_events(now, slot, events, fx);
+        if !self.log_events.is_empty() {
+            let events = std::mem::take(&mut self.log_events);
+            self.on_log_events(now, slot, events, fx);
+        }
         cleaner::issue_job(slot, &mut self.partitions, &mut self.operations, fx);
         self.advance(now, slot, fx);
         self.partitions

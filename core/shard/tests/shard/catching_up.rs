@@ -1,5 +1,7 @@
 //! A follower that catches up or truncates must not hold up the partitions whose ISR it is in.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use ottla_log::LogPhase;
 use ottla_machine::{DiskOp, LeaderEpoch, Machine, Offset};
@@ -156,4 +158,33 @@ fn truncation_writes_no_indexes_or_snapshot_and_a_shutdown_can_cancel_it() {
     let mut world = World::over(media, cluster, Setting::clean(1)).up();
     world.pass(2_000);
     give(&mut world, 2, |_| {});
+}
+
+#[test]
+fn replicas_of_a_leader_are_spread_over_the_configured_fetchers() {
+    let mut setting = Setting::clean(1);
+    let fetchers = ("num.replica.fetchers".into(), "3".into());
+    setting.broker.extend([fetchers]);
+    let mut world = World::new(setting);
+    world.cluster.topic_on("t", 1, 36, &[1, 2], &[1, 2]);
+    // Node 2 leads every third partition, as in a cluster of three.
+    (0..12).for_each(|nth| world.cluster.elect(1, 3 * nth, 2));
+    let mut world = world.up();
+    let mut fetched = BTreeMap::new();
+    let mut sizes_after_fetches = |world: &mut World| {
+        for _ in 0..3 {
+            for round in std::mem::take(&mut world.rounds) {
+                let indexes = round.wanted.iter().map(|it| it.partition.index);
+                fetched.extend(indexes.map(|index| (index, round.fetcher.index)));
+                respond(world, &round, |_| {});
+            }
+            world.run();
+        }
+        [0, 1, 2].map(|index| fetched.values().filter(|it| **it == index).count())
+    };
+    let sizes = sizes_after_fetches(&mut world);
+    assert!(sizes.iter().all(|it| (2..=6).contains(it)), "{sizes:?}");
+    world.cluster.broker_config("num.replica.fetchers", "1");
+    world.follow();
+    assert_eq!(sizes_after_fetches(&mut world), [12, 0, 0]);
 }

@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::relocations::{place, setting};
 use crate::reopening::start_move;
 use crate::replication::replicating;
-use crate::world::{SECOND, Setting, World, at, partition};
+use crate::world::{SECOND, Setting, World, at, partition, watching};
 
 #[test]
 fn isr_shrinks_on_lag_and_expands_on_catch_up() {
@@ -44,6 +44,51 @@ fn isr_shrinks_on_lag_and_expands_on_catch_up() {
     let wish = world.wishes.pop().expect("it has caught up");
     assert_eq!((wish.partition_epoch, wish.isr.len()), (1, 2));
     assert_eq!((wish.isr[0].epoch, wish.isr[1].epoch), (-1, 5));
+}
+
+#[test]
+fn follower_of_an_idle_partition_stays_in_sync_for_the_lag_time_after_its_last_fetch() {
+    #[derive(Debug)]
+    enum Then {
+        Nothing,
+        Write,
+        SessionEnds,
+        MetadataChanges,
+    }
+    for then in [
+        Then::Nothing,
+        Then::Write,
+        Then::SessionEnds,
+        Then::MetadataChanges,
+    ] {
+        let mut world = World::new(Setting::clean(1));
+        world.cluster.broker(2, "");
+        world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+        let mut world = world.up();
+        let (read, key) = watching(replicating(2, 0), 3);
+        world.answer_read(read).expect("an answer");
+        // The leader checks every 15 s, so the last fetch comes just before a check.
+        for _ in 0..104 {
+            world.pass(1_000);
+            world.ask(ShardCommand::FollowerFetched(key.generation));
+        }
+        match then {
+            Then::Nothing => {}
+            Then::Write => _ = world.produce(1, 0, 1, "new"),
+            Then::SessionEnds => world.ask(ShardCommand::Unwatch(key, partition(1, 0))),
+            Then::MetadataChanges => {
+                world.cluster.isr(1, 0, &[1, 2]);
+                world.follow();
+            }
+        }
+        world.run();
+        for seconds in 1..=45 {
+            world.pass(1_000);
+            world.ask(ShardCommand::FollowerFetched(key.generation + 1));
+            assert!(30 < seconds || world.wishes.is_empty(), "{then:?}");
+        }
+        assert_eq!(world.wishes.len(), 1, "{then:?}");
+    }
 }
 
 /// A broker that is about to stop still fetches for a moment.

@@ -7,6 +7,7 @@ use ottla_testdisk as disk;
 mod catching_up;
 mod cluster;
 mod world;
+mod write_costs;
 
 mod acknowledged;
 mod compaction;

@@ -262,11 +262,9 @@ impl Files for Late {
 
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone> {
         let order = match lane {
-            Lane::Flush => (1, root.0),
-            // A read that would not block may run ahead.
-            Lane::Bulk if !matches!(call, FileCall::Pread { .. }) => (2, root.0),
+            Lane::Express(lane) => (1 + lane, root.0),
             // These calls have no ordering among themselves.
-            Lane::Inline | Lane::Write | Lane::Bulk => (0, self.rng.next_u64()),
+            Lane::Inline | Lane::Write | Lane::Flush | Lane::Bulk => (0, self.rng.next_u64()),
         };
         let lane_calls = self.lanes.entry(order).or_default();
         lane_calls.push_back((id, lane, root, call));

@@ -1,0 +1,64 @@
+//! Keeps the followers of idle partitions in their ISRs without reading those partitions.
+//!
+//! A follower at the end of a log leaves a watch there, and each fetch of its session repeats that
+//! position. The leader is credited with the latest such fetch only when it matters: before it
+//! checks for lagging followers, and before the watch ends.
+
+use ottla_machine::{IdMap, Offset, Time};
+
+use super::{Partition, PartitionStage, Partitions};
+use crate::{ShardEffects, ShardReply, WatchKey};
+
+/// The time of the last fetch in each follower's session, by the session's generation.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FetchTimes(IdMap<u32, Time>);
+
+impl FetchTimes {
+    /// Records a fetch. A new session drops those that have not fetched since `forgotten`.
+    pub fn record(&mut self, session: u32, now: Time, forgotten: Time) {
+        if self.0.insert(session, now).is_none() {
+            self.0.retain(|time| forgotten <= *time);
+        }
+    }
+}
+
+impl Partition {
+    /// Credits the followers whose watches have seen less than `below`.
+    pub(super) fn credit_followers(&mut self, times: &FetchTimes, below: Offset) {
+        let PartitionStage::HasLog(replica) = &mut self.stage else {
+            return;
+        };
+        for (follower, session, seen) in self.watches.followers() {
+            if seen < below
+                && let Some(time) = times.0.get(&session)
+                && let Some(leader) = replica.leader_mut()
+            {
+                leader.on_repeated_fetch(*time, follower, seen);
+            }
+        }
+    }
+}
+
+impl Partitions {
+    /// Brings the leader's view of all watching followers up to date.
+    pub fn credit_followers(&mut self, slot: u32) -> Option<&mut Partition> {
+        let (partition, times) = self.with_fetch_times(slot)?;
+        partition.credit_followers(times, Offset(i64::MAX));
+        Some(partition)
+    }
+
+    /// Cancels a watch.
+    pub fn unwatch(&mut self, slot: u32, key: WatchKey) {
+        if let Some(partition) = self.credit_followers(slot) {
+            partition.watches.disarm(key);
+        }
+    }
+
+    /// Fires the watches of caught-up followers after a change of the ISR or the log start offset.
+    pub fn wake_followers(&mut self, slot: u32, fx: &mut ShardEffects) {
+        let partition = self.credit_followers(slot);
+        for key in partition.map_or_else(Default::default, |it| it.watches.take_followers()) {
+            fx.reply(ShardReply::Ready(key));
+        }
+    }
+}

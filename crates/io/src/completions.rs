@@ -1,0 +1,53 @@
+//! The queue through which threads return the results of file calls.
+
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use ottla_driver::{CallDone, CallId, Fd};
+
+use crate::error_log::CallError;
+use crate::notifier::{Notifier, locked};
+
+/// The result of a call. A newly opened descriptor still has to be stored in its slot.
+#[derive(Debug)]
+pub(crate) struct Completion {
+    pub(crate) id: CallId,
+    pub(crate) done: CallDone,
+    pub(crate) opened: Option<(Fd, OwnedFd)>,
+    pub(crate) call_error: Option<CallError>,
+}
+
+impl Completion {
+    pub(crate) fn plain(id: CallId, done: CallDone) -> Completion {
+        Completion {
+            id,
+            done,
+            opened: None,
+            call_error: None,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Completions {
+    made: Mutex<Vec<Completion>>,
+    notifier: OnceLock<Arc<Notifier>>,
+}
+
+impl Completions {
+    pub(crate) fn wake_by(&self, notifier: Arc<Notifier>) {
+        let is_first = self.notifier.set(notifier).is_ok();
+        assert!(is_first, "a file backend belongs to one machine");
+    }
+
+    pub(crate) fn take(&self, into: &mut Vec<Completion>) {
+        into.append(&mut locked(&self.made));
+    }
+
+    pub(crate) fn put(&self, made: impl IntoIterator<Item = Completion>) {
+        locked(&self.made).extend(made);
+        if let Some(notifier) = self.notifier.get() {
+            notifier.notify();
+        }
+    }
+}
