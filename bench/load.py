@@ -28,7 +28,7 @@ from measuring import RECORD
 
 # The young generation is large, so that the generator's own pauses are rare.
 JVM_FLAGS = ("-Xms1g", "-Xmx1g", "-Xmn800m", "-XX:+UseParallelGC", "-XX:+AlwaysPreTouch")
-CORE_THREAD = "ottla"
+BROKER_THREAD = "ottla"
 # Linux truncates thread names to 15 bytes.
 JIT_THREADS = ("C1 CompilerThre", "C2 CompilerThre")
 PRODUCER_THREADS = ("producer", "kafka-producer-")
@@ -150,7 +150,7 @@ def between(before: Sample, after: Sample) -> dict[str, Any]:
         "disk_read_mb": (after.disk_read - before.disk_read) / 1e6,
         "busiest_thread": busiest.name,
         "busiest_share": busiest.running / by_broker[busiest.pid],
-        "core_share": sum(thread.running for thread in of_brokers if thread.name == CORE_THREAD) / cpu,
+        "core_share": sum(thread.running for thread in of_brokers if thread.name == BROKER_THREAD) / cpu,
         "jit_share": jit / cpu,
         "generator_jit_share": sum(thread.running for thread in of_generator if thread.name in JIT_THREADS) / marked["cpu_seconds"],
     }
