@@ -51,7 +51,7 @@ const SECTIONS: [(&str, &str); 5] = [
         "Manage a cluster",
         "topic group schema transaction cluster acl user token quota",
     ),
-    ("Monitor a cluster", "doctor console ready"),
+    ("Monitor a cluster", "doctor console ready bench"),
     ("Set up this command", "profile completion"),
 ];
 

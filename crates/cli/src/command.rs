@@ -7,8 +7,8 @@ use crate::error::Result;
 use crate::flags::Flags;
 use crate::records::{consume, produce};
 use crate::{
-    acl, cluster, doctor, group, mirror, profile, quota, ready, schema, token, topic, transaction,
-    user,
+    acl, bench, cluster, doctor, group, mirror, profile, quota, ready, schema, token, topic,
+    transaction, user,
 };
 
 /// The commands that talk to a cluster.
@@ -44,6 +44,8 @@ pub enum Command {
     Doctor(Single<doctor::Arguments>),
     /// Check that a node or the cluster is healthy, or wait until it is
     Ready(Single<ready::Arguments>),
+    /// Measure the throughput and latency of a cluster
+    Bench(Single<bench::Arguments>),
     /// Copy topics, group offsets and schemas to another cluster
     Mirror(Single<mirror::Arguments>),
     /// Save connections under a name
@@ -66,6 +68,7 @@ pub fn run(command: Command) -> u8 {
         Command::Quota(it) => it.run(quota::run),
         Command::Doctor(it) => it.run(doctor::run),
         Command::Ready(it) => it.run(ready::run),
+        Command::Bench(it) => it.run(bench::run),
         Command::Mirror(it) => it.run(mirror::run),
         Command::Profile(it) => it.run(profile::run),
     }

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod acl;
+mod bench;
 mod brokers;
 mod cluster;
 mod command;

@@ -12,7 +12,7 @@ from brokers import Broker, Ottla, free_port, wait_until
 from commands import DEADLINE_SECONDS, Cli
 from launcher import Cluster
 
-COMMANDS = ("topic", "group", "transaction", "acl", "user", "token", "quota", "cluster", "profile")
+COMMANDS = ("topic", "group", "transaction", "acl", "user", "token", "quota", "cluster", "profile", "bench")
 
 
 def closed_address() -> str:

@@ -1,4 +1,4 @@
-"""The mirror, the console and the record commands against Apache Kafka. The files of the other commands have their own variants."""
+"""The mirror, the console, the load generator and the record commands against Apache Kafka. The files of the other commands have their own variants."""
 
 import subprocess
 from collections.abc import Callable, Iterator
@@ -7,6 +7,7 @@ from typing import Any
 
 import jvm
 import pytest
+import test_cli_bench as bench
 import test_cli_mirror as mirror
 import test_cli_records as records
 import test_console as console
@@ -161,6 +162,10 @@ def test_mirror_from_kafka_survives_kills(kafka: Broker, ottla: Broker, pair_of:
 ], ids=lambda it: it.__name__[5:20])
 def test_records(kafka: Broker, tmp_path: Path, name: str, scenario: Any) -> None:
     scenario(Cli(tmp_path, kafka.address), kafka, name)
+
+
+def test_bench(kafka: Broker, tmp_path: Path) -> None:
+    bench.test_fixed_rate_stores_exactly_the_scheduled_records(Cli(tmp_path, kafka.address), kafka)
 
 
 def test_produce_creates_a_topic_that_a_share_group_reads(kafka: Broker, tmp_path: Path, name: str) -> None:

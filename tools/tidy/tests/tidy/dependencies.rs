@@ -36,6 +36,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("crates/client", 5),
     ("crates/runtime", 6),
     ("crates/operations", 6),
+    ("crates/load", 6),
     ("crates/cli", 7),
     ("crates/web", 7),
     ("crates/console", 8),
