@@ -1,5 +1,5 @@
-// The load generator of `bench/run --partitions`: Apache Kafka's unmodified producer and
-// consumer in one JVM, which stays warm between runs.
+// The Java load of `bench/run --partitions`: Apache Kafka's unmodified producer and consumer in
+// one JVM, which stays warm between runs.
 //
 // In: one JSON command per line on standard input. Each has "command", "servers", "topic" and
 // "partitions".
@@ -13,11 +13,9 @@
 
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
-import com.sun.management.OperatingSystemMXBean;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
-import java.lang.management.ManagementFactory;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.HashMap;
@@ -43,7 +41,6 @@ public class Load {
     /** The longest wait for records that the broker has acknowledged. */
     static final long TIMEOUT = 120 * SECOND;
     static final ObjectMapper JSON = new ObjectMapper();
-    static final OperatingSystemMXBean SYSTEM = ManagementFactory.getPlatformMXBean(OperatingSystemMXBean.class);
 
     public static void main(String[] arguments) throws Exception {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error));
@@ -166,7 +163,6 @@ public class Load {
      * <ul>
      *   <li>"rate": records per second, or 0 for full speed. The schedule is open-loop: a latency
      *       starts when the record was due, even if the producer was blocked then.
-     *   <li>"streak": the number of consecutive records that go to one partition.
      *   <li>"linger_ms": the producer's linger.ms.
      *   <li>"catch_up": a second consumer reads the topic's older records from the first mark on.
      *       The run ends early if that consumer finishes.
@@ -178,7 +174,6 @@ public class Load {
 
         final Topic topic;
         final long rate, leadIn, duration;
-        final int streak;
         final KafkaProducer<byte[], byte[]> producer;
         final KafkaConsumer<byte[], byte[]> consumer;
         final CatchUp catchUp;
@@ -199,7 +194,6 @@ public class Load {
             rate = command.get("rate").asLong();
             leadIn = (long) (command.get("lead_in").asDouble() * SECOND);
             duration = (long) (command.get("seconds").asDouble() * SECOND);
-            streak = command.get("streak").asInt();
             sequences = new long[topic.partitions];
             new Random(1).nextBytes(value.array());
             producer = topic.producer(command.get("linger_ms").asInt());
@@ -219,7 +213,7 @@ public class Load {
             finished = true;
             consumer.wakeup();
             consuming.join();
-            Map<String, Object> result = new HashMap<>(Map.of("verified", consumed, "batch_bytes", metric("batch-size-avg")));
+            Map<String, Object> result = new HashMap<>(Map.of("verified", consumed, "records_per_batch", recordsPerBatch()));
             for (String percentile : List.of("50", "99", "99.9")) {
                 double rank = Double.parseDouble(percentile);
                 String suffix = "_p" + percentile.replace(".", "") + "_ms";
@@ -255,7 +249,7 @@ public class Load {
                 // Records are due on whole milliseconds, because a wake-up per record costs much CPU time.
                 due = rate == 0 ? now : start + scheduled * 1000 / rate * MILLISECOND;
                 for (; now < due; now = System.nanoTime()) LockSupport.parkNanos(due - now);
-                send((int) (scheduled++ / streak % topic.partitions), due);
+                send((int) (scheduled++ % topic.partitions), due);
             } while (condition.getAsBoolean());
         }
 
@@ -305,12 +299,16 @@ public class Load {
         }
 
         void mark() throws IOException {
-            print(Map.of("seconds", System.nanoTime() / 1e9, "acknowledged", acknowledged, "consumed", consumed,
-                    "cpu_seconds", SYSTEM.getProcessCpuTime() / 1e9));
+            print(Map.of("seconds", System.nanoTime() / 1e9, "acknowledged", acknowledged, "consumed", consumed));
         }
 
-        Object metric(String name) {
-            return producer.metrics().entrySet().stream().filter(metric -> metric.getKey().name().equals(name))
+        double recordsPerBatch() {
+            // A batch has a header of 61 bytes, and each of these records adds about 9 to its value.
+            return (metric("batch-size-avg") - 61) / (RECORD_BYTES + 9);
+        }
+
+        double metric(String name) {
+            return (double) producer.metrics().entrySet().stream().filter(metric -> metric.getKey().name().equals(name))
                     .findFirst().orElseThrow().getValue().metricValue();
         }
     }

@@ -3,50 +3,52 @@
 In: the options of `bench/run --partitions`. Out: one line per run on standard output, and one
 JSON object per run appended to the results file. `partitions_report.py` summarizes that file.
 
-The brokers take turns, and each turn has a new topic. Kafka's JVMs stay up for all turns, after a
-warm-up; each result has the share of their CPU time that the JIT compiler still took. Ottla needs
-no warm-up, so each of its turns starts new processes on an empty directory. Dirty pages are
-written back before each run, so that no run pays for an earlier one. Removing thousands of files
-can take minutes, so a stopped broker's directory stays until the round is over.
+Kafka starts once per cluster size and is warmed up; each result has the share of its CPU time that
+the JIT compiler still took. Ottla needs no warm-up, and starts on an empty directory for each partition count. Both
+then have one topic of that size, and take turns at short runs. The other broker idles meanwhile,
+and each result has the CPU time that it took. Dirty pages are written back before each run, so
+that no run pays for an earlier one.
 """
 
 import argparse
 import contextlib
 import dataclasses
+import functools
 import itertools
 import json
 import os
 import shutil
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import secured
 from brokers import Broker, Ottla, wait_until
 from certificates import Authority
+from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from figures_of_clusters import IDLE, SETTINGS, Cluster
-from load import Generator, Shape, Topic
+from load import JavaClients, OttlaBench, Shape, Topic
 from measuring import RECORD, Shipped, compiled, settled
-from partitions_report import KAFKA
+from partitions_report import FLOOR, KAFKA, SYNCED_KAFKA
 from wire import Connection
 
 RATE = 10_000
-FLOOR = "Bare program"
-# So many records fill a batch of the producer's default batch.size, 16 KiB.
-RECORDS_PER_BATCH = 15
-# The order of the runs in a turn. "cold" reads the records of the runs before it.
-CELLS = ("fixed", "full", "batches", "cold", "wide")
-# "batches" and "cold" run only at the selected partition count that is closest to this one.
+# The order of the runs in a round. "cold" reads the records of the runs before it.
+CELLS = ("fixed", "full", "eight", "synced", "cold", "wide")
+DEFAULT_CELLS = {1: ("fixed", "full", "eight", "synced"), 3: ("eight", "synced")}
+JAVA_CELLS = {"fixed", "full", "cold"}
+# The warm-up has at most this many partitions, and "cold" runs only at the closest selected count.
 TYPICAL_PARTITIONS = 100
 # The JIT compiles a method after a number of calls, so the warm-up includes many small requests.
 WARM_UP = (Shape(rate=RATE, linger_ms=0, lead_in=0), Shape(lead_in=0), Shape(rate=RATE, lead_in=0))
 WARM_UP_RUN_SECONDS = 5
-# Ottla's warm-up only serves the generator's JVM, so it is short if Kafka's came before it.
-GENERATOR_WARM_UP_SECONDS = 9
+# Without Kafka, the warm-up only serves the JVM of the Java clients.
+JAVA_WARM_UP_SECONDS = 15
 # By default, Kafka removes a deleted topic's files a minute later, which would disturb another run.
 PROMPT_DELETION = {"log.segment.delete.delay.ms": "500", "log.initial.task.delay.ms": "500"}
 
@@ -55,20 +57,24 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     group = parser.add_argument_group("options of --partitions", "--counts and --seconds also apply to --syncs.")
     group.add_argument("--nodes", type=int, nargs="+", choices=(1, 3), default=[1, 3], help="cluster sizes (default: both)")
     group.add_argument("--counts", type=int, nargs="+", default=[6, 100, 1000], metavar="N", help="partition counts (default: 6 100 1000)")
-    group.add_argument("--cells", nargs="+", choices=CELLS, default=CELLS, help=(
-        "fixed: at --rate; full: at full speed; batches: at full speed with full 16 KiB batches; cold: catch-up reads from disk beside "
-        "--rate; wide: one record to each of --wide partitions on three nodes, before and after a kill (default: all)"))
-    group.add_argument("--seconds", type=float, help="measured time of each run (default 10; 2 with --syncs)")
+    group.add_argument("--cells", nargs="+", choices=CELLS, help=(
+        "fixed: one Java producer at --rate; full: the same at full speed; eight: eight producers of `ottla bench` at full speed; "
+        "synced: the same, with flush.messages=1 for Kafka; cold: catch-up reads from disk beside --rate; wide: one record to each of "
+        "--wide partitions on three nodes, before and after a kill (default: the first four on one node, and eight and synced on three)"))
+    group.add_argument("--generator", type=Path, metavar="BINARY", help="the binary that runs `ottla bench` (default: --binary)")
+    group.add_argument("--client-setting", type=setting, action="append", default=[], metavar="KEY=VALUE",
+                       help="a client setting for `ottla bench`; may be repeated")
+    group.add_argument("--seconds", type=float, help="measured time of each run (default 3; 2 with --syncs)")
     group.add_argument("--rate", type=int, default=RATE, help=f"records per second of the fixed rate (default {RATE})")
-    group.add_argument("--warm-up", type=float, default=75, metavar="SECONDS", help="load that warms up the JVMs before the first measured run (default 75)")
+    group.add_argument("--warm-up", type=float, default=60, metavar="SECONDS", help="load that warms up each Kafka cluster (default 60)")
     group.add_argument("--wide", type=int, default=10_000, metavar="N", help="partitions of the wide cell (default 10000)")
     group.add_argument("--wide-kafka", action="store_true", help="run the wide cell on Kafka too (takes minutes)")
-    group.add_argument("--tls", action="store_true", help="connect the producer and the consumer with TLS; needs --nodes 1")
-    group.add_argument("--floor", action="store_true", help="after each round on one node, run the same loads on a bare program")
+    group.add_argument("--tls", action="store_true", help="connect the producers and the consumers with TLS; needs --nodes 1")
+    group.add_argument("--floor", action="store_true", help="on one node, run the loads of the Java producer on a bare program too")
     group.add_argument("--set", type=setting, action="append", default=[], metavar="KEY=VALUE", help="a setting for Ottla; may be repeated")
     group.add_argument("--label", help="Ottla's name in the results (default: Ottla, and the settings)")
     group.add_argument("--results", type=Path, metavar="FILE", help="append one line of JSON per run to this file")
-    group.add_argument("--keep-data", action="store_true", help="do not remove the last round's data, which can take minutes")
+    group.add_argument("--keep-data", action="store_true", help="do not remove the data of the last brokers, which can take minutes")
     group.add_argument("--profiler", default="", metavar="COMMAND", help="run this during Ottla's measured time, as in 'perf record -g -p {pids}'")
 
 
@@ -110,6 +116,16 @@ def replicas(topic: Topic) -> list[Path]:
     return [path for directory in topic.directories for path in directory.glob(f"{topic.topic}-*")]
 
 
+def delete_topics(kafka: Cluster) -> None:
+    """Deletes the topics of earlier runs, whose idle partitions would cost CPU time."""
+    def logs() -> list[Path]:
+        return [path for node in kafka.nodes.values() for path in node.data.glob("load-*")]
+
+    for name in {path.name.rsplit("-", 1)[0] for path in logs()}:
+        kafka.admin.delete_topics([name])[name].result(60)
+    wait_until(lambda: not logs(), "Kafka to delete its topics", seconds=600, pause=0.1)
+
+
 def evict(*directories: Path) -> None:
     """Drops the clean pages of all segments below the directories from the page cache."""
     for directory in directories:
@@ -139,110 +155,145 @@ def active_controller(cluster: Cluster) -> int:
     return quorum.topics[0].partitions[0].leader_id
 
 
-class Matrix:
-    """The runs on one cluster size."""
+@contextlib.contextmanager
+def syncing(kafka: Cluster, topic: Topic) -> Iterator[None]:
+    """Makes Kafka sync each write to a topic before it acknowledges it."""
+    def alter(operation: AlterConfigOpType, value: str | None) -> None:
+        entry = ConfigEntry("flush.messages", value, incremental_operation=operation)
+        resource = ConfigResource(ConfigResource.Type.TOPIC, topic.topic, incremental_configs=[entry])
+        kafka.admin.incremental_alter_configs([resource])[resource].result(60)
+        for node in kafka.nodes.values():
+            wait_until(lambda: is_syncing(node, topic) == bool(value), "Kafka to change flush.messages", seconds=60, pause=0.05)
 
-    def __init__(self, directory: Path, generator: Generator, nodes: int, options: argparse.Namespace) -> None:
-        self.directory, self.generator, self.nodes, self.options = directory, generator, nodes, options
+    alter(AlterConfigOpType.SET, "1")
+    yield
+    alter(AlterConfigOpType.DELETE, None)
+
+
+def is_syncing(node: Broker, topic: Topic) -> bool:
+    with node.connect(60) as raw:
+        described = raw.ask("DescribeConfigs", 4, include_synonyms=False, include_documentation=False, resources=[
+            {"resource_type": secured.Resource.TOPIC, "resource_name": topic.topic, "configuration_keys": ["flush.messages"]}])
+    return bool(described.results[0].configs[0].value == "1")
+
+
+def file_system(directory: Path) -> str:
+    return subprocess.check_output(["findmnt", "--noheadings", "--output=FSTYPE", "--target", directory], text=True).split()[-1]
+
+
+class Matrix:
+    """The runs of one command."""
+
+    def __init__(self, directory: Path, options: argparse.Namespace, stack: contextlib.ExitStack) -> None:
+        self.directory, self.options, self.stack = directory, options, stack
         self.label = options.label or " ".join(["Ottla", *map("=".join, options.set)])
-        self.kafka: Cluster | None = None
-        self.kafka_topic: Topic | None = None
+        self.file_system = file_system(directory)
+        self.bench = OttlaBench(options.generator or Ottla.binary, dict(options.client_setting))
+        self.is_java_warm = False
         # The directories of brokers that have stopped.
         self.stopped: list[Path] = []
 
-    def measure(self) -> None:
-        options = self.options
-        if set(options.cells) != {"wide"}:
-            with contextlib.ExitStack() as stack:
-                if options.beside_kafka:
-                    self.kafka = stack.enter_context(self.start(KAFKA))
-                    self.warm_up(KAFKA, options.warm_up)
-                self.warm_up(self.label, min(options.warm_up, GENERATOR_WARM_UP_SECONDS) if self.kafka else options.warm_up)
-                for _ in self.rounds():
-                    for partitions, broker in itertools.product(options.counts, [self.label, KAFKA] if self.kafka else [self.label]):
-                        self.turn(broker, partitions)
-                    if options.floor and self.nodes == 1:
-                        self.floor()
-        if "wide" in options.cells and self.nodes > 1:
-            for _ in self.rounds():
-                for broker in [self.label, KAFKA] if options.wide_kafka else [self.label]:
-                    self.wide(broker)
+    @functools.cached_property
+    def java(self) -> JavaClients:
+        return self.stack.enter_context(contextlib.closing(JavaClients(self.directory)))
 
-    def rounds(self) -> Iterator[int]:
-        for number in range(self.options.rounds):
-            while number and self.stopped:
-                shutil.rmtree(self.stopped.pop())
-            yield number
+    def cells(self, nodes: int) -> list[str]:
+        """The selected cells that run beside each other on a cluster of this size."""
+        return [cell for cell in CELLS if cell in (self.options.cells or DEFAULT_CELLS[nodes]) and cell != "wide"]
+
+    def measure(self, nodes: int) -> None:
+        options = self.options
+        if self.cells(nodes):
+            with self.start(KAFKA, nodes) if options.beside_kafka else contextlib.nullcontext() as kafka:
+                self.warm_up(kafka, nodes)
+                for partitions in options.counts:
+                    with self.start(self.label, nodes) as ottla:
+                        self.compare({self.label: ottla} | ({KAFKA: kafka} if kafka else {}), partitions)
+        for _ in range(options.rounds):
+            if options.floor and nodes == 1:
+                self.floor()
+            if "wide" in (options.cells or ()) and nodes > 1:
+                for broker in [self.label, KAFKA] if options.wide_kafka else [self.label]:
+                    self.wide(broker, nodes)
+
+    def new_directory(self) -> Path:
+        """Removes the data of stopped brokers first, so that the disk does not fill up."""
+        while self.stopped:
+            shutil.rmtree(self.stopped.pop())
+        return Path(tempfile.mkdtemp(dir=self.directory))
 
     @contextlib.contextmanager
-    def start(self, broker: str) -> Iterator[Cluster]:
-        directory = Path(tempfile.mkdtemp(dir=self.directory))
+    def start(self, broker: str, nodes: int) -> Iterator[Cluster]:
+        directory = self.new_directory()
         kind, settings = (Shipped, PROMPT_DELETION) if broker == KAFKA else (Ottla, dict(self.options.set))
-        with running(directory, kind, self.nodes, settings, self.options.tls) as cluster:
+        with running(directory, kind, nodes, settings, self.options.tls) as cluster:
             yield cluster
-        evict(directory)
         self.stopped.append(directory)
 
-    def delete_kafka_topic(self) -> None:
-        """Deletes the topic of Kafka's last turn, whose idle partitions would cost CPU time."""
-        if self.kafka and (topic := self.kafka_topic):
-            self.kafka.admin.delete_topics([topic.topic])[topic.topic].result(60)
-            wait_until(lambda: not replicas(topic), f"Kafka to delete {topic.topic}", seconds=600, pause=0.1)
-            self.kafka_topic = None
+    def warm_up(self, kafka: Cluster | None, nodes: int) -> None:
+        cells, seconds = set(self.cells(nodes)), self.options.warm_up
+        generators: list[JavaClients | OttlaBench] = [self.java] if cells & JAVA_CELLS else []
+        if kafka and seconds:
+            self.exercise(KAFKA, kafka, generators + [self.bench] * bool(cells - JAVA_CELLS), seconds)
+        elif generators and seconds and not self.is_java_warm:
+            with self.start(self.label, nodes) as ottla:
+                self.exercise(self.label, ottla, generators, min(seconds, JAVA_WARM_UP_SECONDS))
+        self.is_java_warm |= bool(generators)
 
-    @contextlib.contextmanager
-    def topic(self, broker: str, partitions: int) -> Iterator[Topic]:
-        """A new topic, which is the only one on any running broker."""
-        self.delete_kafka_topic()
-        if broker == KAFKA and self.kafka:
-            self.kafka_topic = create(self.kafka, partitions)
-            yield self.kafka_topic
-        else:
-            with self.start(broker) as cluster:
-                yield create(cluster, partitions)
+    def exercise(self, broker: str, cluster: Cluster, generators: Sequence[JavaClients | OttlaBench], seconds: float) -> None:
+        topic = create(cluster, min(TYPICAL_PARTITIONS, max(self.options.counts)))
+        start, runs = time.monotonic(), itertools.cycle(itertools.product(WARM_UP, generators))
+        while (left := start + seconds - time.monotonic()) > 0:
+            shape, generator = next(runs)
+            measured = generator.run(topic, shape, max(2, min(left, seconds / len(WARM_UP), WARM_UP_RUN_SECONDS)))
+            self.report(broker, "warm-up", topic, {"warm_up_seconds": seconds, **measured})
 
-    def warm_up(self, broker: str, seconds: float) -> None:
-        if not seconds:
-            return
-        with self.topic(broker, min(TYPICAL_PARTITIONS, max(self.options.counts))) as topic:
-            start, shapes = time.monotonic(), itertools.cycle(WARM_UP)
-            while (left := start + seconds - time.monotonic()) > 0:
-                run_seconds = max(1, min(left, seconds / len(WARM_UP), WARM_UP_RUN_SECONDS))
-                measured = self.generator.run(topic, next(shapes), run_seconds)
-                self.report(broker, "warm-up", topic.partitions, {"warm_up_seconds": seconds, **measured})
+    def compare(self, clusters: Mapping[str, Cluster], partitions: int) -> None:
+        """All rounds of all cells with one partition count."""
+        if KAFKA in clusters:
+            delete_topics(clusters[KAFKA])
+        topics = {broker: create(cluster, partitions) for broker, cluster in clusters.items()}
+        cells = self.cells(len(clusters[self.label].nodes))
+        is_typical = partitions == min(self.options.counts, key=lambda count: abs(count - TYPICAL_PARTITIONS))
+        for _, cell, (broker, topic) in itertools.product(range(self.options.rounds), cells, topics.items()):
+            bystanders = [pid for other in topics.values() if other is not topic for pid in other.pids]
+            if cell == "synced" and broker == KAFKA:
+                with syncing(clusters[KAFKA], topic):
+                    self.run(SYNCED_KAFKA, "eight", topic, bystanders)
+            elif cell == "synced":
+                # Ottla always syncs, so one run serves both comparisons.
+                if "eight" not in cells:
+                    self.run(broker, "eight", topic, bystanders)
+            elif cell != "cold" or is_typical:
+                if cell == "cold" and set(cells) <= {"fixed", "cold"}:
+                    self.java.run(topic, Shape(), self.options.seconds)
+                self.run(broker, cell, topic, bystanders)
 
-    def turn(self, broker: str, partitions: int) -> None:
+    def run(self, broker: str, cell: str, topic: Topic, bystanders: Sequence[int]) -> None:
         options = self.options
-        shapes = {"fixed": Shape(rate=options.rate), "full": Shape()}
-        if partitions == min(options.counts, key=lambda count: abs(count - TYPICAL_PARTITIONS)):
-            shapes |= {"batches": Shape(streak=RECORDS_PER_BATCH), "cold": Shape(rate=options.rate, catch_up=True)}
-        cells = [cell for cell in shapes if cell in options.cells]
-        if not cells:
-            return
-        bystanders = [node.pid for node in self.kafka.nodes.values()] if self.kafka and broker != KAFKA else []
-        with self.topic(broker, partitions) as topic:
-            for cell in cells:
-                if cell == "cold" and not {"full", "batches"} & set(cells):
-                    self.generator.run(topic, shapes["batches"], options.seconds)
-                os.sync()
-                if cell == "cold":
-                    evict(*replicas(topic))
-                measured = self.generator.run(topic, shapes[cell], options.seconds, bystanders, "" if broker == KAFKA else options.profiler)
-                self.report(broker, cell, partitions, {"rate": shapes[cell].rate, **measured})
+        # With many partitions, the first requests have small batches, and the brokers need longer for them.
+        lead_in = 1 if topic.partitions <= TYPICAL_PARTITIONS else 2
+        shape = Shape(rate=options.rate if cell in ("fixed", "cold") else 0, catch_up=cell == "cold", lead_in=lead_in)
+        os.sync()
+        if cell == "cold":
+            evict(*replicas(topic))
+        generator = self.java if cell in JAVA_CELLS else self.bench
+        measured = generator.run(topic, shape, options.seconds, bystanders, options.profiler if broker == self.label else "")
+        self.report(broker, cell, topic, {"rate": shape.rate, **measured})
 
     def floor(self) -> None:
         """Runs `bench/floor.c`."""
-        self.delete_kafka_topic()
-        directory = Path(tempfile.mkdtemp(dir=self.directory))
+        directory = self.new_directory()
         command = list(map(str, [compiled("floor", self.directory), directory, self.options.seconds, *self.options.counts]))
         for line in subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.splitlines():
             cell, partitions, rate, cpu = line.split()
-            self.report(FLOOR, f"floor-{cell}", int(partitions), {"records_per_second": float(rate), "cpu_per_gb": float(cpu)})
+            self.record({"broker": FLOOR, "nodes": 1, "cell": f"floor-{cell}", "partitions": int(partitions)},
+                        {"records_per_second": float(rate), "cpu_per_gb": float(cpu)})
         self.stopped.append(directory)
 
-    def wide(self, broker: str) -> None:
+    def wide(self, broker: str, nodes: int) -> None:
         """Writes one record to each partition three times. The last time follows a kill -9 of the active controller."""
-        with self.start(broker) as cluster:
+        with self.start(broker, nodes) as cluster:
             topic = create(cluster, self.options.wide)
             settled(cluster, idle=IDLE)
             os.sync()
@@ -250,37 +301,37 @@ class Matrix:
             measured["resident_mb"] = cluster.resident() / 1e6
             killed = cluster.nodes[active_controller(cluster)].kill()
             measured |= self.touch("after_kill", dataclasses.replace(topic, pids=[pid for pid in topic.pids if pid != killed.pid]))
-            count = self.generator.count(topic)
+            count = self.java.count(topic)
             assert count == 3 * topic.partitions, f"{broker} acknowledged {3 * topic.partitions} records, but a consumer read {count}"
-            self.report(broker, "wide", topic.partitions, measured)
+            self.report(broker, "wide", topic, measured)
 
     def touch(self, prefix: str, topic: Topic) -> dict[str, float]:
-        return {f"{prefix}_{name}": value for name, value in self.generator.touch(topic).items()}
+        return {f"{prefix}_{name}": value for name, value in self.java.touch(topic).items()}
 
-    def report(self, broker: str, cell: str, partitions: int, measured: Mapping[str, Any]) -> None:
-        record(self.options.results, {"broker": broker, "nodes": self.nodes, "cell": cell, "partitions": partitions}, measured)
+    def report(self, broker: str, cell: str, topic: Topic, measured: Mapping[str, Any]) -> None:
+        self.record({"broker": broker, "nodes": len(topic.pids), "cell": cell, "partitions": topic.partitions}, measured)
+
+    def record(self, key: Mapping[str, Any], measured: Mapping[str, Any]) -> None:
+        now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        values = [form.format(measured[name]) for name, form in PROGRESS.items() if measured.get(name)]
+        print(now[11:19], *(f"{name}={value}" for name, value in key.items()), "|", ", ".join(values), flush=True)
+        if self.options.results:
+            rounded = {name: round(value, 4) if isinstance(value, float) else value for name, value in sorted(measured.items())}
+            with self.options.results.open("a") as file:
+                print(json.dumps({"time": now, "file_system": self.file_system, **key, **rounded}), file=file)
 
 
 # The measurements that the progress line has, if the run has them.
 PROGRESS = {
     "records_per_second": "{:,.0f} records/s", "cpu_per_gb": "{:.1f} CPU-s/GB", "machine_cpu_per_gb": "machine {:.1f}",
-    "ack_p99_ms": "p99: ack {:.1f} ms", "end_to_end_p99_ms": "end to end {:.1f} ms", "resident_mb": "{:.0f} MB", "batch_bytes": "batch {:,.0f} B",
-    "busiest_thread": "busiest: {}", "busiest_share": "{:.0%}", "core_share": "core {:.0%}", "jit_share": "JIT {:.0%}",
+    "ack_p99_ms": "p99: ack {:.1f} ms", "end_to_end_p99_ms": "end to end {:.1f} ms", "resident_mb": "{:.0f} MB", "records_per_batch": "{:.1f} per batch",
+    "busiest_thread": "busiest: {}", "busiest_share": "{:.0%}", "broker_thread_running": "broker thread {:.0%}",
+    "broker_thread_runnable": "with its waits for a CPU {:.0%}", "jit_share": "JIT {:.0%}", "bystander_cpus": "idle broker {:.0%} of a CPU",
     "generator_cpu_per_gb": "generator {:.1f} CPU-s/GB", "generator_jit_share": "its JIT {:.0%}", "limit": "limit: {}",
     "catch_up_mb_per_second": "catch-up {:.0f} MB/s", "first_seconds": "first {:.2f} s", "again_seconds": "again {:.2f} s",
     "after_kill_seconds": "after kill {:.2f} s", "after_kill_broker_cpu": "its CPU time: brokers {:.1f} s", "after_kill_generator_cpu": "generator {:.1f} s",
     "sync_p50_ms": "p50 {:.2f} ms", "sync_p99_ms": "p99 {:.2f} ms",
 }
-
-
-def record(results: Path | None, key: Mapping[str, Any], measured: Mapping[str, Any]) -> None:
-    now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    values = [form.format(measured[name]) for name, form in PROGRESS.items() if measured.get(name)]
-    print(now[11:19], *(f"{name}={value}" for name, value in key.items()), "|", ", ".join(values), flush=True)
-    if results:
-        rounded = {name: round(value, 4) if isinstance(value, float) else value for name, value in sorted(measured.items())}
-        with results.open("a") as file:
-            print(json.dumps({"time": now, **key, **rounded}), file=file)
 
 
 def measure_syncs(directory: Path, options: argparse.Namespace) -> None:
@@ -289,8 +340,12 @@ def measure_syncs(directory: Path, options: argparse.Namespace) -> None:
 
 
 def measure(directory: Path, options: argparse.Namespace) -> None:
-    record(options.results, {"cell": "fdatasync"}, sync_latencies(directory))
-    with contextlib.closing(Generator(directory)) as generator:
+    with contextlib.ExitStack() as stack:
+        matrix = Matrix(directory, options, stack)
+        if any(set(matrix.cells(nodes)) - JAVA_CELLS for nodes in options.nodes):
+            if subprocess.run([matrix.bench.binary, "bench", "--help"], capture_output=True).returncode:
+                sys.exit(f"{matrix.bench.binary} has no `bench` command: select a newer binary with --generator.")
+        matrix.record({"cell": "fdatasync"}, sync_latencies(directory))
         for nodes in options.nodes:
-            Matrix(directory, generator, nodes, options).measure()
+            matrix.measure(nodes)
     print(f"All runs are complete. {'Keeping' if options.keep_data else 'Removing'} {directory}.", flush=True)

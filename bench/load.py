@@ -1,4 +1,4 @@
-"""Drives the load generator, `bench/Load.java`, and samples the brokers while it runs.
+"""Drives the load generators, `ottla bench` and `bench/Load.java`, and samples the brokers while they run.
 
 In: running brokers and a topic. Out: the measurements of one run, by name.
 
@@ -18,12 +18,13 @@ import shlex
 import signal
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import jvm
+from brokers import clean_environment
 from measuring import RECORD
 
 # The young generation is large, so that the generator's own pauses are rare.
@@ -32,6 +33,9 @@ BROKER_THREAD = "ottla"
 # Linux truncates thread names to 15 bytes.
 JIT_THREADS = ("C1 CompilerThre", "C2 CompilerThre")
 PRODUCER_THREADS = ("producer", "kafka-producer-")
+PRODUCERS, CONSUMERS = 8, 2
+# The default of Java's producer.
+CLIENT_SETTINGS = {"batch.size": "16384"}
 # A thread or a machine is saturated if it is busy for this share of the time.
 SATURATED = 0.9
 
@@ -50,13 +54,12 @@ class Topic:
 
 @dataclass(frozen=True)
 class Shape:
-    """The parameters of a run. `Run` in Load.java describes them."""
+    """The parameters of a run. `Run` in Load.java describes them, and only it can catch up."""
 
     rate: int = 0
-    streak: int = 1
     linger_ms: int = 5
     catch_up: bool = False
-    lead_in: float = 2
+    lead_in: float = 1
 
 
 class Thread(NamedTuple):
@@ -95,6 +98,8 @@ class Sample:
         self.mark = mark
         self.time = time.monotonic()
         self.brokers = {pid: cpu_seconds(pid) for pid in brokers}
+        self.generator = cpu_seconds(generator)
+        self.bystanders = sum(map(cpu_seconds, bystanders))
         self.machine = {}
         for pid in {int(name) for name in os.listdir("/proc") if name.isdigit()} - {generator, os.getpid(), *bystanders}:
             # A process may exit at any time.
@@ -113,13 +118,13 @@ class Sample:
                              runnable=now.runnable - before.threads.get(tid, new).runnable) for tid, now in self.threads.items()]
 
 
-def between(before: Sample, after: Sample) -> dict[str, Any]:
-    """The measurements of the interval between two samples."""
+def between(before: Sample, after: Sample, rate: int, is_generator_saturated: bool = False) -> dict[str, Any]:
+    """The measurements of the interval between two samples. `rate` is the fixed rate, or 0."""
     marked = {key: after.mark[key] - before.mark[key] for key in after.mark}
-    gigabytes = marked["acknowledged"] * RECORD / 1e9
-    assert gigabytes, "the brokers acknowledged no record during the run: raise --seconds"
+    # An overloaded broker may acknowledge nothing in a short run.
+    gigabytes = max(1, marked["acknowledged"]) * RECORD / 1e9
     by_broker = {pid: after.brokers[pid] - before.brokers[pid] for pid in after.brokers}
-    cpu = sum(by_broker.values())
+    cpu, generator_cpu = sum(by_broker.values()), after.generator - before.generator
     elapsed = after.time - before.time
     capacity = elapsed * (os.cpu_count() or 1) - (after.stolen - before.stolen)
     busy = capacity - (after.idle - before.idle)
@@ -129,30 +134,32 @@ def between(before: Sample, after: Sample) -> dict[str, Any]:
     jit = sum(thread.running for thread in of_brokers if thread.name in JIT_THREADS)
     of_generator = [thread for thread in threads if thread.pid not in by_broker]
     # A producer thread that never waits for the brokers limits the rate itself.
-    producer_busy = max(thread.runnable for thread in of_generator if thread.name in PRODUCER_THREADS) / elapsed
-    if producer_busy >= SATURATED:
-        limit = "generator"
+    is_generator_saturated |= any(thread.runnable / elapsed >= SATURATED for thread in of_generator if thread.name in PRODUCER_THREADS)
+    broker_threads = [thread for thread in of_brokers if thread.name == BROKER_THREAD]
+    if rate and marked["acknowledged"] / marked["seconds"] >= 0.98 * rate:
+        limit = "rate"
     elif busy / capacity >= SATURATED:
-        limit = "CPU, mostly generator" if marked["cpu_seconds"] > cpu else "CPU, mostly broker"
+        limit = "CPU, mostly generator" if generator_cpu > cpu else "CPU, mostly broker"
     else:
-        limit = "broker"
+        limit = "generator" if is_generator_saturated else "broker"
     return {
         "seconds": marked["seconds"],
         "records_per_second": marked["acknowledged"] / marked["seconds"],
         "consumed_per_second": marked["consumed"] / marked["seconds"],
         "cpu_per_gb": (cpu - jit) / gigabytes,
         "machine_cpu_per_gb": (sum(now - before.machine.get(pid, 0) for pid, now in after.machine.items()) - jit) / gigabytes,
-        "generator_cpu_per_gb": marked["cpu_seconds"] / gigabytes,
+        "generator_cpu_per_gb": generator_cpu / gigabytes,
         "machine_busy": busy / capacity,
-        "producer_busy": producer_busy,
+        "bystander_cpus": (after.bystanders - before.bystanders) / elapsed,
         "limit": limit,
         "resident_mb": after.resident / 1e6,
         "disk_read_mb": (after.disk_read - before.disk_read) / 1e6,
         "busiest_thread": busiest.name,
         "busiest_share": busiest.running / by_broker[busiest.pid],
-        "core_share": sum(thread.running for thread in of_brokers if thread.name == BROKER_THREAD) / cpu,
+        "broker_thread_running": max((thread.running for thread in broker_threads), default=0) / elapsed,
+        "broker_thread_runnable": min(1.0, max((thread.runnable for thread in broker_threads), default=0) / elapsed),
         "jit_share": jit / cpu,
-        "generator_jit_share": sum(thread.running for thread in of_generator if thread.name in JIT_THREADS) / marked["cpu_seconds"],
+        "generator_jit_share": sum(thread.running for thread in of_generator if thread.name in JIT_THREADS) / generator_cpu,
     }
 
 
@@ -169,7 +176,48 @@ def profiling(command: str, pids: Sequence[int]) -> Iterator[None]:
             profiler.send_signal(signal.SIGINT)
 
 
-class Generator:
+class OttlaBench:
+    """Runs `ottla bench` with eight producers."""
+
+    def __init__(self, binary: Path, settings: Mapping[str, str]) -> None:
+        self.binary, self.settings = binary, {**CLIENT_SETTINGS, **settings}
+
+    def run(self, topic: Topic, shape: Shape, seconds: float, bystanders: Sequence[int] = (), profiler: str = "") -> dict[str, Any]:
+        """Like `JavaClients.run`, without latencies. The marks are the last progress reports of the warm-up and of the measured time."""
+        lead_in_ms, measured_ms = max(1, round(shape.lead_in * 1000)), round(seconds * 1000)
+        command = self._command(topic, shape, f"--warm-up={lead_in_ms}ms", f"--duration={measured_ms}ms")
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=clean_environment()) as process:
+            assert process.stdout and process.stderr
+            reports, mark = map(json.loads, process.stdout), {"acknowledged": 0.0, "consumed": 0.0}
+
+            def sample_at(ms: int) -> Sample:
+                for report in reports:
+                    mark["acknowledged"] += report["produced"]["records"]
+                    mark["consumed"] += report["consumed"]["records"]
+                    if report["seconds"] >= ms / 1000:
+                        return Sample({**mark, "seconds": report["seconds"]}, topic.pids, process.pid, bystanders)
+                raise RuntimeError(f"ottla bench failed:\n{process.communicate()[1]}")
+
+            before = sample_at(lead_in_ms)
+            with profiling(profiler, topic.pids):
+                after = sample_at(lead_in_ms + measured_ms)
+            # An interrupted run waits only briefly for its backlog, which a slow broker takes many seconds to drain.
+            process.send_signal(signal.SIGINT)
+            rest, errors = list(reports), process.stderr.read()
+        if process.returncode:
+            raise RuntimeError(f"ottla bench failed:\n{errors}")
+        summary = rest[-1]
+        return between(before, after, shape.rate, summary["limit"] == "generator") | {"records_per_batch": summary["records_per_batch"] or 0}
+
+    def _command(self, topic: Topic, shape: Shape, *more: str) -> list[str]:
+        tls = {"security.protocol": "SSL", "ssl.truststore.location": topic.truststore} if topic.truststore else {}
+        settings = {"linger.ms": shape.linger_ms, **tls, **self.settings}
+        return [str(self.binary), "bench", "--json", f"--bootstrap={topic.servers}", f"--topic={topic.topic}", "--yes", "--timeout=2m",
+                f"--producers={PRODUCERS}", f"--consumers={min(CONSUMERS, topic.partitions)}", f"--record-size={RECORD}",
+                *([f"--rate={shape.rate}"] if shape.rate else []), *(f"-X{key}={value}" for key, value in settings.items()), *more]
+
+
+class JavaClients:
     """The JVM that runs `bench/Load.java`."""
 
     def __init__(self, directory: Path) -> None:
@@ -188,10 +236,7 @@ class Generator:
         before = Sample(self._receive(), topic.pids, self.process.pid, bystanders)
         with profiling(profiler, topic.pids):
             after = Sample(self._receive(), topic.pids, self.process.pid, bystanders)
-        measured = between(before, after) | self._receive()
-        if shape.rate and measured["records_per_second"] >= 0.98 * shape.rate:
-            measured["limit"] = "rate"
-        return measured
+        return between(before, after, shape.rate) | self._receive()
 
     def touch(self, topic: Topic) -> dict[str, float]:
         """The elapsed and CPU seconds that it takes a new producer to write one record to each partition."""
