@@ -367,6 +367,9 @@ impl Producers {
     /// The first offset of the oldest open transaction that has records at or after `start`.
     /// Deleted records do not hold back the last stable offset.
     pub(crate) fn first_unstable(&self, start: Offset) -> Option<Offset> {
+        if self.open.is_empty() {
+            return None;
+        }
         let is_there = |(_, id): &&(i64, ProducerId)| {
             let newest = self.by_id.get(id).and_then(|known| known.batches.last());
             newest.is_none_or(|batch| batch.last_offset >= start.0)

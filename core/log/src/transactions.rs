@@ -120,6 +120,9 @@ impl Log {
     /// committed. `read_committed` consumers must not read at or beyond it.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         let open = self.producers.first_unstable(self.start);
+        if self.ended_transactions.is_empty() {
+            return open;
+        }
         let ended = self
             .ended_transactions
             .iter()

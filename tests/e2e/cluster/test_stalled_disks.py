@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.ottla_only,
               pytest.mark.skipif(not (shutil.which("strace") and MAY_ATTACH), reason="strace cannot attach")]
 
 METRICS = ["--metrics", "127.0.0.1:0"]
-SYNCS, WRITES = "fsync,fdatasync,syncfs", "pwrite64,pwritev"
+SYNCS, WRITES = "fsync,fdatasync", "pwrite64,pwritev"
 
 
 @contextmanager
@@ -219,8 +219,7 @@ def test_consumer_leaves_a_leader_whose_reads_hang(tmp_path: Path) -> None:
 
 def test_backlog_of_slow_syncs_runs_in_parallel(own) -> None:
     node = own(kind=Ottla).start()
-    # Without syncfs, every file system syncs each file.
-    faults = ["--inject=fsync,fdatasync:delay_enter=20ms", "--inject=syncfs:error=ENOSYS"]
+    faults = ["--inject=fsync,fdatasync:delay_enter=20ms"]
     with node.connect(60) as raw:
         raw.create("t", 64)
         with traced(node, "-f", "-p", str(node.pid), f"--trace={SYNCS}", *faults) as trace:

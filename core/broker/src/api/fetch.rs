@@ -118,7 +118,8 @@ fn read(
 ) -> Fetch {
     let by_id = call.version >= 13;
     let mut names: BTreeMap<&str, Arc<str>> = BTreeMap::new();
-    let mut wanted = Vec::new();
+    let counts = request.topics.iter().map(|it| it.partitions.len());
+    let mut wanted = Vec::with_capacity(counts.sum());
     for topic in &request.topics {
         let key = if by_id {
             TopicKey::Id(topic.topic_id)
@@ -333,7 +334,7 @@ fn deliver(context: &mut RequestContext, index: u32) -> usize {
         session_id,
         ..FetchResponse::default()
     };
-    let mut pieces: Vec<Parts> = Vec::new();
+    let mut pieces: Vec<Parts> = Vec::with_capacity(results.len());
     let mut last: Option<&TopicKey> = None;
     let mut errors = Vec::new();
     let (mut leaders, mut denied) = (Vec::new(), Vec::new());
@@ -493,7 +494,7 @@ fn fill(bytes: Bytes, holes: &[Hole], pieces: Vec<Parts>) -> Parts {
         pieces.len(),
         "the response has a hole for every partition with data"
     );
-    let mut parts = Parts::default();
+    let mut parts = Parts(Vec::with_capacity(2 * holes.len() + 1));
     let mut at = 0;
     for (hole, piece) in holes.iter().zip(pieces) {
         assert_eq!(hole.len, piece.len(), "each hole is as large as its data");

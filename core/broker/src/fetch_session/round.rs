@@ -443,22 +443,19 @@ impl Session {
     /// The partitions of the response, grouped by topic.
     pub(super) fn results(&self) -> Vec<&Interest> {
         let is_full_fetch = self.round.as_ref().is_some_and(|round| round.is_full_fetch);
+        let visited = self.visited().into_iter();
+        let interests = visited.filter_map(|slot| self.interests.get(slot as usize));
+        let listed = interests.filter(|it| is_full_fetch || it.has_changes());
+        let mut results: Vec<&Interest> = listed.collect();
         let mut ranks = BTreeMap::new();
-        let mut results: Vec<(usize, &Interest)> = Vec::new();
-        for slot in self.visited() {
-            let Some(interest) = self.interests.get(slot as usize) else {
-                continue;
-            };
-            if is_full_fetch || interest.has_changes() {
-                let next = ranks.len();
-                results.push((
-                    *ranks.entry(&interest.wanted.topic).or_insert(next),
-                    interest,
-                ));
-            }
+        for run in results.chunk_by(|a, b| a.wanted.topic == b.wanted.topic) {
+            let next = ranks.len();
+            ranks.entry(&run[0].wanted.topic).or_insert(next);
         }
-        results.sort_by_key(|(rank, _)| *rank);
-        results.into_iter().map(|(_, interest)| interest).collect()
+        if 1 < ranks.len() {
+            results.sort_by_cached_key(|it| ranks[&it.wanted.topic]);
+        }
+        results
     }
 
     /// Ends the fetch as if it had read nothing, so the next one visits the same partitions first.

@@ -117,6 +117,10 @@ impl Writer {
 
     /// Writes an unsigned varint.
     pub fn uvarint(&mut self, value: u32) {
+        // Most are the empty tag list of a struct, or a short length.
+        if value < 0x80 {
+            return self.u8(value as u8);
+        }
         let (bytes, length) = uvarint(value);
         self.raw(&bytes[..length]);
     }
