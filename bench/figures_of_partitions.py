@@ -65,6 +65,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument("--client-setting", type=setting, action="append", default=[], metavar="KEY=VALUE",
                        help="a client setting for `ottla bench`; may be repeated")
     group.add_argument("--seconds", type=float, help="measured time of each run (default 3; 2 with --syncs)")
+    group.add_argument("--lead-in", type=float, metavar="SECONDS", help="unmeasured load before each run (default 1; 2 above 100 partitions)")
     group.add_argument("--rate", type=int, default=RATE, help=f"records per second of the fixed rate (default {RATE})")
     group.add_argument("--warm-up", type=float, default=60, metavar="SECONDS", help="load that warms up each Kafka cluster (default 60)")
     group.add_argument("--wide", type=int, default=10_000, metavar="N", help="partitions of the wide cell (default 10000)")
@@ -271,8 +272,8 @@ class Matrix:
 
     def run(self, broker: str, cell: str, topic: Topic, bystanders: Sequence[int]) -> None:
         options = self.options
-        # With many partitions, the first requests have small batches, and the brokers need longer for them.
-        lead_in = 1 if topic.partitions <= TYPICAL_PARTITIONS else 2
+        # With many partitions, the producers take longer to fill their first batches.
+        lead_in = options.lead_in or (1 if topic.partitions <= TYPICAL_PARTITIONS else 2)
         shape = Shape(rate=options.rate if cell in ("fixed", "cold") else 0, catch_up=cell == "cold", lead_in=lead_in)
         os.sync()
         if cell == "cold":

@@ -36,6 +36,9 @@ PRODUCER_THREADS = ("producer", "kafka-producer-")
 PRODUCERS, CONSUMERS = 8, 2
 # The default of Java's producer.
 CLIENT_SETTINGS = {"batch.size": "16384"}
+# At full speed, a full batch or a full buffer ends the linger. A short one would only matter until the buffers have filled, but
+# with many partitions, the brokers would take longer than a run to work through the tiny batches of that time.
+FULL_SPEED_LINGER_MS = 1000
 # A thread or a machine is saturated if it is busy for this share of the time.
 SATURATED = 0.9
 
@@ -211,7 +214,7 @@ class OttlaBench:
 
     def _command(self, topic: Topic, shape: Shape, *more: str) -> list[str]:
         tls = {"security.protocol": "SSL", "ssl.truststore.location": topic.truststore} if topic.truststore else {}
-        settings = {"linger.ms": shape.linger_ms, **tls, **self.settings}
+        settings = {"linger.ms": shape.linger_ms if shape.rate else FULL_SPEED_LINGER_MS, **tls, **self.settings}
         return [str(self.binary), "bench", "--json", f"--bootstrap={topic.servers}", f"--topic={topic.topic}", "--yes", "--timeout=2m",
                 f"--producers={PRODUCERS}", f"--consumers={min(CONSUMERS, topic.partitions)}", f"--record-size={RECORD}",
                 *([f"--rate={shape.rate}"] if shape.rate else []), *(f"-X{key}={value}" for key, value in settings.items()), *more]
