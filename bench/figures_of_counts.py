@@ -21,7 +21,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from brokers import Broker, Ottla, wait_until
-from confluent_kafka import Producer
 from figures_of_clusters import SETTINGS, Cluster
 from load import BROKER_THREAD, cpu_seconds
 from measuring import RECORD, settled, show
@@ -123,17 +122,11 @@ def count_instructions(cluster: Cluster, roles: Mapping[int, str], profiles: Pat
 
 
 def measure_idle(cluster: Cluster, rounds: int) -> None:
-    """Each partition has one record, because a partition that was never written to has no files."""
+    """The partitions stay empty. Records would give each replica files, which can take minutes to remove."""
     with running(cluster):
         cluster.create_topic(TOPIC, IDLE_PARTITIONS, len(cluster.nodes))
         wait_until(cluster.fully_replicated, f"the replicas of {TOPIC}", seconds=300, pause=1)
-        producer = Producer({**cluster.servers, "enable.idempotence": True})
-        errors = []
-        for partition in range(IDLE_PARTITIONS):
-            producer.produce(TOPIC, b"x", partition=partition, on_delivery=lambda error, _: errors.append(error))
-        assert producer.flush(300) == 0 and not any(errors), f"not every partition of {TOPIC} took its record: {set(errors)}"
-        del producer
-        # Creating the logs keeps the nodes far busier than this.
+        # Creating the partitions keeps the nodes far busier than this.
         settled(cluster, pause=2, idle=0.4)
         shares = []
         for _ in range(rounds):
