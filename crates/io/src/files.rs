@@ -69,6 +69,11 @@ pub trait Files {
         false
     }
 
+    /// Whether the bytes of a file from position `at` on were written moments ago.
+    fn is_recent(&self, _file: Fd, _at: u64) -> bool {
+        false
+    }
+
     /// Resolves a file range for sending.
     fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range, Errno>;
 

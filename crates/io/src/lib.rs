@@ -63,6 +63,7 @@ mod panics;
 mod perform;
 mod pool;
 mod real;
+mod recent_writes;
 mod recording;
 mod signals;
 #[cfg(simulated_network)]

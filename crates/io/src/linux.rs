@@ -22,12 +22,13 @@ pub(crate) fn read_cached(file: impl AsFd, at: u64, into: &mut [u8]) -> Result<u
     rustix::io::preadv2(file, &mut slice, at, ReadWriteFlags::NOWAIT)
 }
 
-/// Whether all of a range can be read without waiting for the disk.
-pub(crate) fn is_cached(file: impl AsFd, at: u64, len: usize) -> bool {
+/// Whether all of a range can be read without waiting for the disk. If it `is_recent`, its pages
+/// have entered the cache together, so the first one stands for all.
+pub(crate) fn is_cached(file: impl AsFd, at: u64, len: usize, is_recent: bool) -> bool {
     match read_cached(&file, at, &mut [0]) {
         // On XFS, this also detects a write that holds the file's lock.
         Err(Os::AGAIN) => false,
-        Ok(_) if at % SMALLEST_PAGE + len as u64 <= SMALLEST_PAGE => true,
+        Ok(_) if is_recent || at % SMALLEST_PAGE + len as u64 <= SMALLEST_PAGE => true,
         // Some file systems, such as overlayfs, reject `RWF_NOWAIT`.
         _ => is_resident(file, at, len),
     }
@@ -136,6 +137,12 @@ pub(crate) fn send_flags(more: bool) -> SendFlags {
         SendFlags::empty()
     };
     SendFlags::NOSIGNAL | more
+}
+
+/// Sets whether the socket holds back partial segments. Turning that off sends them.
+pub(crate) fn cork(stream: impl AsFd, is_on: bool) {
+    // This fails only on a broken socket, which the next send reports.
+    let _ = sockopt::set_tcp_cork(stream, is_on);
 }
 
 /// Does nothing, because [`send_flags`] suppresses SIGPIPE on every send.
@@ -269,9 +276,9 @@ mod tests {
             // The hole between the writes has no pages.
             for at in [0, 64 << 20] {
                 rustix::io::pwrite(&file, &[7; 10_000], at).expect("written");
-                assert!(is_cached(&file, at + 5, 9_995));
+                assert!(is_cached(&file, at + 5, 9_995, false));
             }
-            assert!(!is_cached(&file, 5, 64 << 20));
+            assert!(!is_cached(&file, 5, 64 << 20, false));
         }
     }
 

@@ -25,9 +25,12 @@ pub(crate) fn read_cached(_file: impl AsFd, _at: u64, _into: &mut [u8]) -> Resul
 }
 
 /// Always `true`, so a send from a file may wait for the disk.
-pub(crate) fn is_cached(_file: impl AsFd, _at: u64, _len: usize) -> bool {
+pub(crate) fn is_cached(_file: impl AsFd, _at: u64, _len: usize, _is_recent: bool) -> bool {
     true
 }
+
+/// Does nothing, so the parts of a response may leave in separate segments.
+pub(crate) fn cork(_stream: impl AsFd, _is_on: bool) {}
 
 /// Does nothing, because only Linux can do this for a single file.
 pub(crate) fn skip_access_times(_file: impl AsFd) {}

@@ -7,6 +7,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane};
 use ottla_machine::{Dir, Note};
@@ -22,6 +23,7 @@ use crate::load::Offload;
 use crate::log_dir::LogDir;
 use crate::notifier::Notifier;
 use crate::perform::{is_open, read_now};
+use crate::recent_writes::RecentWrites;
 
 /// A read up to this size runs inline if the data is cached, which is cheaper than waking a lane.
 const SHORT_READ: usize = 64 << 10;
@@ -38,6 +40,7 @@ struct Root {
 pub struct RealFiles {
     roots: BTreeMap<Dir, Root>,
     slots: Vec<Option<Arc<OwnedFd>>>,
+    recent_writes: RecentWrites,
     completions: Arc<Completions>,
     made: Vec<Completion>,
     error_log: ErrorLog,
@@ -83,6 +86,7 @@ impl RealFiles {
         Ok(RealFiles {
             roots,
             slots: Vec::new(),
+            recent_writes: RecentWrites::default(),
             completions,
             made: Vec::new(),
             error_log,
@@ -156,6 +160,7 @@ impl RealFiles {
     }
 
     fn put(&mut self, file: Fd, descriptor: OwnedFd) {
+        self.recent_writes.forget(file);
         let place = file.0 as usize;
         if self.slots.len() <= place {
             self.slots.resize(place + 1, None);
@@ -187,6 +192,9 @@ impl Files for RealFiles {
     }
 
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone> {
+        if let FileCall::Pwritev { file, at, .. } = call {
+            self.recent_writes.record(file, at);
+        }
         let file = self.file_of(&call);
         let at = self
             .roots
@@ -244,6 +252,7 @@ impl Files for RealFiles {
     }
 
     fn reap(&mut self, into: &mut Vec<Finished>) {
+        self.recent_writes.set_time(Instant::now());
         let mut made = std::mem::take(&mut self.made);
         self.completions.take(&mut made);
         into.extend(made.drain(..).map(|made| (made.id, self.finish(made))));
@@ -256,6 +265,10 @@ impl Files for RealFiles {
 
     fn lacks_descriptors(&mut self) -> bool {
         std::mem::take(&mut self.are_scarce) || !self.waiting.is_empty()
+    }
+
+    fn is_recent(&self, file: Fd, at: u64) -> bool {
+        self.recent_writes.covers(file, at)
     }
 
     fn range(&mut self, file: Fd, _at: u64, _len: u32) -> Result<Range, Errno> {

@@ -14,7 +14,7 @@ pub(crate) use tokio::net::{TcpListener, TcpStream};
 pub(crate) use crate::dial::Dialer;
 use crate::perform::{errno, of_io};
 use crate::system;
-pub(crate) use crate::system::quiet;
+pub(crate) use crate::system::{cork, quiet};
 
 /// The size of the buffer through which a file range is copied.
 const COPY_BYTES: usize = 64 << 10;
@@ -124,12 +124,8 @@ pub(crate) fn clear_readiness(stream: &TcpStream, interest: Interest) {
 pub(crate) fn send_range(
     stream: &TcpStream,
     (descriptor, at, len): (BorrowedFd<'_>, u64, u32),
-    warm: bool,
     zero_copy: bool,
 ) -> Option<Result<usize, SendError>> {
-    if !warm && !system::is_cached(descriptor, at, len as usize) {
-        return Some(Err(SendError::Cold));
-    }
     let result = stream.try_io(Interest::WRITABLE, || {
         let sent = if zero_copy {
             system::send_file(stream, descriptor, at, len as usize)

@@ -13,7 +13,8 @@ use tokio::io::Interest;
 use crate::arena::Arena;
 use crate::files::{Files, Range};
 use crate::perform::of_io;
-use crate::stream::{TcpStream, clear_readiness, send, send_range};
+use crate::stream::{TcpStream, clear_readiness, cork, send, send_range};
+use crate::system::is_cached;
 use crate::tls::{Scratch, Session, Slices};
 
 /// The maximum size of one read.
@@ -40,6 +41,8 @@ pub(crate) struct Sending {
     descriptors: Vec<Arc<OwnedFd>>,
     /// Whether the socket may reference the pages of those files.
     zero_copy: bool,
+    /// Whether all ranges were just written. That ends when a send has to wait.
+    is_recent: bool,
     more: bool,
     /// The number of bytes that TLS has encrypted so far.
     encrypted: usize,
@@ -159,11 +162,12 @@ impl Sending {
         mut more: bool,
         files: &mut dyn Files,
     ) -> Result<Sending, CallDone> {
-        let (mut descriptors, mut zero_copy) = (Vec::new(), true);
+        let (mut descriptors, mut zero_copy, mut is_recent) = (Vec::new(), true, true);
         for index in 0..parts.len() {
             let SendPart::Range { file, at, len, .. } = parts[index] else {
                 continue;
             };
+            is_recent &= files.is_recent(file, at);
             let (kept, result) = match files.range(file, at, len) {
                 Ok(Range::Descriptor(descriptor)) => {
                     descriptors.push(descriptor);
@@ -195,6 +199,7 @@ impl Sending {
             parts,
             descriptors,
             zero_copy,
+            is_recent,
             more,
             encrypted: 0,
         })
@@ -212,14 +217,32 @@ impl Sending {
     }
 
     /// Sends as much as the socket accepts. Returns `None` if it accepts nothing.
-    pub(crate) fn send(&self, stream: &TcpStream) -> Option<Result<usize, SendError>> {
+    pub(crate) fn send(&mut self, stream: &TcpStream) -> Option<Result<usize, SendError>> {
+        // Each range would end a TCP segment, and wake the peer.
+        let has_ranges = 1 < self.descriptors.len();
+        if has_ranges {
+            cork(stream, true);
+        }
+        let result = self.send_parts(stream);
+        if has_ranges {
+            cork(stream, false);
+        }
+        self.is_recent = false;
+        result
+    }
+
+    fn send_parts(&self, stream: &TcpStream) -> Option<Result<usize, SendError>> {
         let (mut rest, mut descriptors) = (&self.parts[..], self.descriptors.iter());
         let mut total = 0;
         while let Some(first) = rest.first() {
             let (len, result) = if let SendPart::Range { at, len, warm, .. } = *first {
                 rest = &rest[1..];
                 let file = descriptors.next().expect("every range has a descriptor");
-                let result = send_range(stream, (file.as_fd(), at, len), warm, self.zero_copy);
+                let result = if warm || is_cached(file, at, len as usize, self.is_recent) {
+                    send_range(stream, (file.as_fd(), at, len), self.zero_copy)
+                } else {
+                    Some(Err(SendError::Cold))
+                };
                 (len as usize, result)
             } else {
                 let bufs = rest.iter().map_while(SendPart::bytes);

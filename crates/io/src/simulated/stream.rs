@@ -207,10 +207,11 @@ pub(crate) fn send_range(
     _: &TcpStream,
     _: (BorrowedFd<'_>, u64, u32),
     _: bool,
-    _: bool,
 ) -> Option<Result<usize, SendError>> {
     unreachable!("the files are in memory")
 }
+
+pub(crate) fn cork(_: &TcpStream, _: bool) {}
 
 /// Simulated sockets have no copies in other processes, so dropping one is enough.
 pub(crate) fn disconnect(_: &TcpStream) {}

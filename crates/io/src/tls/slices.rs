@@ -82,7 +82,9 @@ fn read(file: &OwnedFd, at: u64, into: &mut [u8], warm: bool) -> Result<usize, S
         match system::read_cached(file, at, into) {
             Ok(count @ 1..) => return Ok(count),
             Err(Os::AGAIN) => return Err(SendError::Cold),
-            Err(_) if !system::is_cached(file, at, into.len()) => return Err(SendError::Cold),
+            Err(_) if !system::is_cached(file, at, into.len(), false) => {
+                return Err(SendError::Cold);
+            }
             // Only a normal read can confirm the end of the file or an error.
             _ => {}
         }
