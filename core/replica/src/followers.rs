@@ -77,11 +77,10 @@ impl Followers {
         keeps_up
     }
 
-    /// Records that a follower repeated its last fetch at `time`, when the leader's log still ended
-    /// at `end`.
-    pub fn on_repeated_fetch(&mut self, time: Time, by: Follower, end: Offset) {
+    /// Records that a follower was still at the end of the leader's log when it fetched at `time`.
+    pub fn on_repeated_fetch(&mut self, time: Time, by: Follower) {
         let known = self.known.get_mut(by.node);
-        if let Some(follower) = known.filter(|it| it.epoch == by.epoch && end <= it.promised) {
+        if let Some(follower) = known.filter(|it| it.epoch == by.epoch) {
             follower.caught_up = follower.caught_up.max(time);
             follower.last_fetch.0 = follower.last_fetch.0.max(time);
         }

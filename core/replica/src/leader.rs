@@ -193,9 +193,9 @@ impl Leader {
         self.on_promise(by.node, from)
     }
 
-    /// Records that a follower repeated its last fetch at `time`, when the log still ended at `end`.
-    pub fn on_repeated_fetch(&mut self, time: Time, by: Follower, end: Offset) {
-        self.followers.on_repeated_fetch(time, by, end);
+    /// Records that a follower was still at the end of the log when it fetched at `time`.
+    pub fn on_repeated_fetch(&mut self, time: Time, by: Follower) {
+        self.followers.on_repeated_fetch(time, by);
     }
 
     /// Starts or continues a handover, unless a follower is silent. Returns whether every in-sync

@@ -3,6 +3,9 @@
 //! A follower at the end of a log leaves a watch there, and each fetch of its session repeats that
 //! position. The leader is credited with the latest such fetch only when it matters: before it
 //! checks for lagging followers, and before the watch ends.
+//!
+//! The watch records that its follower is caught up. The follower's last fetch offset cannot tell:
+//! after a partition has moved to another fetcher, the old one's fetch may repeat a lower offset.
 
 use ottla_machine::{IdMap, Offset, Time};
 
@@ -28,12 +31,12 @@ impl Partition {
         let PartitionStage::HasLog(replica) = &mut self.stage else {
             return;
         };
-        for (follower, session, seen) in self.watches.followers() {
+        for (follower, session, seen) in self.watches.idle_followers() {
             if seen < below
                 && let Some(time) = times.0.get(&session)
                 && let Some(leader) = replica.leader_mut()
             {
-                leader.on_repeated_fetch(*time, follower, seen);
+                leader.on_repeated_fetch(*time, follower);
             }
         }
     }

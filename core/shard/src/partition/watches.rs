@@ -24,6 +24,8 @@ struct Watch {
     isolation: Isolation,
     /// The end offset that the reader has seen.
     seen: Offset,
+    /// Whether the reader is a follower that does not read again until the watch fires.
+    is_idle: bool,
 }
 
 impl Watches {
@@ -33,10 +35,18 @@ impl Watches {
             key,
             isolation,
             seen,
+            is_idle: false,
         };
         match self.armed.binary_search_by_key(&key, |it| it.key) {
             Ok(at) => self.armed[at] = watch,
             Err(at) => self.armed.insert(at, watch),
+        }
+    }
+
+    /// Records that the follower which has just armed this watch is caught up.
+    pub fn mark_idle(&mut self, key: WatchKey) {
+        if let Ok(at) = self.armed.binary_search_by_key(&key, |it| it.key) {
+            self.armed[at].is_idle = true;
         }
     }
 
@@ -53,9 +63,10 @@ impl Watches {
         self.armed.is_empty()
     }
 
-    /// The followers that watch, each with its session's generation and the end that it has seen.
-    pub fn followers(&self) -> impl Iterator<Item = (Follower, u32, Offset)> {
-        self.armed.iter().filter_map(|watch| match watch.isolation {
+    /// The idle followers, each with its session's generation and the end that it has seen.
+    pub fn idle_followers(&self) -> impl Iterator<Item = (Follower, u32, Offset)> {
+        let idle = self.armed.iter().filter(|watch| watch.is_idle);
+        idle.filter_map(|watch| match watch.isolation {
             Isolation::Replica(follower) => Some((follower, watch.key.generation, watch.seen)),
             Isolation::ReadUncommitted | Isolation::ReadCommitted => None,
         })

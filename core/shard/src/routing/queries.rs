@@ -91,6 +91,10 @@ impl Shard {
             (QueryKind::Read(read), Answer::Read(answer)) => {
                 self.isr.throttle_read(now, partition, read, answer);
                 self.partitions.watch(slot, read);
+                let is_idle = answer.caught_up && answer.diverging.is_none();
+                if let Some(key) = read.watch.filter(|_| is_idle) {
+                    self.partitions[slot].watches.mark_idle(key);
+                }
             }
             (
                 QueryKind::Other(_, Query::Batches { read, watch, .. }),

@@ -91,6 +91,28 @@ fn follower_of_an_idle_partition_stays_in_sync_for_the_lag_time_after_its_last_f
     }
 }
 
+/// The late fetch comes from the fetcher that the partition has left.
+#[test]
+fn only_a_session_at_the_log_end_keeps_its_follower_in_sync_despite_a_late_fetch() {
+    for (from, is_caught_up) in [(1, true), (0, false)] {
+        let mut world = World::new(Setting::clean(1));
+        world.cluster.broker(2, "");
+        world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+        let mut world = world.up();
+        world.produce(1, 0, -1, "the last record");
+        world.run();
+        let (read, key) = watching(replicating(2, from), 3);
+        let answer = world.answer_read(read).expect("an answer");
+        assert_eq!(answer.caught_up, is_caught_up);
+        world.answer_read(replicating(2, 0)).expect("an answer");
+        for _ in 0..60 {
+            world.pass(1_000);
+            world.ask(ShardCommand::FollowerFetched(key.generation));
+        }
+        assert_eq!(world.wishes.is_empty(), is_caught_up);
+    }
+}
+
 /// A broker that is about to stop still fetches for a moment.
 #[test]
 fn stopping_broker_is_not_waited_for() {
