@@ -309,7 +309,8 @@ impl Quorum {
             writer.step = SnapshotWriteStep::Ready;
         } else {
             plant!(fx, "snapshot-not-synced" => return self.step_snapshot(SnapshotWriteStep::Closing, DiskOp::Close(file), fx));
-            self.step_snapshot(SnapshotWriteStep::Syncing, DiskOp::Sync(file), fx);
+            // A large file would occupy the express lane, in which commits and votes are synced.
+            self.step_snapshot(SnapshotWriteStep::Syncing, DiskOp::SyncAside(file), fx);
         }
     }
 

@@ -291,7 +291,10 @@ impl World {
                     self.judge_write(&name, &bytes);
                 }
             }
-
+            if let DiskOp::Sync(file) = &what {
+                let name = &self.disk.opened[file];
+                assert!(!name.ends_with(".part"), "{name} delays the log's syncs");
+            }
             self.underway.issue(op, what);
         }
     }
