@@ -112,6 +112,12 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
     let is_existing = arguments.topic.is_some();
     let kind = if is_existing { "existing" } else { "new" };
     let action = format!("write random records to the {kind} topic {topic}");
+    if is_existing {
+        cx.out.warn(
+            "the topic's consumers will read the random records, and retention.bytes may delete \
+             its older ones",
+        );
+    }
     let confirm = arguments.confirm.ask_if(is_existing);
     if !cx.confirm(confirm, &action, &Table::default())? {
         return Ok(());

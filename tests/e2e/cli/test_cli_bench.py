@@ -119,7 +119,8 @@ def test_existing_topic_needs_confirmation_and_keeps_its_records(cli: Cli, broke
     cli("topic", "create", name, "-p", 1)
     cli("produce", name, stdin="mine\n")
     assert "--yes" in cli.error("bench", "--topic", name, code=2)
-    assert "would write random records to the existing topic" in cli.run("bench", "--topic", name, "--dry-run").stderr
+    stderr = cli.run("bench", "--topic", name, "--dry-run").stderr
+    assert "would write random records to the existing topic" in stderr and "retention.bytes may delete" in stderr
     assert values(broker, name) == [b"mine"]
     with running(cli, "--topic", name, "--yes", *ENDLESS) as process:
         cli("produce", name, stdin="short\n" + "long" * 100)
