@@ -128,7 +128,8 @@ fn configure(flags: &Serve) -> Result<Configuration, Misuse> {
 }
 
 /// Lowers the default of `max.connections` in a cluster. The driver accepts connections up to 3/4 of
-/// the open file limit, and idle files take up to 1/4, so 3/8 for clients leaves 1/8 for nodes.
+/// the open file limit, and closes idle files for them. So 3/8 for clients leaves as much for nodes
+/// and busy files.
 fn reserve_descriptors_for_nodes(configuration: &mut Configuration) {
     const KEY: &str = "max.connections";
     if configuration.quorum.settings.open

@@ -49,8 +49,8 @@ pub(crate) enum Want {
     File,
 }
 
-/// The maximum number of file descriptors that a machine caches. One that `owns_process` leaves
-/// three eighths of the limit for connections; any other leaves most to its host program.
+/// The maximum number of file descriptors that a machine caches. One that `owns_process` takes five
+/// eighths of the limit, until connections need them; any other leaves most to its host program.
 pub(crate) fn held_files(owns_process: bool) -> usize {
     let limit = getrlimit(Resource::Nofile).current;
     let eighths = if owns_process { 5 } else { 2 };
