@@ -111,6 +111,7 @@ impl Configuration {
         let data = data(settings)?;
         zookeeper::check(settings, node, data.is_new(), &mut warnings)?;
         warnings.extend(warn_of_unused_metadata_dir(settings));
+        warnings.extend(warn_of_short_replica_lag(&statics));
         let mut configuration = Configuration {
             node,
             quorum,
@@ -434,6 +435,18 @@ fn warn_of_replication_factors(settings: &Settings, warnings: &mut Vec<String>) 
             ));
         }
     }
+}
+
+/// An idle follower fetches once per wait, so it must be allowed to lag for longer than that.
+fn warn_of_short_replica_lag(statics: &StaticConfig) -> Option<String> {
+    let lag = statics.integer("replica.lag.time.max.ms");
+    let wait = statics.integer("replica.fetch.wait.max.ms");
+    (lag <= wait).then(|| {
+        format!(
+            "replica.lag.time.max.ms={lag} does not exceed replica.fetch.wait.max.ms={wait}, so \
+             idle followers can drop out of the ISR: raise the first, or lower the second"
+        )
+    })
 }
 
 /// As in Kafka, a retention of zero is valid for a topic but not for a whole node.

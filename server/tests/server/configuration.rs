@@ -87,6 +87,17 @@ fn replication_factor_above_one_warns_on_a_single_node() {
 }
 
 #[test]
+fn replica_lag_limit_within_the_fetch_wait_warns() {
+    let warns = |overrides: &[&str]| {
+        let warnings = properties(KAFKAS, overrides).unwrap().warnings;
+        warnings.iter().any(|it| it.contains("out of the ISR"))
+    };
+    assert!(warns(&["replica.lag.time.max.ms=300"]));
+    assert!(warns(&["replica.fetch.wait.max.ms=30000"]));
+    assert!(!warns(&["replica.lag.time.max.ms=1000"]));
+}
+
+#[test]
 fn kafkas_single_node_file_starts_with_one_warning() {
     let found = properties(KAFKAS, &[]).unwrap();
     assert_eq!(found.node, 1);
