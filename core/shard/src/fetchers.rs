@@ -138,7 +138,8 @@ impl Fetcher {
 
 impl Fetchers {
     pub fn start(&mut self, config: &StaticConfig) {
-        self.count = u32::try_from(config.integer("num.replica.fetchers")).unwrap_or(1);
+        let count = config.integer("num.replica.fetchers");
+        self.count = count.clamp(1, limits::FETCHERS) as u32;
     }
 
     /// Applies the number of fetchers and the quota. A new rate ends all delays.

@@ -102,6 +102,9 @@ pub const COMPRESSED_DECISION_BYTES: usize = ottla_log::limits::MIN_DECOMPRESSIO
 /// about 400 bytes until it is written, and a response can have 150,000 tiny ones.
 pub const FETCHED_BATCHES: Limit = Limit::new("fetched batches appended at once", 8192, 4);
 
+/// The most fetchers per leader and log directory. Each has a connection and a response in memory.
+pub const FETCHERS: i64 = 16;
+
 /// The backoff after a failed replica fetch, or after an ISR proposal that was not granted.
 pub const REPLICATION_BACKOFF_MS: i64 = 100;
 

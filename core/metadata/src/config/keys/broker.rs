@@ -371,8 +371,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "num.recovery.threads.per.data.dir" Int "2" [1..] High cluster;
     "num.replica.alter.log.dirs.threads" Int null any High readonly;
     "num.replica.fetchers" Int "1" [1..] High cluster
-        => "The fetchers that share the replicas of one leader and log directory. One's transfer \
-            overlaps with another's sync.";
+        => "The fetchers that share the replicas of one leader and log directory, up to 16. One's \
+            transfer overlaps with another's sync.";
     "offset.metadata.max.bytes" Int "4096" any High readonly
         => "The maximum length of the metadata string in an offset commit.";
     "offsets.commit.timeout.ms" Int "5000" [1..] High readonly
