@@ -447,6 +447,12 @@ typedef struct OttlaClientOptions {
   OttlaTokenRelease token_release;
 } OttlaClientOptions;
 
+// Receives the result of a record: either `error` or `position` is NULL. Both are valid until it
+// returns. It may use the producer, but it must not unwind.
+typedef void (*OttlaDeliveryCallback)(void *context,
+                                      const struct OttlaError *error,
+                                      const struct OttlaPosition *position);
+
 // An offset to commit. This struct never grows.
 typedef struct OttlaOffset {
   // The topic.
@@ -468,6 +474,18 @@ typedef struct OttlaPartitionStart {
   // An offset, or milliseconds since the epoch, if `start` needs one.
   int64_t at;
 } OttlaPartitionStart;
+
+// An offset to commit, with metadata. This struct never grows.
+typedef struct OttlaOffsetCommit {
+  // The topic.
+  const char* topic;
+  // The partition.
+  int32_t partition;
+  // The offset of the next record to read, which is the last processed offset plus one.
+  int64_t offset;
+  // A string that the coordinator stores with the offset, or NULL.
+  const char* metadata;
+} OttlaOffsetCommit;
 
 // A fetched record. The batch owns everything that it points to. This struct never grows.
 typedef struct OttlaConsumerRecord {
@@ -512,9 +530,10 @@ typedef struct OttlaResult {
   struct OttlaDelivery *delivery;
   // From `ottla_producer_begin_start`.
   struct OttlaTransaction *transaction;
-  // From `ottla_admin_run_start` and `ottla_share_consumer_commit_start`.
+  // From `ottla_admin_run_start`, `ottla_share_consumer_commit_start` and
+  // `ottla_consumer_committed_start`.
   struct OttlaJson *json;
-  // From `ottla_consumer_position_start`.
+  // From the functions that look up a position, an offset or a partition count.
   int64_t offset;
   // From `ottla_transaction_commit_start`.
   bool committed;
@@ -973,11 +992,26 @@ uint64_t ottla_delivery_batch(const struct OttlaDelivery *delivery);
 // that. Accepts NULL.
 void ottla_delivery_free(struct OttlaDelivery *delivery);
 
+// Makes `ottla_producer_poll` call `callback` once, when this producer's record has its result.
+// The delivery may be freed right away. Flushing and closing report no failure that a callback got.
+struct OttlaError *ottla_producer_on_delivery(const struct OttlaProducer *producer,
+                                              const struct OttlaDelivery *delivery,
+                                              OttlaDeliveryCallback callback,
+                                              void *context);
+
+// Runs the delivery callbacks that are due on this thread, in the order of each partition. If
+// there are none, it waits for up to `timeout_ms`. Call it once more after `ottla_producer_close`,
+// which gives every record its result.
+//
+// `count`: optional output, the number of callbacks that have run.
+struct OttlaError *ottla_producer_poll(const struct OttlaProducer *producer, uint64_t timeout_ms, size_t *count);
+
 // Begins a transaction, which takes all records that the producer sends until it ends. The producer
 // needs a `transactional.id`.
 //
 // `consumer`, `batch`: both NULL, or a batch whose offsets the transaction commits. If it does not
-// commit, the consumer returns the batch's records again.
+// commit, the consumer returns the batch's records again. With only a consumer, it can span polls,
+// and commits the offsets from `ottla_transaction_send_offsets` or else rewinds to the group's.
 // `transaction`: output. Free it with `ottla_transaction_free`.
 struct OttlaError *ottla_producer_begin(const struct OttlaProducer *producer,
                                         const struct OttlaConsumer *consumer,
@@ -1121,14 +1155,19 @@ struct OttlaError *ottla_consumer_close_start(const struct OttlaConsumer *consum
 // and leave the group. Accepts NULL.
 void ottla_consumer_free(struct OttlaConsumer *consumer);
 
-// Joins the group with these topics, or replaces the subscription. It needs a `group.id`.
+// Joins the group with these topics, or replaces the subscription. Without a `group.id`, the
+// consumer reads all their partitions.
 struct OttlaError *ottla_consumer_subscribe(const struct OttlaConsumer *consumer,
                                             const char *const *topics,
                                             size_t topics_len);
 
 // Like `ottla_consumer_subscribe`, for all topics whose whole name matches a regular expression in
-// RE2 syntax. The coordinator evaluates it, which needs Kafka 4.0.
+// RE2 syntax.
 struct OttlaError *ottla_consumer_subscribe_pattern(const struct OttlaConsumer *consumer, const char* pattern);
+
+// Gives up all partitions, and leaves the group after committing the finished records.
+// `ottla_consumer_ready` waits for that.
+struct OttlaError *ottla_consumer_unsubscribe(const struct OttlaConsumer *consumer);
 
 // Reads exactly these partitions, without joining a group.
 struct OttlaError *ottla_consumer_assign(const struct OttlaConsumer *consumer,
@@ -1170,6 +1209,89 @@ const struct OttlaAssigned *ottla_assignment_at(const struct OttlaAssignment *as
 
 // Frees a list of partitions. Accepts NULL.
 void ottla_assignment_free(struct OttlaAssignment *assignment);
+
+// Finishes the record at `offset`, with `enable.auto.offset.store=false`. Any thread may call it,
+// in any order. Commits stop at the first record that is not done, and a rebalance waits for it.
+struct OttlaError *ottla_consumer_mark_done(const struct OttlaConsumer *consumer,
+                                            const char* topic,
+                                            int32_t partition,
+                                            int64_t offset);
+
+// Like `ottla_consumer_commit_offsets`, with metadata.
+struct OttlaError *ottla_consumer_commit_with(const struct OttlaConsumer *consumer,
+                                              const struct OttlaOffsetCommit *offsets,
+                                              size_t offsets_len);
+
+// Like `ottla_consumer_commit_with`, without blocking.
+//
+// `operation`: output. Free it with `ottla_operation_free`.
+struct OttlaError *ottla_consumer_commit_with_start(const struct OttlaConsumer *consumer,
+                                                    const struct OttlaOffsetCommit *offsets,
+                                                    size_t offsets_len,
+                                                    struct OttlaOperation **operation);
+
+// Like `ottla_consumer_commit`, without a result. The consumer logs a failure, and a poll returns
+// it if a retry cannot help.
+struct OttlaError *ottla_consumer_commit_nowait(const struct OttlaConsumer *consumer);
+
+// Adds offsets to a transaction that has begun with a consumer and without a batch. Each replaces
+// an earlier one of its partition. The commit sends them.
+struct OttlaError *ottla_transaction_send_offsets(const struct OttlaTransaction *transaction,
+                                                  const struct OttlaOffsetCommit *offsets,
+                                                  size_t offsets_len);
+
+// Looks up the group's committed offset of a partition.
+//
+// `offset`: output, -1 if there is none.
+// `json`: optional output, an object with `offset` and `metadata`, or `null`. Free it with
+// `ottla_json_free`.
+struct OttlaError *ottla_consumer_committed(const struct OttlaConsumer *consumer,
+                                            const char* topic,
+                                            int32_t partition,
+                                            int64_t *offset,
+                                            struct OttlaJson **json);
+
+// Like `ottla_consumer_committed`, without blocking.
+//
+// `operation`: output. Free it with `ottla_operation_free`.
+struct OttlaError *ottla_consumer_committed_start(const struct OttlaConsumer *consumer,
+                                                  const char* topic,
+                                                  int32_t partition,
+                                                  struct OttlaOperation **operation);
+
+// Looks up the log start offset of a partition, or with `end` the offset after its last readable
+// record.
+//
+// `offset`: output.
+struct OttlaError *ottla_consumer_watermark(const struct OttlaConsumer *consumer,
+                                            const char* topic,
+                                            int32_t partition,
+                                            bool end,
+                                            int64_t *offset);
+
+// Like `ottla_consumer_watermark`, without blocking.
+//
+// `operation`: output. Free it with `ottla_operation_free`.
+struct OttlaError *ottla_consumer_watermark_start(const struct OttlaConsumer *consumer,
+                                                  const char* topic,
+                                                  int32_t partition,
+                                                  bool end,
+                                                  struct OttlaOperation **operation);
+
+// Returns the partition count of a topic, for a custom partitioner. It waits only until the
+// topic's metadata is known.
+//
+// `count`: output.
+struct OttlaError *ottla_producer_partition_count(const struct OttlaProducer *producer,
+                                                  const char* topic,
+                                                  int32_t *count);
+
+// Like `ottla_producer_partition_count`, without blocking.
+//
+// `operation`: output. Free it with `ottla_operation_free`.
+struct OttlaError *ottla_producer_partition_count_start(const struct OttlaProducer *producer,
+                                                        const char* topic,
+                                                        struct OttlaOperation **operation);
 
 // Returns the number of records, or 0 for NULL.
 size_t ottla_batch_len(const struct OttlaBatch *batch);
@@ -1334,6 +1456,26 @@ struct OttlaError *ottla_admin_close(const struct OttlaAdmin *admin);
 
 // Frees an admin client. Accepts NULL.
 void ottla_admin_free(struct OttlaAdmin *admin);
+
+// Returns the counters and latencies since the client started, as a JSON object.
+//
+// `json`: output. Free it with `ottla_json_free`.
+struct OttlaError *ottla_producer_metrics(const struct OttlaProducer *client, struct OttlaJson **json);
+
+// Returns the counters and latencies since the client started, as a JSON object.
+//
+// `json`: output. Free it with `ottla_json_free`.
+struct OttlaError *ottla_consumer_metrics(const struct OttlaConsumer *client, struct OttlaJson **json);
+
+// Returns the counters and latencies since the client started, as a JSON object.
+//
+// `json`: output. Free it with `ottla_json_free`.
+struct OttlaError *ottla_share_consumer_metrics(const struct OttlaShareConsumer *client, struct OttlaJson **json);
+
+// Returns the counters and latencies since the client started, as a JSON object.
+//
+// `json`: output. Free it with `ottla_json_free`.
+struct OttlaError *ottla_admin_metrics(const struct OttlaAdmin *client, struct OttlaJson **json);
 
 // Advances an operation without blocking, and returns whether it has its result. After `false`, the
 // client's descriptor becomes readable when it is time to call this again. Returns `true` for NULL.

@@ -10,9 +10,11 @@
 #ifndef OTTLA_HPP
 #define OTTLA_HPP
 
+#include <atomic>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <exception>
 #include <functional>
 #include <iterator>
 #include <memory>
@@ -355,6 +357,24 @@ struct Offset {
     std::int64_t offset;
 };
 
+struct OffsetCommit {
+    std::string topic;
+    std::int32_t partition;
+    // The offset of the next record to read.
+    std::int64_t offset;
+    std::string metadata = {};
+};
+
+namespace detail {
+
+inline std::vector<OttlaOffsetCommit> commits(const std::vector<OffsetCommit> &offsets) {
+    std::vector<OttlaOffsetCommit> all;
+    for (const auto &it : offsets) all.push_back({Text(it.topic).c_str(), it.partition, it.offset, Text(it.metadata).c_str()});
+    return all;
+}
+
+} // namespace detail
+
 // Only one thread may poll at a time. Without `close`, the destructor blocks for up to five seconds.
 class Consumer : public detail::Handle<OttlaConsumer, ottla_consumer_free> {
 public:
@@ -368,8 +388,10 @@ public:
     }
     // Without this overload, `{"a", "b"}` would also match a vector's constructor from two iterators.
     void subscribe(std::initializer_list<std::string> topics) { subscribe(std::vector<std::string>(topics)); }
-    // Subscribes to all topics whose whole name matches a regular expression in RE2 syntax. It needs Kafka 4.0.
+    // Subscribes to all topics whose whole name matches a regular expression in RE2 syntax.
     void subscribe_pattern(Text pattern) { detail::check(ottla_consumer_subscribe_pattern(get(), pattern.c_str())); }
+    // Commits the finished records, and leaves the group.
+    void unsubscribe() { detail::check(ottla_consumer_unsubscribe(get())); }
     void assign(const std::vector<PartitionStart> &partitions) {
         std::vector<OttlaPartitionStart> all;
         for (const auto &it : partitions) all.push_back({Text(it.topic).c_str(), it.partition, it.start.kind, it.start.at});
@@ -394,6 +416,30 @@ public:
         std::vector<OttlaOffset> all;
         for (const auto &it : offsets) all.push_back({Text(it.topic).c_str(), it.partition, it.offset});
         detail::check(ottla_consumer_commit_offsets(get(), all.data(), all.size()));
+    }
+    // Like `commit`, with metadata.
+    void commit_with(const std::vector<OffsetCommit> &offsets) {
+        const auto all = detail::commits(offsets);
+        detail::check(ottla_consumer_commit_with(get(), all.data(), all.size()));
+    }
+    void commit_nowait() { detail::check(ottla_consumer_commit_nowait(get())); }
+    // Finishes a record, with `enable.auto.offset.store=false`. Any thread may call it, in any order.
+    void mark_done(Text topic, std::int32_t partition, std::int64_t offset) {
+        detail::check(ottla_consumer_mark_done(get(), topic.c_str(), partition, offset));
+    }
+    void mark_done(Record record) { mark_done(record.get()->topic, record.partition(), record.offset()); }
+    // The group's offset, if it has one.
+    std::optional<std::int64_t> committed(Text topic, std::int32_t partition) {
+        std::int64_t offset = -1;
+        detail::check(ottla_consumer_committed(get(), topic.c_str(), partition, &offset, nullptr));
+        return offset < 0 ? std::nullopt : std::optional(offset);
+    }
+    // The log start offset, and the offset after the last readable record.
+    std::pair<std::int64_t, std::int64_t> watermarks(Text topic, std::int32_t partition) {
+        std::pair<std::int64_t, std::int64_t> both;
+        detail::check(ottla_consumer_watermark(get(), topic.c_str(), partition, false, &both.first));
+        detail::check(ottla_consumer_watermark(get(), topic.c_str(), partition, true, &both.second));
+        return both;
     }
     void seek(Text topic, std::int32_t partition, Start start) {
         const OttlaPartitionStart to{topic.c_str(), partition, start.kind, start.at};
@@ -424,6 +470,8 @@ public:
     }
     // A JSON object.
     std::string status() const { return detail::json(ottla_consumer_status, get()); }
+    // A JSON object with counters and latencies.
+    std::string metrics() const { return detail::json(ottla_consumer_metrics, get()); }
     int fd() const noexcept { return ottla_consumer_fd(get()); }
     void clear_fd() noexcept { ottla_consumer_clear_fd(get()); }
     void close(Timeout timeout = std::chrono::seconds(30)) {
@@ -467,6 +515,8 @@ public:
     }
     // A JSON object.
     std::string status() const { return detail::json(ottla_share_consumer_status, get()); }
+    // A JSON object with counters and latencies.
+    std::string metrics() const { return detail::json(ottla_share_consumer_metrics, get()); }
     int fd() const noexcept { return ottla_share_consumer_fd(get()); }
     void clear_fd() noexcept { ottla_share_consumer_clear_fd(get()); }
     // Sends the acknowledgements, and releases all other records.
@@ -493,6 +543,11 @@ class Transaction : public detail::Handle<OttlaTransaction, ottla_transaction_fr
 public:
     using Handle::Handle;
 
+    // Adds offsets to a transaction that has begun with a consumer and without a batch.
+    void send_offsets(const std::vector<OffsetCommit> &offsets) {
+        const auto all = detail::commits(offsets);
+        detail::check(ottla_transaction_send_offsets(get(), all.data(), all.size()));
+    }
     // Returns false if the consumer's group has rebalanced. The batch is then read again, so just continue.
     bool commit() {
         bool committed = false;
@@ -501,6 +556,32 @@ public:
     }
     void abort() { detail::check(ottla_transaction_abort(get())); }
 };
+
+// Receives either an error or the position of a record.
+using DeliveryCallback = std::function<void(const Error *error, Position position)>;
+
+namespace detail {
+
+// The first exception of the callbacks that `Producer::poll` is running on this thread.
+inline thread_local std::exception_ptr callback_exception;
+
+// ThreadSanitizer cannot see the library's lock, so this shows it that a send happens before its callback.
+inline std::atomic<unsigned> callbacks_sent;
+
+inline void report_delivery(void *context, const OttlaError *error, const Position *position) noexcept {
+    (void)callbacks_sent.load(std::memory_order_acquire);
+    const std::unique_ptr<DeliveryCallback> callback(static_cast<DeliveryCallback *>(context));
+    auto first = std::exchange(callback_exception, nullptr);
+    try {
+        const auto failure = error ? std::optional(Error(error)) : std::nullopt;
+        (*callback)(failure ? &*failure : nullptr, position ? *position : Position{-1, -1});
+    } catch (...) {
+        if (!first) first = std::current_exception();
+    }
+    callback_exception = first;
+}
+
+} // namespace detail
 
 // Any thread may use it. Without `close`, the destructor blocks for up to five seconds and can only log failures.
 class Producer : public detail::Handle<OttlaProducer, ottla_producer_free> {
@@ -513,6 +594,27 @@ public:
         std::vector<OttlaHeader> headers;
         const OttlaMessage record = message.to_c(headers);
         return Delivery(detail::make<OttlaDelivery>(ottla_producer_send, get(), topic.c_str(), &record));
+    }
+    // Like `send`, with a callback that `poll` or `close` runs. Without `close`, it may never run nor be freed.
+    void send(Text topic, const Message &message, DeliveryCallback callback) {
+        auto context = std::make_unique<DeliveryCallback>(std::move(callback));
+        const Delivery delivery = send(topic, message);
+        detail::callbacks_sent.fetch_add(1, std::memory_order_release);
+        detail::check(ottla_producer_on_delivery(get(), delivery.get(), detail::report_delivery, context.get()));
+        (void)context.release();
+    }
+    // Runs the delivery callbacks that are due, or waits for some. Returns their number, or throws their first exception.
+    std::size_t poll(Timeout timeout = Timeout::zero()) {
+        std::size_t count = 0;
+        detail::check(ottla_producer_poll(get(), detail::ms(timeout), &count));
+        if (auto thrown = std::exchange(detail::callback_exception, nullptr)) std::rethrow_exception(thrown);
+        return count;
+    }
+    // For a custom partitioner. It waits only until the topic's metadata is known.
+    std::int32_t partition_count(Text topic) {
+        std::int32_t count = 0;
+        detail::check(ottla_producer_partition_count(get(), topic.c_str(), &count));
+        return count;
     }
     // Like `send`, but faster. The next `flush` or `close` reports a failure.
     void enqueue(Text topic, const Message &message) {
@@ -535,14 +637,22 @@ public:
     [[nodiscard]] Transaction begin() {
         return Transaction(detail::make<OttlaTransaction>(ottla_producer_begin, get(), nullptr, nullptr));
     }
+    // Begins a transaction for `Transaction::send_offsets`. If it fails, the consumer returns to the group's offsets.
+    [[nodiscard]] Transaction begin(Consumer &consumer) {
+        return Transaction(detail::make<OttlaTransaction>(ottla_producer_begin, get(), consumer.get(), nullptr));
+    }
     // Begins a transaction that also commits the offsets of `batch`, or else rewinds the consumer.
     [[nodiscard]] Transaction begin(Consumer &consumer, const Batch &batch) {
         return Transaction(detail::make<OttlaTransaction>(ottla_producer_begin, get(), consumer.get(), batch.get()));
     }
     // A JSON object.
     std::string status() const { return detail::json(ottla_producer_status, get()); }
+    // A JSON object with counters and latencies.
+    std::string metrics() const { return detail::json(ottla_producer_metrics, get()); }
     void close(Timeout timeout = std::chrono::seconds(30)) {
-        detail::check(ottla_producer_close(get(), detail::ms(timeout)));
+        const detail::Handle<OttlaError, ottla_error_free> error(ottla_producer_close(get(), detail::ms(timeout)));
+        poll();
+        if (error.get()) throw Error(error.get());
     }
 };
 
@@ -557,6 +667,8 @@ public:
     }
     // A JSON object.
     std::string status() const { return detail::json(ottla_admin_status, get()); }
+    // A JSON object with counters and latencies.
+    std::string metrics() const { return detail::json(ottla_admin_metrics, get()); }
     void close() { detail::check(ottla_admin_close(get())); }
 };
 

@@ -1,5 +1,5 @@
 import type { Settings } from '../index.js'
-import type { ClientOptions, PartitionOffset, Servers, SignalOptions, Status, TopicPartition } from './options.js'
+import type { ClientOptions, PartitionOffset, Metrics, Servers, SignalOptions, Status, TopicPartition } from './options.js'
 
 /** An access control entry. The defaults are `literal`, `allow` and the host `*`. */
 export interface Acl {
@@ -105,6 +105,32 @@ export interface ProducerDescription {
   transactionStartOffset: number | null
 }
 
+export type ScramMechanism = 'SCRAM-SHA-256' | 'SCRAM-SHA-512'
+
+/** The clients to which a quota applies. `null` stands for the default. */
+export type QuotaEntity = Partial<Record<'user' | 'client-id' | 'ip', string | null>>
+
+/** The value or the error of each entry of a batched call. */
+export type Results<K, V = null> = ({ key: K; value: V } | { key: K; error: { code: string | null; message: string } })[]
+
+export interface QuorumReplica {
+  id: number
+  directoryId: string | null
+  logEndOffset: number | null
+  lastFetchMs: number | null
+  lastCaughtUpMs: number | null
+  listeners: { name: string; host: string; port: number }[]
+}
+
+export interface LogDirDescription {
+  path: string
+  error: string | null
+  totalBytes: number | null
+  usableBytes: number | null
+  cordoned: boolean
+  replicas: (TopicPartition & { bytes: number; offsetLag: number; future: boolean })[]
+}
+
 /**
  * Manages topics, configs, groups, reassignments and transactions. Each call is retried for up to
  * `defaultApiTimeoutMs`. A signal ends only the wait: the operation may still take effect.
@@ -174,6 +200,40 @@ export class Admin {
     options?: SignalOptions,
   ): Promise<void>
 
+  listScramCredentials(request?: Record<string, never>, options?: SignalOptions): Promise<{ user: string; mechanism: string; iterations: number }[]>
+  setScramPassword(request: { user: string; mechanism: ScramMechanism; password: string; iterations?: number }, options?: SignalOptions): Promise<void>
+  deleteScramCredential(request: { user: string; mechanism: ScramMechanism }, options?: SignalOptions): Promise<void>
+  listQuotas(request?: Record<string, never>, options?: SignalOptions): Promise<{ entity: QuotaEntity; quotas: Record<string, number> }[]>
+  /** The names are in camel case, such as `producerByteRate`. `null` removes a quota. */
+  alterQuotas(request: { entity: QuotaEntity; quotas: Record<string, number | null>; validateOnly?: boolean }, options?: SignalOptions): Promise<void>
+  describeGroupOffsets(request: { group: string; partitions: readonly TopicPartition[] }, options?: SignalOptions): Promise<(PartitionOffset & { metadata: string })[]>
+  describeFeatures(request?: Record<string, never>, options?: SignalOptions): Promise<{ feature: string; level: number; minSupported: number; maxSupported: number }[]>
+  updateFeatures(request: { levels: Record<string, number>; downgrade?: boolean; validateOnly?: boolean }, options?: SignalOptions): Promise<void>
+  listFencedBrokers(request?: Record<string, never>, options?: SignalOptions): Promise<ClusterDescription['brokers']>
+  unregisterBroker(request: { id: number }, options?: SignalOptions): Promise<void>
+  describeQuorum(request?: Record<string, never>, options?: SignalOptions): Promise<{ leader: number; epoch: number; highWatermark: number; voters: QuorumReplica[]; observers: QuorumReplica[] }>
+  addRaftVoter(request: { id: number; directoryId: string; listeners: QuorumReplica['listeners'] }, options?: SignalOptions): Promise<void>
+  removeRaftVoter(request: { id: number; directoryId: string }, options?: SignalOptions): Promise<void>
+
+  describeTopics(request: { topics: readonly string[] }, options?: SignalOptions): Promise<Results<string, TopicDescription>>
+  createTopics(request: { topics: readonly CreateTopicRequest[] }, options?: SignalOptions): Promise<Results<string>>
+  deleteTopics(request: { topics: readonly string[] }, options?: SignalOptions): Promise<Results<string>>
+  describeResourceConfigs(request: { resources: readonly ConfigResource[]; names?: readonly string[] }, options?: SignalOptions): Promise<Results<ConfigResource, ConfigEntry[]>>
+  alterResourceConfigs(request: { changes: readonly [ConfigResource, Record<string, string | number | boolean | null>][]; validateOnly?: boolean }, options?: SignalOptions): Promise<Results<ConfigResource>>
+  listPartitionOffsets(request: { at: readonly [TopicPartition, 'earliest' | 'latest' | { timestamp: number }][]; readCommitted?: boolean }, options?: SignalOptions): Promise<Results<TopicPartition, { offset: number; timestamp: number | null }>>
+  describePartitionProducers(request: { partitions: readonly TopicPartition[] }, options?: SignalOptions): Promise<Results<TopicPartition, ProducerDescription[]>>
+  electPartitionLeaders(request: { partitions: readonly TopicPartition[]; unclean?: boolean }, options?: SignalOptions): Promise<Results<TopicPartition, boolean>>
+  reassignPartitions(request: { replicas: readonly [TopicPartition, readonly number[] | null][] }, options?: SignalOptions): Promise<Results<TopicPartition>>
+  alterReplicaLogDirs(request: { broker: number; dirs: readonly [TopicPartition, string][] }, options?: SignalOptions): Promise<Results<TopicPartition>>
+  describeGroups(request: { groups: readonly string[] }, options?: SignalOptions): Promise<Results<string, GroupDescription>>
+  listCommittedOffsets(request: { groups: readonly string[]; requireStable?: boolean }, options?: SignalOptions): Promise<Results<string, PartitionLag[]>>
+  describeTransactions(request: { transactionalIds: readonly string[] }, options?: SignalOptions): Promise<Results<string, TransactionDescription>>
+  describeLogDirs(request: { brokers: readonly number[] }, options?: SignalOptions): Promise<Results<number, LogDirDescription[]>>
+  listBrokerGroups(request: { brokers: readonly number[] }, options?: SignalOptions): Promise<Results<number, GroupListing[]>>
+  listBrokerTransactions(request: { brokers: readonly number[] }, options?: SignalOptions): Promise<Results<number, TransactionListing[]>>
+  probeBrokers(request: { brokers: readonly number[] }, options?: SignalOptions): Promise<Results<number, ClusterDescription>>
+
+  metrics(): Metrics
   status(): Status
   /** Fails the calls that are still running, and closes the connections. */
   close(): Promise<void>

@@ -8,40 +8,72 @@ const { clientOptions, list, signalOptions, start, topicPartition, withGivenName
 
 const OPERATIONS = [
   'abort_transaction',
+  'add_raft_voter',
   'alter_configs',
   'alter_group_offsets',
+  'alter_quotas',
+  'alter_replica_log_dirs',
+  'alter_resource_configs',
   'alter_share_group_offsets',
   'create_acls',
   'create_partitions',
   'create_topic',
+  'create_topics',
   'delete_acls',
   'delete_group',
   'delete_group_offsets',
   'delete_records',
+  'delete_scram_credential',
   'delete_share_group_offsets',
   'delete_topic',
+  'delete_topics',
   'describe_cluster',
   'describe_configs',
+  'describe_features',
   'describe_group',
+  'describe_group_offsets',
+  'describe_groups',
+  'describe_log_dirs',
+  'describe_partition_producers',
   'describe_producers',
+  'describe_quorum',
+  'describe_resource_configs',
   'describe_topic',
+  'describe_topics',
   'describe_transaction',
+  'describe_transactions',
   'elect_leaders',
+  'elect_partition_leaders',
   'fence_producer',
   'list_acls',
+  'list_broker_groups',
+  'list_broker_transactions',
+  'list_committed_offsets',
+  'list_fenced_brokers',
   'list_group_lag',
   'list_group_offsets',
   'list_groups',
   'list_offsets',
+  'list_partition_offsets',
+  'list_quotas',
   'list_reassignments',
+  'list_scram_credentials',
   'list_topics',
   'list_transactions',
+  'probe_brokers',
   'reassign_partition',
+  'reassign_partitions',
   'remove_member',
+  'remove_raft_voter',
+  'set_scram_password',
+  'unregister_broker',
+  'update_features',
   'upgrade_feature',
 ]
 
 const snakeCase = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)
+
+const snakeCaseKeys = (value) => Object.fromEntries(Object.entries(value).map(([key, it]) => [snakeCase(key), it]))
 
 /** Config values become strings, and `null` restores a default. */
 function configs(name, value) {
@@ -60,7 +92,10 @@ function acl(name, value) {
 const CONVERSIONS = new Map([
   ['acls', list(acl)],
   ['configs', configs],
-  ['at', start],
+  ['at', (name, value) => (Array.isArray(value) ? value : start(name, value))],
+  ['quotas', (name, value) => (check.isObject(value) ? snakeCaseKeys(value) : check.reject(name, 'an object', value))],
+  ['topics', (name, value) => (Array.isArray(value) ? value.map((it) => (check.isObject(it) ? JSON.parse(request(name, it)) : it)) : value)],
+  ['changes', list((name, [resource, values]) => [resource, configs(name, values)])],
   ['partitions', (name, value) => (Array.isArray(value) ? list(topicPartition)(name, value) : value)],
 ])
 
@@ -97,6 +132,10 @@ class Admin {
       }
       Object.defineProperty(Admin.prototype, name, { value, writable: true, configurable: true })
     }
+  }
+
+  metrics() {
+    return this.#link.metrics()
   }
 
   status() {

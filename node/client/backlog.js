@@ -1,6 +1,7 @@
-// Serializes a producer's messages. It holds those that wait for the Schema Registry, and the later
-// ones to their topics, which must not overtake them.
+// Serializes a producer's messages. It holds those that wait for the Schema Registry or for the
+// partition count that a custom partitioner needs, and the later ones to their topics.
 
+const { integerIn, optional } = require('../arguments.js')
 const { KafkaError } = require('../errors.js')
 const { Pending, Serializer } = require('./serializers.js')
 const { measure, pairsOf, toMessage } = require('./stage.js')
@@ -21,6 +22,7 @@ function snapshot({ key, value, headers, timestamp, partition }) {
 
 async function encode(messages) {
   for (const message of messages) {
+    if (typeof message.partition === 'function') message.partition = await message.partition()
     if (message.key instanceof Pending) message.key = await message.key.encode()
     if (message.value instanceof Pending) message.value = await message.value.encode()
   }
@@ -32,13 +34,17 @@ class Backlog {
   bytes = 0
   #keySerializer
   #valueSerializer
+  #partitioner
+  #link
   #write
   #fail
   /** The entries of each topic that has any, in order. */
   #queues = new Map()
 
   /** `write(topic, measured, delivery)` and `fail(delivery, error, count)` receive each topic's results in order. */
-  constructor({ keySerializer, valueSerializer }, write, fail) {
+  constructor(link, { keySerializer, valueSerializer, partitioner }, write, fail) {
+    this.#link = link
+    this.#partitioner = partitioner
     this.#keySerializer = keySerializer
     this.#valueSerializer = valueSerializer
     this.#write = write
@@ -54,7 +60,19 @@ class Backlog {
     const message = { ...plain, key, value, headers: plain.headers, timestamp: plain.timestamp, partition: plain.partition }
     const waits = waitingBytes(key) + waitingBytes(value)
     const known = waits === 0 ? message : { ...message, key: key instanceof Pending ? null : key, value: value instanceof Pending ? null : value }
-    return { message, size: measure(name, known), waits }
+    const size = measure(name, known)
+    if (this.#partitioner === undefined || typeof message.partition === 'number') return { message, size, waits }
+    message.partition = this.#partition(topic, plain.key ?? null)
+    return { message, size, waits: waits + (typeof message.partition === 'function' ? 1 : 0) }
+  }
+
+  /** Returns the partitioner's choice, or a function that waits for the topic's metadata first. */
+  #partition(topic, key) {
+    const choose = (key, count) => optional(integerIn(0, count - 1))('the result of the partitioner', this.#partitioner(topic, key, count))
+    const count = this.#link.call((producer) => producer.tryPartitionCount(topic))
+    if (count !== null) return choose(key, count)
+    const kept = copy(key)
+    return async () => choose(kept, await this.#link.run((producer) => producer.partitionCount(topic)))
   }
 
   /** Writes the results of `prepare`, now if possible. If one of them cannot be encoded, it writes none. */

@@ -1,4 +1,4 @@
-import type { ConsumerSettings, PartitionOffset, Servers, SignalOptions, Start, Status, TimeoutOptions, TopicPartition } from './options.js'
+import type { ConsumerSettings, Metrics, OffsetCommit, PartitionOffset, Servers, SignalOptions, Start, Status, TimeoutOptions, TopicPartition } from './options.js'
 import type { Deserializers } from './schemas.js'
 
 export interface Assignment extends TopicPartition {
@@ -12,7 +12,7 @@ export type RebalanceCallback = (partitions: TopicPartition[]) => unknown
 export interface ConsumerOptions<K = Buffer, V = Buffer> extends ConsumerSettings, Deserializers<K, V> {
   /** The same as `groupId`. */
   group?: string
-  /** The topics to subscribe to, which needs a group. */
+  /** The topics to subscribe to. Without a group, the consumer reads all their partitions. */
   topics?: readonly string[]
   /** A regular expression for the topics to subscribe to instead. See `subscribePattern`. */
   pattern?: string
@@ -63,6 +63,23 @@ export interface PollOptions extends BatchOptions {
   timeout?: number
 }
 
+export interface ProcessOptions<K = Buffer, V = Buffer> {
+  /** The most handlers that run at once. The default is 10. */
+  concurrency?: number
+  /** Which records wait for each other. By default, those of a partition that have the same key. */
+  order?: 'key' | 'partition' | 'none'
+  /** How often a record is attempted again after an error. Later records of its key wait meanwhile. The default is 0. */
+  retries?: number
+  /** Milliseconds before the first retry, by default 100. It doubles with each further one, up to 30 seconds. */
+  backoff?: number
+  /** A topic or a function for a record without retries left. Without it, the processing drains and rejects. */
+  deadLetter?: string | ((record: ConsumerRecord<K, V>, error: unknown) => unknown)
+  /** Milliseconds for which a rebalance or a stop still starts the records between the processed ones. The default is 10,000. */
+  drainTimeout?: number
+  /** Drains, and then rejects with the signal's reason. */
+  signal?: AbortSignal
+}
+
 /**
  * Reads records, as a member of a group or from assigned partitions. A record is finished when the
  * application asks for more, and only finished records are committed automatically. A new loop starts
@@ -80,12 +97,24 @@ export class Consumer<K = Buffer, V = Buffer> implements AsyncIterable<ConsumerR
   batches(options?: BatchOptions): AsyncIterableIterator<Batch<K, V>>
   /** Resolves to the next batch, or to `null` after the timeout, `stop` or `close`. */
   poll(options?: PollOptions): Promise<Batch<K, V> | null>
+  /** Calls `handler` for each record, many at once, until `stop` or `close`. Commits never pass a record whose handler has not succeeded. */
+  process(handler: (record: ConsumerRecord<K, V>) => unknown, options?: ProcessOptions<K, V>): Promise<void>
+  /** Runs `work` in a span that continues the trace of the record's producer, if `tracing` is set. */
+  span<T>(record: ConsumerRecord<K, V>, work: (record: ConsumerRecord<K, V>) => T): Promise<Awaited<T>>
+  /** Finishes one record, with `enableAutoOffsetStore: false`. Commits stop at the first record that is not done. */
+  markDone(record: PartitionOffset): void
   /** Ends the loop when it next asks for records, so that `close` commits all that it has processed. */
   stop(): void
   /** Joins the group with these topics, or replaces the subscription. */
   subscribe(topics: readonly string[]): void
-  /** Like `subscribe`, for all topics whose whole name matches a regular expression in RE2 syntax. It needs Kafka 4.0. */
+  /** Like `subscribe`, for all topics whose whole name matches a regular expression in RE2 syntax. */
   subscribePattern(pattern: string): void
+  /** Gives up all partitions, and leaves the group after committing the finished records. `ready` waits for that. */
+  unsubscribe(): void
+  /** The subscribed topics, or the known matches of the pattern. */
+  subscription(): string[]
+  /** The id that the consumer has in its group, once it has joined. */
+  readonly memberId: string | null
   /** Reads exactly these partitions, without joining a group. */
   assign(partitions: readonly Assignment[]): void
   assignment(): TopicPartition[]
@@ -100,7 +129,14 @@ export class Consumer<K = Buffer, V = Buffer> implements AsyncIterable<ConsumerR
    * Commits all records returned so far, including the current record or batch. With `offsets`, it
    * commits those instead: each is the offset of the next record to read.
    */
-  commit(offsets?: readonly PartitionOffset[], options?: SignalOptions): Promise<void>
+  commit(offsets?: readonly OffsetCommit[], options?: SignalOptions): Promise<void>
+  /** Like `commit`, without a result. The consumer logs a failure, and the loop throws it if a retry cannot help. */
+  commitNowait(offsets?: readonly OffsetCommit[]): void
+  /** The group's committed offset of any partition. */
+  committed(partition: TopicPartition, options?: SignalOptions): Promise<Required<OffsetCommit> | null>
+  /** The log start offset of any partition, and the offset after its last readable record. */
+  watermarks(partition: TopicPartition, options?: SignalOptions): Promise<{ start: number; end: number }>
+  metrics(): Metrics
   status(): Status
   /**
    * Calls `onRevoked`, commits the finished records, leaves the group and closes the connections. It

@@ -2,14 +2,18 @@
 
 const { performance } = require('node:perf_hooks')
 
-const { object, optional, parameters, positive, reject, string, timeout } = require('../arguments.js')
+const { object, optional, parameters, positive, string, timeout } = require('../arguments.js')
 const { closed, invalid } = require('../errors.js')
 const native = require('../native.js')
 const { Iteration } = require('./iteration.js')
 const { Link, disposeWith } = require('./link.js')
 const options = require('./options.js')
+const { Processing, deadLetterOf, processOptions } = require('./processing.js')
+const { Producer } = require('./producer.js')
 const { Reader } = require('./reader.js')
 const { DESERIALIZER_OPTIONS } = require('./serializers.js')
+const { sources } = require('./sources.js')
+const { Tracing, tracingOption } = require('./tracing.js')
 
 const { callback, list, signal, signalOptions, topicPartition } = options
 
@@ -23,7 +27,7 @@ const pollOptions = object({ maxRecords: optional(positive), signal, timeout: op
 const assignment = object({ topic: string, partition: (_, value) => value, start: optional(options.start) })
 const target = (id, start = 'committed') => ({ ...id, start: JSON.stringify(start) })
 const targets = list((name, value) => target(topicPartition(name, value), assignment(name, value).start))
-const offsets = list((name, value) => ({ ...topicPartition(name, value), offset: options.offset(`${name}.offset`, value.offset) }))
+const offsets = options.offsetCommits
 
 const CONSUMER_OPTIONS = {
   group: optional(string),
@@ -34,25 +38,26 @@ const CONSUMER_OPTIONS = {
   onAssigned: optional(callback),
   onRevoked: optional(callback),
   onLost: optional(callback),
+  tracing: tracingOption,
 }
 
-/** The link and the reader that each batch came from. */
-const sources = new WeakMap()
-
-/** Validates a batch for a transaction, and returns its native consumer. */
-function consumerOf(name, batch) {
-  const source = sources.get(batch) ?? reject(name, 'an array from consumer.batches() or consumer.poll(), not a copy', batch)
-  if (source.reader.batch !== batch) throw invalid("a transaction needs the consumer's latest batch, but it has returned more records since")
-  return source.link.client
-}
+/** A record is committed once its dead letter is acknowledged, so that must be durable. */
+const NOT_FOR_DEAD_LETTERS = ['acks', 'request.required.acks', 'transactional.id']
 
 class Consumer {
   #link
   #reader
   #isIterating = false
+  #deserializers
+  #tracing
+  #group
+  /** Creates a producer with this consumer's settings. */
+  #newProducer
+  /** The running `process`, and a promise of its end that never rejects. */
+  #processing
 
   constructor(...given) {
-    const { logger, tokenProvider, servers, settings, group, topics, pattern, assign, ...functions } = options.clientOptions('Consumer', given, CONSUMER_OPTIONS)
+    const { logger, tokenProvider, servers, settings, group, topics, pattern, assign, tracing, ...functions } = options.clientOptions('Consumer', given, CONSUMER_OPTIONS)
     const { keyDeserializer, valueDeserializer, ...callbacks } = functions
     if (topics && assign) throw new TypeError('options has both topics and assign: a consumer either joins a group or is assigned partitions')
     if (pattern !== undefined && (topics || assign)) throw new TypeError('options has pattern, so it can have neither topics nor assign')
@@ -70,7 +75,14 @@ class Consumer {
       }
       return consumer
     })
-    this.#reader = new Reader(this.#link, callbacks, { keyDeserializer, valueDeserializer })
+    this.#deserializers = { keyDeserializer, valueDeserializer }
+    this.#reader = new Reader(this.#link, callbacks, this.#deserializers)
+    this.#tracing = tracing && new Tracing(tracing, settings)
+    const named = settings.map(({ name, value }) => [name.replaceAll('_', '.'), value])
+    this.#group = Object.fromEntries(named)['group.id']
+    const shared = Object.fromEntries(named.filter(([name]) => !NOT_FOR_DEAD_LETTERS.includes(name)))
+    this.#newProducer = () => new Producer(servers, { ...shared, logger, tokenProvider })
+    sources.set(this, { link: this.#link, reader: this.#reader })
   }
 
   #checkIdle() {
@@ -125,6 +137,47 @@ class Consumer {
     return this.#batch(maxRecords, timeout, signal)
   }
 
+  async process(...given) {
+    const [handler, { deadLetter, signal, ...settings }] = parameters('process', given, { handler: callback, options: processOptions })
+    this.#checkIdle()
+    signal?.throwIfAborted()
+    this.#reader.putBack()
+    this.#reader.startLoop()
+    let letters
+    const giveUp = (record, error, attempts) => {
+      if (deadLetter === undefined) throw error
+      if (typeof deadLetter === 'function') return deadLetter(record, error)
+      letters ??= this.#newProducer()
+      return letters.send(deadLetter, deadLetterOf(record, error, this.#group, attempts))
+    }
+    const parts = { link: this.#link, reader: this.#reader, deserializers: this.#deserializers }
+    const processing = new Processing(parts, this.#tracing ? (record) => this.#tracing.processing(record, handler) : handler, giveUp, settings)
+    const abort = () => processing.stop(signal.reason)
+    signal?.addEventListener('abort', abort)
+    this.#isIterating = true
+    // The handlers start later, so that one of them can already call `close`.
+    const running = Promise.resolve().then(() => processing.run())
+    this.#processing = { processing, ended: running.catch(() => {}) }
+    try {
+      await running
+    } finally {
+      signal?.removeEventListener('abort', abort)
+      this.#isIterating = false
+      this.#processing = undefined
+      await letters?.close()
+    }
+  }
+
+  async span(...given) {
+    const [record, work] = parameters('span', given, { record: (_, value) => value, work: callback })
+    return this.#tracing ? this.#tracing.processing(record, work) : work(record)
+  }
+
+  markDone(record) {
+    const { topic, partition } = topicPartition('record', record)
+    this.#link.call((consumer) => consumer.markDone(topic, partition, options.offset('record.offset', record.offset)))
+  }
+
   /** Calls a native method that depends on the positions, or changes them. */
   #call(method, given, checks) {
     const checked = parameters(method, given, checks)
@@ -138,6 +191,19 @@ class Consumer {
 
   subscribePattern(...given) {
     this.#call('subscribePattern', given, { pattern: string })
+  }
+
+  unsubscribe() {
+    this.#reader.beforeClose()
+    this.#call('unsubscribe', [], {})
+  }
+
+  subscription() {
+    return this.#link.call((consumer) => consumer.subscription())
+  }
+
+  get memberId() {
+    return this.#link.isReleased ? null : this.#link.call((consumer) => consumer.memberId())
   }
 
   assign(...given) {
@@ -184,6 +250,26 @@ class Consumer {
     await this.#link.run((consumer) => consumer.commit(chosen), signal)
   }
 
+  commitNowait(...given) {
+    const [chosen] = parameters('commitNowait', given, { offsets: optional(offsets) })
+    this.#reader.beforeCommit()
+    this.#link.call((consumer) => consumer.commitNowait(chosen))
+  }
+
+  async committed(...given) {
+    const [partition, { signal }] = parameters('committed', given, { partition: topicPartition, options: signalOptions })
+    return (await this.#link.run((consumer) => consumer.committed(partition), signal)) ?? null
+  }
+
+  async watermarks(...given) {
+    const [partition, { signal }] = parameters('watermarks', given, { partition: topicPartition, options: signalOptions })
+    return this.#link.run((consumer) => consumer.watermarks(partition), signal)
+  }
+
+  metrics() {
+    return this.#link.metrics()
+  }
+
   status() {
     this.#reader.putBack()
     return this.#link.status()
@@ -197,8 +283,13 @@ class Consumer {
       const start = performance.now()
       const close = () => this.#link.run((consumer) => consumer.close(Math.max(0, timeout - Math.floor(performance.now() - start))))
       try {
+        if (this.#processing !== undefined) {
+          this.#processing.processing.stop()
+          // The other half of the time is for the commit.
+          await Link.within(this.#processing.ended, timeout / 2)
+        }
         this.#reader.beforeClose()
-        await this.#reader.leave(timeout)
+        await this.#reader.leave(Math.max(0, timeout - Math.floor(performance.now() - start)))
       } catch (error) {
         await close().catch(({ message }) => this.#link.log('error', `cannot close the consumer: ${message}`))
         throw error
@@ -210,4 +301,4 @@ class Consumer {
 
 disposeWith(Consumer, Consumer.prototype.close)
 
-module.exports = { Consumer, consumerOf }
+module.exports = { Consumer }

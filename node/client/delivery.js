@@ -63,6 +63,7 @@ class Delivery {
   #resolve
   #signal
   #failure
+  #observer
 
   /** `count` is undefined for a single record. */
   constructor(owner, count) {
@@ -74,7 +75,7 @@ class Delivery {
   static succeed(delivery, index, partition, offset) {
     if (delivery.#result === undefined) delivery.#result = { partition, offset }
     else delivery.#result[index] = { partition, offset }
-    if (--delivery.#left === 0 && (delivery.#resolve !== undefined || delivery.#failure !== undefined)) delivery.#end()
+    if (--delivery.#left === 0 && (delivery.#resolve !== undefined || delivery.#failure !== undefined || delivery.#observer !== undefined)) delivery.#end()
   }
 
   static fail(delivery, error, count = 1) {
@@ -88,6 +89,12 @@ class Delivery {
 
   static isAwaited(delivery) {
     return delivery.#resolve !== undefined
+  }
+
+  /** Calls `observer(error, result)` at the end. Unlike `then`, this neither ends the linger nor reports a failure. */
+  static observe(delivery, observer) {
+    if (delivery.#left === 0) observer(delivery.#failure?.error, delivery.#result)
+    else delivery.#observer = observer
   }
 
   /** Makes the delivery reject when the signal is aborted. Its records are still sent. */
@@ -104,6 +111,7 @@ class Delivery {
       const outcome = mayBeWritten || count < total ? 'unknown' : 'not-written'
       failure.error = errorOf({ ...error, message: `${count} of ${total} records failed: ${error.message}`, outcome })
     }
+    this.#observer?.(failure?.error, this.#result)
     if (this.#resolve) this.#resolve(this.#outcome())
     else if (failure) failure.retract = this.#owner.onUnseenFailure(this, failure)
   }

@@ -124,4 +124,32 @@ function unpack({ packed, slices }, decoding) {
   return records
 }
 
-module.exports = { unpack }
+/** Builds the plain message objects of KafkaJS from `count` records, starting with the one at `first`. */
+function unpackMessages(packed, first, count) {
+  const floats = new Float64Array(packed.buffer, packed.byteOffset, (first + count) * FLOATS_PER_ENTRY)
+  const index = new Int32Array(packed.buffer, packed.byteOffset, (first + count) * INTEGERS_PER_ENTRY)
+  const bytes = (start, length) => (length < 0 ? null : packed.subarray(start, start + length))
+  const messages = new Array(count)
+  let [lastTime, timestamp] = [Number.NaN, '']
+  for (let number = first; number < first + count; number++) {
+    const at = number * INTEGERS_PER_ENTRY
+    const valueStart = index[at + KEY_START] + Math.max(index[at + KEY_LENGTH], 0)
+    const time = floats[number * FLOATS_PER_ENTRY + 1]
+    // Printing a number of this size is slow, and neighbors often have the same one.
+    if (time !== lastTime) [lastTime, timestamp] = [time, String(time)]
+    const offset = floats[number * FLOATS_PER_ENTRY]
+    const [key, value] = [bytes(index[at + KEY_START], index[at + KEY_LENGTH]), bytes(valueStart, index[at + VALUE_LENGTH])]
+    const headers = index[at + HEADER_COUNT] === 0 ? {} : repeatedHeaders(new ConsumerRecord('', 0, 0, 0, packed, index, at).headerList)
+    messages[number - first] = { magicByte: 2, attributes: 0, timestamp, offset: String(offset), key, value, headers, isControlRecord: false }
+  }
+  return messages
+}
+
+/** A repeated name has an array of values. */
+function repeatedHeaders(pairs) {
+  const all = new Map()
+  for (const [name, value] of pairs) all.set(name, all.has(name) ? [all.get(name), value].flat() : value)
+  return Object.fromEntries(all)
+}
+
+module.exports = { unpack, unpackMessages }

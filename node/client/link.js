@@ -33,6 +33,7 @@ class Link {
   #closing
   #onClose
   #lastStatus
+  #lastMetrics
 
   /** `start` creates the native client. */
   constructor(logger, tokenProvider, start) {
@@ -148,6 +149,11 @@ class Link {
     return this.#lastStatus ?? camelCaseKeys(JSON.parse(this.call((client) => client.status())))
   }
 
+  /** After `close`, these are the final values. */
+  metrics() {
+    return this.#lastMetrics ?? camelCaseKeys(JSON.parse(this.call((client) => client.metrics())))
+  }
+
   get isClosed() {
     return this.#closing !== undefined
   }
@@ -171,6 +177,7 @@ class Link {
   }
 
   #release() {
+    this.#lastMetrics = this.metrics()
     this.#lastStatus = { state: 'closed', waiting: null, bufferedBytes: 0, partitions: [] }
     this.client.release()
     this.#wakeup.close()

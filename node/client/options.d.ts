@@ -61,6 +61,16 @@ export interface ClientOptions {
   tokenProvider?: TokenProvider
 }
 
+// biome-ignore lint/suspicious/noExplicitAny: the key has the type of the producer's serializer
+export type Partitioner = (topic: string, key: any, partitionCount: number) => number | undefined
+
+/** The module `@opentelemetry/api`. */
+export interface OpenTelemetry {
+  trace: object
+  context: object
+  propagation: object
+}
+
 export interface ProducerSettings extends ClientOptions {
   acks?: 'all' | -1 | 0 | 1
   enableIdempotence?: boolean
@@ -73,7 +83,11 @@ export interface ProducerSettings extends ClientOptions {
   maxInFlightRequestsPerConnection?: number
   compressionType?: 'none' | 'gzip' | 'snappy' | 'lz4' | 'zstd'
   compressionLevel?: number
-  partitioner?: 'murmur2_random' | 'consistent_random'
+  /** A function gets the key before its serializer. Its `undefined` leaves the choice to the producer. */
+  partitioner?: 'murmur2_random' | 'consistent_random' | Partitioner
+  stickyPartitioningLingerMs?: number
+  /** The module `@opentelemetry/api`, for a span per record whose context travels in the headers. */
+  tracing?: OpenTelemetry
   transactionalId?: string
   transactionTimeoutMs?: number
 }
@@ -89,6 +103,10 @@ export interface ConsumerSettings extends ClientOptions {
   maxPollIntervalMs?: number
   maxPollRecords?: number
   enableAutoCommit?: boolean
+  /** With `false`, a record is finished only by `markDone`. */
+  enableAutoOffsetStore?: boolean
+  /** The module `@opentelemetry/api`, for the spans of `process` and `span`. */
+  tracing?: OpenTelemetry
   autoCommitIntervalMs?: number
   autoOffsetReset?: 'earliest' | 'latest' | 'none'
   isolationLevel?: 'read_committed' | 'read_uncommitted'
@@ -133,6 +151,11 @@ export interface PartitionOffset extends TopicPartition {
   offset: number
 }
 
+export interface OffsetCommit extends PartitionOffset {
+  /** A string that the coordinator stores with the offset. */
+  metadata?: string
+}
+
 /** A position in a partition. A number is an offset. */
 export type Start = 'committed' | 'earliest' | 'latest' | number | { offset: number } | { timestamp: number | Date }
 
@@ -156,4 +179,33 @@ export interface PartitionStatus extends TopicPartition {
   lag: number | null
   /** The reason the partition is waiting. */
   waiting: string | null
+}
+
+/** A summary of durations. The percentiles are up to an eighth too high. */
+export interface Latency {
+  count: number
+  sumMs: number
+  p50Ms: number
+  p99Ms: number
+  maxMs: number
+}
+
+/** What a client has done since it started. `docs/client/README.md` describes each value. */
+export interface Metrics {
+  recordsSent: number
+  bytesSent: number
+  recordsFailed: number
+  batchRetries: number
+  deliveryLatency: Latency
+  recordsConsumed: number
+  bytesFetched: number
+  commits: number
+  commitsFailed: number
+  partitionsAssigned: number
+  partitionsRevoked: number
+  partitionsLost: number
+  recordsProcessed: number
+  handlerFailures: number
+  /** By the name of the API, such as `Produce`. */
+  requests: Record<string, { failed: number; latency: Latency }>
 }

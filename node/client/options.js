@@ -91,6 +91,12 @@ function withGivenNames(settings, construct) {
   }
 }
 
+const offsetCommit = (name, value) => ({
+  ...topicPartition(name, value),
+  offset: offset(`${name}.offset`, value.offset),
+  metadata: optional(string)(`${name}.metadata`, value.metadata),
+})
+
 const signalOptions = object({ signal })
 const waitOptions = object({ signal, timeout })
 
@@ -105,6 +111,7 @@ module.exports = {
   kafkaName,
   list,
   offset,
+  offsetCommits: list(offsetCommit),
   signal,
   signalOptions,
   start,

@@ -4,7 +4,7 @@
 const { setImmediate } = require('node:timers')
 
 const { reject, string } = require('../arguments.js')
-const { KafkaError, SchemaError, closed } = require('../errors.js')
+const { KafkaError, closed } = require('../errors.js')
 const { Backlog } = require('./backlog.js')
 const { Delivery, Failures } = require('./delivery.js')
 const { list, signalOptions } = require('./options.js')
@@ -23,7 +23,7 @@ const newFlight = () => ({ deliveries: [], indexes: [], left: 0 })
 class Outbox {
   /** The memory of the records that wait for metadata or for `buffer.memory`. */
   #nativeBytes = 0
-  /** Only a producer with a serializer has one. */
+  /** Only a producer with a serializer or a partitioner has one. */
   backlog
   #link
   #maxQueuedBytes
@@ -45,8 +45,8 @@ class Outbox {
     this.#link = link
     this.#maxQueuedBytes = maxQueuedBytes
     link.onWake = () => this.collect()
-    if (serializers.keySerializer ?? serializers.valueSerializer) {
-      this.backlog = new Backlog(serializers, this.#writeAll.bind(this), this.#reject.bind(this))
+    if (serializers.keySerializer ?? serializers.valueSerializer ?? serializers.partitioner) {
+      this.backlog = new Backlog(link, serializers, this.#writeAll.bind(this), this.#reject.bind(this))
     }
   }
 
@@ -90,7 +90,7 @@ class Outbox {
       const prepared = Array.from(messages, (it, index) => this.backlog.prepare(count === undefined ? 'message' : `messages[${index}]`, topic, it))
       this.backlog.add(topic, prepared, delivery)
     } catch (error) {
-      if (!(error instanceof SchemaError)) throw error
+      if (!(error instanceof KafkaError)) throw error
       this.#reject(delivery, error, messages.length)
     }
     return delivery
@@ -274,4 +274,4 @@ function measureAll(all) {
   return list(measured)('messages', all)
 }
 
-module.exports = { Outbox }
+module.exports = { Outbox, toArray }

@@ -1,6 +1,6 @@
 import type { Data, Message, Position } from '../index.js'
-import type { Batch } from './consumer.js'
-import type { ProducerSettings, Servers, SignalOptions, Status, TimeoutOptions } from './options.js'
+import type { Batch, Consumer } from './consumer.js'
+import type { Metrics, OffsetCommit, ProducerSettings, Servers, SignalOptions, Status, TimeoutOptions } from './options.js'
 import type { Serializers } from './schemas.js'
 
 export interface ProducerOptions<K = Data, V = Data> extends ProducerSettings, Serializers<K, V> {
@@ -40,7 +40,18 @@ export interface Sender<K = Data, V = Data> {
 /** `rebalanced` means that the transaction was aborted, and that its batch will be read again. */
 export type TransactionResult = 'committed' | 'rebalanced'
 
-export interface Transaction<K = Data, V = Data> extends Sender<K, V> {
+export interface TransactionSender<K = Data, V = Data> extends Sender<K, V> {
+  /**
+   * Adds offsets of the consumer with which the transaction has begun. `group` is for a transaction
+   * without one; the coordinator then cannot fence the member that has read the records.
+   */
+  sendOffsets(offsets: readonly OffsetCommit[], options?: { group?: string }): void
+}
+
+/** A batch, or a consumer whose offsets `sendOffsets` adds. Unless the transaction commits, its records are read again. */
+export type TransactionSource = Batch<unknown, unknown> | Consumer<unknown, unknown>
+
+export interface Transaction<K = Data, V = Data> extends TransactionSender<K, V> {
   /** Delivers the records and commits. If any record has failed, it aborts and rejects. */
   commit(): Promise<TransactionResult>
   /** Aborts and rewinds the consumer, unless the transaction has already ended. */
@@ -69,11 +80,14 @@ export class Producer<K = Data, V = Data> implements Sender<K, V> {
    * If `work` throws or the commit fails, the consumer returns the batch's records again. The signal
    * applies until the transaction has begun.
    */
-  transaction(batch: Batch<unknown, unknown>, work: (transaction: Sender<K, V>) => unknown, options?: SignalOptions): Promise<TransactionResult>
+  transaction(batch: TransactionSource, work: (transaction: TransactionSender<K, V>) => unknown, options?: SignalOptions): Promise<TransactionResult>
   /** Runs `work` in a transaction, which is aborted if `work` throws. */
-  transaction(work: (transaction: Sender<K, V>) => unknown, options?: SignalOptions): Promise<TransactionResult>
+  transaction(work: (transaction: TransactionSender<K, V>) => unknown, options?: SignalOptions): Promise<TransactionResult>
   /** Begins a transaction that the caller has to end. */
-  begin(batch?: Batch<unknown, unknown>, options?: SignalOptions): Promise<Transaction<K, V>>
+  begin(batch?: TransactionSource, options?: SignalOptions): Promise<Transaction<K, V>>
+  /** The partition count of a topic. It waits only until the topic's metadata is known. */
+  partitionCount(topic: string, options?: SignalOptions): Promise<number>
+  metrics(): Metrics
   status(): Status
   /**
    * Delivers the remaining records, aborts an open transaction and closes the connections. It ends

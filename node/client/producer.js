@@ -2,14 +2,15 @@
 
 const { performance } = require('node:perf_hooks')
 
-const { optional, parameters, positive } = require('../arguments.js')
+const { object, optional, parameters, positive, string } = require('../arguments.js')
 const { KafkaError, closed, errorOf, invalid } = require('../errors.js')
 const native = require('../native.js')
-const { consumerOf } = require('./consumer.js')
 const { Link, disposeWith } = require('./link.js')
-const { callback, clientOptions, closeOptions, signalOptions, waitOptions, withGivenNames } = require('./options.js')
+const { callback, clientOptions, closeOptions, offsetCommits, signalOptions, waitOptions, withGivenNames } = require('./options.js')
 const { Outbox } = require('./outbox.js')
 const { SERIALIZER_OPTIONS } = require('./serializers.js')
+const { sourceOf } = require('./sources.js')
+const { TracedOutbox, Tracing, tracingOption } = require('./tracing.js')
 
 const DEFAULT_MAX_QUEUED_BYTES = 32 * 1024 * 1024
 
@@ -40,6 +41,12 @@ class Transaction {
 
   sendAll(topic, messages, options) {
     return this.#state.isOpen ? this.#outbox.sendAll(topic, messages, options) : Promise.reject(ended())
+  }
+
+  sendOffsets(...given) {
+    const [offsets, { group }] = parameters('sendOffsets', given, { offsets: offsetCommits, options: object({ group: optional(string) }) })
+    if (!this.#state.isOpen) throw ended()
+    this.#link.call(() => this.#native.sendOffsets(offsets, group))
   }
 
   async commit() {
@@ -101,10 +108,23 @@ class Producer {
   #outbox
 
   constructor(...given) {
-    const own = { maxQueuedBytes: optional(positive), ...SERIALIZER_OPTIONS }
-    const { logger, tokenProvider, servers, settings, maxQueuedBytes, ...serializers } = clientOptions('Producer', given, own)
+    const own = { maxQueuedBytes: optional(positive), tracing: tracingOption, ...SERIALIZER_OPTIONS }
+    // A string is Kafka's setting of that name.
+    if (typeof given[1]?.partitioner === 'function') own.partitioner = callback
+    const { logger, tokenProvider, servers, settings, maxQueuedBytes, tracing, ...functions } = clientOptions('Producer', given, own)
     this.#link = new Link(logger, tokenProvider, (wakeup) => withGivenNames(settings, () => new native.Producer(wakeup, servers, settings)))
-    this.#outbox = new Outbox(this.#link, maxQueuedBytes ?? DEFAULT_MAX_QUEUED_BYTES, serializers)
+    const parts = [this.#link, maxQueuedBytes ?? DEFAULT_MAX_QUEUED_BYTES, functions]
+    this.#outbox = tracing ? new TracedOutbox(new Tracing(tracing, settings), ...parts) : new Outbox(...parts)
+  }
+
+  /** For the drop-in module. */
+  static linkOf(producer) {
+    return producer.#link
+  }
+
+  async partitionCount(...given) {
+    const [topic, { signal }] = parameters('partitionCount', given, { topic: string, options: signalOptions })
+    return this.#link.run((producer) => producer.partitionCount(topic), signal)
   }
 
   send(topic, message, options) {
@@ -138,13 +158,13 @@ class Producer {
   }
 
   async begin(...given) {
-    const [consumer, { signal }] = parameters('begin', given, { batch: optional(consumerOf), options: signalOptions })
+    const [source, { signal }] = parameters('begin', given, { batch: optional(sourceOf), options: signalOptions })
     if (this.#link.isClosed) throw closed()
     // Records from before the transaction must not become part of it.
     while (this.#outbox.backlog?.bytes) await serialized(this.#outbox, undefined, signal)
     this.#outbox.cross()
     const transaction = new native.Transaction(this.#link.client)
-    await this.#link.run((producer) => transaction.begin(producer, consumer), signal)
+    await this.#link.run((producer) => transaction.begin(producer, source?.consumer, source?.spansPolls ?? false), signal)
     return new Transaction(this.#link, this.#outbox, transaction)
   }
 
@@ -155,6 +175,10 @@ class Producer {
       options: signalOptions,
     })
     return Transaction.run(await this.begin(batch, options), work)
+  }
+
+  metrics() {
+    return this.#link.metrics()
   }
 
   status() {

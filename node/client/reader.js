@@ -158,7 +158,7 @@ class Reader {
           continue
         }
         if (taken.kind === 'stopped') break
-        if (taken.kind !== 'empty') await this.#callBack(taken)
+        if (taken.kind !== 'empty') await this.callBack(taken)
         else if (!(await this.#readable(deadline, signal))) break
       }
       return null
@@ -167,7 +167,7 @@ class Reader {
     }
   }
 
-  async #callBack({ kind, partitions }) {
+  async callBack({ kind, partitions }) {
     try {
       const done = this.#callbacks[kind]?.(partitions)
       this.#isRevoking = kind === 'onRevoked' && typeof done?.then === 'function'

@@ -1,6 +1,6 @@
 import type { KafkaError } from '../index.js'
 import type { BatchOptions, ConsumerRecord, PollOptions } from './consumer.js'
-import type { PartitionOffset, Servers, ShareConsumerSettings, SignalOptions, Status, TimeoutOptions, TopicPartition } from './options.js'
+import type { Metrics, PartitionOffset, Servers, ShareConsumerSettings, SignalOptions, Status, TimeoutOptions, TopicPartition } from './options.js'
 import type { Deserializers } from './schemas.js'
 
 export interface ShareConsumerOptions<K = Buffer, V = Buffer> extends ShareConsumerSettings, Deserializers<K, V> {
@@ -56,6 +56,7 @@ export class ShareConsumer<K = Buffer, V = Buffer> implements AsyncIterable<Shar
   subscribe(topics: readonly string[]): void
   /** Waits until the consumer has an assignment and has fetched from its partitions. */
   ready(options?: number | (TimeoutOptions & SignalOptions)): Promise<void>
+  metrics(): Metrics
   status(): Status
   /** Sends the acknowledgements, releases all other records and leaves the group. It ends by the timeout. */
   close(options?: number | TimeoutOptions): Promise<void>

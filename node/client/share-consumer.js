@@ -204,6 +204,10 @@ class ShareConsumer {
     await this.#link.run((consumer) => consumer.ready(timeout), signal)
   }
 
+  metrics() {
+    return this.#link.metrics()
+  }
+
   status() {
     return this.#link.status()
   }

@@ -13,7 +13,7 @@ const found = (text, pattern) => Array.from(text.matchAll(pattern), ([, name]) =
 
 test('every operation of the Rust client has a typed method', () => {
   const operations = found(read('../../crates/client/src/admin.rs'), /^ {4}"(\w+)" \w+,$/gm)
-  const methods = Object.getOwnPropertyNames(Admin.prototype).filter((name) => !['constructor', 'status', 'close'].includes(name))
+  const methods = Object.getOwnPropertyNames(Admin.prototype).filter((name) => !['constructor', 'metrics', 'status', 'close'].includes(name))
   assert.deepEqual(methods.sort(), operations)
   assert.deepEqual(found(read('../client/admin.d.ts'), /^ {2}(\w+)\(\s*request/gm), operations)
 })

@@ -181,6 +181,14 @@ def offsets(name: str, value: object, least: int = 0) -> list[tuple[tuple[str, i
     return [(partition(f"each key in {name}", key), integer(f"{name}[{key!r}]", it, least, INT64_MAX)) for key, it in value.items()]
 
 
+def commits(name: str, value: object) -> list[tuple[tuple[str, int], int, str]]:
+    if not isinstance(value, Mapping):
+        reject(name, "a mapping of (topic, partition) pairs to offsets", value)
+    pairs = {key: it if isinstance(it, tuple) and len(it) == 2 else (it, "") for key, it in value.items()}
+    checked = offsets(name, {key: it[0] for key, it in pairs.items()})
+    return [(*at, string(f"the metadata in {name}", metadata)) for at, (_, metadata) in zip(checked, pairs.values())]
+
+
 def start(name: str, value: object) -> tuple[str, int]:
     if isinstance(value, str):
         if value not in ("committed", "earliest", "latest"):

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterable, Mapping
 from datetime import datetime
-from typing import Any, Generic, Literal, TypeVar, get_args, get_origin
+from typing import Any, Generic, Literal, Protocol, TypeVar, get_args, get_origin
 
 from ottla import _arguments as check
 from ottla import _ottla
@@ -16,7 +16,9 @@ from ottla.admin_values import (
     PartitionLag,
     PartitionOffset,
     ProducerDescription,
+    Quotas,
     Reassignment,
+    ScramCredential,
     TopicDescription,
     TransactionDescription,
     TransactionListing,
@@ -41,6 +43,8 @@ class Running(Generic[T]):
 
 def _build(kind: Any, value: Any) -> Any:
     """Converts JSON objects to the named tuples that `kind` declares."""
+    if kind is object or get_origin(kind) is dict:
+        return value
     if get_origin(kind) is list:
         return [_build(get_args(kind)[0], it) for it in value]
     if isinstance(value, dict):
@@ -294,3 +298,44 @@ def list_acls(self: Native, **fields: str) -> Running[list[Acl]]:
 def delete_acls(self: Native, **fields: str) -> Running[list[Acl]]:
     """Deletes and returns the ACLs that `list_acls` would return. It needs at least one field."""
     return Running(self, "delete_acls", list[Acl], **_strings(**fields))
+
+
+def list_scram_credentials(self: Native) -> Running[list[ScramCredential]]:
+    """Returns the SCRAM credentials of all users."""
+    return Running(self, "list_scram_credentials", list[ScramCredential])
+
+
+def set_scram_password(self: Native, user: str, password: str, *, mechanism: str = "SCRAM-SHA-512", iterations: int | None = None) -> Running[None]:
+    """Creates a user or changes a password. The password itself never leaves the client."""
+    if not isinstance(password, str):
+        raise TypeError(f"password must be a str, not {type(password).__name__}")
+    count = check.optional_integer("iterations", iterations, 0)
+    return Running(self, "set_scram_password", type(None), password=password, iterations=count, **_strings(user=user, mechanism=mechanism))
+
+
+def delete_scram_credential(self: Native, user: str, *, mechanism: str = "SCRAM-SHA-512") -> Running[None]:
+    """Deletes a user's credential for one mechanism."""
+    return Running(self, "delete_scram_credential", type(None), **_strings(user=user, mechanism=mechanism))
+
+
+def list_quotas(self: Native) -> Running[list[Quotas]]:
+    """Returns all client quotas."""
+    return Running(self, "list_quotas", list[Quotas])
+
+
+def alter_quotas(self: Native, entity: Mapping[str, str | None], quotas: Mapping[str, float | None], *, validate_only: bool = False) -> Running[None]:
+    """Changes these quotas, such as ``{"producer_byte_rate": 1e6}``, and keeps all others. ``None`` removes one."""
+    return Running(self, "alter_quotas", type(None), entity=dict(entity), quotas=dict(quotas), validate_only=check.boolean("validate_only", validate_only))
+
+
+class Plain(Protocol):
+    def __call__(self, native: Native, /, **fields: object) -> Running[Any]: ...
+
+
+def plain(name: str) -> Plain:
+    def start(native: Native, /, **fields: object) -> Running[Any]:
+        """The keywords and the result are plain JSON values. The error for a wrong keyword names the right ones."""
+        return Running(native, name, object, **fields)
+
+    start.__name__ = start.__qualname__ = name
+    return start

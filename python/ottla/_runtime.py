@@ -1,6 +1,7 @@
 """What all clients of a process share: the native threads, the log, and the cleanup at exit."""
 
 import functools
+import json
 import os
 import sys
 import threading
@@ -11,10 +12,13 @@ from typing import TYPE_CHECKING
 from ottla import _ottla
 from ottla._exit import Finalizer
 from ottla._threads import start_daemon
-from ottla.values import PartitionStatus, Position, Status
+from ottla.values import Metrics, PartitionStatus, Position, Status
 
 if TYPE_CHECKING:
     from logging import Logger
+
+    from ottla._settings import Settings
+    from ottla._tracing import Tracing
 
 CLOSE_SECONDS = 30.0
 """The default timeout of `close`."""
@@ -189,3 +193,17 @@ class Cleanup:
 def status(native: "_ottla._Status") -> Status:
     state, waiting, buffered_bytes, partitions = native
     return Status(state, waiting, buffered_bytes, [PartitionStatus(*it) for it in partitions])
+
+
+def metrics(text: str) -> Metrics:
+    parsed: Metrics = json.loads(text)
+    return parsed
+
+
+def tracing(provider: object, settings: "Settings") -> "Tracing | None":
+    if provider is None or provider is False:
+        return None
+    # OpenTelemetry is an optional dependency.
+    from ottla._tracing import Tracing
+
+    return Tracing(provider, settings)

@@ -16,8 +16,10 @@ if TYPE_CHECKING:
 _CALLBACK_ADVICE = {
     "on_assign": "did you mean the consumer's argument on_assigned?",
     "on_revoke": "did you mean the consumer's argument on_revoked?",
-    "on_delivery": "check the Delivery that send returns, or let flush raise",
+    "on_delivery": "pass it to send",
     "error_cb": "calls raise their errors, and the logger ottla.client gets the transient ones",
+    "stats_cb": "call metrics()",
+    "on_commit": "commit() raises its error, and commit_nowait() logs it",
 }
 
 
@@ -43,6 +45,10 @@ class Settings:
                 self._provider = _provider(key, value)
             else:
                 self.pairs.append((check.string("the name of a setting", key), _text(key, value)))
+
+    def get(self, name: str) -> str | None:
+        """The value of a setting that has no alias."""
+        return next((value for key, value in reversed(self.pairs) if key.replace("_", ".") == name), None)
 
     def mapping(self) -> dict[str, Any]:
         """The same settings, as the argument of another client."""

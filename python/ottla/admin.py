@@ -6,7 +6,7 @@ from typing import Concatenate, ParamSpec, Self, TypeVar
 
 from ottla import _operations, _ottla, _runtime
 from ottla._settings import Settings
-from ottla.values import ClientSetting, ClientSettings, Servers, Status
+from ottla.values import ClientSetting, ClientSettings, Metrics, Servers, Status
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -21,6 +21,10 @@ class BaseAdmin:
         with Settings(servers, settings, keywords).starting(self._is_async) as native:
             self._native = _ottla.Admin(_runtime.current(), native)
         self._lifetime = _runtime.Lifetime(self, self._native.close())
+
+    def metrics(self) -> Metrics:
+        """Returns the counters and latencies since the client started."""
+        return _runtime.metrics(self._native.metrics())
 
     def status(self) -> Status:
         """Returns whether the client can reach the cluster."""
@@ -74,6 +78,36 @@ class Admin(BaseAdmin):
     create_acls = _method(_operations.create_acls)
     list_acls = _method(_operations.list_acls)
     delete_acls = _method(_operations.delete_acls)
+    list_scram_credentials = _method(_operations.list_scram_credentials)
+    set_scram_password = _method(_operations.set_scram_password)
+    delete_scram_credential = _method(_operations.delete_scram_credential)
+    list_quotas = _method(_operations.list_quotas)
+    alter_quotas = _method(_operations.alter_quotas)
+    add_raft_voter = _method(_operations.plain("add_raft_voter"))
+    alter_replica_log_dirs = _method(_operations.plain("alter_replica_log_dirs"))
+    alter_resource_configs = _method(_operations.plain("alter_resource_configs"))
+    create_topics = _method(_operations.plain("create_topics"))
+    delete_topics = _method(_operations.plain("delete_topics"))
+    describe_features = _method(_operations.plain("describe_features"))
+    describe_group_offsets = _method(_operations.plain("describe_group_offsets"))
+    describe_groups = _method(_operations.plain("describe_groups"))
+    describe_log_dirs = _method(_operations.plain("describe_log_dirs"))
+    describe_partition_producers = _method(_operations.plain("describe_partition_producers"))
+    describe_quorum = _method(_operations.plain("describe_quorum"))
+    describe_resource_configs = _method(_operations.plain("describe_resource_configs"))
+    describe_topics = _method(_operations.plain("describe_topics"))
+    describe_transactions = _method(_operations.plain("describe_transactions"))
+    elect_partition_leaders = _method(_operations.plain("elect_partition_leaders"))
+    list_broker_groups = _method(_operations.plain("list_broker_groups"))
+    list_broker_transactions = _method(_operations.plain("list_broker_transactions"))
+    list_committed_offsets = _method(_operations.plain("list_committed_offsets"))
+    list_fenced_brokers = _method(_operations.plain("list_fenced_brokers"))
+    list_partition_offsets = _method(_operations.plain("list_partition_offsets"))
+    probe_brokers = _method(_operations.plain("probe_brokers"))
+    reassign_partitions = _method(_operations.plain("reassign_partitions"))
+    remove_raft_voter = _method(_operations.plain("remove_raft_voter"))
+    unregister_broker = _method(_operations.plain("unregister_broker"))
+    update_features = _method(_operations.plain("update_features"))
 
     def close(self) -> None:
         """Fails the calls that are still running, and closes the connections."""

@@ -156,3 +156,18 @@ class Acl(NamedTuple):
     pattern: str = "literal"
     permission: str = "allow"
     host: str = "*"
+
+
+class ScramCredential(NamedTuple):
+    """A user's credential for one mechanism."""
+
+    user: str
+    mechanism: str
+    iterations: int
+
+
+class Quotas(NamedTuple):
+    """The limits of an entity, such as ``{"user": "alice"}``. A name of ``None`` stands for the default."""
+
+    entity: dict[str, str | None]
+    quotas: dict[str, float]

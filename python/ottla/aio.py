@@ -11,26 +11,35 @@ import math
 import sys
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
 from ottla import _arguments as check
-from ottla import _operations, _ottla, _runtime
+from ottla import _operations, _ottla, _processing, _runtime
 from ottla._backlog import Backlog
+from ottla._callbacks import Callbacks
 from ottla._event_loop import run
 from ottla._loops import AsyncLoop
 from ottla._ottla import Batch, ConsumerRecord, Delivery, KafkaError
+from ottla._processing import DeadLetter, Order
 from ottla.admin import BaseAdmin
 from ottla.consumer import BaseConsumer, K, V
-from ottla.producer import BaseProducer, BaseTransaction
+from ottla.producer import BaseProducer, BaseTransaction, Source
 from ottla.schemas import Pending
 from ottla.share_consumer import BaseShareConsumer
-from ottla.values import ArrowTable, Duration, Headers, Offsets, TopicPartition
+from ottla.values import ArrowTable, Commits, DeliveryCallback, Duration, Headers, OffsetAndMetadata, Partition, TopicPartition
+
+if TYPE_CHECKING:
+    from ottla._ottla import _Fields, _Job
+    from ottla._tracing import Send
 
 __all__ = ["Admin", "Consumer", "Producer", "ShareConsumer", "Transaction"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
 Taken = TypeVar("Taken", bound=ConsumerRecord[Any, Any] | Batch[Any, Any])
+
+_JOBS_PER_YIELD = 64
+"""A handler that never waits lets other tasks run after this many records."""
 
 
 def _coroutine_function(function: T) -> T:
@@ -61,8 +70,11 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
         headers: Headers | None = None,
         timestamp: int | None = None,
         partition: int | None = None,
+        on_delivery: DeliveryCallback | None = None,
     ) -> Coroutine[Any, Any, Delivery]:
         """See `ottla.Producer.send`. The call fixes the record's order. Await the `Delivery` too for the acknowledgement."""
+        if on_delivery is not None or self._intercepts:
+            return self._send_and_watch(*self._start_span((topic, value, key, headers, timestamp, partition), on_delivery), on_delivery)
         if self._serializes:
             return self._serialize_and_send(topic, value, key, headers, timestamp, partition)
         return self._send_serialized(topic, value, key, headers, timestamp, partition)
@@ -91,10 +103,14 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
         """See `ottla.Producer.flush`."""
         seconds = check.optional_timeout(timeout)
         with self._backlog.reporting(seconds):
-            await run(self._flush(await self._backlog.wait(seconds)))
+            await self._with_callbacks(self._flush, await self._backlog.wait(seconds))
 
-    def transaction(self, batch: Batch[Any, Any] | None = None) -> "Transaction":
-        """Returns a transaction for an ``async with`` block. It also commits the offsets of `batch`."""
+    async def partition_count(self, topic: str) -> int:
+        """See `ottla.Producer.partition_count`."""
+        return await run(self._partition_count(check.string("topic", topic)))
+
+    def transaction(self, batch: Source = None) -> "Transaction":
+        """Returns a transaction for an ``async with`` block. See `ottla.Producer.transaction`."""
         return Transaction(self, batch)
 
     async def close(self, timeout: Duration = _runtime.CLOSE_SECONDS) -> None:
@@ -106,9 +122,9 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
                     seconds = await self._backlog.wait(seconds)
                 except KafkaError:
                     self._backlog.cancel()
-                    await run(self._close(0))
+                    await self._with_callbacks(self._close, 0)
                     raise
-                await run(self._close(seconds))
+                await self._with_callbacks(self._close, seconds)
 
     async def __aenter__(self) -> Self:
         return self
@@ -117,11 +133,58 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
         with _runtime.Cleanup("close the producer", error) as timeout:
             await self.close(timeout)
 
+    async def _with_callbacks(self, flush: Callable[[float], _ottla.Call[object]], seconds: float) -> None:
+        """Lets the callbacks report their failures before a flush would."""
+        if (callbacks := self._own_callbacks()) is not None:
+            deadline = time.monotonic() + seconds
+            # The flush reports a timeout.
+            with contextlib.suppress(KafkaError):
+                await run(callbacks.reports.flushed(seconds))
+            callbacks.run()
+            seconds = max(0, deadline - time.monotonic())
+        try:
+            await run(flush(seconds))
+        finally:
+            if (callbacks := self._own_callbacks()) is not None:
+                callbacks.run()
+
+    def _start_callbacks(self) -> Callbacks:
+        callbacks = Callbacks(self._new_reports())
+
+        async def serve() -> None:
+            while await run(callbacks.reports.ready()):
+                callbacks.run()
+
+        self._callback_task = asyncio.get_running_loop().create_task(serve())
+        return callbacks
+
+    def _send_and_watch(self, record: "_Fields", span: "Send | None", on_delivery: DeliveryCallback | None) -> Coroutine[Any, Any, Delivery]:
+        def fail(error: BaseException) -> None:
+            if span is not None:
+                span.end(error, None)
+
+        async def watch(accepted: Coroutine[Any, Any, Delivery]) -> Delivery:
+            try:
+                return self._watch(await accepted, on_delivery, span)
+            except BaseException as error:
+                fail(error)
+                raise
+
+        try:
+            return watch(self._serialize_and_send(*record))
+        except BaseException as error:
+            fail(error)
+            raise
+
     def _serialize_and_send(
         self, topic: str, value: object, key: object, headers: object, timestamp: object, partition: object
     ) -> Coroutine[Any, Any, Delivery]:
+        given_key, lacks_count = key, False
         key, value = self._start_serializing(check.string("topic", topic), key, value)
-        if not (topic in self._backlog or isinstance(key, Pending) or isinstance(value, Pending)):
+        if self._partitioner is not None and partition is None:
+            count = self._try_partition_count(topic)
+            partition, lacks_count = count and self._choose_partition(topic, given_key, count), count is None
+        if not (topic in self._backlog or lacks_count or isinstance(key, Pending) or isinstance(value, Pending)):
             return self._send_serialized(topic, value, key, headers, timestamp, partition)
         # The caller may change its objects once this returns.
         parts = [it if isinstance(it, Pending) else check.data(name, it) for name, it in (("value", value), ("key", key))]
@@ -129,13 +192,21 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
 
         async def send() -> Delivery:
             value, key = [await it.wait_async() if isinstance(it, Pending) else it for it in parts]
-            return await self._send_serialized(topic, value, key, pairs, timestamp, partition)
+            chosen = self._choose_partition(topic, given_key, await self.partition_count(topic)) if lacks_count else partition
+            return await self._send_serialized(topic, value, key, pairs, timestamp, chosen)
 
         return self._backlog.add(topic, send)
 
-    def _try_serialize(self, topic: str, key: object, value: object) -> tuple[object, object]:
+    def _intercept(self, record: "_Fields", on_delivery: DeliveryCallback | None, waits: bool) -> Delivery:
+        self._check_backlog(check.string("topic", record[0]))
+        return super()._intercept(record, on_delivery, waits)
+
+    def _check_backlog(self, topic: str) -> None:
         if topic in self._backlog:
-            raise _runtime.transient("full", f"cannot send to {topic} yet: earlier records are waiting for the Schema Registry")
+            raise _runtime.transient("full", f"cannot send to {topic} yet: earlier records are waiting for the Schema Registry or for metadata")
+
+    def _try_serialize(self, topic: str, key: object, value: object) -> tuple[object, object]:
+        self._check_backlog(topic)
         return super()._try_serialize(topic, key, value)
 
     async def _after_yield(self, delivery: Delivery) -> Delivery:
@@ -212,13 +283,92 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
         take, seconds = self._batch_taker(max_records), check.optional_timeout(idle_timeout)
         return AsyncLoop(self._start_loop, lambda: self._wait_for(take, seconds), lambda: self._check_idle(seconds))
 
-    async def commit(self, offsets: Offsets | None = None) -> None:
+    async def commit(self, offsets: Commits | None = None) -> None:
         """See `ottla.Consumer.commit`."""
         await run(self._start_commit(offsets))
 
     async def position(self, partition: tuple[str, int]) -> int:
         """See `ottla.Consumer.position`."""
         return await run(self._position(check.partition("partition", partition)))
+
+    async def committed(self, partition: tuple[str, int]) -> OffsetAndMetadata | None:
+        """See `ottla.Consumer.committed`."""
+        found = await run(self._committed(check.partition("partition", partition)))
+        return None if found is None else OffsetAndMetadata(*found)
+
+    async def watermarks(self, partition: tuple[str, int]) -> Partition:
+        """See `ottla.Consumer.watermarks`."""
+        return Partition(*await run(self._watermarks(check.partition("partition", partition))))
+
+    async def process(
+        self,
+        handler: Callable[[ConsumerRecord[K, V]], object],
+        *,
+        concurrency: int = 10,
+        order: Order = "key",
+        retries: int = 0,
+        backoff: Duration = 0.1,
+        dead_letter: DeadLetter | None = None,
+        drain_timeout: Duration = 10,
+    ) -> None:
+        """See `ottla.Consumer.process`. The handlers are tasks. Cancelling this call cancels them, and their records are read again."""
+        _processing.check_functions(handler, dead_letter)
+        settings = _processing.settings(concurrency, order, retries, backoff, drain_timeout)
+        async with contextlib.AsyncExitStack() as cleanup:
+            cleanup.enter_context(self._polling())
+            letters = await cleanup.enter_async_context(Producer(_processing.letter_settings(self._settings))) if isinstance(dead_letter, str) else None
+
+            async def give_up(job: "_Job", error: Exception) -> None:
+                if letters is not None:
+                    headers = _processing.letter_headers(job, error, self._settings.get("group.id"))
+                    await (await letters.send(str(dead_letter), job[1].raw_value, key=job[1].raw_key, headers=headers))
+                elif not callable(dead_letter):
+                    raise error
+                elif inspect.isawaitable(result := dead_letter(job[1], error)):
+                    await result
+
+            state = _processing.Run(self, settings)
+            async with asyncio.TaskGroup() as tasks:
+                try:
+                    while (step := state.next())[0] != "drained":
+                        if step[1] is not None:
+                            tasks.create_task(self._work(state, step[1], handler, give_up))
+                        elif rebalance := self._rebalance():
+                            try:
+                                with self._handling_rebalance():
+                                    await self._run_callback(*rebalance)
+                            except Exception as error:
+                                state.stop(error)
+                        else:
+                            await run(state.processor.ready())
+                finally:
+                    # A handler that ignores its cancellation must not finish its record, or get another.
+                    state.processor.end()
+        state.raise_error()
+
+    async def _work(
+        self, state: _processing.Run, job: "_Job | None", handler: _processing.Handler, give_up: Callable[["_Job", Exception], Coroutine[Any, Any, None]]
+    ) -> None:
+        count = 0
+        while job is not None:
+            record, count = job[1], count + 1
+            try:
+                if count % _JOBS_PER_YIELD == 0:
+                    await asyncio.sleep(0)
+                # An outage of the Schema Registry is no reason for a dead letter.
+                await _load(self._deserializers, record._missing_schemas())
+                try:
+                    with self.span(record):
+                        if inspect.isawaitable(result := handler(record)):
+                            await result
+                except Exception as error:
+                    if state.is_retried(job, error):
+                        return
+                    await give_up(job, error)
+                job = state.processor.complete(job[0])
+            except BaseException as error:
+                assert job is not None
+                return state.abandon(job, error)
 
     async def ready(self, timeout: Duration = 60) -> None:
         """See `ottla.Consumer.ready`."""
@@ -411,6 +561,36 @@ class Admin(BaseAdmin):
     create_acls = _method(_operations.create_acls)
     list_acls = _method(_operations.list_acls)
     delete_acls = _method(_operations.delete_acls)
+    list_scram_credentials = _method(_operations.list_scram_credentials)
+    set_scram_password = _method(_operations.set_scram_password)
+    delete_scram_credential = _method(_operations.delete_scram_credential)
+    list_quotas = _method(_operations.list_quotas)
+    alter_quotas = _method(_operations.alter_quotas)
+    add_raft_voter = _method(_operations.plain("add_raft_voter"))
+    alter_replica_log_dirs = _method(_operations.plain("alter_replica_log_dirs"))
+    alter_resource_configs = _method(_operations.plain("alter_resource_configs"))
+    create_topics = _method(_operations.plain("create_topics"))
+    delete_topics = _method(_operations.plain("delete_topics"))
+    describe_features = _method(_operations.plain("describe_features"))
+    describe_group_offsets = _method(_operations.plain("describe_group_offsets"))
+    describe_groups = _method(_operations.plain("describe_groups"))
+    describe_log_dirs = _method(_operations.plain("describe_log_dirs"))
+    describe_partition_producers = _method(_operations.plain("describe_partition_producers"))
+    describe_quorum = _method(_operations.plain("describe_quorum"))
+    describe_resource_configs = _method(_operations.plain("describe_resource_configs"))
+    describe_topics = _method(_operations.plain("describe_topics"))
+    describe_transactions = _method(_operations.plain("describe_transactions"))
+    elect_partition_leaders = _method(_operations.plain("elect_partition_leaders"))
+    list_broker_groups = _method(_operations.plain("list_broker_groups"))
+    list_broker_transactions = _method(_operations.plain("list_broker_transactions"))
+    list_committed_offsets = _method(_operations.plain("list_committed_offsets"))
+    list_fenced_brokers = _method(_operations.plain("list_fenced_brokers"))
+    list_partition_offsets = _method(_operations.plain("list_partition_offsets"))
+    probe_brokers = _method(_operations.plain("probe_brokers"))
+    reassign_partitions = _method(_operations.plain("reassign_partitions"))
+    remove_raft_voter = _method(_operations.plain("remove_raft_voter"))
+    unregister_broker = _method(_operations.plain("unregister_broker"))
+    update_features = _method(_operations.plain("update_features"))
 
     async def close(self) -> None:
         """See `ottla.Admin.close`."""

@@ -3,20 +3,38 @@
 import math
 import threading
 import time
-from collections.abc import Callable, Coroutine, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any, Self
 
 from ottla import _arguments as check
-from ottla import _ottla, _runtime
+from ottla import _ottla, _processing, _runtime
 from ottla._loops import Loop
 from ottla._ottla import Batch, ConsumerRecord
+from ottla._processing import DeadLetter, Order
 from ottla._settings import Settings
+from ottla.producer import Producer
 from ottla.schemas import Deserializer, native_deserializers
-from ottla.values import Assignment, ClientSetting, ClientSettings, Duration, Offsets, Partitions, Servers, Start, Status, TopicPartition
+from ottla.values import (
+    Assignment,
+    ClientSetting,
+    ClientSettings,
+    Commits,
+    Duration,
+    Metrics,
+    OffsetAndMetadata,
+    Partition,
+    Partitions,
+    Servers,
+    Start,
+    Status,
+    TopicPartition,
+)
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
+
+    from ottla._ottla import _Job
 
     K = TypeVar("K", default=bytes)
     V = TypeVar("V", default=bytes)
@@ -53,6 +71,7 @@ class BaseConsumer(_ottla.Consumer[K, V]):
         on_assigned: RebalanceCallback | None = None,
         on_revoked: RebalanceCallback | None = None,
         on_lost: RebalanceCallback | None = None,
+        tracing: object = None,
         **keywords: ClientSetting,
     ) -> None:
         self._callbacks = {"on_assigned": on_assigned, "on_revoked": on_revoked, "on_lost": on_lost}
@@ -63,7 +82,8 @@ class BaseConsumer(_ottla.Consumer[K, V]):
             raise TypeError("a consumer takes either topics= or assign=, not both")
         if pattern is not None and (topics is not None or assign is not None):
             raise TypeError("a consumer with pattern= takes neither topics= nor assign=")
-        given = Settings(servers, settings, {"group.id": check.optional_string("group", group), **keywords})
+        given = self._settings = Settings(servers, settings, {"group.id": check.optional_string("group", group), **keywords})
+        self._tracing = _runtime.tracing(tracing, given)
         listens = any(it is not None for it in self._callbacks.values())
         with given.starting(self._is_async) as native:
             self._start(_runtime.current(), native, self._deserializers, listens)
@@ -78,11 +98,11 @@ class BaseConsumer(_ottla.Consumer[K, V]):
             self.assign(assign)
 
     def subscribe(self, topics: Iterable[str]) -> None:
-        """Joins the group with these topics, or replaces the subscription."""
+        """Joins the group with these topics, or replaces the subscription. Without a group, the consumer reads all their partitions."""
         self._subscribe(check.strings("topics", topics))
 
     def subscribe_pattern(self, pattern: str) -> None:
-        """Like `subscribe`, for all topics whose whole name matches a regular expression in RE2 syntax. It needs Kafka 4.0."""
+        """Like `subscribe`, for all topics whose whole name matches a regular expression in RE2 syntax."""
         self._subscribe_pattern(check.string("pattern", pattern))
 
     def assign(self, partitions: Assignment) -> None:
@@ -105,6 +125,18 @@ class BaseConsumer(_ottla.Consumer[K, V]):
         """Continues paused partitions where they stopped."""
         self._set_paused(check.partitions("partitions", partitions), False)
 
+    def commit_nowait(self, offsets: Commits | None = None) -> None:
+        """Like `commit`, without waiting. The consumer logs a failure, and a poll raises it if a retry cannot help."""
+        self._commit_nowait(None if offsets is None else check.commits("offsets", offsets))
+
+    def span(self, record: ConsumerRecord[Any, Any]) -> AbstractContextManager[None]:
+        """Surrounds the processing of a record with a span that continues its producer's trace, if tracing is on."""
+        return nullcontext() if self._tracing is None else self._tracing.processing(record)
+
+    def metrics(self) -> Metrics:
+        """Returns the counters and latencies since the client started."""
+        return _runtime.metrics(self._metrics())
+
     def status(self) -> Status:
         """Returns what the consumer is doing, each partition's lag, and why it is waiting."""
         return _runtime.status(self._status())
@@ -113,8 +145,8 @@ class BaseConsumer(_ottla.Consumer[K, V]):
         most = check.optional_integer("max_records", max_records, 1)
         return lambda: self._take_batch(most)
 
-    def _start_commit(self, offsets: Offsets | None) -> _ottla.Call[object]:
-        return self._commit(None if offsets is None else check.offsets("offsets", offsets))
+    def _start_commit(self, offsets: Commits | None) -> _ottla.Call[object]:
+        return self._commit(None if offsets is None else check.commits("offsets", offsets))
 
     def _call_back(self, name: str, partitions: list[tuple[str, int]]) -> object:
         callback = self._callbacks[name]
@@ -155,7 +187,7 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
     :param servers: ``"HOST:PORT,HOST:PORT"``, a list of addresses, a `Broker` or a `Cluster`.
     :param settings: settings with Kafka's names, such as ``{"auto.offset.reset": "latest"}``.
     :param group: the ``group.id``.
-    :param topics: the topics to subscribe to, which needs a group.
+    :param topics: the topics to subscribe to. Without a group, the consumer reads all their partitions.
     :param pattern: a regular expression for the topics to subscribe to instead.
     :param assign: the ``(topic, partition)`` pairs to read instead, or a mapping of them to their starts.
     :param key_deserializer: converts a key that is not ``None``, when it is first read. It is a function or a `Deserializer`.
@@ -163,6 +195,7 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
     :param on_assigned: runs inside a poll, before the first record of new partitions. If it raises, the next poll calls it again.
     :param on_revoked: runs inside a poll or `close`, while the partitions' offsets can still be committed. If it raises, they are not committed.
     :param on_lost: runs inside a poll, when another member may already own the partitions.
+    :param tracing: ``True`` or an OpenTelemetry ``TracerProvider``, for the spans of `process` and `span`.
     :param keywords: settings with underscores, such as ``auto_offset_reset="latest"``.
     """
 
@@ -178,13 +211,92 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
         take, seconds = self._batch_taker(max_records), check.optional_timeout(idle_timeout)
         return Loop(self._start_loop, lambda: self._wait_for(take, seconds), lambda: self._check_idle(seconds))
 
-    def commit(self, offsets: Offsets | None = None) -> None:
-        """Commits all records returned so far, or the given offsets of the next records to read."""
+    def commit(self, offsets: Commits | None = None) -> None:
+        """Commits all records returned so far, or the given offsets of the next records to read, each optionally with metadata."""
         self._start_commit(offsets).wait()
 
     def position(self, partition: tuple[str, int]) -> int:
         """Returns the offset of the next record of an assigned partition."""
         return self._position(check.partition("partition", partition)).wait()
+
+    def committed(self, partition: tuple[str, int]) -> OffsetAndMetadata | None:
+        """Returns the group's committed offset of any partition."""
+        found = self._committed(check.partition("partition", partition)).wait()
+        return None if found is None else OffsetAndMetadata(*found)
+
+    def watermarks(self, partition: tuple[str, int]) -> Partition:
+        """Returns the log start offset of any partition, and the offset after its last readable record."""
+        return Partition(*self._watermarks(check.partition("partition", partition)).wait())
+
+    def process(
+        self,
+        handler: Callable[[ConsumerRecord[K, V]], object],
+        *,
+        concurrency: int = 10,
+        order: Order = "key",
+        retries: int = 0,
+        backoff: Duration = 0.1,
+        dead_letter: DeadLetter | None = None,
+        drain_timeout: Duration = 10,
+    ) -> None:
+        """Calls `handler` for each record on a pool of threads, until `stop`. Commits never pass a record whose handler has not returned.
+
+        :param order: which records wait for each other: those with the same ``"key"``, those of a ``"partition"``, or ``"none"``.
+        :param retries: how often a record is attempted again after an exception. Later records of its key wait meanwhile.
+        :param backoff: the delay before the first retry. It doubles with each further one, up to 30 seconds.
+        :param dead_letter: a topic or a function for a record without retries left. Without it, the processing drains and raises.
+        :param drain_timeout: how long a rebalance or `stop` still starts the records between the processed ones, to avoid duplicates.
+        """
+        # Imported here to keep `import ottla` fast.
+        from concurrent.futures import ThreadPoolExecutor
+
+        _processing.check_functions(handler, dead_letter)
+        settings = _processing.settings(concurrency, order, retries, backoff, drain_timeout)
+        with self._polling(), ExitStack() as cleanup:
+            letters = cleanup.enter_context(Producer(_processing.letter_settings(self._settings))) if isinstance(dead_letter, str) else None
+            run = _processing.Run(self, settings)
+            cleanup.callback(run.processor.end)
+            pool = cleanup.enter_context(ThreadPoolExecutor(concurrency, "ottla-handler"))
+            cleanup.callback(run.processor.stop)
+
+            def give_up(job: "_Job", error: Exception) -> None:
+                if letters is not None:
+                    headers = _processing.letter_headers(job, error, self._settings.get("group.id"))
+                    letters.send(str(dead_letter), job[1].raw_value, key=job[1].raw_key, headers=headers).result()
+                elif callable(dead_letter):
+                    _processing.reject_coroutine("dead_letter", dead_letter(job[1], error))
+                else:
+                    raise error
+
+            while (step := run.next())[0] != "drained":
+                if step[1] is not None:
+                    pool.submit(self._work, run, step[1], handler, give_up)
+                elif rebalance := self._rebalance():
+                    try:
+                        with self._handling_rebalance():
+                            self._run_callback(*rebalance)
+                    except Exception as error:
+                        run.stop(error)
+                else:
+                    run.processor.ready().wait()
+        run.raise_error()
+
+    def _work(self, run: _processing.Run, job: "_Job | None", handler: _processing.Handler, give_up: Callable[["_Job", Exception], None]) -> None:
+        while job is not None:
+            try:
+                try:
+                    with self.span(job[1]):
+                        result = handler(job[1])
+                except Exception as error:
+                    if run.is_retried(job, error):
+                        return
+                    give_up(job, error)
+                else:
+                    _processing.reject_coroutine("the handler", result)
+                job = run.processor.complete(job[0])
+            except BaseException as error:
+                assert job is not None
+                return run.abandon(job, error)
 
     def ready(self, timeout: Duration = 60) -> None:
         """Waits until the group is stable and all positions are known."""
@@ -209,9 +321,7 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
             self.close(timeout)
 
     def _run_callback(self, name: str, partitions: list[tuple[str, int]]) -> None:
-        if isinstance(result := self._call_back(name, partitions), Coroutine):
-            result.close()
-            raise TypeError(f"{name} is a coroutine function: use ottla.aio.Consumer")
+        _processing.reject_coroutine(name, self._call_back(name, partitions))
 
     def _next(self) -> ConsumerRecord[K, V]:
         """The native `__next__` continues here if it has no record."""

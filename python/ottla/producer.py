@@ -1,15 +1,25 @@
 """The blocking producer, and the parts that it shares with the asyncio one."""
 
+import contextlib
+import threading
+import time
 from collections.abc import Callable
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from ottla import _arguments as check
 from ottla import _ottla, _runtime, schemas
-from ottla._ottla import Batch
+from ottla._callbacks import Callbacks
+from ottla._ottla import Batch, Delivery, KafkaError
 from ottla._settings import Settings
-from ottla.values import ArrowTable, ClientSetting, ClientSettings, Data, Duration, Servers, Status
+from ottla.values import ArrowTable, ClientSetting, ClientSettings, Commits, Data, DeliveryCallback, Duration, Metrics, Partitioner, Servers, Status
+
+if TYPE_CHECKING:
+    from ottla._ottla import _Fields
+    from ottla._tracing import Send
 
 Serializer = Callable[[Any], Data | None] | schemas.Serializer
+Source = Batch[Any, Any] | _ottla.Consumer[Any, Any] | None
+"""Where the offsets of a transaction come from."""
 
 
 class BaseProducer(_ottla.Producer):
@@ -24,6 +34,8 @@ class BaseProducer(_ottla.Producer):
         *,
         key_serializer: Serializer | None = None,
         value_serializer: Serializer | None = None,
+        partitioner: Partitioner | str | None = None,
+        tracing: object = None,
         **keywords: ClientSetting,
     ) -> None:
         for name, serializer in ("key_serializer", key_serializer), ("value_serializer", value_serializer):
@@ -33,8 +45,15 @@ class BaseProducer(_ottla.Producer):
         self._serializes = self._serializers != (None, None)
         self._tried: dict[str, list[schemas.Pending]] = {}
         """The requests for schemas that `try_send` has started, by topic."""
-        self._settings = Settings(servers, settings, keywords)
+        self._partitioner = partitioner if callable(partitioner) else None
+        self._settings = Settings(servers, settings, {**keywords, "partitioner": None if callable(partitioner) else partitioner})
+        self._tracing = _runtime.tracing(tracing, self._settings)
+        self._intercepts = self._partitioner is not None or self._tracing is not None
         self._open()
+
+    def metrics(self) -> Metrics:
+        """Returns the counters and latencies since the client started."""
+        return _runtime.metrics(self._metrics())
 
     def status(self) -> Status:
         """Returns what the producer is doing, and why each partition is waiting."""
@@ -42,7 +61,8 @@ class BaseProducer(_ottla.Producer):
 
     def _open(self) -> None:
         with self._settings.starting(self._is_async) as settings:
-            self._start(_runtime.current(), settings, self._serializes)
+            self._start(_runtime.current(), settings, self._serializes, self._intercepts)
+        self._callbacks: Callbacks | None = None
         self._lifetime = _runtime.Lifetime(self, self._close(_runtime.HURRIED_CLOSE_SECONDS))
         _runtime.flush_at_worker_exit(self)
 
@@ -52,6 +72,58 @@ class BaseProducer(_ottla.Producer):
         with _runtime.lock:
             if self._lifetime.is_inherited and not self._lifetime.is_closed and not is_transactional:
                 self._open()
+
+    def _intercept(self, record: "_Fields", on_delivery: DeliveryCallback | None, waits: bool) -> Delivery:
+        """The native `send` and `try_send` continue here for a callback, a partitioner or tracing."""
+        record, span = self._start_span(record, on_delivery)
+        try:
+            if self._chooses_partition(record):
+                count = self._try_partition_count(record[0]) or (self._partition_count(record[0]).wait() if waits else None)
+                if count is None:
+                    raise _runtime.transient("full", f"cannot send to topic {record[0]} without waiting for its metadata")
+                record = (*record[:5], self._choose_partition(record[0], record[2], count))
+            return self._watch(self._send_directly(record, waits), on_delivery, span)
+        except BaseException as error:
+            if span is not None:
+                span.end(error, None)
+            raise
+
+    def _start_span(self, record: "_Fields", on_delivery: object) -> "tuple[_Fields, Send | None]":
+        check.optional_function("on_delivery", on_delivery)
+        topic, value, key, headers, timestamp, partition = record
+        check.string("topic", topic)
+        if self._tracing is None:
+            return record, None
+        span, headers = self._tracing.start_send(topic, value, key, headers)
+        return (topic, value, key, headers, timestamp, partition), span
+
+    def _chooses_partition(self, record: "_Fields") -> bool:
+        return self._partitioner is not None and record[5] is None
+
+    def _choose_partition(self, topic: str, key: object, count: int) -> int | None:
+        chosen = self._partitioner(topic, key, count) if self._partitioner else None
+        return check.optional_integer("the result of the partitioner", chosen, 0, count - 1)
+
+    def _watch(self, delivery: Delivery, on_delivery: DeliveryCallback | None, span: "Send | None") -> Delivery:
+        if on_delivery is None and span is None:
+            return delivery
+        if (callbacks := self._callbacks) is None:
+            with _runtime.lock:
+                callbacks = self._callbacks = self._callbacks or self._start_callbacks()
+        if span is not None:
+            callbacks.reports.observe(delivery, span.end)
+        if on_delivery is not None:
+            callbacks.reports.add(delivery, on_delivery)
+        return delivery
+
+    def _start_callbacks(self) -> Callbacks:
+        callbacks = Callbacks(self._new_reports())
+        threading.Thread(target=callbacks.serve, name="ottla-delivery", daemon=True).start()
+        return callbacks
+
+    def _own_callbacks(self) -> Callbacks | None:
+        """A forked child does not run the callbacks of its parent's records."""
+        return None if self._lifetime.is_inherited else self._callbacks
 
     def _start_serializing(self, topic: str, key: object, value: object) -> list[object]:
         """Returns the serialized key and value. One whose schema is not cached is a `Pending`."""
@@ -92,6 +164,8 @@ class Producer(_ottla.BlockingProducer, BaseProducer):
     :param settings: settings with Kafka's names, such as ``{"linger.ms": 5}``.
     :param key_serializer: converts each key except ``None`` to `bytes` or a `str`. It is a function or a `ottla.Serializer`.
     :param value_serializer: the same for values, such as `json.dumps`.
+    :param partitioner: a function of the topic, the key and the partition count that returns a partition, or the setting of that name.
+    :param tracing: ``True`` or an OpenTelemetry ``TracerProvider``, for a span per record whose context travels in the headers.
     :param keywords: settings with underscores, such as ``linger_ms=5``. ``token_provider`` is a function that returns an OAuth token.
     """
 
@@ -115,10 +189,18 @@ class Producer(_ottla.BlockingProducer, BaseProducer):
 
     def flush(self, timeout: Duration | None = None) -> None:
         """Waits for all records sent so far. Raises if any has failed whose `Delivery` has not reported that."""
-        self._flush(check.optional_timeout(timeout)).wait()
+        seconds = self._run_callbacks(check.optional_timeout(timeout))
+        try:
+            self._flush(seconds).wait()
+        finally:
+            self._run_callbacks(0)
 
-    def transaction(self, batch: Batch[Any, Any] | None = None) -> "Transaction":
-        """Returns a transaction for a ``with`` block. It also commits the offsets of `batch`."""
+    def partition_count(self, topic: str) -> int:
+        """Returns the partition count of a topic. It waits only until the topic's metadata is known."""
+        return self._partition_count(check.string("topic", topic)).wait()
+
+    def transaction(self, batch: Source = None) -> "Transaction":
+        """Returns a transaction for a ``with`` block. It also commits the offsets of a batch, or for a consumer those from `Transaction.send_offsets`."""
         return Transaction(self, batch)
 
     def close(self, timeout: Duration = _runtime.CLOSE_SECONDS) -> None:
@@ -126,7 +208,22 @@ class Producer(_ottla.BlockingProducer, BaseProducer):
         seconds = check.timeout(timeout)
         if self._lifetime.needs_close:
             with self._lifetime:
-                self._close(seconds).wait()
+                seconds = self._run_callbacks(seconds)
+                try:
+                    self._close(seconds).wait()
+                finally:
+                    self._run_callbacks(0)
+
+    def _run_callbacks(self, seconds: float) -> float:
+        """Lets the callbacks report their failures before a flush would. Returns the seconds that remain."""
+        if (callbacks := self._own_callbacks()) is None:
+            return seconds
+        deadline = time.monotonic() + seconds
+        # The flush that follows reports a timeout.
+        with contextlib.suppress(KafkaError):
+            callbacks.reports.flushed(seconds).wait()
+        callbacks.run()
+        return max(0, deadline - time.monotonic())
 
     def __enter__(self) -> Self:
         return self
@@ -142,16 +239,23 @@ class BaseTransaction:
     committed = False
     """Whether it is known to have committed. After a ``with`` block that raised nothing, ``False`` means a rebalance or `abort`."""
 
-    def __init__(self, producer: BaseProducer, batch: Batch[Any, Any] | None) -> None:
-        if batch is not None and not isinstance(batch, Batch):
-            check.reject("batch", "a Batch from a consumer's batches() or poll()", batch)
+    def __init__(self, producer: BaseProducer, batch: Source) -> None:
+        if batch is not None and not isinstance(batch, Batch | _ottla.Consumer):
+            check.reject("batch", "a Batch from a consumer's batches() or poll(), or a Consumer", batch)
         self._producer, self._batch = producer, batch
         self._native: _ottla.Transaction | None = None
 
     def _begin(self) -> _ottla.Call[_ottla.Transaction]:
         if self._native is not None:
             raise RuntimeError("the transaction has already begun: call producer.transaction() for another one")
-        return self._producer._begin(self._batch)
+        return self._producer._begin_for(self._batch) if isinstance(self._batch, _ottla.Consumer) else self._producer._begin(self._batch)
+
+    def send_offsets(self, offsets: Commits, *, group: str | None = None) -> None:
+        """Adds offsets of the transaction's consumer, which the commit sends.
+
+        :param group: for a transaction without a consumer. The coordinator then cannot fence the member that has read the records.
+        """
+        self._begun().send_offsets(check.commits("offsets", offsets), check.optional_string("group", group))
 
     def _begun(self) -> _ottla.Transaction:
         if self._native is None:

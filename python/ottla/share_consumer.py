@@ -12,7 +12,7 @@ from ottla._ottla import Batch, ConsumerRecord, KafkaError
 from ottla._settings import Settings
 from ottla.consumer import K, V
 from ottla.schemas import Deserializer, native_deserializers
-from ottla.values import ClientSetting, ClientSettings, Duration, Servers, Status, TopicPartition
+from ottla.values import ClientSetting, ClientSettings, Duration, Metrics, Servers, Status, TopicPartition
 
 T = TypeVar("T")
 
@@ -44,6 +44,10 @@ class BaseShareConsumer(_ottla.ShareConsumer[K, V]):
     def subscribe(self, topics: Iterable[str]) -> None:
         """Joins the group with these topics, or replaces the subscription."""
         self._subscribe(check.strings("topics", topics))
+
+    def metrics(self) -> Metrics:
+        """Returns the counters and latencies since the client started."""
+        return _runtime.metrics(self._metrics())
 
     def status(self) -> Status:
         """Returns what the consumer is doing, its partitions, and why it is waiting."""

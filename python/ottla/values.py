@@ -3,7 +3,10 @@
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from os import PathLike
-from typing import Literal, NamedTuple, Protocol, TypedDict
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, TypedDict
+
+if TYPE_CHECKING:
+    from ottla._ottla import KafkaError
 
 Data = str | bytes | bytearray | memoryview
 """A key, a value or a header value. A `str` is stored as UTF-8."""
@@ -36,6 +39,16 @@ class Position(NamedTuple):
 
     partition: int
     offset: int
+
+
+DeliveryCallback = Callable[["KafkaError | None", Position | None], object]
+"""Takes the error of a record or else its position."""
+
+Partitioner = Callable[[str, Any, int], int | None]
+"""Takes the topic, the key before its serializer, and the partition count. ``None`` leaves the choice to the producer."""
+
+Metrics = dict[str, Any]
+"""Counters, and latencies with ``count``, ``sum_ms``, ``p50_ms``, ``p99_ms`` and ``max_ms``."""
 
 
 class Partition(NamedTuple):
@@ -129,6 +142,17 @@ Assignment = Partitions | Mapping[tuple[str, int], Start] | Mapping[TopicPartiti
 """The partitions to read. Each starts at ``"committed"``, unless a mapping gives its start."""
 
 Offsets = Mapping[tuple[str, int], int] | Mapping[TopicPartition, int]
+
+
+class OffsetAndMetadata(NamedTuple):
+    """The offset of the next record to read, and a string that the coordinator stores with it."""
+
+    offset: int
+    metadata: str = ""
+
+
+Commits = Mapping[tuple[str, int], int | tuple[int, str]] | Mapping[TopicPartition, int | tuple[int, str]] | Offsets
+"""An offset for each partition, optionally with metadata."""
 
 
 class PartitionStatus(NamedTuple):

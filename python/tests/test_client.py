@@ -455,7 +455,7 @@ def test_owner_of_a_deserializer_is_freed(kafka: ottla.Broker, kind: Any) -> Non
     [
         ("reconnect.backoff.ms", 50, "set retry.backoff.ms"),
         ("queue.buffering.max.messages", 10, "set buffer.memory"),
-        ("enable.auto.offset.store", False, "enable.auto.commit=false"),
+        ("statistics.interval.ms", 1000, "call metrics"),
         ("partitioner", "murmur2", "must be murmur2_random, which"),
     ],
 )

@@ -92,6 +92,17 @@ def test_queue_retries_and_writes_dead_letters(name: str) -> None:
             assert letters == {b"{": b"1", b'{"path": ""}': b"5"}
 
 
+def test_pool_writes_a_dead_letter_and_commits_on_sigterm(kafka: ottla.Broker) -> None:
+    kafka.create_topic("orders.dead")
+    kafka.produce("orders", "{", key="7")
+    kafka.produce("orders", '{"id": 7}', key="7")
+    with running(kafka, EXAMPLES["pool.py"]) as program:
+        assert program.stdout and program.stdout.readline() == "billing 7\n"
+        program.terminate()
+        finish(program)
+    assert (committed(kafka), [it.value for it in kafka.records("orders.dead")]) == ([2], [b"{"])
+
+
 def test_duckdb_queries_a_topic(kafka: ottla.Broker) -> None:
     for customer, total in ("ada", 1), ("bob", 2), ("ada", 4):
         kafka.produce("orders", f'{{"total": {total}}}', key=customer)

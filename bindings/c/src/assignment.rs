@@ -64,11 +64,12 @@ impl OttlaPartitionStart {
 /// A list of a consumer's partitions, sorted by topic and partition.
 pub struct OttlaAssignment(List<OttlaAssigned>);
 
-fn named(topic: Text, partition: i32) -> Result<TopicPartition, OttlaError> {
+pub(crate) fn named(topic: Text, partition: i32) -> Result<TopicPartition, OttlaError> {
     Ok(TopicPartition::new(topic.read("the topic")?, partition))
 }
 
-/// Joins the group with these topics, or replaces the subscription. It needs a `group.id`.
+/// Joins the group with these topics, or replaces the subscription. Without a `group.id`, the
+/// consumer reads all their partitions.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ottla_consumer_subscribe(
     consumer: Option<&OttlaConsumer>,
@@ -86,7 +87,7 @@ pub unsafe extern "C" fn ottla_consumer_subscribe(
 }
 
 /// Like `ottla_consumer_subscribe`, for all topics whose whole name matches a regular expression in
-/// RE2 syntax. The coordinator evaluates it, which needs Kafka 4.0.
+/// RE2 syntax.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_consumer_subscribe_pattern(
     consumer: Option<&OttlaConsumer>,
@@ -96,6 +97,15 @@ pub extern "C" fn ottla_consumer_subscribe_pattern(
         let client = &usable(consumer)?.client;
         Ok(client.subscribe_pattern(pattern.read("the pattern")?)?)
     })
+}
+
+/// Gives up all partitions, and leaves the group after committing the finished records.
+/// `ottla_consumer_ready` waits for that.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_consumer_unsubscribe(
+    consumer: Option<&OttlaConsumer>,
+) -> Option<Box<OttlaError>> {
+    call(|| Ok(usable(consumer)?.client.unsubscribe()?))
 }
 
 /// Reads exactly these partitions, without joining a group.

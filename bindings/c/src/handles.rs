@@ -5,7 +5,10 @@ use std::ffi::CString;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
-use ottla::client::{Admin, Consumer, Delivery, Producer, Runtime, ShareConsumer, Transaction};
+use ottla::client::{
+    Admin, Consumer, Delivery, Error, Position, Producer, Reports, Runtime, ShareConsumer,
+    Transaction,
+};
 
 use crate::signal::Signal;
 
@@ -15,8 +18,12 @@ pub struct OttlaRuntime(pub(crate) Runtime);
 /// A producer.
 pub struct OttlaProducer {
     pub(crate) client: Producer,
+    pub(crate) reports: Reports<Report>,
     pub(crate) signal: Arc<Signal>,
 }
+
+/// Calls a delivery callback.
+pub(crate) type Report = Box<dyn FnOnce(Result<Position, Error>) + Send>;
 
 /// A consumer.
 pub struct OttlaConsumer {

@@ -23,9 +23,10 @@ pub struct OttlaResult {
     pub delivery: Option<Box<OttlaDelivery>>,
     /// From `ottla_producer_begin_start`.
     pub transaction: Option<Box<OttlaTransaction>>,
-    /// From `ottla_admin_run_start` and `ottla_share_consumer_commit_start`.
+    /// From `ottla_admin_run_start`, `ottla_share_consumer_commit_start` and
+    /// `ottla_consumer_committed_start`.
     pub json: Option<Box<OttlaJson>>,
-    /// From `ottla_consumer_position_start`.
+    /// From the functions that look up a position, an offset or a partition count.
     pub offset: i64,
     /// From `ottla_transaction_commit_start`.
     pub committed: bool,

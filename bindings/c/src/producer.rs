@@ -26,9 +26,11 @@ pub unsafe extern "C" fn ottla_producer_new(
     let make = || {
         // SAFETY: the C caller guarantees that its pointers are valid.
         let (builder, _) = unsafe { configure(Producer::builder, servers, options) }?;
+        let (signal, client) = (Signal::new()?, builder.build()?);
         Ok(OttlaProducer {
-            signal: Signal::new()?,
-            client: builder.build()?,
+            signal,
+            reports: client.reports(),
+            client,
         })
     };
     call(|| fill(producer, "the output pointer for the producer", make))

@@ -19,20 +19,20 @@ fn begin(
     let producer = given(producer, "the producer")?;
     let input = match (consumer, batch) {
         (None, None) => None,
-        (Some(consumer), Some(batch)) => Some((
-            consumer.client.clone(),
-            batch.polled_from(consumer)?.clone(),
-        )),
-        _ => {
-            return Err(
-                Error::invalid("pass both a consumer and its batch, or NULL for both").into(),
-            );
+        (Some(consumer), batch) => {
+            let batch = batch.map(|it| it.polled_from(consumer)).transpose()?;
+            Some((consumer.client.clone(), batch.cloned()))
+        }
+        (None, Some(_)) => {
+            let why = "pass both a consumer and its batch, only a consumer, or NULL for both";
+            return Err(Error::invalid(why).into());
         }
     };
     let (client, signal) = (producer.client.clone(), producer.signal.clone());
     Task::new(&producer.signal, || async move {
         let open = Mutex::new(Some(match &input {
-            Some((consumer, batch)) => client.begin_with(consumer, batch).await?,
+            Some((consumer, Some(batch))) => client.begin_with(consumer, batch).await?,
+            Some((consumer, None)) => client.begin_for(consumer).await?,
             None => client.begin().await?,
         }));
         let transaction = Some(Box::new(OttlaTransaction { open, signal }));
@@ -47,7 +47,8 @@ fn begin(
 /// needs a `transactional.id`.
 ///
 /// `consumer`, `batch`: both NULL, or a batch whose offsets the transaction commits. If it does not
-/// commit, the consumer returns the batch's records again.
+/// commit, the consumer returns the batch's records again. With only a consumer, it can span polls,
+/// and commits the offsets from `ottla_transaction_send_offsets` or else rewinds to the group's.
 /// `transaction`: output. Free it with `ottla_transaction_free`.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_producer_begin(

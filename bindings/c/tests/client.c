@@ -130,7 +130,7 @@ static void invalid_arguments_are_errors(void) {
     FAILS(INVALID, "a topic is NULL", ottla_consumer_subscribe(consumer, &topic, 1));
     FAILS(INVALID, "OTTLA_START_", ottla_consumer_seek(consumer, &start));
     OK(ottla_consumer_poll(consumer, 0, 0, &batch));
-    FAILS(INVALID, "pass both", ottla_producer_begin(producer, consumer, NULL, &transaction));
+    FAILS(INVALID, "pass both", ottla_producer_begin(producer, NULL, batch, &transaction));
     FAILS(INVALID, "another consumer", ottla_producer_begin(producer, other, batch, &transaction));
     OK(ottla_producer_begin(producer, NULL, NULL, &transaction));
     OK(ottla_transaction_abort(transaction));

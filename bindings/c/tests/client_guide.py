@@ -47,6 +47,26 @@ def check_queue(broker: Any, *command: Any) -> None:
             broker.free()
 
 
+def check_pool(broker: Any, *command: Any) -> None:
+    """A pool handles each record once, and commits all of them after SIGTERM."""
+    for _ in range(200):
+        broker.produce("orders", "a")
+    with subprocess.Popen([*command, broker.bootstrap()], stdout=subprocess.PIPE, bufsize=0) as process:
+        assert process.stdout
+        try:
+            offsets = list[int]()
+            while len(offsets) < 200:
+                assert select.select([process.stdout], [], [], 30)[0] and (line := process.stdout.readline()), f"it stopped after {offsets}"
+                offsets.append(int(line))
+            process.send_signal(signal.SIGTERM)
+            assert process.communicate(timeout=30)[0] == b"" and process.returncode == 0, f"it exited with {process.returncode}"
+            assert sorted(offsets) == list(range(200)), offsets
+            assert [at["offset"] for at in broker.groups()[0]["offsets"]] == [200], broker.groups()
+        finally:
+            process.kill()
+            broker.free()
+
+
 def check(broker: Any, name: str, *command: Any) -> None:
     """Runs a program against a new broker, and checks its effects."""
     def values(topic: str) -> list[str]:
@@ -57,6 +77,8 @@ def check(broker: Any, name: str, *command: Any) -> None:
 
     if name in ("queue", "jobs"):
         return check_queue(broker, *command)
+    if name == "pool":
+        return check_pool(broker, *command)
     is_consumer = name in ("worker", "loop", "copier")
     for value in ("a", "b") if is_consumer else ():
         broker.produce("orders", value)

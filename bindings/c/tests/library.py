@@ -156,10 +156,11 @@ def run(*command: object, **environment: str) -> str:
     return done.stdout
 
 
-def build(source: Path, prefix: Path) -> Path:
+def build(source: Path, prefix: Path, sanitizer: str = "") -> Path:
     """Compiles a C99 or C++17 program against the installed library, as a user would."""
     compiler = ("cc", "-std=c99") if source.suffix == ".c" else ("c++", "-std=c++17")
-    program = prefix / source.name.replace(".", "-")
+    program = prefix / (source.name.replace(".", "-") + sanitizer)
     flags = run("pkg-config", "--cflags", "--libs", "ottla", PKG_CONFIG_PATH=str(prefix / "lib" / "pkgconfig")).split()
+    flags += ["-g", f"-fsanitize={sanitizer}"] if sanitizer else []
     run(*compiler, *WARNINGS, "-pthread", source, "-o", program, *flags, f"-Wl,-rpath,{prefix / 'lib'}")
     return program

@@ -273,13 +273,21 @@ def csharp(prefix: Path) -> None:
     started("mono", prefix / "start.exe", prefix=prefix)
 
 
+def sanitized(library: Library, name: str, program: Path) -> None:
+    """A sanitizer's finding makes the program exit with an error."""
+    if name == "pipeline":
+        run(program)
+    else:
+        client_guide.check(Broker(library, client_guide.TOPICS, {}), name, program)
+
+
 def main() -> None:
     failed = passed = 0
     with tempfile.TemporaryDirectory() as name, ThreadPoolExecutor(2) as compilers:
         prefix = Path(name)
         run("make", "-C", ROOT, "install", f"PROFILE={os.environ.get('PROFILE', 'dev')}", "ALSO=--package ottla-server", f"PREFIX={prefix}")
         library = Library(prefix / "lib" / "libottla.so.0")
-        sources = [EXAMPLES / "start.c", EXAMPLES / "start.cpp", HERE / "client.c", HERE / "steps.cpp", *client_guide.sources(prefix)]
+        sources = [EXAMPLES / "start.c", EXAMPLES / "start.cpp", HERE / "client.c", HERE / "steps.cpp", HERE / "pipeline.cpp", *client_guide.sources(prefix)]
         builds = {source.name: compilers.submit(build, source, prefix) for source in sources}
         tests: dict[str, Callable[[], object]] = {
             "C99": lambda: started(builds["start.c"].result(), prefix=prefix),
@@ -297,11 +305,18 @@ def main() -> None:
             tests[told["name"]] = lambda told=told: scenario(library, told)
         tests["client.c"] = lambda: run(builds["client.c"].result())
         tests["ottla.hpp"] = lambda: run(builds["steps.cpp"].result(), "check")
+        tests["pipeline.cpp"] = lambda: run(builds["pipeline.cpp"].result())
         for told in json.loads((ROOT / "bindings" / "client-scenarios.json").read_text())["scenarios"]:
             tests[f"C client: {told['name']}"] = lambda told=told: client_scenarios.in_c(library, told)
             tests[f"C++ client: {told['name']}"] = lambda told=told: client_scenarios.in_cpp(library, builds["steps.cpp"].result(), told)
         for source in client_guide.sources(prefix):
             tests[f"guide: {source.name}"] = lambda it=source: client_guide.check(Broker(library, client_guide.TOPICS, {}), it.stem, builds[it.name].result())
+        (prefix / "suppressions").write_text("called_from_lib:libottla.so\n")
+        os.environ["TSAN_OPTIONS"] = f"suppressions={prefix / 'suppressions'} halt_on_error=1"
+        for sanitizer in ("address", "thread"):
+            for source in (HERE / "pipeline.cpp", *(prefix / name for name in ("pool.c", "reports.c", "copier.c", "loop.c"))):
+                built = compilers.submit(build, source, prefix, sanitizer)
+                tests[f"{sanitizer} sanitizer: {source.name}"] = lambda name=source.stem, built=built: sanitized(library, name, built.result())
         for name, test in tests.items():
             try:
                 test()

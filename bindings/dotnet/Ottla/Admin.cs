@@ -40,6 +40,8 @@ public sealed class Admin : Client
 
     private protected override nint ReadStatus(out JsonHandle json) => Native.ottla_admin_status(handle, out json);
 
+    private protected override nint ReadMetrics(out JsonHandle json) => Native.ottla_admin_metrics(handle, out json);
+
     private protected override Task ShutDownAsync(TimeSpan timeout) =>
         Native.ottla_admin_close(handle) is not 0 and var error ? Task.FromException(OttlaException.Take(error)) : Task.CompletedTask;
 }

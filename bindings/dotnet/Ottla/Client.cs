@@ -1,4 +1,5 @@
 using System.Text.Json;
+using System.Text.Json.Nodes;
 using System.Text.Json.Serialization;
 
 namespace Ottla;
@@ -79,6 +80,8 @@ public abstract class Client : IAsyncDisposable, IDisposable
 
     private protected abstract nint ReadStatus(out JsonHandle json);
 
+    private protected abstract nint ReadMetrics(out JsonHandle json);
+
     private protected abstract Task ShutDownAsync(TimeSpan timeout);
 
     /// <summary>What the client is doing, and why each partition is waiting.</summary>
@@ -86,6 +89,13 @@ public abstract class Client : IAsyncDisposable, IDisposable
     {
         Interop.Check(ReadStatus(out var json));
         return JsonSerializer.Deserialize(Interop.Read(json), StatusJson.Default.ClientStatus)!;
+    }
+
+    /// <summary>The counters and latencies since the client started, such as <c>records_sent</c>.</summary>
+    public JsonObject Metrics()
+    {
+        Interop.Check(ReadMetrics(out var json));
+        return JsonNode.Parse(Interop.Read(json))!.AsObject();
     }
 
     /// <summary>

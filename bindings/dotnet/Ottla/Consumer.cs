@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using System.Text.Json.Nodes;
 
 namespace Ottla;
 
@@ -31,12 +32,20 @@ public sealed class Consumer : Client
 
     private Consumer(ConsumerHandle handle) : base(handle, Native.ottla_consumer_fd(handle), Native.ottla_consumer_clear_fd) => this.handle = handle;
 
+    internal ConsumerHandle Handle => handle;
+
     /// <summary>Joins the group with these topics, or replaces the subscription.</summary>
     public void Subscribe(params IEnumerable<string> topics)
     {
         string[] names = [.. topics.Select(topic => Interop.Text(topic))];
         Interop.Check(Native.ottla_consumer_subscribe(handle, names, (nuint)names.Length));
     }
+
+    /// <summary>Subscribes to all topics whose whole name matches a regular expression in RE2 syntax.</summary>
+    public void SubscribePattern(string pattern) => Interop.Check(Native.ottla_consumer_subscribe_pattern(handle, Interop.Text(pattern)));
+
+    /// <summary>Commits the finished records, and leaves the group.</summary>
+    public void Unsubscribe() => Interop.Check(Native.ottla_consumer_unsubscribe(handle));
 
     /// <summary>Reads exactly these partitions, without joining a group.</summary>
     public void Assign(params IEnumerable<(TopicPartition Partition, Start Start)> partitions)
@@ -167,6 +176,47 @@ public sealed class Consumer : Client
         await Readiness.RunAsync(operation, token).ConfigureAwait(false);
     }
 
+    /// <summary>Commits specific offsets with metadata.</summary>
+    public async Task CommitWithAsync(IEnumerable<OffsetCommit> offsets, CancellationToken token = default)
+    {
+        token.ThrowIfCancellationRequested();
+        using var arguments = new Arguments();
+        var all = OffsetCommit.ToNative(offsets, arguments);
+        Interop.Check(Native.ottla_consumer_commit_with_start(handle, all, (nuint)all.Length, out var operation));
+        await Readiness.RunAsync(operation, token).ConfigureAwait(false);
+    }
+
+    /// <summary>Commits without waiting. The consumer logs a failure, and a poll throws it if a retry cannot help.</summary>
+    public void CommitNowait() => Interop.Check(Native.ottla_consumer_commit_nowait(handle));
+
+    /// <summary>
+    /// Finishes a record, with <c>enable.auto.offset.store=false</c>. Any thread may call it, in any order. Commits stop at the
+    /// first record that is not done, and a rebalance waits for it.
+    /// </summary>
+    public void MarkDone(TopicPartition partition, long offset) =>
+        Interop.Check(Native.ottla_consumer_mark_done(handle, Interop.Text(partition.Topic), partition.Partition, offset));
+
+    /// <summary>The group's offset of a partition, or null if it has none.</summary>
+    public async Task<OffsetCommit?> CommittedAsync(TopicPartition partition, CancellationToken token = default)
+    {
+        Interop.Check(Native.ottla_consumer_committed_start(handle, Interop.Text(partition.Topic), partition.Partition, out var operation));
+        var result = await Readiness.RunAsync(operation, token).ConfigureAwait(false);
+        var found = JsonNode.Parse(Interop.Read(Interop.Own<JsonHandle>(result.Json)));
+        return found is null ? null : new(partition, result.Offset, (string)found["metadata"]!);
+    }
+
+    /// <summary>The log start offset of a partition, and the offset after its last readable record.</summary>
+    public async Task<(long Low, long High)> WatermarksAsync(TopicPartition partition, CancellationToken token = default)
+    {
+        return (await LookUpAsync(end: false).ConfigureAwait(false), await LookUpAsync(end: true).ConfigureAwait(false));
+
+        async Task<long> LookUpAsync(bool end)
+        {
+            Interop.Check(Native.ottla_consumer_watermark_start(handle, Interop.Text(partition.Topic), partition.Partition, end, out var operation));
+            return (await Readiness.RunAsync(operation, token).ConfigureAwait(false)).Offset;
+        }
+    }
+
     /// <summary>Moves the position of an assigned partition.</summary>
     public void Seek(TopicPartition partition, Start to)
     {
@@ -208,6 +258,8 @@ public sealed class Consumer : Client
     }
 
     private protected override nint ReadStatus(out JsonHandle json) => Native.ottla_consumer_status(handle, out json);
+
+    private protected override nint ReadMetrics(out JsonHandle json) => Native.ottla_consumer_metrics(handle, out json);
 
     private protected override async Task ShutDownAsync(TimeSpan timeout)
     {

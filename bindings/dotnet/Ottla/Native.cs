@@ -27,6 +27,7 @@ internal static unsafe partial class Native
     public readonly record struct Assigned(nint Topic, int Partition);
     public readonly record struct PartitionStart(nint Topic, int Partition, int Start, long At);
     public readonly record struct Offset(nint Topic, int Partition, long Next);
+    public readonly record struct OffsetCommit(nint Topic, int Partition, long Next, nint Metadata);
     public readonly record struct Rebalance(RebalanceKind Kind, nint Partitions, nint PartitionCount);
     public readonly record struct Result(nint Delivery, nint Transaction, nint Json, long Offset, byte Committed);
 
@@ -91,6 +92,8 @@ internal static unsafe partial class Native
     [LibraryImport(Library)]
     public static partial nint ottla_producer_status(ProducerHandle producer, out JsonHandle json);
     [LibraryImport(Library)]
+    public static partial nint ottla_producer_metrics(ProducerHandle producer, out JsonHandle json);
+    [LibraryImport(Library)]
     public static partial int ottla_producer_fd(ProducerHandle producer);
     [LibraryImport(Library)]
     public static partial void ottla_producer_clear_fd(nint producer);
@@ -109,6 +112,10 @@ internal static unsafe partial class Native
     [LibraryImport(Library)]
     public static partial nint ottla_transaction_abort_start(TransactionHandle transaction, out OperationHandle operation);
     [LibraryImport(Library)]
+    public static partial nint ottla_transaction_send_offsets(TransactionHandle transaction, ReadOnlySpan<OffsetCommit> offsets, nuint count);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_producer_partition_count_start(ProducerHandle producer, string topic, out OperationHandle operation);
+    [LibraryImport(Library)]
     public static partial nint ottla_delivery_wait(DeliveryHandle delivery, ulong timeoutMs, out Position position);
     [LibraryImport(Library)]
     public static partial nint ottla_delivery_wait_start(DeliveryHandle delivery, ulong timeoutMs, out OperationHandle operation);
@@ -122,11 +129,17 @@ internal static unsafe partial class Native
     [LibraryImport(Library)]
     public static partial nint ottla_consumer_status(ConsumerHandle consumer, out JsonHandle json);
     [LibraryImport(Library)]
+    public static partial nint ottla_consumer_metrics(ConsumerHandle consumer, out JsonHandle json);
+    [LibraryImport(Library)]
     public static partial int ottla_consumer_fd(ConsumerHandle consumer);
     [LibraryImport(Library)]
     public static partial void ottla_consumer_clear_fd(nint consumer);
     [LibraryImport(Library, StringMarshalling = Utf8)]
     public static partial nint ottla_consumer_subscribe(ConsumerHandle consumer, string[] topics, nuint count);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_consumer_subscribe_pattern(ConsumerHandle consumer, string pattern);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_unsubscribe(ConsumerHandle consumer);
     [LibraryImport(Library)]
     public static partial nint ottla_consumer_assign(ConsumerHandle consumer, ReadOnlySpan<PartitionStart> partitions, nuint count);
     [LibraryImport(Library)]
@@ -151,6 +164,17 @@ internal static unsafe partial class Native
     public static partial nint ottla_consumer_commit_start(ConsumerHandle consumer, out OperationHandle operation);
     [LibraryImport(Library)]
     public static partial nint ottla_consumer_commit_offsets_start(ConsumerHandle consumer, ReadOnlySpan<Offset> offsets, nuint count, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_commit_with_start(ConsumerHandle consumer, ReadOnlySpan<OffsetCommit> offsets, nuint count, out OperationHandle operation);
+    [LibraryImport(Library)]
+    public static partial nint ottla_consumer_commit_nowait(ConsumerHandle consumer);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_consumer_mark_done(ConsumerHandle consumer, string topic, int partition, long offset);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_consumer_committed_start(ConsumerHandle consumer, string topic, int partition, out OperationHandle operation);
+    [LibraryImport(Library, StringMarshalling = Utf8)]
+    public static partial nint ottla_consumer_watermark_start(
+        ConsumerHandle consumer, string topic, int partition, [MarshalAs(UnmanagedType.U1)] bool end, out OperationHandle operation);
     [LibraryImport(Library, StringMarshalling = Utf8)]
     public static partial nint ottla_consumer_position_start(ConsumerHandle consumer, string topic, int partition, out OperationHandle operation);
     [LibraryImport(Library)]
@@ -170,6 +194,8 @@ internal static unsafe partial class Native
     public static partial nint ottla_admin_new(string servers, in ClientOptions options, out AdminHandle admin);
     [LibraryImport(Library)]
     public static partial nint ottla_admin_status(AdminHandle admin, out JsonHandle json);
+    [LibraryImport(Library)]
+    public static partial nint ottla_admin_metrics(AdminHandle admin, out JsonHandle json);
     [LibraryImport(Library)]
     public static partial int ottla_admin_fd(AdminHandle admin);
     [LibraryImport(Library)]

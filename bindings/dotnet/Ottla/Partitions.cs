@@ -51,3 +51,10 @@ public sealed record Rebalance(RebalanceKind Kind, IReadOnlyList<TopicPartition>
         return new(change->Kind, [.. partitions.Select(it => new TopicPartition(Interop.Read(it.Topic), it.Partition))]);
     }
 }
+
+/// <summary>The offset of the next record to read, and a string that the coordinator stores with it.</summary>
+public readonly record struct OffsetCommit(TopicPartition Partition, long Offset, string Metadata = "")
+{
+    internal static Native.OffsetCommit[] ToNative(IEnumerable<OffsetCommit> offsets, Arguments arguments) =>
+        [.. offsets.Select(it => new Native.OffsetCommit(arguments.Text(it.Partition.Topic), it.Partition.Partition, it.Offset, arguments.Text(it.Metadata)))];
+}

@@ -62,6 +62,13 @@ public sealed class Producer : Client
         await Readiness.RunAsync(operation, token).ConfigureAwait(false);
     }
 
+    /// <summary>The partition count of a topic, for a custom partitioner. It waits only until the topic's metadata is known.</summary>
+    public async Task<int> PartitionCountAsync(string topic, CancellationToken token = default)
+    {
+        Interop.Check(Native.ottla_producer_partition_count_start(handle, Interop.Text(topic), out var operation));
+        return (int)(await Readiness.RunAsync(operation, token).ConfigureAwait(false)).Offset;
+    }
+
     /// <summary>Begins a transaction, which takes all records sent until it ends. The producer needs a <c>transactional.id</c>.</summary>
     public async Task<Transaction> BeginTransactionAsync(CancellationToken token = default)
     {
@@ -75,6 +82,16 @@ public sealed class Producer : Client
     {
         ArgumentNullException.ThrowIfNull(input);
         return BeginAsync(input.Consumer, input.Handle, token);
+    }
+
+    /// <summary>
+    /// Begins a transaction for <see cref="Transaction.SendOffsets"/>. If it does not commit, the consumer returns to the group's offsets.
+    /// </summary>
+    public async Task<Transaction> BeginTransactionAsync(Consumer input, CancellationToken token = default)
+    {
+        ArgumentNullException.ThrowIfNull(input);
+        using BatchHandle noBatch = new();
+        return await BeginAsync(input.Handle, noBatch, token).ConfigureAwait(false);
     }
 
     private async Task<Transaction> BeginAsync(ConsumerHandle consumer, BatchHandle batch, CancellationToken token)
@@ -178,6 +195,8 @@ public sealed class Producer : Client
     }
 
     private protected override nint ReadStatus(out JsonHandle json) => Native.ottla_producer_status(handle, out json);
+
+    private protected override nint ReadMetrics(out JsonHandle json) => Native.ottla_producer_metrics(handle, out json);
 
     private protected override async Task ShutDownAsync(TimeSpan timeout)
     {

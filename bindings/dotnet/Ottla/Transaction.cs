@@ -8,6 +8,14 @@ public sealed class Transaction : IAsyncDisposable
 
     internal Transaction(Producer producer, TransactionHandle handle) => (this.producer, this.handle) = (producer, handle);
 
+    /// <summary>Adds offsets to a transaction that has begun with a consumer. Each replaces an earlier one of its partition.</summary>
+    public void SendOffsets(params IEnumerable<OffsetCommit> offsets)
+    {
+        using var arguments = new Arguments();
+        var all = OffsetCommit.ToNative(offsets, arguments);
+        Interop.Check(Native.ottla_transaction_send_offsets(handle, all, (nuint)all.Length));
+    }
+
     /// <summary>
     /// Delivers the records and commits. After an exception, the transaction is aborted if the outcome is
     /// <see cref="Outcome.NotWritten"/>. After any other exception or a cancellation, it may still commit.

@@ -80,6 +80,47 @@ internal static class Behavior
         return (long?)(await admin.RunAsync("list_group_offsets", new() { ["group"] = "g" }))!.AsArray().FirstOrDefault()?["offset"];
     }
 
+    public static async Task CommitsStopAtTheFirstRecordThatIsNotDone()
+    {
+        using var broker = StartBroker();
+        await using var producer = new Producer(broker.BootstrapServers);
+        for (var i = 0; i < 3; i++) await producer.SendAsync("t", new() { Value = "v" });
+        Expect(await producer.PartitionCountAsync("t") == 1 && (long)producer.Metrics()["records_sent"]! == 3);
+        await using var consumer = new Consumer(broker.BootstrapServers, new() { ["group.id"] = "g", ["enable.auto.offset.store"] = "false" });
+        consumer.SubscribePattern("t.*");
+        for (var count = 0; count < 3;)
+            using (var batch = await consumer.PollAsync(Forever)) count += batch!.Count;
+        Expect(await consumer.WatermarksAsync(First) == (0, 3) && await consumer.CommittedAsync(First) is null);
+        consumer.MarkDone(First, 2);
+        consumer.MarkDone(First, 0);
+        await consumer.CommitAsync();
+        Expect(await consumer.CommittedAsync(First) == new OffsetCommit(First, 1));
+        await consumer.CommitWithAsync([new(First, 2, "note")]);
+        Expect(await consumer.CommittedAsync(First) == new OffsetCommit(First, 2, "note"));
+        consumer.CommitNowait();
+        while (await Committed(broker) != 3) await Task.Yield();
+        consumer.Unsubscribe();
+        while (consumer.Assignment().Count > 0) await consumer.PollAsync(TimeSpan.FromMilliseconds(10));
+    }
+
+    public static async Task TransactionCommitsExplicitOffsets()
+    {
+        using var broker = StartBroker();
+        await using (var writer = new Producer(broker.BootstrapServers)) await writer.SendAsync("t", new() { Value = "v" });
+        await using var producer = new Producer(broker.BootstrapServers, new() { ["transactional.id"] = "x" });
+        await using var consumer = Member(broker);
+        foreach (var commits in new[] { false, true })
+        {
+            using var batch = await consumer.PollAsync(Forever);
+            Expect(batch![0].Offset == 0);
+            await using var transaction = await producer.BeginTransactionAsync(consumer);
+            transaction.SendOffsets(new OffsetCommit(First, 1, "note"));
+            if (commits) Expect(await transaction.CommitAsync());
+            else await transaction.AbortAsync();
+        }
+        Expect(await consumer.CommittedAsync(First) == new OffsetCommit(First, 1, "note"));
+    }
+
     public static async Task UnawaitedSendsKeepTheirOrderWhenTheBufferIsFull()
     {
         using var broker = StartBroker();

@@ -22,9 +22,9 @@ mod _ottla {
     #[pymodule_export]
     use super::client::{
         Admin, ArrowRows, AsyncConsumer, AsyncProducer, Batch, BlockingConsumer, BlockingProducer,
-        Call, Consumer, ConsumerRecord, Delivery, Polling, Producer, Runtime, SchemaDeserializer,
-        SchemaLoad, SchemaRegistry, SchemaSerializer, SchemaValue, SchemaWriter, ShareConsumer,
-        Signal, TokenRequests, Transaction,
+        Call, Consumer, ConsumerRecord, Delivery, DropInConsumer, Polling, Processor, Producer,
+        Reports, Runtime, SchemaDeserializer, SchemaLoad, SchemaRegistry, SchemaSerializer,
+        SchemaValue, SchemaWriter, ShareConsumer, Signal, TokenRequests, Transaction,
     };
     #[pymodule_export]
     use super::cluster::Cluster;

@@ -12,6 +12,7 @@ use crate::config::Config;
 use crate::consumer::{Consumer, Decode, Decoded, ShareConsumer, ShareDecode, ShareDecoded};
 use crate::context::{Context, Outputs};
 use crate::error::Error;
+use crate::metrics::Metrics;
 use crate::producer::{Compress, Compressed, Producer};
 use crate::reply::{Reply, Ticket};
 use crate::status::Status;
@@ -194,6 +195,30 @@ impl Client {
         status
     }
 
+    /// The counters and latencies since the client started.
+    pub fn metrics(&self) -> Metrics {
+        let mut metrics = self.out.metrics.clone();
+        metrics.delivery_latency = self.out.delivery_latency.summary();
+        metrics.requests = self.cluster.network.timer.summary();
+        if let Some(consumer) = &self.parts.consumer {
+            consumer.add_metrics(&mut metrics);
+        }
+        if let Some(share) = &self.parts.share {
+            metrics.records_consumed = share.records_consumed();
+        }
+        metrics
+    }
+
+    /// Whether a producer or a consumer has reached the cluster. Fails if every bootstrap address
+    /// has failed before that.
+    pub fn is_connected(&self) -> Result<bool, Error> {
+        self.stopped.clone().map_or(Ok(()), Err)?;
+        match self.cluster.outage() {
+            Some(error) if self.cluster.version == 0 => Err(error.clone()),
+            _ => Ok(0 < self.cluster.version),
+        }
+    }
+
     /// The reason a consumer may be missing records: it is not ready, or cannot reach a broker.
     pub fn why_stalled(&self) -> Option<String> {
         let consumer = || self.parts.consumer.as_ref()?.why_stalled(&self.cluster);
@@ -227,6 +252,11 @@ impl Client {
             (_, Some(consumer)) => consumer.closed(),
             _ => (self.parts.share.as_ref()).map_or(Some(Ok(())), ShareConsumer::closed),
         }
+    }
+
+    /// Whether the client has stopped, so that no further reply follows.
+    pub fn is_stopped(&self) -> bool {
+        self.stopped.is_some()
     }
 
     /// Stops immediately. All pending work fails with `error`, as does every later call. Returns
@@ -271,6 +301,7 @@ impl Client {
 
     fn act(&mut self, now: Now, fx: &mut Effects<Client>) {
         self.sweep(now.mono);
+        self.out.now = now.mono;
         let (parts, mut cx) = self.split(now, fx);
         if let Some(tokens) = &mut parts.tokens {
             tokens.poll(&mut cx, now.wall.0);
@@ -334,6 +365,11 @@ impl Client {
 
 impl Parts {
     fn on_response(&mut self, cx: &mut Context<'_>, response: &Response) {
+        let timer = &mut cx.cluster.network.timer;
+        timer.on_ended(cx.now, response.id, response.key, response.body.is_ok());
+        if let (ApiKey::Fetch | ApiKey::ShareFetch, Ok(body)) = (response.key, &response.body) {
+            cx.out.metrics.bytes_fetched += body.bytes.len() as u64;
+        }
         if response.body.is_err() && response.lane != Lane::Lookup && 0 <= response.node {
             cx.cluster.refresh();
         }
@@ -342,6 +378,7 @@ impl Parts {
                 self.admin.on_response(cx, response)
             }
             (ApiKey::Metadata, ..) if response.lane == Lane::Lookup => {
+                cx.out.has_progress |= cx.cluster.version == 0;
                 cx.cluster.on_metadata(cx.now, cx.config, response, cx.fx)
             }
             (ApiKey::FindCoordinator, ..) => {

@@ -30,13 +30,16 @@ pub(crate) enum Strategy {
     CooperativeSticky,
     Range,
     RoundRobin,
+    /// Round-robin under the name that KafkaJS gives it.
+    KafkaJs,
 }
 
 impl Strategy {
-    pub(crate) const ALL: [(&str, Strategy); 3] = [
+    pub(crate) const ALL: [(&str, Strategy); 4] = [
         ("cooperative-sticky", Strategy::CooperativeSticky),
         ("range", Strategy::Range),
         ("roundrobin", Strategy::RoundRobin),
+        ("RoundRobinAssigner", Strategy::KafkaJs),
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -100,6 +103,8 @@ pub(crate) struct ProducerConfig {
     pub(crate) compression: Compression,
     pub(crate) compression_level: Option<i32>,
     pub(crate) key_hash: KeyHash,
+    /// Whether consecutive records without a key go to the same partition.
+    pub(crate) is_sticky: bool,
     pub(crate) transactional_id: Option<Arc<str>>,
     pub(crate) transaction_timeout_ms: i32,
 }
@@ -117,6 +122,8 @@ pub(crate) struct ConsumerConfig {
     pub(crate) heartbeat_interval_ms: i64,
     pub(crate) max_poll_interval_ms: i64,
     pub(crate) auto_commit: bool,
+    /// Whether the application marks each record as done.
+    pub(crate) marks_records: bool,
     pub(crate) auto_commit_interval_ms: i64,
     pub(crate) reset: Reset,
     pub(crate) read_committed: bool,
@@ -164,6 +171,16 @@ impl Config {
             producer: values.producer()?,
             consumer: values.consumer()?,
         })
+    }
+
+    /// `group.id`.
+    pub fn group(&self) -> Option<&str> {
+        self.consumer.group.as_deref()
+    }
+
+    /// Whether `isolation.level` is `read_committed`.
+    pub fn reads_committed(&self) -> bool {
+        self.consumer.read_committed
     }
 
     /// The delay after `failures` earlier failures.
@@ -230,6 +247,7 @@ impl Values<'_> {
             compression,
             compression_level,
             key_hash: self.choice("partitioner", &hashes)?,
+            is_sticky: 0 < self.ms("sticky.partitioning.linger.ms", 0)?,
             transactional_id,
             transaction_timeout_ms: self.ms("transaction.timeout.ms", 1)? as i32,
         })
@@ -246,6 +264,10 @@ impl Values<'_> {
             ("latest", Reset::Latest),
             ("none", Reset::None),
             ("error", Reset::None),
+            ("smallest", Reset::Earliest),
+            ("beginning", Reset::Earliest),
+            ("largest", Reset::Latest),
+            ("end", Reset::Latest),
         ];
         let levels = [("read_committed", true), ("read_uncommitted", false)];
         let acknowledgement_modes = [("implicit", false), ("explicit", true)];
@@ -263,6 +285,7 @@ impl Values<'_> {
             heartbeat_interval_ms,
             max_poll_interval_ms: self.ms("max.poll.interval.ms", 1)?,
             auto_commit: self.flag("enable.auto.commit")?,
+            marks_records: !self.flag("enable.auto.offset.store")?,
             auto_commit_interval_ms: self.ms("auto.commit.interval.ms", 1)?,
             reset: match self.text("auto.offset.reset") {
                 "" => Reset::Default,
@@ -317,8 +340,9 @@ impl Values<'_> {
             let class = word.trim().rsplit('.').next().unwrap_or_default();
             let word = class.trim_end_matches("Assignor").to_ascii_lowercase();
             let mut all = Strategy::ALL.iter();
-            let found = all.find(|it| it.0 == word || it.0.replace('-', "") == word);
-            let expected = "a list of cooperative-sticky, range and roundrobin";
+            let found =
+                all.find(|it| it.0.eq_ignore_ascii_case(&word) || it.0.replace('-', "") == word);
+            let expected = "a list of cooperative-sticky, range, roundrobin and RoundRobinAssigner";
             found
                 .map(|it| it.1)
                 .ok_or_else(|| self.rejected(name, expected))

@@ -6,6 +6,7 @@ use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::error::Error;
+use crate::metrics::{Histogram, Metrics};
 use crate::reply::Reply;
 
 /// The outputs of a turn that are not requests.
@@ -16,6 +17,11 @@ pub(crate) struct Outputs {
     pub(crate) has_progress: bool,
     /// The earliest timer. Every turn registers all timers again.
     pub(crate) deadline: Option<Time>,
+    /// The counters that turns update.
+    pub(crate) metrics: Metrics,
+    pub(crate) delivery_latency: Histogram,
+    /// The time of the current or the last turn.
+    pub(crate) now: Time,
 }
 
 pub(crate) struct Context<'a> {

@@ -26,6 +26,7 @@ mod consumer;
 mod context;
 mod error;
 pub mod limits;
+mod metrics;
 mod offsets;
 mod producer;
 mod reply;
@@ -35,11 +36,12 @@ mod tokens;
 pub use client::{Client, Product, Role, Work};
 pub use config::{Config, SETTINGS, Security, Setting};
 pub use consumer::{
-    Acknowledgement, Batch, Chunk, CommitFailures, Consumer, ConsumerRecord, Entry, Iter, Polled,
-    Rebalance, ShareConsumer, Slice, Span,
+    Acknowledgement, Batch, Chunk, CommitFailures, Consumer, ConsumerRecord, Dispatch, Entry, Iter,
+    Job, Order, Polled, Processing, Rebalance, ShareConsumer, Slice, Span,
 };
 pub use error::{Error, ErrorKind, Outcome, Recovery};
-pub use offsets::{GroupOffsets, Offset, Start, TopicPartition};
+pub use metrics::{Latency, Metrics, RequestMetrics};
+pub use offsets::{GroupOffsets, Offset, OffsetCommit, Start, TopicPartition};
 pub use ottla_protocol::ErrorCode;
 pub use ottla_record::RecordHeader;
 pub use producer::{Outgoing, Partitioner, Producer, Queued};

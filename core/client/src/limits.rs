@@ -50,6 +50,19 @@ pub const SHARE_PREFETCH_MS: u64 = 200;
 /// The most records that the application may hold without acknowledging them.
 pub const MAX_UNACKNOWLEDGED: usize = 100_000;
 
+/// The most records of one partition that may be waiting to be marked as done.
+pub const MAX_UNDONE: usize = 100_000;
+
+/// The most handlers that a consumer runs concurrently.
+pub const MAX_CONCURRENCY: usize = 10_000;
+
+/// Concurrent processing looks this many records per handler ahead in each partition, to find keys
+/// that are not busy.
+pub const LOOKAHEAD_PER_HANDLER: usize = 8;
+
+/// The doubling delay between the attempts of a handler stops growing here.
+pub const MAX_HANDLER_BACKOFF_MS: i64 = 30_000;
+
 /// How long the consumer waits before it fetches a partition again after reporting an error.
 pub const ERROR_BACKOFF_MS: i64 = 1_000;
 

@@ -1,9 +1,10 @@
 //! Partitions and offsets, as the producer, the consumer and admin calls exchange them.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use ottla_machine::quoted;
+use ottla_machine::{CollectBTree, quoted};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::Error;
@@ -83,6 +84,54 @@ impl From<i64> for Offset {
     }
 }
 
+/// An offset to commit, with a string that the coordinator stores beside it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OffsetCommit {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The offset of the next record to read.
+    pub offset: Offset,
+    /// Up to the broker's `offset.metadata.max.bytes`, which is 4096 by default.
+    pub metadata: String,
+}
+
+impl From<(TopicPartition, Offset)> for OffsetCommit {
+    fn from((partition, offset): (TopicPartition, Offset)) -> OffsetCommit {
+        OffsetCommit {
+            partition,
+            offset,
+            metadata: String::new(),
+        }
+    }
+}
+
+impl OffsetCommit {
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        check_topic(&self.partition.topic)?;
+        let id = &self.partition;
+        Err(Error::invalid(match self.offset.offset {
+            _ if id.partition < 0 => format!("partition {} is negative", id.partition),
+            ..0 => format!("the offset or timestamp for {id} is negative"),
+            _ if (i16::MAX as usize) < self.metadata.len() => {
+                format!("the metadata for {id} is longer than 32767 bytes")
+            }
+            _ => return Ok(()),
+        }))
+    }
+}
+
+/// Reads a map from a list of pairs, because the keys of a JSON object can only be strings.
+pub(crate) fn from_pairs<'de, D, K, V>(from: D) -> Result<BTreeMap<K, V>, D::Error>
+where
+    D: Deserializer<'de>,
+    K: Deserialize<'de> + Ord,
+    V: Deserialize<'de>,
+{
+    Ok(Vec::<(K, V)>::deserialize(from)?
+        .into_iter()
+        .collect_btree())
+}
+
 /// Offsets to commit in a transaction, with the membership that entitles a consumer to them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupOffsets {
@@ -90,7 +139,38 @@ pub struct GroupOffsets {
     pub(crate) generation: i32,
     pub(crate) member_id: String,
     pub(crate) instance_id: Option<String>,
-    pub(crate) offsets: Vec<(TopicPartition, Offset)>,
+    pub(crate) offsets: Vec<OffsetCommit>,
+}
+
+impl GroupOffsets {
+    /// Offsets without a membership. The coordinator accepts them even from a consumer that has
+    /// lost its partitions.
+    pub fn unfenced(group: &str) -> Result<GroupOffsets, Error> {
+        if !(1..=i16::MAX as usize).contains(&group.len()) {
+            return Err(Error::invalid("a group id must have 1 to 32767 bytes"));
+        }
+        Ok(GroupOffsets {
+            group: group.into(),
+            generation: -1,
+            member_id: String::new(),
+            instance_id: None,
+            offsets: Vec::new(),
+        })
+    }
+
+    /// The group id.
+    pub fn group(&self) -> &str {
+        &self.group
+    }
+
+    /// Adds offsets. Each replaces an earlier one of its partition.
+    pub fn add(&mut self, offsets: &[OffsetCommit]) -> Result<(), Error> {
+        offsets.iter().try_for_each(OffsetCommit::check)?;
+        let all = self.offsets.iter().chain(offsets);
+        let all: BTreeMap<_, _> = all.map(|it| (&it.partition, it)).collect_btree();
+        self.offsets = all.into_values().cloned().collect();
+        Ok(())
+    }
 }
 
 /// Rejects a name that no topic can have.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use ottla_client_core::admin::*;
-use ottla_client_core::{Error, ErrorKind, Role, Status};
+use ottla_client_core::{Error, ErrorKind, Metrics, Role, Status};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ pub struct Admin(Arc<Owner>, Options);
 impl Builder<Admin> {
     /// Starts the client.
     pub fn build(self) -> Result<Admin, Error> {
-        Owner::start(self, Role::Admin).map(|owner| Admin(owner, Options::default()))
+        Owner::start(self, Role::Admin).map(Admin::of)
     }
 }
 
@@ -81,40 +81,74 @@ macro_rules! operations {
 
 operations! {
     "abort_transaction" AbortTransaction,
+    "add_raft_voter" AddRaftVoter,
     "alter_configs" AlterConfigs,
     "alter_group_offsets" AlterGroupOffsets,
+    "alter_quotas" AlterQuotas,
+    "alter_replica_log_dirs" AlterReplicaLogDirs,
+    "alter_resource_configs" AlterResourceConfigs,
     "alter_share_group_offsets" AlterShareGroupOffsets,
     "create_acls" CreateAcls,
     "create_partitions" CreatePartitions,
     "create_topic" CreateTopic,
+    "create_topics" CreateTopics,
     "delete_acls" DeleteAcls,
     "delete_group" DeleteGroup,
     "delete_group_offsets" DeleteGroupOffsets,
     "delete_records" DeleteRecords,
+    "delete_scram_credential" DeleteScramCredential,
     "delete_share_group_offsets" DeleteShareGroupOffsets,
     "delete_topic" DeleteTopic,
+    "delete_topics" DeleteTopics,
     "describe_cluster" DescribeCluster,
     "describe_configs" DescribeConfigs,
+    "describe_features" DescribeFeatures,
     "describe_group" DescribeGroup,
+    "describe_group_offsets" DescribeGroupOffsets,
+    "describe_groups" DescribeGroups,
+    "describe_log_dirs" DescribeLogDirs,
+    "describe_partition_producers" DescribePartitionProducers,
     "describe_producers" DescribeProducers,
+    "describe_quorum" DescribeQuorum,
+    "describe_resource_configs" DescribeResourceConfigs,
     "describe_topic" DescribeTopic,
+    "describe_topics" DescribeTopics,
     "describe_transaction" DescribeTransaction,
+    "describe_transactions" DescribeTransactions,
     "elect_leaders" ElectLeaders,
+    "elect_partition_leaders" ElectPartitionLeaders,
     "fence_producer" FenceProducer,
     "list_acls" ListAcls,
+    "list_broker_groups" ListBrokerGroups,
+    "list_broker_transactions" ListBrokerTransactions,
+    "list_committed_offsets" ListCommittedOffsets,
+    "list_fenced_brokers" ListFencedBrokers,
     "list_group_lag" ListGroupLag,
     "list_group_offsets" ListGroupOffsets,
     "list_groups" ListGroups,
     "list_offsets" ListOffsets,
+    "list_partition_offsets" ListPartitionOffsets,
+    "list_quotas" ListQuotas,
     "list_reassignments" ListReassignments,
+    "list_scram_credentials" ListScramCredentials,
     "list_topics" ListTopics,
     "list_transactions" ListTransactions,
+    "probe_brokers" ProbeBrokers,
     "reassign_partition" ReassignPartition,
+    "reassign_partitions" ReassignPartitions,
     "remove_member" RemoveMember,
+    "remove_raft_voter" RemoveRaftVoter,
+    "set_scram_password" SetScramPassword,
+    "unregister_broker" UnregisterBroker,
+    "update_features" UpdateFeatures,
     "upgrade_feature" UpgradeFeature,
 }
 
 impl Admin {
+    pub(crate) fn of(owner: Arc<Owner>) -> Admin {
+        Admin(owner, Options::default())
+    }
+
     /// Configures an admin client for the brokers in `servers`, a list of `HOST:PORT`.
     pub fn builder(servers: &str) -> Builder<Admin> {
         Builder::new(servers)
@@ -168,6 +202,11 @@ impl Admin {
             serde_json::to_string(&output.await?)
                 .map_err(|why| Error::new(ErrorKind::Broken, why.to_string()))
         }))
+    }
+
+    /// The counters and latencies since the client started.
+    pub fn metrics(&self) -> Result<Metrics, Error> {
+        self.0.metrics()
     }
 
     /// Whether the client can reach the cluster.

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client_core::{
-    self as core, Batch, ConsumerRecord, Error, Offset, Polled, Rebalance, Role, Start, Status,
-    TopicPartition,
+    self as core, Batch, ConsumerRecord, Error, Metrics, Offset, OffsetCommit, Polled, Rebalance,
+    Role, Start, Status, TopicPartition,
 };
 
+use crate::admin::Admin;
 use crate::builder::Builder;
 use crate::link::Owner;
 use crate::state::State;
@@ -22,7 +23,7 @@ use crate::state::State;
 /// Clones share one client. Dropping the last clone blocks for up to five seconds to commit and
 /// leave the group; prefer [`Consumer::close`].
 #[derive(Clone)]
-pub struct Consumer(Arc<Owner>);
+pub struct Consumer(pub(crate) Arc<Owner>);
 
 impl Builder<Consumer> {
     /// Sets `group.id`.
@@ -30,7 +31,7 @@ impl Builder<Consumer> {
         self.set("group.id", group)
     }
 
-    /// Subscribes to topics, which needs a group.
+    /// Subscribes to topics. Without a group, the consumer reads all their partitions.
     pub fn topics<T: AsRef<str>>(
         mut self,
         topics: impl IntoIterator<Item = T>,
@@ -78,6 +79,15 @@ impl Consumer {
         call: impl FnOnce(&mut core::Consumer) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.0.with(|state| call(state.client.consumer()))
+    }
+
+    /// Changes the consumer, and wakes the futures that wait for it.
+    pub(crate) fn change<T>(
+        &self,
+        change: impl FnOnce(&mut core::Consumer) -> T,
+    ) -> Result<T, Error> {
+        self.0
+            .broadcast(|state| Ok(change(state.client.consumer())))
     }
 
     /// `max.poll.records`.
@@ -208,16 +218,33 @@ impl Consumer {
         self.0.with(|state| Ok(state.is_stopping))
     }
 
-    /// Joins the group with these topics, or replaces the subscription.
+    /// Joins the group with these topics, or replaces the subscription. Without a group, the
+    /// consumer reads all their partitions.
     pub fn subscribe<'a>(&self, topics: impl IntoIterator<Item = &'a str>) -> Result<(), Error> {
         let topics: Vec<_> = topics.into_iter().collect();
         self.with(|it| it.subscribe(topics))
     }
 
     /// Like `subscribe`, for all topics whose whole name matches a regular expression in RE2
-    /// syntax. The coordinator evaluates it, which needs the consumer protocol (KIP-848).
+    /// syntax.
     pub fn subscribe_pattern(&self, pattern: &str) -> Result<(), Error> {
         self.with(|it| it.subscribe_pattern(pattern))
+    }
+
+    /// Gives up all partitions, and leaves the group after committing the finished records.
+    /// [`Consumer::ready`] waits for that.
+    pub fn unsubscribe(&self) -> Result<(), Error> {
+        self.with(core::Consumer::unsubscribe)
+    }
+
+    /// The subscribed topics. For a pattern, these are the matches that the consumer knows of.
+    pub fn subscription(&self) -> Result<Vec<String>, Error> {
+        self.with(|it| Ok(it.subscription()))
+    }
+
+    /// The id that the consumer has in its group, once it has joined.
+    pub fn member_id(&self) -> Result<Option<String>, Error> {
+        self.with(|it| Ok(it.member_id().map(String::from)))
     }
 
     /// Reads exactly these partitions, without joining a group.
@@ -285,6 +312,51 @@ impl Consumer {
         async { output.await.map(drop) }
     }
 
+    /// Like `commit_offsets` with metadata, or like `commit` for `None`.
+    pub fn commit_with(
+        &self,
+        offsets: Option<Vec<OffsetCommit>>,
+    ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+        let output = self.0.call(|client| client.consumer().commit_with(offsets));
+        async { output.await.map(drop) }
+    }
+
+    /// Like `commit_with`, without a result. The consumer logs a failure, and a poll returns it if
+    /// a retry cannot help. Waiting commits are merged, so this may be called for each record.
+    pub fn commit_nowait(&self, offsets: Option<Vec<OffsetCommit>>) -> Result<(), Error> {
+        self.with(|it| it.commit_nowait(offsets))
+    }
+
+    /// Finishes one record, with `enable.auto.offset.store=false`. Any thread may call it, in any
+    /// order. Commits stop at the first record that is not done, and a rebalance waits for it.
+    pub fn mark_done(&self, partition: &TopicPartition, offset: i64) -> Result<(), Error> {
+        self.with(|it| it.mark_done(partition, offset))
+    }
+
+    /// Restarts `max.poll.interval.ms`, for an application that makes progress in a long batch.
+    pub fn keep_alive(&self) -> Result<(), Error> {
+        self.with(|it| {
+            it.keep_alive();
+            Ok(())
+        })
+    }
+
+    /// The counters and latencies since the client started.
+    pub fn metrics(&self) -> Result<Metrics, Error> {
+        self.0.metrics()
+    }
+
+    /// Waits until a broker has responded, and fails as soon as all bootstrap addresses have failed.
+    /// No other call needs this: it is for a check at startup.
+    pub async fn connected(&self, timeout: Duration) -> Result<(), Error> {
+        self.0.connected(timeout).await
+    }
+
+    /// Runs admin operations on this client's connections. Closing the result closes this client.
+    pub fn admin(&self) -> Admin {
+        Admin::of(self.0.clone())
+    }
+
     /// What the consumer is doing, each partition's lag, and why it is waiting.
     pub fn status(&self) -> Result<Status, Error> {
         self.0.status()
@@ -294,6 +366,57 @@ impl Consumer {
     /// timeout. The records of the last poll are not finished, so they will be read again.
     pub async fn close(&self, timeout: Duration) -> Result<(), Error> {
         self.0.close(timeout).await
+    }
+}
+
+/// The calls behind the drop-in modules. As in the clients that those replace, a record is finished
+/// when it is returned, and a task of its own handles the changes of the assignment.
+#[doc(hidden)]
+impl Consumer {
+    pub fn listen_for_generations(&self) -> Result<(), Error> {
+        self.change(core::Consumer::listen_for_generations)
+    }
+
+    /// Takes and finishes records without waiting, unless a change has to be handled first.
+    #[inline]
+    pub fn take_finished<T>(
+        &self,
+        poll: impl FnOnce(&mut core::Consumer) -> Result<Option<Polled<T>>, Error>,
+    ) -> Result<Option<T>, Error> {
+        self.with(|it| {
+            if it.is_rebalancing() {
+                return Ok(None);
+            }
+            let polled = poll(it)?;
+            it.finish();
+            Ok(match polled {
+                Some(Polled::Records(records)) => Some(records),
+                _ => None,
+            })
+        })
+    }
+
+    /// Waits until `take_finished` may return something.
+    pub async fn has_records(&self, timeout: Duration) -> Result<bool, Error> {
+        let check = |state: &mut State| {
+            let it = state.client.consumer();
+            it.has_rebalance()?;
+            Ok((!it.is_rebalancing() && it.is_readable()?).then_some(()))
+        };
+        Ok(self.0.until(timeout, check).await?.is_some())
+    }
+
+    /// Waits for a change. No records are returned until `end_rebalance`.
+    pub async fn next_rebalance(&self) -> Result<Rebalance, Error> {
+        let next = |state: &mut State| {
+            let it = state.client.consumer();
+            Ok(it.has_rebalance()?.then(|| it.take_rebalance()).flatten())
+        };
+        self.0.within(Duration::MAX, "rebalance", next).await
+    }
+
+    pub fn end_rebalance(&self) -> Result<(), Error> {
+        self.change(core::Consumer::finish)
     }
 }
 

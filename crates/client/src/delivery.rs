@@ -50,6 +50,19 @@ impl Delivery {
         self.completion.batch
     }
 
+    /// Another handle. If it `reports`, it takes over from this one, so a failure is counted once.
+    pub(crate) fn duplicate(&self, reports: bool) -> Delivery {
+        let other = Delivery::new(self.link.clone(), self.completion.clone(), self.index);
+        let is_seen = !reports || self.is_seen.swap(true, Ordering::Relaxed);
+        other.is_seen.store(is_seen, Ordering::Relaxed);
+        other
+    }
+
+    /// Whether all records of its batch have their results.
+    pub(crate) fn is_batch_done(&self) -> bool {
+        locked(&self.completion.results).iter().any(|it| it.is_last)
+    }
+
     /// Whether the record has its result.
     pub fn is_done(&self) -> bool {
         self.peek().is_some()

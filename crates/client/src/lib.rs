@@ -16,9 +16,12 @@ mod consumer;
 mod delivery;
 mod hosted;
 mod link;
+mod lookups;
 mod message;
+mod processor;
 mod producer;
 mod queued_send;
+mod reports;
 mod runtime;
 mod security;
 mod share_consumer;
@@ -33,14 +36,17 @@ pub use consumer::Consumer;
 pub use delivery::{Delivery, Position};
 pub use message::Message;
 pub use ottla_client_core::{
-    Acknowledgement, Batch, Chunk, CommitFailures, ConsumerRecord, Entry, Error, ErrorCode,
-    ErrorKind, Iter, Offset, Outcome, Outgoing, PartitionStatus, Partitioner, Polled, Rebalance,
-    RecordHeader, Recovery, SETTINGS, Setting, Slice, Span, Start, Status, Token, TopicPartition,
+    Acknowledgement, Batch, Chunk, CommitFailures, ConsumerRecord, Dispatch, Entry, Error,
+    ErrorCode, ErrorKind, Iter, Job, Latency, Metrics, Offset, OffsetCommit, Order, Outcome,
+    Outgoing, PartitionStatus, Partitioner, Polled, Processing, Rebalance, RecordHeader, Recovery,
+    RequestMetrics, SETTINGS, Setting, Slice, Span, Start, Status, Token, TopicPartition,
 };
 pub use ottla_machine::Level;
 pub use ottla_pki::ClientKeys;
+pub use processor::Processor;
 pub use producer::Producer;
 pub use queued_send::QueuedSend;
+pub use reports::Reports;
 pub use runtime::Runtime;
 pub use share_consumer::ShareConsumer;
 pub use token_requests::TokenRequests;

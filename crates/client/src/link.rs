@@ -7,7 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
-use ottla_client_core::{Client, Config, Error, ErrorKind, Recovery, Role, Status, Ticket};
+use ottla_client_core::{
+    Client, Config, Error, ErrorKind, Metrics, Recovery, Role, Status, Ticket,
+};
 use ottla_io::{CommandSender, Handle, NoFiles, Setup};
 use ottla_machine::{Level, Note, Rng};
 
@@ -168,6 +170,16 @@ impl Link {
 
     pub(crate) fn status(&self) -> Result<Status, Error> {
         self.with(|state| Ok(state.client.status()))
+    }
+
+    pub(crate) fn metrics(&self) -> Result<Metrics, Error> {
+        self.with(|state| Ok(state.client.metrics()))
+    }
+
+    /// Waits for the first response of a broker.
+    pub(crate) async fn connected(&self, timeout: Duration) -> Result<(), Error> {
+        let is_connected = |state: &mut State| Ok(state.client.is_connected()?.then_some(()));
+        self.within(timeout, "connect", is_connected).await
     }
 
     /// Fails if a consumer's poll was empty for `waited` because the consumer is stalled.

@@ -3,16 +3,18 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use ottla_client_core::{Batch, Error, ErrorKind, Outgoing, Role, Status};
+use ottla_client_core::{Batch, Error, ErrorKind, Metrics, Outgoing, Role, Status};
 
+use crate::admin::Admin;
 use crate::builder::Builder;
 use crate::consumer::Consumer;
 use crate::delivery::Delivery;
 use crate::link::{Flush, Owner};
 use crate::message::Message;
 use crate::queued_send::QueuedSend;
+use crate::reports::Reports;
 use crate::state::State;
-use crate::transaction::Transaction;
+use crate::transaction::{Source, Transaction};
 
 /// Sends records. By default it is idempotent and waits for all in-sync replicas, so an
 /// acknowledged record is stored once, in the order of the calls.
@@ -203,7 +205,7 @@ impl Producer {
     /// Begins a transaction, which takes all records sent until it ends. The producer needs a
     /// `transactional.id`.
     pub async fn begin(&self) -> Result<Transaction, Error> {
-        Transaction::begin(self.0.clone(), None).await
+        Transaction::begin(self.0.clone(), Source::Nothing).await
     }
 
     /// Begins a transaction that also commits the offsets of `batch`. If it does not commit, the
@@ -213,7 +215,58 @@ impl Producer {
         consumer: &Consumer,
         batch: &Batch,
     ) -> Result<Transaction, Error> {
-        Transaction::begin(self.0.clone(), Some((consumer.clone(), batch.clone()))).await
+        Transaction::begin(
+            self.0.clone(),
+            Source::Batch(consumer.clone(), batch.clone()),
+        )
+        .await
+    }
+
+    /// Begins a transaction that can span polls, and commits the offsets that are passed to
+    /// [`Transaction::send_offsets`]. If it does not commit, the consumer continues from the group's
+    /// offsets.
+    pub async fn begin_for(&self, consumer: &Consumer) -> Result<Transaction, Error> {
+        let ownership = consumer.with(|it| Ok(it.ownership()))?;
+        Transaction::begin(
+            self.0.clone(),
+            Source::Consumer(consumer.clone(), ownership),
+        )
+        .await
+    }
+
+    /// The counters and latencies since the client started.
+    pub fn metrics(&self) -> Result<Metrics, Error> {
+        self.0.metrics()
+    }
+
+    /// Waits until a broker has responded, and fails as soon as all bootstrap addresses have failed.
+    /// No other call needs this: it is for a check at startup.
+    pub async fn connected(&self, timeout: Duration) -> Result<(), Error> {
+        self.0.connected(timeout).await
+    }
+
+    /// Runs admin operations on this client's connections. Closing the result closes this client.
+    pub fn admin(&self) -> Admin {
+        Admin::of(self.0.clone())
+    }
+
+    /// The partition count of a topic, for a custom partitioner. It waits for the topic's metadata
+    /// for up to `max.block.ms`.
+    pub async fn partition_count(&self, topic: &str) -> Result<u32, Error> {
+        let count = |state: &mut State| state.client.producer().partition_count(topic);
+        let what = format!("look up topic {topic}");
+        self.0.within(self.max_block(), &what, count).await
+    }
+
+    /// Like `partition_count`, but returns `None` instead of waiting.
+    pub fn try_partition_count(&self, topic: &str) -> Result<Option<u32>, Error> {
+        self.0
+            .with(|state| state.client.producer().partition_count(topic))
+    }
+
+    /// Creates a queue for the results of this producer's records.
+    pub fn reports<T>(&self) -> Reports<T> {
+        Reports::new(Arc::clone(&self.0))
     }
 
     /// What the producer is doing, and why each partition is waiting.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client_core::{
-    self as core, Acknowledgement, Batch, CommitFailures, ConsumerRecord, Error, Role, Status,
-    TopicPartition,
+    self as core, Acknowledgement, Batch, CommitFailures, ConsumerRecord, Error, Metrics, Role,
+    Status, TopicPartition,
 };
 
 use crate::builder::Builder;
@@ -211,6 +211,11 @@ impl ShareConsumer {
     /// Whether [`ShareConsumer::stop`] has been called.
     pub fn is_stopped(&self) -> Result<bool, Error> {
         self.0.with(|state| Ok(state.is_stopping))
+    }
+
+    /// The counters and latencies since the client started.
+    pub fn metrics(&self) -> Result<Metrics, Error> {
+        self.0.metrics()
     }
 
     /// What the consumer is doing, its partitions, and why it is waiting.

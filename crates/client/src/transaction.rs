@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_client_core::{Batch, Error, GroupOffsets, Outcome, Recovery};
+use ottla_client_core::{Batch, Error, GroupOffsets, OffsetCommit, Outcome, Recovery};
 
 use crate::consumer::Consumer;
 use crate::link::{Flush, Owner};
@@ -26,42 +26,59 @@ pub struct Transaction {
     is_ended: bool,
 }
 
-/// The batch whose offsets a transaction commits. It is read again unless the transaction commits.
+/// Where the offsets of a transaction come from.
+pub(crate) enum Source {
+    Nothing,
+    Batch(Consumer, Batch),
+    /// A consumer, and its ownership when the transaction began.
+    Consumer(Consumer, Option<u64>),
+    /// A group whose consumer is unknown.
+    Group(GroupOffsets),
+}
+
+/// The records whose offsets a transaction commits. They are read again unless it commits.
 struct Input {
-    batch: Option<(Consumer, Batch)>,
+    source: Source,
+    /// The offsets for a [`Source::Consumer`].
+    offsets: Vec<OffsetCommit>,
     outcome: Outcome,
 }
 
 impl Input {
+    fn new(source: Source) -> Input {
+        Input {
+            source,
+            offsets: Vec::new(),
+            outcome: Outcome::NotWritten,
+        }
+    }
+
     fn offsets(&self) -> Result<Option<GroupOffsets>, Error> {
-        let offsets = |(consumer, batch): &(Consumer, Batch)| {
-            consumer.with(|it| it.transaction_offsets(batch))
-        };
-        self.batch.as_ref().map(offsets).transpose()
+        Ok(Some(match &self.source {
+            Source::Nothing => return Ok(None),
+            Source::Batch(consumer, batch) => consumer.with(|it| it.transaction_offsets(batch))?,
+            Source::Consumer(consumer, ownership) => {
+                consumer.with(|it| it.explicit_transaction_offsets(*ownership, &self.offsets))?
+            }
+            Source::Group(offsets) => offsets.clone(),
+        }))
     }
 }
 
 impl Drop for Input {
     fn drop(&mut self) {
-        if let Some((consumer, batch)) = &self.batch {
-            // This fails only if the consumer is unusable, and then it returns no more records.
-            let _ = consumer.with(|it| {
-                it.rewind(batch, self.outcome);
-                Ok(())
-            });
-        }
+        // This fails only if the consumer is unusable, and then it returns no more records.
+        let _ = match &self.source {
+            Source::Batch(consumer, batch) => consumer.change(|it| it.rewind(batch, self.outcome)),
+            Source::Consumer(consumer, _) => consumer.change(|it| it.rewind_to_committed()),
+            Source::Nothing | Source::Group(_) => Ok(()),
+        };
     }
 }
 
 impl Transaction {
-    pub(crate) async fn begin(
-        producer: Arc<Owner>,
-        batch: Option<(Consumer, Batch)>,
-    ) -> Result<Transaction, Error> {
-        let input = Input {
-            batch,
-            outcome: Outcome::NotWritten,
-        };
+    pub(crate) async fn begin(producer: Arc<Owner>, source: Source) -> Result<Transaction, Error> {
+        let input = Input::new(source);
         // This turns automatic commits off. The commit reports a lost partition.
         if let Err(error) = input.offsets()
             && !error.is_rebalance()
@@ -85,6 +102,39 @@ impl Transaction {
         })
     }
 
+    /// Adds offsets to a transaction from [`crate::Producer::begin_for`]. Each is the offset of the
+    /// next record to read, and replaces an earlier one of its partition. The commit sends them.
+    pub fn send_offsets(&mut self, offsets: Vec<OffsetCommit>) -> Result<(), Error> {
+        if !matches!(self.input.source, Source::Consumer(..)) {
+            return Err(Error::invalid(
+                "only a transaction that has begun with a consumer takes offsets without a group id",
+            ));
+        }
+        self.input
+            .offsets
+            .retain(|old| offsets.iter().all(|it| it.partition != old.partition));
+        self.input.offsets.extend(offsets);
+        Ok(())
+    }
+
+    /// Like `send_offsets`, for a transaction from [`crate::Producer::begin`] and a consumer of
+    /// another client. The coordinator cannot fence that consumer, and an abort cannot rewind it.
+    pub fn send_group_offsets(
+        &mut self,
+        group: &str,
+        offsets: &[OffsetCommit],
+    ) -> Result<(), Error> {
+        if matches!(self.input.source, Source::Nothing) {
+            self.input.source = Source::Group(GroupOffsets::unfenced(group)?);
+        }
+        match &mut self.input.source {
+            Source::Group(all) if all.group() == group => all.add(offsets),
+            _ => Err(Error::invalid(
+                "a transaction commits the offsets of one group, and this one already has a group",
+            )),
+        }
+    }
+
     /// Delivers the records and commits, within `default.api.timeout.ms`.
     ///
     /// After an error whose outcome is [`Outcome::NotWritten`], the transaction is aborted. After
@@ -93,7 +143,7 @@ impl Transaction {
     pub async fn commit(mut self) -> Result<Ended, Error> {
         let error = match self.try_commit().await {
             Ok(()) => {
-                (self.is_ended, self.input.batch) = (true, None);
+                (self.is_ended, self.input.source) = (true, Source::Nothing);
                 return Ok(Ended::Committed);
             }
             Err(error) => error,
@@ -124,10 +174,7 @@ impl Transaction {
     /// transaction never commits.
     pub async fn abort(mut self) -> Result<(), Error> {
         self.request_abort();
-        self.input = Input {
-            batch: None,
-            outcome: Outcome::NotWritten,
-        };
+        self.input = Input::new(Source::Nothing);
         let (producer, timeout) = (&self.producer, self.producer.api_timeout());
         let result = |state: &mut State| Ok(state.client.producer().transaction_result());
         match producer

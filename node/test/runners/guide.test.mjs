@@ -8,7 +8,7 @@ import { promisify } from 'node:util'
 
 import { Admin, Broker } from 'ottla'
 
-const kafka = await Broker.start({ topics: { orders: 1, invoices: 1, events: 2, uploads: 1 } })
+const kafka = await Broker.start({ topics: { orders: 1, invoices: 1, events: 2, uploads: 1, signups: 1, 'signups.dead': 1 } })
 after(() => kafka.close())
 
 const env = { ...process.env, KAFKA_BROKERS: kafka.bootstrap, PORT: '0' }
@@ -39,6 +39,15 @@ describe('the examples', { concurrency: true }, () => {
     await kafka.records('dlq.uploads', { count: 2 })
     program.child.kill('SIGTERM')
     await program
+  })
+
+  test('the pool writes a dead letter and commits on SIGTERM', async () => {
+    for (const value of ['{', '{"name": "Ada"}']) await kafka.produce('signups', { key: 'a', value })
+    const program = run('pool.mjs')
+    assert.equal(await firstOutput(program), 'welcome, Ada\n')
+    program.child.kill('SIGTERM')
+    await program
+    assert.deepEqual([(await kafka.groups()).mailing.offsets[0].offset, (await kafka.records('signups.dead')).length], [2, 1])
   })
 
   test('an order passes the service and both workers, which then shut down cleanly', async () => {

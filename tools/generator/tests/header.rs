@@ -6,7 +6,7 @@ use std::path::Path;
 use cbindgen::{Builder, Config};
 
 /// The source files, in the order in which the header presents them.
-const SOURCES: [&str; 22] = [
+const SOURCES: [&str; 25] = [
     "error",
     "broker",
     "topics",
@@ -22,12 +22,15 @@ const SOURCES: [&str; 22] = [
     "producer",
     "send",
     "delivery",
+    "reports",
     "transaction",
     "consumer",
     "assignment",
+    "offsets",
     "batch",
     "share_consumer",
     "admin",
+    "metrics",
     "operation",
 ];
 

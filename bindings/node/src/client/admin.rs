@@ -4,7 +4,7 @@ use napi::Env;
 use napi_derive::napi;
 use ottla::client::{self, Builder};
 
-use super::handle::{Handle, status_json};
+use super::handle::{Handle, metrics_json, status_json};
 use super::task::{Task, js};
 use super::wakeup::Wakeup;
 use crate::values::Pair;
@@ -35,6 +35,12 @@ impl Admin {
     pub fn run(&self, name: String, json: String) -> napi::Result<Task> {
         let output = self.handle.client()?.run_json(&name, &json).map_err(js)?;
         Ok(Task::new(self.handle.waker(), output))
+    }
+
+    /// The metrics, as JSON.
+    #[napi]
+    pub fn metrics(&self) -> napi::Result<String> {
+        metrics_json(self.handle.client()?.metrics())
     }
 
     /// The status, as JSON.

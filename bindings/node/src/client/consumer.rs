@@ -10,7 +10,7 @@ use napi_derive::napi;
 use ottla::client::{self, Batch, Blocking, Builder, Error, Polled, Rebalance, Start};
 
 use super::fetched::pack;
-use super::handle::{Detached, Handle, status_json};
+use super::handle::{Detached, Handle, metrics_json, status_json};
 use super::task::{Task, js, timeout};
 use super::wakeup::Wakeup;
 use crate::values::{Pair, TopicPartition};
@@ -30,7 +30,7 @@ pub struct Slice {
 #[napi(object, object_from_js = false)]
 #[derive(Default)]
 pub struct Taken {
-    /// `records`, `empty`, `stopped`, or the name of a rebalance callback.
+    /// `records`, `empty`, `stopped`, `drained`, or the name of a rebalance callback.
     pub kind: String,
     /// The partitions of a rebalance.
     pub partitions: Option<Vec<TopicPartition>>,
@@ -40,6 +40,8 @@ pub struct Taken {
     pub packed: Option<Buffer>,
     /// The delivery count of each record of a share consumer.
     pub delivery_counts: Option<Vec<i32>>,
+    /// The id and the attempt of a job, whose record is the only one.
+    pub job: Option<Vec<f64>>,
 }
 
 /// A partition with a position.
@@ -62,16 +64,27 @@ pub struct PartitionOffset {
     pub partition: i32,
     /// The offset of the next record.
     pub offset: i64,
+    /// The string to store with it.
+    pub metadata: Option<String>,
+}
+
+pub(super) fn commits(offsets: Vec<PartitionOffset>) -> Vec<client::OffsetCommit> {
+    let offsets = offsets.into_iter().map(|it| client::OffsetCommit {
+        partition: client::TopicPartition::new(it.topic, it.partition),
+        offset: it.offset.into(),
+        metadata: it.metadata.unwrap_or_default(),
+    });
+    offsets.collect()
 }
 
 /// A consumer.
 #[napi]
 pub struct Consumer {
-    handle: Handle<client::Consumer>,
+    pub(super) handle: Handle<client::Consumer>,
     /// The last batch. Keeping it here frees its buffers without waiting for garbage collection.
     batch: Batch,
     /// The last change of the assignment.
-    change: Option<Rebalance>,
+    pub(super) change: Option<Rebalance>,
 }
 
 impl Consumer {
@@ -250,16 +263,100 @@ impl Consumer {
     /// Commits these offsets, or else the positions.
     #[napi]
     pub fn commit(&self, offsets: Option<Vec<PartitionOffset>>) -> napi::Result<Task> {
-        let (consumer, waker) = (self.handle.client()?, self.handle.waker());
-        let Some(offsets) = offsets else {
-            return Ok(Task::unit(waker, consumer.commit()));
-        };
-        let offsets = offsets.iter().map(|it| {
-            let id = client::TopicPartition::new(it.topic.as_str(), it.partition);
-            (id, it.offset.into())
-        });
-        let commit = consumer.commit_offsets(offsets.collect());
-        Ok(Task::unit(waker, commit))
+        let commit = self.handle.client()?.commit_with(offsets.map(commits));
+        Ok(Task::unit(self.handle.waker(), commit))
+    }
+
+    /// Like `commit`, without a result.
+    #[napi]
+    pub fn commit_nowait(&self, offsets: Option<Vec<PartitionOffset>>) -> napi::Result<()> {
+        self.handle
+            .client()?
+            .commit_nowait(offsets.map(commits))
+            .map_err(js)
+    }
+
+    /// Finishes one record.
+    #[napi]
+    pub fn mark_done(&self, topic: String, partition: i32, offset: i64) -> napi::Result<()> {
+        let id = client::TopicPartition::new(topic, partition);
+        self.handle.client()?.mark_done(&id, offset).map_err(js)
+    }
+
+    /// Gives up all partitions and leaves the group.
+    #[napi]
+    pub fn unsubscribe(&self) -> napi::Result<()> {
+        self.handle.client()?.unsubscribe().map_err(js)
+    }
+
+    /// The subscribed topics.
+    #[napi]
+    pub fn subscription(&self) -> napi::Result<Vec<String>> {
+        self.handle.client()?.subscription().map_err(js)
+    }
+
+    /// The id in the group.
+    #[napi]
+    pub fn member_id(&self) -> napi::Result<Option<String>> {
+        self.handle.client()?.member_id().map_err(js)
+    }
+
+    /// Restarts `max.poll.interval.ms`.
+    #[napi]
+    pub fn keep_alive(&self) -> napi::Result<()> {
+        self.handle.client()?.keep_alive().map_err(js)
+    }
+
+    /// Also returns the rebalances that assign nothing.
+    #[napi]
+    pub fn listen_for_generations(&self) -> napi::Result<()> {
+        self.handle.client()?.listen_for_generations().map_err(js)
+    }
+
+    /// Resolves to the start and the end of a partition.
+    #[napi]
+    pub fn watermarks(&self, partition: TopicPartition) -> napi::Result<Task> {
+        let (consumer, id) = (self.handle.client()?, from_js(&partition));
+        Ok(Task::new(self.handle.waker(), async move {
+            let (start, end) = consumer.watermarks(&id).await?;
+            Ok(serde_json::json!({ "start": start, "end": end }).to_string())
+        }))
+    }
+
+    /// Resolves to the committed offset of a partition, or to null.
+    #[napi]
+    pub fn committed(&self, partition: TopicPartition) -> napi::Result<Task> {
+        let (consumer, id) = (self.handle.client()?, from_js(&partition));
+        Ok(Task::new(self.handle.waker(), async move {
+            Ok(serde_json::json!(consumer.committed(&id).await?).to_string())
+        }))
+    }
+
+    /// Waits for the first response of a broker.
+    #[napi]
+    pub fn connected(&self, ms: f64) -> napi::Result<Task> {
+        let client = self.handle.client()?;
+        Ok(Task::unit(self.handle.waker(), async move {
+            client.connected(timeout(ms)).await
+        }))
+    }
+
+    /// Runs an admin operation on this client's connections.
+    #[napi]
+    pub fn run(&self, name: String, json: String) -> napi::Result<Task> {
+        let output = self
+            .handle
+            .client()?
+            .admin()
+            .run_json(&name, &json)
+            .map_err(js)?;
+        Ok(Task::new(self.handle.waker(), output))
+    }
+
+    /// The metrics, as JSON.
+    #[napi]
+    pub fn metrics(&self) -> napi::Result<String> {
+        metrics_json(self.handle.client()?.metrics())
     }
 
     /// The status, as JSON.
@@ -298,7 +395,7 @@ pub(super) fn records(env: &Env, batch: &Batch) -> napi::Result<Taken> {
     })
 }
 
-fn rebalance(change: &Rebalance) -> Taken {
+pub(super) fn rebalance(change: &Rebalance) -> Taken {
     let (kind, partitions) = match change {
         Rebalance::Assigned(all) => ("onAssigned", all),
         Rebalance::Revoked(all) => ("onRevoked", all),

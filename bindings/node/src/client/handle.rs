@@ -7,7 +7,7 @@ use std::task::Waker;
 use std::thread;
 
 use napi::Env;
-use ottla::client::{Builder, Error, Runtime, Status};
+use ottla::client::{Builder, Error, Metrics, Runtime, Status};
 
 use super::task::js;
 use super::wakeup::{Signal, Wakeup};
@@ -84,4 +84,8 @@ fn runtime(env: &Env) -> napi::Result<Runtime> {
 
 pub(super) fn status_json(status: Result<Status, Error>) -> napi::Result<String> {
     Ok(serde_json::json!(status.map_err(js)?).to_string())
+}
+
+pub(super) fn metrics_json(metrics: Result<Metrics, Error>) -> napi::Result<String> {
+    Ok(serde_json::json!(metrics.map_err(js)?).to_string())
 }

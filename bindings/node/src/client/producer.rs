@@ -9,8 +9,8 @@ use napi::Env;
 use napi_derive::napi;
 use ottla::client::{self, Builder, Ended, Error, ErrorKind, Recovery};
 
-use super::consumer::Consumer;
-use super::handle::{Detached, Handle, status_json};
+use super::consumer::{Consumer, PartitionOffset, commits};
+use super::handle::{Detached, Handle, metrics_json, status_json};
 use super::outbox::{Outbox, Progress};
 use super::task::{Task, js, timeout};
 use super::wakeup::Wakeup;
@@ -110,6 +110,50 @@ impl Producer {
         }))
     }
 
+    /// Waits for the first response of a broker.
+    #[napi]
+    pub fn connected(&self, ms: f64) -> napi::Result<Task> {
+        let client = self.handle.client()?;
+        Ok(Task::unit(self.handle.waker(), async move {
+            client.connected(timeout(ms)).await
+        }))
+    }
+
+    /// Runs an admin operation on this client's connections.
+    #[napi]
+    pub fn run(&self, name: String, json: String) -> napi::Result<Task> {
+        let output = self
+            .handle
+            .client()?
+            .admin()
+            .run_json(&name, &json)
+            .map_err(js)?;
+        Ok(Task::new(self.handle.waker(), output))
+    }
+
+    /// The partition count of a topic, or null until its metadata has arrived.
+    #[napi]
+    pub fn try_partition_count(&self, topic: String) -> napi::Result<Option<u32>> {
+        self.handle
+            .client()?
+            .try_partition_count(&topic)
+            .map_err(js)
+    }
+
+    /// Resolves to the partition count of a topic.
+    #[napi]
+    pub fn partition_count(&self, topic: String) -> napi::Result<Task> {
+        let producer = self.handle.client()?;
+        let count = async move { Ok(producer.partition_count(&topic).await?.to_string()) };
+        Ok(Task::new(self.handle.waker(), count))
+    }
+
+    /// The metrics, as JSON.
+    #[napi]
+    pub fn metrics(&self) -> napi::Result<String> {
+        metrics_json(self.handle.client()?.metrics())
+    }
+
     /// The status, as JSON.
     #[napi]
     pub fn status(&self) -> napi::Result<String> {
@@ -163,9 +207,12 @@ pub struct Transaction {
 
 impl Transaction {
     fn take(&self) -> napi::Result<Open> {
-        let ended = || js(Error::invalid("the transaction has already ended"));
         self.open.take().ok_or_else(ended)
     }
+}
+
+fn ended() -> napi::Error {
+    js(Error::invalid("the transaction has already ended"))
 }
 
 #[napi]
@@ -179,13 +226,20 @@ impl Transaction {
         }
     }
 
-    /// Begins the transaction, with the last batch of `consumer` if there is one.
+    /// Begins the transaction, with the last batch of `consumer`, or for offsets that are sent
+    /// later if it `spans_polls`.
     #[napi]
-    pub fn begin(&self, producer: &Producer, consumer: Option<&Consumer>) -> napi::Result<Task> {
+    pub fn begin(
+        &self,
+        producer: &Producer,
+        consumer: Option<&Consumer>,
+        spans_polls: bool,
+    ) -> napi::Result<Task> {
         let (producer, open) = (producer.handle.client()?, self.open.clone());
         let input = consumer.map(Consumer::input).transpose()?;
         Ok(Task::unit(self.waker.clone(), async move {
             let transaction = match &input {
+                Some((consumer, _)) if spans_polls => producer.begin_for(consumer).await?,
                 Some((consumer, batch)) => producer.begin_with(consumer, batch).await?,
                 None => producer.begin().await?,
             };
@@ -196,6 +250,22 @@ impl Transaction {
             }));
             Ok(())
         }))
+    }
+
+    /// Adds offsets of its consumer, or else of `group`.
+    #[napi]
+    pub fn send_offsets(
+        &self,
+        offsets: Vec<PartitionOffset>,
+        group: Option<String>,
+    ) -> napi::Result<()> {
+        let mut open = self.open.borrow_mut();
+        let transaction = &mut open.as_mut().ok_or_else(ended)?.transaction;
+        match group {
+            Some(group) => transaction.send_group_offsets(&group, &commits(offsets)),
+            None => transaction.send_offsets(commits(offsets)),
+        }
+        .map_err(js)
     }
 
     /// Resolves to true if it has committed, or to false if a rebalance has aborted it.

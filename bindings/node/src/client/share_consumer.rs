@@ -7,7 +7,7 @@ use ottla::client::{self, Acknowledgement, Batch, Builder, TopicPartition};
 use serde_json::json;
 
 use super::consumer::{Taken, records, taken};
-use super::handle::{Handle, status_json};
+use super::handle::{Handle, metrics_json, status_json};
 use super::task::{Task, js, timeout};
 use super::wakeup::Wakeup;
 use crate::call::error_json;
@@ -118,6 +118,12 @@ impl ShareConsumer {
             });
             Ok(serde_json::Value::from_iter(failures).to_string())
         }))
+    }
+
+    /// The metrics, as JSON.
+    #[napi]
+    pub fn metrics(&self) -> napi::Result<String> {
+        metrics_json(self.handle.client()?.metrics())
     }
 
     /// The status, as JSON.

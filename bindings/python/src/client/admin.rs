@@ -9,7 +9,7 @@ use super::values::{self, Settings, Status, raised};
 
 /// An admin client.
 #[pyclass(frozen, module = "ottla._ottla")]
-pub struct Admin(client::Admin);
+pub struct Admin(pub(super) client::Admin);
 
 #[pymethods]
 impl Admin {
@@ -26,6 +26,10 @@ impl Admin {
 
     fn status(&self) -> PyResult<Status> {
         values::status(self.0.status())
+    }
+
+    fn metrics(&self) -> PyResult<String> {
+        values::metrics(self.0.metrics())
     }
 
     fn close(&self) -> Call {

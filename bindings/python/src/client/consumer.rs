@@ -12,12 +12,13 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use pyo3::{IntoPyObjectExt, PyTraverseError, PyVisit, intern};
 
+use super::admin::Admin;
 use super::awaitable::{Awaitable, RECORDS_PER_YIELD, Step};
 use super::call::Call;
 use super::records::{Batch, ConsumerRecord, Deserializers};
 use super::runtime::Runtime;
 use super::values::{
-    self, Partition, Place, Settings, Status, duration, locked, not_started, raised,
+    self, Commit, Partition, Place, Settings, Status, duration, locked, not_started, raised,
 };
 
 /// The methods that both consumers share.
@@ -67,9 +68,9 @@ impl Started {
 }
 
 /// The name of a callback, and its partitions.
-type Callback = (&'static str, Vec<Partition>);
+pub(super) type Callback = (&'static str, Vec<Partition>);
 
-fn callback(change: &Rebalance) -> Callback {
+pub(super) fn callback(change: &Rebalance) -> Callback {
     match change {
         Rebalance::Assigned(all) => ("on_assigned", values::partitions(all)),
         Rebalance::Revoked(all) => ("on_revoked", values::partitions(all)),
@@ -84,8 +85,25 @@ impl Consumer {
         result.ok_or_else(not_started)?.map_err(raised)
     }
 
-    fn client(&self) -> PyResult<client::Consumer> {
+    pub(super) fn client(&self) -> PyResult<client::Consumer> {
         self.with(|it| Ok(it.client.clone()))
+    }
+
+    /// Wraps a record that was not taken by a poll.
+    pub(super) fn record(
+        &self,
+        py: Python<'_>,
+        record: client::ConsumerRecord,
+    ) -> PyResult<ConsumerRecord> {
+        self.with(|it| Ok(ConsumerRecord::new(py, record, &it.deserializers)))
+    }
+
+    /// Makes `_rebalance` return a change that was not taken by a poll.
+    pub(super) fn set_rebalance(&self, change: Rebalance) -> PyResult<()> {
+        self.with(|it| {
+            it.rebalance = Some(change);
+            Ok(())
+        })
     }
 
     #[inline]
@@ -248,13 +266,67 @@ impl Consumer {
         Ok(Call::new(async move { client.position(&partition).await }))
     }
 
-    fn _commit(&self, offsets: Option<Vec<(Partition, i64)>>) -> PyResult<Call> {
-        let Some(offsets) = offsets else {
-            return Ok(Call::new(self.client()?.commit()));
-        };
-        let offsets = offsets.into_iter();
-        let offsets = offsets.map(|(id, at)| (values::partition(id), at.into()));
-        Ok(Call::new(self.client()?.commit_offsets(offsets.collect())))
+    fn _commit(&self, offsets: Option<Vec<Commit>>) -> PyResult<Call> {
+        Ok(Call::new(
+            self.client()?.commit_with(offsets.map(values::commits)),
+        ))
+    }
+
+    fn _commit_nowait(&self, offsets: Option<Vec<Commit>>) -> PyResult<()> {
+        self.with(|it| it.client.commit_nowait(offsets.map(values::commits)))
+    }
+
+    /// Finishes one record, with ``enable_auto_offset_store=False``. Any thread may call it.
+    fn mark_done(&self, record: &ConsumerRecord) -> PyResult<()> {
+        let record = &record.record;
+        self.with(|it| {
+            it.client
+                .mark_done(record.topic_partition(), record.offset())
+        })
+    }
+
+    /// Gives up all partitions, and leaves the group after committing the finished records.
+    fn unsubscribe(&self) -> PyResult<()> {
+        self.with(|it| it.client.unsubscribe())
+    }
+
+    /// Returns the subscribed topics, or the known matches of the pattern.
+    fn subscription(&self) -> PyResult<Vec<String>> {
+        self.with(|it| it.client.subscription())
+    }
+
+    /// The id that the consumer has in its group, once it has joined.
+    #[getter]
+    fn member_id(&self) -> PyResult<Option<String>> {
+        self.with(|it| it.client.member_id())
+    }
+
+    fn _watermarks(&self, partition: Partition) -> PyResult<Call> {
+        let (client, partition) = (self.client()?, values::partition(partition));
+        Ok(Call::new(
+            async move { client.watermarks(&partition).await },
+        ))
+    }
+
+    fn _committed(&self, partition: Partition) -> PyResult<Call> {
+        let (client, partition) = (self.client()?, values::partition(partition));
+        Ok(Call::new(async move {
+            let found = client.committed(&partition).await?;
+            Ok(found.map(|it| (it.offset, it.metadata)))
+        }))
+    }
+
+    fn _connected(&self, seconds: f64) -> PyResult<Call> {
+        let (client, timeout) = (self.client()?, duration(seconds));
+        Ok(Call::new(async move { client.connected(timeout).await }))
+    }
+
+    fn _admin(&self) -> PyResult<Admin> {
+        Ok(Admin(self.client()?.admin()))
+    }
+
+    fn _metrics(&self) -> PyResult<String> {
+        values::metrics(self.client()?.metrics())
     }
 
     fn _close(&self, seconds: f64) -> PyResult<Call> {

@@ -14,9 +14,12 @@ mod awaitable;
 mod call;
 mod consumer;
 mod delivery;
+mod drop_in;
 mod outgoing;
+mod processor;
 mod producer;
 mod records;
+mod reports;
 mod runtime;
 mod schemas;
 mod share_consumer;
@@ -30,8 +33,11 @@ pub use arrow::ArrowRows;
 pub use call::Call;
 pub use consumer::{AsyncConsumer, BlockingConsumer, Consumer, Polling};
 pub use delivery::Delivery;
+pub use drop_in::DropInConsumer;
+pub use processor::Processor;
 pub use producer::{AsyncProducer, BlockingProducer, Producer};
 pub use records::{Batch, ConsumerRecord};
+pub use reports::Reports;
 pub use runtime::Runtime;
 pub use schemas::{
     SchemaDeserializer, SchemaLoad, SchemaRegistry, SchemaSerializer, SchemaValue, SchemaWriter,

@@ -1,20 +1,24 @@
 //! The native base classes of `ottla.Producer` and `ottla.aio.Producer`. They implement `send`, and
-//! call methods of their Python subclass for serializers, after a fork, and to yield in asyncio.
+//! call methods of their Python subclass for serializers, callbacks, partitioners and tracing, after a
+//! fork, and to yield in asyncio.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use ottla::client::{self, Error};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString, PyTuple};
 use pyo3::{IntoPyObjectExt, intern};
 
+use super::admin::Admin;
 use super::arrow::ArrowRows;
 use super::awaitable::{Awaitable, RECORDS_PER_YIELD, Step};
 use super::call::{Call, block};
+use super::consumer::Consumer;
 use super::delivery::Delivery;
 use super::outgoing::{Arguments, Record};
 use super::records::Batch;
+use super::reports::Reports;
 use super::runtime::Runtime;
 use super::transaction::Transaction;
 use super::values::{self, Settings, Status, duration, locked, not_started, raised};
@@ -28,6 +32,8 @@ pub struct Producer {
     /// It is replaced in a forked child.
     started: Mutex<Option<Started>>,
     serializes: AtomicBool,
+    /// Whether every send goes through `_intercept`.
+    intercepts: AtomicBool,
 }
 
 struct Started {
@@ -116,10 +122,75 @@ fn with_record<'py, T>(
     send(topic, arguments.record()?)
 }
 
+#[inline]
+fn send<'py>(
+    slf: &Bound<'py, Producer>,
+    it: Arguments<'_, 'py>,
+    on_delivery: Option<Object<'_, 'py>>,
+    waits: bool,
+) -> PyResult<Py<PyAny>> {
+    let py = slf.py();
+    if on_delivery.is_none() && !slf.get().intercepts.load(Ordering::Relaxed) {
+        return send_directly(slf, it, waits)?.into_py_any(py);
+    }
+    let record = (
+        it.topic,
+        it.value,
+        it.key,
+        it.headers,
+        it.timestamp,
+        it.partition,
+    );
+    Ok(slf
+        .call_method1(intern!(py, "_intercept"), (record, on_delivery, waits))?
+        .unbind())
+}
+
+#[inline]
+fn send_directly<'py>(
+    slf: &Bound<'py, Producer>,
+    arguments: Arguments<'_, 'py>,
+    waits: bool,
+) -> PyResult<Delivery> {
+    let py = slf.py();
+    let serialize = match waits {
+        true => intern!(py, "_serialize"),
+        false => intern!(py, "_try_serialize"),
+    };
+    with_record(
+        slf,
+        serialize,
+        arguments,
+        |topic, record| match with_started(slf, |it| it.offer(py, topic, &record))? {
+            Some(delivery) => Ok(delivery),
+            None if waits => block(
+                py,
+                with_started(slf, |it| it.queue(py, topic, &record, false))?,
+            ),
+            None => with_started(slf, |it| Err(it.client.full(topic))),
+        },
+    )
+}
+
+/// The topic, value, key, headers, timestamp and partition of a record.
+type Fields<'py> = (
+    Bound<'py, PyAny>,
+    Bound<'py, PyAny>,
+    Optional<'py>,
+    Optional<'py>,
+    Optional<'py>,
+    Optional<'py>,
+);
+type Optional<'py> = Option<Bound<'py, PyAny>>;
+
 #[pymethods]
 impl Producer {
     /// Like `send`, but raises a `KafkaError` of kind ``"full"`` instead of waiting.
-    #[pyo3(signature = (topic, value, *, key=None, headers=None, timestamp=None, partition=None))]
+    #[pyo3(signature = (topic, value, *, key=None, headers=None, timestamp=None, partition=None, on_delivery=None))]
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "these are Python's keyword arguments"
+    )]
     fn try_send<'py>(
         slf: &Bound<'py, Self>,
         topic: Object<'_, 'py>,
@@ -128,7 +199,8 @@ impl Producer {
         headers: Option<Object<'_, 'py>>,
         timestamp: Option<Object<'_, 'py>>,
         partition: Option<Object<'_, 'py>>,
-    ) -> PyResult<Delivery> {
+        on_delivery: Option<Object<'_, 'py>>,
+    ) -> PyResult<Py<PyAny>> {
         let arguments = Arguments {
             topic,
             value,
@@ -137,20 +209,33 @@ impl Producer {
             timestamp,
             partition,
         };
-        with_record(
-            slf,
-            intern!(slf.py(), "_try_serialize"),
-            arguments,
-            |topic, record| {
-                with_started(slf, |it| {
-                    let accepted = it.offer(slf.py(), topic, &record)?;
-                    accepted.ok_or_else(|| it.client.full(topic))
-                })
-            },
-        )
+        send(slf, arguments, on_delivery, false)
     }
 
-    fn _start(&self, runtime: Py<Runtime>, settings: Settings, serializes: bool) -> PyResult<()> {
+    /// `_intercept` continues here.
+    fn _send_directly<'py>(
+        slf: &Bound<'py, Self>,
+        it: Fields<'py>,
+        waits: bool,
+    ) -> PyResult<Delivery> {
+        let arguments = Arguments {
+            topic: &it.0,
+            value: &it.1,
+            key: it.2.as_ref(),
+            headers: it.3.as_ref(),
+            timestamp: it.4.as_ref(),
+            partition: it.5.as_ref(),
+        };
+        send_directly(slf, arguments, waits)
+    }
+
+    fn _start(
+        &self,
+        runtime: Py<Runtime>,
+        settings: Settings,
+        serializes: bool,
+        intercepts: bool,
+    ) -> PyResult<()> {
         let builder = client::Producer::builder("");
         let client = runtime.get().configure(builder, &settings).build();
         let started = Started {
@@ -159,6 +244,7 @@ impl Producer {
             streak: 0,
         };
         self.serializes.store(serializes, Ordering::Relaxed);
+        self.intercepts.store(intercepts, Ordering::Relaxed);
         let inherited = locked(&self.started).replace(started);
         drop(inherited);
         Ok(())
@@ -186,6 +272,41 @@ impl Producer {
             };
             open.map(Transaction::from)
         }))
+    }
+
+    fn _begin_for(slf: &Bound<'_, Self>, consumer: &Consumer) -> PyResult<Call> {
+        let (client, consumer) = (client_of(slf)?, consumer.client()?);
+        Ok(Call::new(async move {
+            client.begin_for(&consumer).await.map(Transaction::from)
+        }))
+    }
+
+    fn _try_partition_count(slf: &Bound<'_, Self>, topic: &str) -> PyResult<Option<u32>> {
+        with_started(slf, |it| it.client.try_partition_count(topic))
+    }
+
+    fn _partition_count(slf: &Bound<'_, Self>, topic: String) -> PyResult<Call> {
+        let client = client_of(slf)?;
+        Ok(Call::new(
+            async move { client.partition_count(&topic).await },
+        ))
+    }
+
+    fn _new_reports(slf: &Bound<'_, Self>) -> PyResult<Reports> {
+        Ok(Reports(Arc::new(client_of(slf)?.reports())))
+    }
+
+    fn _connected(slf: &Bound<'_, Self>, seconds: f64) -> PyResult<Call> {
+        let (client, timeout) = (client_of(slf)?, duration(seconds));
+        Ok(Call::new(async move { client.connected(timeout).await }))
+    }
+
+    fn _admin(slf: &Bound<'_, Self>) -> PyResult<Admin> {
+        Ok(Admin(client_of(slf)?.admin()))
+    }
+
+    fn _metrics(slf: &Bound<'_, Self>) -> PyResult<String> {
+        values::metrics(client_of(slf)?.metrics())
     }
 
     fn _flush(slf: &Bound<'_, Self>, seconds: f64) -> PyResult<Call> {
@@ -221,7 +342,11 @@ impl BlockingProducer {
 
     /// Hands a record to the producer and returns its `Delivery`. It waits only for the topic's
     /// metadata and for buffer space, for up to ``max.block.ms``.
-    #[pyo3(signature = (topic, value, *, key=None, headers=None, timestamp=None, partition=None))]
+    #[pyo3(signature = (topic, value, *, key=None, headers=None, timestamp=None, partition=None, on_delivery=None))]
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "these are Python's keyword arguments"
+    )]
     fn send<'py>(
         slf: &Bound<'py, Self>,
         topic: Object<'_, 'py>,
@@ -230,8 +355,8 @@ impl BlockingProducer {
         headers: Option<Object<'_, 'py>>,
         timestamp: Option<Object<'_, 'py>>,
         partition: Option<Object<'_, 'py>>,
-    ) -> PyResult<Delivery> {
-        let (py, slf) = (slf.py(), slf.as_super());
+        on_delivery: Option<Object<'_, 'py>>,
+    ) -> PyResult<Py<PyAny>> {
         let arguments = Arguments {
             topic,
             value,
@@ -240,20 +365,7 @@ impl BlockingProducer {
             timestamp,
             partition,
         };
-        with_record(
-            slf,
-            intern!(py, "_serialize"),
-            arguments,
-            |topic, record| {
-                if let Some(delivery) = with_started(slf, |it| it.offer(py, topic, &record))? {
-                    return Ok(delivery);
-                }
-                block(
-                    py,
-                    with_started(slf, |it| it.queue(py, topic, &record, false))?,
-                )
-            },
-        )
+        send(slf.as_super(), arguments, on_delivery, true)
     }
 }
 

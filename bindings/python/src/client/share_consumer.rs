@@ -171,6 +171,10 @@ impl ShareConsumer {
         Ok(Call::new(async move { client.close(timeout).await }))
     }
 
+    fn _metrics(&self) -> PyResult<String> {
+        values::metrics(self.started()?.client.metrics())
+    }
+
     fn _status(&self) -> PyResult<Status> {
         values::status(self.started()?.client.status())
     }

@@ -16,6 +16,8 @@ pub type Settings = (Vec<(String, String)>, Option<Py<TokenRequests>>);
 pub type Partition = (String, i32);
 /// The name of a kind of [`Start`], and its offset or timestamp.
 pub type Place = (String, i64);
+/// A partition, and the offset and metadata to commit for it.
+pub type Commit = (Partition, i64, String);
 /// The fields of `ottla.PartitionStatus`.
 type PartitionStatus = (
     String,
@@ -62,6 +64,20 @@ pub fn partition((topic, index): Partition) -> TopicPartition {
 pub fn partitions(all: &[TopicPartition]) -> Vec<Partition> {
     let pair = |it: &TopicPartition| (it.topic.to_string(), it.partition);
     all.iter().map(pair).collect()
+}
+
+pub fn commits(all: Vec<Commit>) -> Vec<client::OffsetCommit> {
+    let convert = |(id, offset, metadata): Commit| client::OffsetCommit {
+        partition: partition(id),
+        offset: offset.into(),
+        metadata,
+    };
+    all.into_iter().map(convert).collect()
+}
+
+/// The metrics as JSON.
+pub fn metrics(metrics: Result<client::Metrics, client::Error>) -> PyResult<String> {
+    Ok(serde_json::json!(metrics.map_err(raised)?).to_string())
 }
 
 pub fn start((kind, number): Place) -> PyResult<Start> {

@@ -257,9 +257,11 @@ fn entries(result: &DescribeConfigsResult<'_>) -> Result<Vec<ConfigEntry>, Error
 }
 
 /// Changes some configs of many resources, and leaves the others as they are.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct AlterResourceConfigs {
     /// The new values of each resource. `None` restores the default.
+    #[serde(deserialize_with = "crate::offsets::from_pairs")]
     pub changes: BTreeMap<Resource, BTreeMap<String, Option<String>>>,
     /// Whether to only check that the changes are valid.
     pub validate_only: bool,

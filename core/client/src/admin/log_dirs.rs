@@ -119,11 +119,13 @@ fn log_dir(dir: &DescribeLogDirsResult<'_>) -> LogDirDescription {
 
 /// Starts to move replicas between the log directories of one broker. For a replica that the broker
 /// does not have yet, the result is `REPLICA_NOT_AVAILABLE`, and the broker remembers the directory.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct AlterReplicaLogDirs {
     /// The broker.
     pub broker: i32,
     /// The absolute path of each replica's new directory.
+    #[serde(deserialize_with = "crate::offsets::from_pairs")]
     pub dirs: BTreeMap<TopicPartition, String>,
 }
 

@@ -12,6 +12,7 @@ mod acls;
 mod batch;
 mod calls;
 mod cluster;
+mod committed;
 mod configs;
 mod destinations;
 mod features;
@@ -35,6 +36,7 @@ mod users;
 
 pub use acls::*;
 pub use cluster::*;
+pub use committed::*;
 pub use configs::*;
 pub use features::*;
 pub use group_descriptions::*;

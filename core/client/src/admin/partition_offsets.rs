@@ -65,9 +65,11 @@ pub struct FoundOffset {
 }
 
 /// Looks up an offset in each of many partitions.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct ListPartitionOffsets {
     /// `Earliest`, `Latest` or a `Timestamp` for each partition.
+    #[serde(deserialize_with = "crate::offsets::from_pairs")]
     pub at: BTreeMap<TopicPartition, Start>,
     /// Whether the lookup stops before open transactions.
     pub read_committed: bool,

@@ -91,9 +91,11 @@ fn elected(body: &Body) -> Result<Entries<ElectPartitionLeaders>, Error> {
 }
 
 /// Starts to move many partitions to other replicas, or cancels their moves.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct ReassignPartitions {
     /// The new replicas of each partition, or `None` to cancel.
+    #[serde(deserialize_with = "crate::offsets::from_pairs")]
     pub replicas: BTreeMap<TopicPartition, Option<Vec<i32>>>,
 }
 

@@ -105,6 +105,13 @@ impl Cluster {
         }
     }
 
+    /// Like `watch`, for a topic that was created after the client had started.
+    pub(crate) fn watch_new(&mut self, topic: &Arc<str>) {
+        self.watch(topic);
+        let entry = self.topics.0.get_mut(topic).expect("the topic is watched");
+        entry.first_count = Some(0);
+    }
+
     /// Stops watching the topics that are no longer in use.
     pub(crate) fn retain_topics(&mut self, mut is_used: impl FnMut(&str) -> bool) {
         self.topics.0.retain(|name, _| is_used(name));

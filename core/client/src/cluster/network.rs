@@ -13,6 +13,7 @@ use super::call::{Body, Call, Lane, Response};
 use crate::config::Config;
 use crate::error::{Error, ErrorKind};
 use crate::limits::MAX_THROTTLE_MS;
+use crate::metrics::RequestTimer;
 
 /// The node id of the first bootstrap address. The others count down from it.
 pub(crate) const FIRST_BOOTSTRAP: i32 = -1;
@@ -40,6 +41,7 @@ pub(crate) struct Network {
     throttles: BTreeMap<(i32, Lane), Time>,
     ids: ConnectionIds,
     last_call: u64,
+    pub(crate) timer: RequestTimer,
     rng: Rng,
 }
 
@@ -59,6 +61,7 @@ impl Network {
             throttles: BTreeMap::new(),
             ids: ConnectionIds::default(),
             last_call: 0,
+            timer: RequestTimer::default(),
             rng,
         }
     }
@@ -270,6 +273,7 @@ impl Network {
             !it.is_dropped
         });
         for (node, lane, call) in std::mem::take(&mut self.queued) {
+            self.timer.on_started(now.mono, call.id);
             self.enqueue(now, node, lane, call);
         }
         for (&key, it) in &mut self.connections {

@@ -56,18 +56,20 @@ pub const SETTINGS: &[Setting] = settings! {
     "producer" "compression.type" "none" "`none`, `gzip`, `snappy`, `lz4` or `zstd`."
     "producer" "compression.level" "" "The level for gzip (1 to 9) or zstd (up to 22)."
     "producer" "partitioner" "murmur2_random" "`murmur2_random` hashes keys as Java does, and `consistent_random` as librdkafka does."
+    "producer" "sticky.partitioning.linger.ms" "10" "With `0`, each record without a key goes to the next partition. With any other value, they move on after 16 KiB."
     "producer" "transactional.id" "" "Enables transactions, and fences earlier producers with the same id."
     "producer" "transaction.timeout.ms" "60000" "The coordinator aborts a transaction that stays open for longer."
     "consumer" "group.id" "" "The consumer group, which shares partitions and stores offsets, or the share group."
     "consumer" "group.instance.id" "" "Makes the member static: it keeps its partitions across a restart."
     "consumer" "group.protocol" "auto" "`consumer` (KIP-848), `classic`, or `auto`, which prefers `consumer` unless the group has classic members. With `auto`, each of the next three settings selects `classic`."
-    "consumer" "partition.assignment.strategy" "cooperative-sticky,range" "The assignors to offer in the classic protocol, of `cooperative-sticky`, `range` and `roundrobin`. If it is not set, the one that the group already uses comes first."
+    "consumer" "partition.assignment.strategy" "cooperative-sticky,range" "The assignors to offer in the classic protocol, of `cooperative-sticky`, `range`, `roundrobin` and KafkaJS's `RoundRobinAssigner`. If it is not set, the one that the group already uses comes first."
     "consumer" "session.timeout.ms" "45000" "A member loses its partitions if no heartbeat succeeds for this long. With `consumer`, the coordinator uses its own timeout: set this to the same value."
     "consumer" "heartbeat.interval.ms" "1000" "The interval between heartbeats, which is also how soon a member notices a rebalance. A shorter interval from the coordinator takes precedence."
     "consumer" "group.remote.assignor" "" "The coordinator's assignor, `uniform` or `range`. With `auto`, it selects `consumer`."
     "consumer" "max.poll.interval.ms" "300000" "The consumer leaves its group if the application takes no records for this long."
     "consumer" "max.poll.records" "500" "The most records in a batch."
     "consumer" "enable.auto.commit" "true" "Whether finished records are committed periodically, on revocation and on close."
+    "consumer" "enable.auto.offset.store" "true" "With `false`, a record is finished only when the application calls `mark_done` for it, in any order."
     "consumer" "auto.commit.interval.ms" "5000" "The interval between automatic commits."
     "consumer" "auto.offset.reset" "" "`earliest`, `latest` or `none`. If it is not set, a new group starts at the earliest offset, and an offset out of range is an error."
     "consumer" "isolation.level" "read_committed" "`read_uncommitted` also returns the records of open and aborted transactions."
@@ -181,10 +183,44 @@ const ADVICE: &[(&str, &str)] = &[
         "pass its values to a token provider, or set sasl.oauthbearer.token.endpoint.url",
     ),
     (
-        "enable.auto.offset.store",
-        "there are no stored offsets: set enable.auto.commit=false, and commit the offsets of \
-         processed records",
+        "enable.partition.eof",
+        "compare the position with the watermarks, or read the lag in the status",
     ),
+    ("statistics.", "call metrics"),
+    ("metric", "call metrics"),
+    ("enable.metrics.push", "call metrics"),
+    ("interceptor.", "wrap the calls, or turn on tracing"),
+    (
+        "partitioner.",
+        "set partitioner, or set the partition of each record",
+    ),
+    (
+        "key.",
+        "pass the serializer or deserializer to the constructor",
+    ),
+    (
+        "value.",
+        "pass the serializer or deserializer to the constructor",
+    ),
+    ("schema.registry.", "pass it to the Schema Registry client"),
+    (
+        "delivery.report.",
+        "remove it: only the records with a delivery or a callback are reported",
+    ),
+    ("debug", "set the level of the client's log"),
+    ("log.", "set the level of the client's log"),
+    ("socket.connection.setup.", "set request.timeout.ms"),
+    (
+        "socket.nagle.disable",
+        "remove it: the client always sets TCP_NODELAY",
+    ),
+    (
+        "broker.version.fallback",
+        "remove it: the client negotiates versions",
+    ),
+    ("max.batch.size", "set batch.size"),
+    ("consumer.timeout.ms", "pass a timeout to poll"),
+    ("rebalance.timeout.ms", "set max.poll.interval.ms"),
     (
         "socket.keepalive.enable",
         "remove it: the client replaces a connection that is silent for request.timeout.ms",

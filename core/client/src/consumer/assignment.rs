@@ -2,7 +2,8 @@
 //!
 //! A partition has three offsets. `fetch` is past the prefetched records, `position` is past those
 //! that the application has taken, and `finished` is past those that it has processed. A record is
-//! finished when the application asks for more.
+//! finished when the application asks for more. If the application marks records instead, they
+//! are `undone` until it does, and no commit passes the first of those.
 //!
 //! Invariants:
 //! - Contiguous prefetch: a partition's prefetched records lead from `position` to `fetch`.
@@ -17,7 +18,9 @@ use slab::Slab;
 
 use super::records::{Chunk, Slice, Stamps};
 use crate::backoff::Backoff;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
+use crate::limits::MAX_UNDONE;
+use crate::metrics::Metrics;
 use crate::offsets::{Offset, Start, TopicPartition};
 
 /// A change of the partitions that a group member owns.
@@ -49,6 +52,10 @@ pub(super) struct Partition {
     pub(super) position: Option<Offset>,
     pub(super) finished: Option<Offset>,
     pub(super) committed: Option<i64>,
+    /// The offsets of the taken records that are not marked as done, with their seek stamps.
+    pub(super) undone: BTreeMap<i64, u64>,
+    /// The first position of this lease.
+    pub(super) origin: Option<Offset>,
     /// The offset after the last readable record, as of the last fetch.
     pub(super) end: Option<i64>,
     pub(super) is_paused: bool,
@@ -75,12 +82,39 @@ impl Partition {
     pub(super) fn resolve(&mut self, at: Offset) {
         (self.start, self.fallback, self.is_reset) = (None, None, false);
         (self.fetch, self.position, self.is_new) = (at, Some(at), true);
+        self.origin.get_or_insert(at);
+        // The records from here on are taken again.
+        self.undone.split_off(&at.offset);
         self.backoff.reset();
     }
 
     /// The finished offset, unless it is known to be committed.
     pub(super) fn uncommitted(&self) -> Option<Offset> {
-        self.finished.filter(|it| Some(it.offset) != self.committed)
+        let finished = self.finished.map(|at| self.committable(at));
+        finished.filter(|it| Some(it.offset) != self.committed)
+    }
+
+    /// Limits an offset to the first record that is not marked as done.
+    pub(super) fn committable(&self, at: Offset) -> Offset {
+        let first = self.undone.keys().next().filter(|it| **it < at.offset);
+        first.map_or(at, |offset| (*offset).into())
+    }
+
+    /// Starts to wait for the marks of records that the application takes.
+    fn expect_marks(&mut self, taken: &Slice) {
+        let offsets = taken.entries().iter().map(|it| it.offset);
+        self.undone.extend(offsets.map(|it| (it, self.stamps.seek)));
+        self.finished = self.position;
+    }
+
+    #[cold]
+    fn too_many_undone(&self) -> Error {
+        let id = &self.id;
+        let message = format!(
+            "{MAX_UNDONE} records of {id} are not marked as done: with \
+             enable.auto.offset.store=false, call mark_done for each record"
+        );
+        Error::new(ErrorKind::Full, message).with_partition(id.topic.clone(), id.partition)
     }
 }
 
@@ -106,6 +140,12 @@ pub(super) struct Assignment {
     /// An error that concerns no single partition.
     pub(super) error: Option<Error>,
     pub(super) switch: Switch,
+    /// Whether the application marks each record as done.
+    pub(super) marks_records: bool,
+    /// Whether a rebalance that assigns nothing is announced too.
+    pub(super) announces_empty: bool,
+    /// The counters of records and partitions.
+    pub(super) metrics: Metrics,
     clock: u64,
 }
 
@@ -137,6 +177,8 @@ impl Assignment {
             position: None,
             finished: None,
             committed: None,
+            undone: BTreeMap::new(),
+            origin: None,
             end: None,
             is_paused: false,
             is_revoked: false,
@@ -148,6 +190,7 @@ impl Assignment {
             backoff: Backoff::default(),
         };
         let slot = self.partitions.insert(partition);
+        self.metrics.partitions_assigned += 1;
         self.slots.insert(id, slot);
         if let Start::Offset(offset) = start {
             self.partitions[slot].resolve(offset.into());
@@ -186,8 +229,19 @@ impl Assignment {
         self.has_lost_records |= !self.in_hand.is_empty();
         let lost = self.remove(|_| true);
         let count = lost.len();
+        self.metrics.partitions_lost += count as u64;
         self.announce(lost, Rebalance::Lost);
         count
+    }
+
+    /// Announces the result of a rebalance of the whole group.
+    pub(super) fn announce_generation(&mut self, added: Vec<TopicPartition>) {
+        match &mut self.events {
+            Some(events) if added.is_empty() && self.announces_empty => {
+                events.push_back(Rebalance::Assigned(added))
+            }
+            _ => self.announce(added, Rebalance::Assigned),
+        }
     }
 
     pub(super) fn announce(
@@ -300,6 +354,12 @@ impl Assignment {
                     return Err(error);
                 }
             };
+            if MAX_UNDONE <= partition.undone.len() {
+                match left < most {
+                    true => break,
+                    false => return Err(partition.too_many_undone()),
+                }
+            }
             let range =
                 slice.range.start..slice.range.end.min(slice.range.start.saturating_add(left));
             let taken = Slice {
@@ -315,7 +375,11 @@ impl Assignment {
             partition.position = Some(taken.chunk.position_at(taken.range.end));
             plant!(self.switch, "client-commits-records-in-hand" => partition.finished = partition.position);
             self.has_returned_records |= left < most;
+            self.metrics.records_consumed += taken.range.len() as u64;
             if self.has_returned_records {
+                if self.marks_records {
+                    partition.expect_marks(&taken);
+                }
                 self.in_hand.push((slot, taken));
             }
             if left == most {
@@ -324,6 +388,22 @@ impl Assignment {
             }
         }
         Ok(())
+    }
+
+    /// Like `take`, from the first prefetched chunk whose partition has a `quota`. Returns whether
+    /// there was one.
+    pub(super) fn take_within(
+        &mut self,
+        quota: impl Fn(&Partition) -> usize,
+    ) -> Result<bool, Error> {
+        let quota = |slot: usize| quota(&self.partitions[slot]);
+        let Some(at) = self.ready.iter().position(|(slot, _)| 0 < quota(*slot)) else {
+            return Ok(false);
+        };
+        let (slot, item) = self.ready.remove(at).expect("the chunk was found");
+        let most = quota(slot).min(item.as_ref().map_or(0, |it| it.range.len()));
+        self.ready.push_front((slot, item));
+        self.take(most.max(1)).map(|()| true)
     }
 
     /// Returns `unread`, which are the last records in hand, so that they are taken again.
@@ -357,7 +437,11 @@ impl Assignment {
     pub(super) fn repeat(&mut self, first: impl Fn(&TopicPartition) -> i64) {
         for (slot, mut slice) in std::mem::take(&mut self.in_hand).into_iter().rev() {
             let id = &slice.chunk.partition;
-            let from = first(id).max(self.claimed.get(id).copied().unwrap_or(0));
+            let mut from = first(id).max(self.claimed.get(id).copied().unwrap_or(0));
+            if let Some(entry) = slice.entries().first().filter(|_| self.marks_records) {
+                let undone = self.partitions[slot].undone.range(entry.offset..).next();
+                from = from.max(undone.map_or(i64::MAX, |(offset, _)| *offset));
+            }
             let done = slice.entries().partition_point(|it| it.offset < from);
             if 0 < done {
                 self.in_hand.push((slot, slice.clone()));
@@ -377,12 +461,19 @@ impl Assignment {
 
     fn unread(&mut self, slot: usize, slice: Slice) {
         let partition = &mut self.partitions[slot];
+        self.metrics.records_consumed -= slice.range.len() as u64;
+        for entry in slice.entries().iter().filter(|_| self.marks_records) {
+            partition.undone.remove(&entry.offset);
+        }
         if partition.stamps.seek != slice.chunk.stamps.seek {
             return;
         }
         // A chunk without records has only moved the position past markers, which is harmless.
         if !slice.range.is_empty() {
             partition.position = Some(slice.chunk.position_at(slice.range.start));
+            if self.marks_records {
+                partition.finished = partition.position;
+            }
         }
         if partition.stamps == slice.chunk.stamps {
             self.buffered_bytes += slice.weight();

@@ -68,7 +68,7 @@ pub(super) fn assign(
     };
     match strategy {
         Strategy::Range => range(&topics, &mut plan),
-        Strategy::RoundRobin => round_robin(&topics, &order, &mut plan),
+        Strategy::RoundRobin | Strategy::KafkaJs => round_robin(&topics, &order, &mut plan),
         Strategy::CooperativeSticky => sticky(&topics, members, &mut plan, switch),
     }
     plan.partitions.iter_mut().for_each(|it| it.sort());

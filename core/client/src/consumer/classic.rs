@@ -23,7 +23,7 @@ use ottla_machine::{CollectBTree, Time, plant, quoted};
 use ottla_protocol::messages::{HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Uuid};
 
-use super::assignment::{Assignment, Rebalance};
+use super::assignment::Assignment;
 use super::assignor::Member;
 use super::classic_protocol::{Share, decode_share, hash};
 use super::classic_requests as requests;
@@ -230,7 +230,10 @@ impl Classic {
             }
             return;
         }
-        if !cx.is_due(self.group.backoff.until) || !self.group.may_join(cx, node) {
+        if self.group.awaits_matches()
+            || !cx.is_due(self.group.backoff.until)
+            || !self.group.may_join(cx, node)
+        {
             return;
         }
         let owned = assignment.partitions.iter().map(|(_, it)| it.id.clone());
@@ -390,7 +393,7 @@ impl Classic {
         cx.info(format!(
             "generation {generation} of group {group} assigns this consumer [{owned}]"
         ));
-        assignment.announce(added, Rebalance::Assigned);
+        assignment.announce_generation(added);
         let config = &cx.config.consumer;
         self.follow_up_at = share
             .is_partial

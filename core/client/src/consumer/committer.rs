@@ -4,7 +4,7 @@
 //! partitions that the consumer still owns. It never makes the consumer give up partitions: only a
 //! heartbeat does.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ottla_machine::{Time, plant};
@@ -27,6 +27,7 @@ use crate::reply::{Reply, Ticket};
 pub(super) struct Commit {
     /// Each offset with the lease under which the partition was read.
     pub(super) offsets: Vec<(TopicPartition, u64, Offset)>,
+    pub(super) metadata: BTreeMap<TopicPartition, String>,
     /// Whether the application waits for the result.
     pub(super) is_explicit: bool,
     /// The error to report even if the remaining offsets are committed.
@@ -69,6 +70,29 @@ impl Committer {
     pub(super) fn push(&mut self, commit: Commit) -> u64 {
         self.queue.push_back(commit);
         self.last()
+    }
+
+    /// Like `push`, for a commit that no caller waits for. It merges with the last one of that kind
+    /// that has not been sent, so any rate of them needs only one entry.
+    pub(super) fn merge(&mut self, mut commit: Commit) {
+        let is_waiting = 1 < self.queue.len();
+        let Some(last) = self
+            .queue
+            .back_mut()
+            .filter(|it| is_waiting && !it.is_explicit)
+        else {
+            self.push(commit);
+            return;
+        };
+        let is_replaced = |id: &TopicPartition| {
+            let found = commit.offsets.binary_search_by(|it| it.0.cmp(id));
+            found.is_ok()
+        };
+        last.offsets.retain(|it| !is_replaced(&it.0));
+        last.metadata.retain(|id, _| !is_replaced(id));
+        last.offsets.append(&mut commit.offsets);
+        last.metadata.append(&mut commit.metadata);
+        last.failure = last.failure.take().or(commit.failure);
     }
 
     /// Stops sending and retrying the automatic commits that are queued.
@@ -145,7 +169,7 @@ impl Committer {
                 partition_index: id.partition,
                 committed_offset: at.offset,
                 committed_leader_epoch: at.leader_epoch,
-                ..OffsetCommitRequestPartition::default()
+                committed_metadata: Some(owned(self.queue[0].metadata.get(id).map_or("", |it| it))),
             };
             (id, entry)
         });
@@ -228,6 +252,10 @@ impl Committer {
             .err()
             .or(commit.failure)
             .map(|it| it.unknown_if(commit.may_be_written));
+        match error {
+            Some(_) => cx.out.metrics.commits_failed += 1,
+            None => cx.out.metrics.commits += u64::from(!commit.offsets.is_empty()),
+        }
         if commit.is_explicit {
             let result = error.map_or(Ok(Arc::new(()) as _), Err);
             return cx.reply(Reply::Done(Ticket::Commit(self.ended), result));

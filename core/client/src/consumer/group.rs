@@ -17,9 +17,8 @@ use super::survey::{self, Finding, Survey};
 use crate::cluster::{Cluster, Response};
 use crate::config::{ConsumerConfig, Protocol};
 use crate::context::Context;
-use crate::error::Error;
 use crate::limits::FOLLOW_UP_HEARTBEAT_MS;
-use crate::offsets::{GroupOffsets, Offset, TopicPartition};
+use crate::offsets::{GroupOffsets, OffsetCommit};
 
 #[derive(Debug)]
 pub(super) enum Group {
@@ -92,7 +91,7 @@ impl Group {
     }
 
     /// The generation or member epoch, and the member id, as a commit needs them.
-    fn identity(&self) -> (i32, &str) {
+    pub(super) fn identity(&self) -> (i32, &str) {
         match self {
             Group::Classic(it) => (it.generation, &it.member_id),
             Group::Modern(it) if it.heartbeats.epoch == 0 => (-1, ""),
@@ -112,7 +111,7 @@ impl Group {
     pub(super) fn offsets(
         &self,
         instance_id: Option<&str>,
-        offsets: Vec<(TopicPartition, Offset)>,
+        offsets: Vec<OffsetCommit>,
     ) -> GroupOffsets {
         let (generation, member_id) = self.identity();
         let instance_id = instance_id.filter(|_| self.is_subscribed());
@@ -125,25 +124,14 @@ impl Group {
         }
     }
 
-    pub(super) fn subscribe(
-        &mut self,
-        subscription: Subscription,
-        assignment: &mut Assignment,
-    ) -> Result<(), Error> {
+    pub(super) fn subscribe(&mut self, subscription: Subscription, assignment: &mut Assignment) {
         match self {
-            _ if self.subscription.as_ref() == Some(&subscription) => return Ok(()),
-            Group::Classic(_) if subscription.pattern.is_some() => {
-                return Err(Error::invalid(
-                    "a pattern subscription needs the consumer protocol, but this consumer uses \
-                     the classic one: set group.protocol=consumer",
-                ));
-            }
+            _ if self.subscription.as_ref() == Some(&subscription) => return,
             Group::Classic(it) => it.needs_join = true,
             Group::Modern(it) => it.on_subscribed(),
         }
         assignment.revoke(|id| !subscription.may_include(&id.topic));
         self.subscription = Some(subscription);
-        Ok(())
     }
 
     /// Tells the coordinator that revoked partitions have been committed and removed.
@@ -213,7 +201,6 @@ impl Group {
         let may_wait = is_modern && cx.config.consumer.instance_id.is_none();
         self.survey = Survey::Due;
         match survey::finding(&self.name, response) {
-            _ if self.pattern().is_some() => {}
             Err(error) if error.is_retriable() => return self.back_off(cx, response.node, &error),
             Ok(Finding::Rebalancing) if may_wait => {
                 self.backoff.reset();

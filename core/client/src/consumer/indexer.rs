@@ -150,6 +150,8 @@ impl<'a> Indexer<'a> {
                 self.entries.push(Entry {
                     offset,
                     timestamp: header.timestamp_of(&record),
+                    is_log_append_time: header.timestamp_type()
+                        == ottla_record::TimestampType::LogAppendTime,
                     key: span(record.key),
                     value: span(record.value),
                     header_count: record.headers().len() as u32,

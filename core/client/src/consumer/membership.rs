@@ -20,8 +20,10 @@ use crate::offsets::check_topic;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Subscription {
     pub(super) topics: BTreeSet<Arc<str>>,
-    /// A regular expression that the coordinator matches against topic names.
+    /// A regular expression for topic names. In the consumer protocol, the coordinator matches it.
     pub(super) pattern: Option<String>,
+    /// Whether the client has matched the pattern, and `topics` is the result.
+    pub(super) has_matches: bool,
 }
 
 impl Subscription {
@@ -31,7 +33,7 @@ impl Subscription {
         let topic = |name| check_topic(name).map(|()| Arc::from(name));
         Ok(Subscription {
             topics: topics.into_iter().map(topic).collect::<Result<_, _>>()?,
-            pattern: None,
+            ..Subscription::default()
         })
     }
 
@@ -40,14 +42,18 @@ impl Subscription {
             return Err(Error::invalid("a pattern must have 1 to 32767 bytes"));
         }
         Ok(Subscription {
-            topics: BTreeSet::new(),
             pattern: Some(pattern.into()),
+            ..Subscription::default()
         })
     }
 
-    /// Only the coordinator knows which topics match a pattern.
+    pub(super) fn awaits_matches(&self) -> bool {
+        self.pattern.is_some() && !self.has_matches
+    }
+
+    /// Any topic may match a pattern that the client has not evaluated.
     pub(super) fn may_include(&self, topic: &str) -> bool {
-        self.pattern.is_some() || self.topics.contains(topic)
+        self.awaits_matches() || self.topics.contains(topic)
     }
 }
 
@@ -85,10 +91,6 @@ impl Membership {
 
     /// Whether the member knows enough about the group to join it. If not, it asks `node`.
     pub(super) fn may_join(&mut self, cx: &mut Context<'_>, node: i32) -> bool {
-        if self.pattern().is_some() {
-            // A pattern leaves no choice of the protocol.
-            self.survey = Survey::Done;
-        }
         if self.survey == Survey::Due && cx.is_due(self.backoff.until) {
             self.survey = Survey::send(cx, node, &self.name);
         }
@@ -99,6 +101,12 @@ impl Membership {
     pub(super) fn strategies(&self, configured: &[Strategy]) -> Vec<Strategy> {
         let others = configured.iter().filter(|it| Some(**it) != self.assignor);
         self.assignor.into_iter().chain(others.copied()).collect()
+    }
+
+    pub(super) fn awaits_matches(&self) -> bool {
+        self.subscription
+            .as_ref()
+            .is_some_and(Subscription::awaits_matches)
     }
 
     pub(super) fn is_subscribed(&self) -> bool {

@@ -3,14 +3,17 @@
 //! The `group` or the application decides the `assignment`. `positions` finds where each partition
 //! starts, the `fetcher` reads ahead, and the `committer` stores how far the application has got.
 //! `share` has the consumer of share groups, which uses the same heartbeats and records.
+//! `processing` runs many handlers at once, in the order that the `scheduler` allows.
 
 mod assignment;
 mod assignor;
 mod classic;
 mod classic_protocol;
 mod classic_requests;
+mod commits;
 mod committer;
 mod decode;
+mod discovery;
 mod fetcher;
 mod group;
 mod heartbeats;
@@ -18,35 +21,40 @@ mod indexer;
 mod membership;
 mod modern;
 mod positions;
+mod processing;
 mod rebalances;
 mod records;
+mod scheduler;
 mod share;
+mod subscriptions;
 mod survey;
 mod topic_errors;
 mod turn;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ottla_machine::{CollectBTree, Rng, Time, plant};
+use ottla_machine::{CollectBTree, Rng, Time};
 
 pub use assignment::Rebalance;
 pub(crate) use classic_protocol::decode_share;
 pub(crate) use decode::{Decode, Decoded};
+pub use processing::Dispatch;
 pub use records::{Batch, Chunk, ConsumerRecord, Entry, Iter, Slice, Span};
+pub use scheduler::{Job, Order, Processing};
 pub use share::{Acknowledgement, CommitFailures, ShareConsumer};
 pub(crate) use share::{ShareDecode, ShareDecoded};
 
 use crate::config::Config;
-use crate::error::{Error, ErrorKind, Outcome, Recovery};
-use crate::limits::MAX_QUEUED_COMMITS;
-use crate::offsets::{GroupOffsets, Offset, Start, TopicPartition, check_topic};
-use crate::reply::Ticket;
+use crate::error::Error;
+use crate::offsets::{Start, TopicPartition, check_topic};
 use assignment::{Assignment, Partition};
-use committer::{Commit, Committer, lost_partition};
+use committer::{Commit, Committer};
+use discovery::Discovery;
 use fetcher::Fetcher;
 use group::Group;
 use membership::Subscription;
 use positions::Positions;
+use scheduler::Scheduler;
 use topic_errors::TopicErrors;
 
 /// What a poll returns.
@@ -66,6 +74,16 @@ pub struct Consumer {
     fetcher: Fetcher,
     committer: Committer,
     group: Option<Group>,
+    /// The subscription of a consumer without a group, which reads all partitions.
+    standalone: Option<Subscription>,
+    /// The metadata version that its assignment follows, once all its topics have been looked up.
+    followed: Option<u64>,
+    /// Whether the member leaves its group once it has released its partitions.
+    is_unsubscribing: bool,
+    discovery: Discovery,
+    scheduler: Scheduler,
+    /// Since when revoked partitions have been waiting for marks or handlers.
+    draining_since: Option<Time>,
     instance_id: Option<String>,
     auto_commit: bool,
     commit_at: Option<Time>,
@@ -97,8 +115,16 @@ pub struct Consumer {
 impl Consumer {
     pub(crate) fn new(config: &Config, rng: Rng) -> Consumer {
         let consumer = &config.consumer;
+        let mut assignment = Assignment::default();
+        assignment.marks_records = consumer.marks_records;
         Consumer {
-            assignment: Assignment::default(),
+            assignment,
+            standalone: None,
+            followed: None,
+            is_unsubscribing: false,
+            discovery: Discovery::default(),
+            scheduler: Scheduler::new(config),
+            draining_since: None,
             positions: Positions::default(),
             fetcher: Fetcher::default(),
             committer: Committer::default(),
@@ -127,36 +153,6 @@ impl Consumer {
         self.assignment.events.get_or_insert_with(VecDeque::new);
     }
 
-    /// Joins the group with these topics, or replaces the subscription.
-    pub fn subscribe<'a>(
-        &mut self,
-        topics: impl IntoIterator<Item = &'a str>,
-    ) -> Result<(), Error> {
-        self.set_subscription(Subscription::of_topics(topics))
-    }
-
-    /// Like `subscribe`, for all topics whose whole name matches a regular expression in RE2
-    /// syntax. The coordinator evaluates it, which needs the consumer protocol.
-    pub fn subscribe_pattern(&mut self, pattern: &str) -> Result<(), Error> {
-        self.set_subscription(Subscription::of_pattern(pattern))
-    }
-
-    fn set_subscription(&mut self, subscription: Result<Subscription, Error>) -> Result<(), Error> {
-        self.begin_change()?;
-        let subscription = subscription?;
-        let group = self
-            .group
-            .as_mut()
-            .ok_or_else(|| Error::invalid("a subscription needs a group.id"))?;
-        if !group.is_subscribed() && (!self.assignment.slots.is_empty() || 0 < self.committer.len())
-        {
-            return Err(Error::invalid(
-                "a consumer with assigned partitions cannot subscribe to topics",
-            ));
-        }
-        group.subscribe(subscription, &mut self.assignment)
-    }
-
     /// Reads exactly these partitions, without joining a group. A partition that was assigned
     /// before keeps its position if its start is [`Start::Committed`].
     pub fn assign(
@@ -164,9 +160,9 @@ impl Consumer {
         partitions: impl IntoIterator<Item = (TopicPartition, Start)>,
     ) -> Result<(), Error> {
         self.begin_change()?;
-        if self.is_subscribed() {
+        if self.subscribed().is_some() {
             return Err(Error::invalid(
-                "a consumer that subscribes to topics cannot assign partitions",
+                "a consumer that subscribes to topics cannot assign partitions: call unsubscribe and ready first",
             ));
         }
         let mut partitions: BTreeMap<_, _> = partitions.into_iter().collect_btree();
@@ -206,6 +202,8 @@ impl Consumer {
         self.assignment.error.take().map_or(Ok(()), Err)?;
         let is_stable = (self.group.as_mut()).is_none_or(|it| it.is_ready(&mut self.wants_turn));
         Ok(is_stable
+            && !self.is_unsubscribing
+            && (self.standalone.is_none() || self.followed.is_some())
             && self
                 .assignment
                 .partitions
@@ -235,7 +233,11 @@ impl Consumer {
         self.begin_change()?;
         let targets: BTreeMap<_, _> = targets.into_iter().collect_btree();
         for (id, start) in &targets {
-            self.owned(id)?;
+            if self.scheduler.holds(self.owned(id)?.lease) {
+                return Err(Error::invalid(format!(
+                    "cannot seek {id} while its records are being processed: seek when it is assigned"
+                )));
+            }
             check_start(id, *start)?;
         }
         self.assignment.seek(&targets);
@@ -306,6 +308,7 @@ impl Consumer {
         records: impl FnOnce(&Assignment) -> T,
     ) -> Result<Option<Polled<T>>, Error> {
         self.check_open()?;
+        self.scheduler.check_idle()?;
         self.finish();
         self.has_polled = true;
         if let Some(event) = self.next_event() {
@@ -317,12 +320,22 @@ impl Consumer {
             .error
             .take()
             .map_or_else(|| self.assignment.take(most), Err);
-        let has_space =
-            self.fetcher.is_starved && self.assignment.buffered_bytes < self.resume_bytes;
-        self.wants_turn |= has_space || taken.is_err();
+        self.wants_turn |= self.resumes_fetching() || taken.is_err();
         taken?;
         let has_records = !self.assignment.in_hand.is_empty();
         Ok(has_records.then(|| Polled::Records(records(&self.assignment))))
+    }
+
+    #[inline]
+    fn resumes_fetching(&self) -> bool {
+        self.fetcher.is_starved && self.assignment.buffered_bytes < self.resume_bytes
+    }
+
+    /// Tells the consumer that the application is making progress with the records in hand, which
+    /// restarts `max.poll.interval.ms`.
+    pub fn keep_alive(&mut self) {
+        self.has_polled = true;
+        self.wants_turn |= self.awaits_poll;
     }
 
     /// Finishes the records of the last poll, and returns whether another poll may return anything.
@@ -358,117 +371,6 @@ impl Consumer {
             first.map_or(i64::MAX, |it| it.offset)
         });
         self.wants_turn |= self.awaits_poll;
-    }
-
-    /// Commits the positions, which includes the records of the last poll.
-    pub fn commit(&mut self) -> Result<Ticket, Error> {
-        let positions = self.assignment.partitions.iter().map(|(_, it)| it);
-        let offsets = positions
-            .filter_map(|it| Some((it.id.clone(), it.position?)))
-            .collect();
-        let failure = self.assignment.has_lost_records.then(lost_partition);
-        self.start_commit(offsets, failure)
-    }
-
-    /// Commits the offsets of assigned partitions. Each is the offset of the next record to read.
-    pub fn commit_offsets(
-        &mut self,
-        offsets: Vec<(TopicPartition, Offset)>,
-    ) -> Result<Ticket, Error> {
-        self.start_commit(offsets, None)
-    }
-
-    fn start_commit(
-        &mut self,
-        offsets: Vec<(TopicPartition, Offset)>,
-        failure: Option<Error>,
-    ) -> Result<Ticket, Error> {
-        self.begin_change()?;
-        if self.group.is_none() {
-            return Err(Error::invalid("a commit needs a group.id"));
-        }
-        if MAX_QUEUED_COMMITS <= self.committer.len() {
-            let why =
-                format!("{MAX_QUEUED_COMMITS} commits are already waiting: wait for their results");
-            return Err(Error::new(ErrorKind::Full, why));
-        }
-        let mut commit = Commit::new(Vec::new(), true);
-        commit.failure = failure;
-        for (id, at) in BTreeMap::from_iter(offsets) {
-            check_start(&id, Start::Offset(at.offset))?;
-            match self.owned(&id) {
-                Ok(partition) => commit.offsets.push((id, partition.lease, at)),
-                Err(_) if self.is_subscribed() => commit.failure = Some(lost_partition()),
-                Err(error) => return Err(error),
-            }
-        }
-        for (id, _, at) in &commit.offsets {
-            // A later automatic commit must not go back to before this one.
-            let partition = &mut self.assignment.partitions[self.assignment.slots[id]];
-            partition.finished = partition.finished.map(|_| *at);
-            self.assignment.claimed.insert(id.clone(), at.offset);
-        }
-        Ok(Ticket::Commit(self.committer.push(commit)))
-    }
-
-    /// The offsets after a batch, for a transaction to commit. From now on, the consumer makes no
-    /// automatic commits. Fails if a partition was lost or its position was moved in the meantime.
-    pub fn transaction_offsets(&mut self, batch: &Batch) -> Result<GroupOffsets, Error> {
-        self.check_open()?;
-        if std::mem::take(&mut self.auto_commit) {
-            self.committer.cancel_automatic();
-            self.wants_turn = true;
-        }
-        let group = self.group.as_ref().ok_or_else(|| {
-            Error::invalid("a transaction can commit offsets only for a consumer with a group.id")
-        })?;
-        let mut offsets = BTreeMap::new();
-        for Slice { chunk, range } in &batch.slices {
-            let is_current = self.is_current(chunk);
-            plant!(self.assignment.switch, "client-transaction-commits-stale-batch" => let is_current = true);
-            if !is_current {
-                return Err(lost_partition().with_recovery(Recovery::Abort));
-            }
-            offsets.insert(chunk.partition.clone(), chunk.position_at(range.end));
-        }
-        let claimed = offsets.iter().map(|(id, at)| (id.clone(), at.offset));
-        self.assignment.claimed.extend(claimed);
-        Ok(group.offsets(self.instance_id.as_deref(), offsets.into_iter().collect()))
-    }
-
-    /// Reads a batch again after its transaction has failed. If the transaction may have committed,
-    /// the consumer waits for its outcome and continues from the group's offsets.
-    pub fn rewind(&mut self, batch: &Batch, outcome: Outcome) {
-        plant!(self.assignment.switch, "client-abort-does-not-rewind" => return);
-        plant!(self.assignment.switch, "client-rewinds-past-possible-commit" => let outcome = Outcome::NotWritten);
-        let slices = batch
-            .slices
-            .iter()
-            .rev()
-            .filter(|it| self.is_current(&it.chunk));
-        let firsts: BTreeMap<_, _> = slices
-            .map(|it| (it.chunk.partition.clone(), it.entries()[0].offset))
-            .collect_btree();
-        let start = |offset: i64| match outcome {
-            Outcome::NotWritten => Start::Offset(offset),
-            Outcome::Unknown => Start::Committed,
-        };
-        self.assignment.seek(
-            &firsts
-                .iter()
-                .map(|(id, at)| (id.clone(), start(*at)))
-                .collect_btree(),
-        );
-        for (id, offset) in firsts.into_iter().filter(|_| outcome == Outcome::Unknown) {
-            self.assignment.partitions[self.assignment.slots[&id]].fallback = Some(offset.into());
-        }
-        self.wants_turn = true;
-    }
-
-    fn is_current(&self, chunk: &Chunk) -> bool {
-        self.assignment
-            .get(&chunk.partition)
-            .is_some_and(|it| it.stamps.seek == chunk.stamps.seek)
     }
 
     fn is_subscribed(&self) -> bool {

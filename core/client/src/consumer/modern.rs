@@ -375,7 +375,6 @@ impl Modern {
         if lacks_protocol {
             self.reset(cx, assignment, Some(error.message()));
             let requirement = match cx.config.consumer.protocol {
-                _ if self.group.pattern().is_some() => "a pattern subscription",
                 _ if cx.config.consumer.remote_assignor.is_some() => "group.remote.assignor",
                 Protocol::Consumer => "group.protocol=consumer",
                 _ => return self.fallback = Some(error),

@@ -7,8 +7,34 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::Consumer;
 use super::assignment::Rebalance;
+use crate::error::Error;
 
 impl Consumer {
+    /// Like `listen_for_rebalances`. A rebalance of a classic group that assigns no partitions is
+    /// returned too, as other clients report it.
+    pub fn listen_for_generations(&mut self) {
+        self.listen_for_rebalances();
+        self.assignment.announces_empty = true;
+    }
+
+    /// Whether a change of the assignment is waiting for a poll.
+    pub fn has_rebalance(&self) -> Result<bool, Error> {
+        self.check_open()?;
+        Ok(self.assignment.has_events())
+    }
+
+    /// Takes the next change without polling. It is handled when the application calls `finish`.
+    pub fn take_rebalance(&mut self) -> Option<Rebalance> {
+        let event = self.next_event();
+        self.holds_event |= event.is_some();
+        event
+    }
+
+    /// Whether a change is waiting or being handled, so that no records may be returned.
+    pub fn is_rebalancing(&self) -> bool {
+        self.holds_event || self.assignment.has_events()
+    }
+
     #[inline]
     pub(super) fn next_event(&mut self) -> Option<Rebalance> {
         loop {

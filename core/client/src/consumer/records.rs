@@ -36,6 +36,8 @@ pub struct Entry {
     pub leader_epoch: i32,
     /// How often a share group has delivered the record, including this time. Otherwise 0.
     pub delivery_count: i16,
+    /// Whether the broker has set the timestamp.
+    pub is_log_append_time: bool,
     /// The position of the encoded record, from which its headers are parsed on demand.
     pub(super) start: u32,
 }
@@ -171,6 +173,7 @@ impl ConsumerRecord {
             header_count: fields.headers.len() as u32,
             leader_epoch: -1,
             delivery_count,
+            is_log_append_time: false,
             start: 0,
         };
         let chunk = Arc::new(Chunk {
@@ -242,8 +245,15 @@ impl ConsumerRecord {
         self.chunk.position_at(self.index + 1)
     }
 
+    /// The chunk that holds its data.
     #[inline]
-    fn entry(&self) -> &Entry {
+    pub fn chunk(&self) -> &Chunk {
+        &self.chunk
+    }
+
+    /// The index entry, which has all fields without their data.
+    #[inline]
+    pub fn entry(&self) -> &Entry {
         &self.chunk.entries[self.index]
     }
 }

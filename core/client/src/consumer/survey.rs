@@ -17,9 +17,9 @@ use crate::config::Strategy;
 use crate::context::Context;
 use crate::error::Error;
 
-/// The assignors of KafkaJS and of librdkafka's and Java's `sticky`. This client lacks them, but
-/// they promise only an even spread, as the coordinator's default does.
-const REPLACEABLE: [&str; 2] = ["RoundRobinAssigner", "sticky"];
+/// This client lacks librdkafka's and Java's `sticky`, but that promises only an even spread, as
+/// the coordinator's default does.
+const REPLACEABLE: &str = "sticky";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Survey {
@@ -61,7 +61,7 @@ pub(super) fn finding(name: &str, response: &Response) -> Result<Finding, Error>
         _ if group.members.is_empty() || group.protocol_type != "consumer" => Finding::Free,
         ("PreparingRebalance" | "CompletingRebalance", _) => Finding::Rebalancing,
         (_, Some((_, strategy))) => Finding::Classic(*strategy),
-        _ if assignor.is_empty() || REPLACEABLE.contains(&assignor) => Finding::Free,
+        _ if assignor.is_empty() || assignor == REPLACEABLE => Finding::Free,
         _ => Finding::Unsupported(Error::invalid(format!(
             "{}: its members use the assignor {}, which this client does not have; to replace it \
              for all members, set group.protocol=consumer or partition.assignment.strategy",

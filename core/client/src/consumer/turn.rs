@@ -9,10 +9,19 @@ use crate::cluster::{Cluster, Lane, Response};
 use crate::context::{Context, Outputs};
 use crate::error::Error;
 use crate::limits::OFFSET_RENEWAL_MS;
+use crate::metrics::Metrics;
 use crate::status::{PartitionStatus, Status};
 
 impl Consumer {
     pub(crate) fn on_response(&mut self, cx: &mut Context<'_>, response: &Response) {
+        if self
+            .discovery
+            .call
+            .take_if(|id| *id == response.id)
+            .is_some()
+        {
+            return self.on_topics_listed(cx, response);
+        }
         let assignment = &mut self.assignment;
         match (response.key, &mut self.group) {
             (ApiKey::Fetch, _) => self.fetcher.on_response(cx, assignment, response),
@@ -36,6 +45,7 @@ impl Consumer {
         let has_stalled = self.has_stalled(cx);
         self.commit_periodically(cx, has_stalled);
         self.release_revoked(cx);
+        self.finish_unsubscribing(cx);
         if let Some(group) = &mut self.group {
             self.committer.poll(cx, &mut self.assignment, group);
             if has_stalled {
@@ -59,8 +69,11 @@ impl Consumer {
         if self.closed.is_some() {
             return Vec::new();
         }
+        self.follow_subscription(cx);
+        self.scheduler.poll(cx, &self.assignment);
         let assigned = self.assignment.slots.keys().map(|id| &id.topic);
         let subscribed = self.group.iter().flat_map(|group| group.topics());
+        let subscribed = subscribed.chain(self.standalone.iter().flat_map(|it| &it.topics));
         if let Some(error) = self.topic_errors.poll(cx, assigned.chain(subscribed)) {
             self.assignment.error = Some(error);
         }
@@ -130,6 +143,7 @@ impl Consumer {
     /// Gives up revoked partitions once the application has finished their records and their
     /// offsets are committed.
     fn release_revoked(&mut self, cx: &mut Context<'_>) {
+        let is_draining = self.is_draining(cx);
         let assignment = &self.assignment;
         let is_held = |it: &Partition| it.is_revoked && it.release_after.is_none();
         if assignment.partitions.iter().any(|(_, it)| is_held(it)) {
@@ -138,8 +152,7 @@ impl Consumer {
                 .iter()
                 .any(|(slot, _)| is_held(&assignment.partitions[*slot]));
             plant!(cx.fx, "client-releases-partition-in-hand" => let has_records = false);
-            if self.closed.is_none() && (has_records || self.holds_event || assignment.has_events())
-            {
+            if self.closed.is_none() && (has_records || is_draining || self.is_rebalancing()) {
                 self.awaits_poll = true;
             } else {
                 let number = self.commit_finished(is_held);
@@ -162,9 +175,46 @@ impl Consumer {
                 .iter()
                 .any(|(_, it)| is_released(it))
         {
-            self.assignment.remove(is_released);
+            let released = self.assignment.remove(is_released);
+            self.assignment.metrics.partitions_revoked += released.len() as u64;
             group.on_released();
         }
+    }
+
+    /// Whether a revoked partition has records that are being processed after their poll. The group
+    /// waits for them for `max.poll.interval.ms`.
+    fn is_draining(&mut self, cx: &mut Context<'_>) -> bool {
+        let is_busy = |it: &Partition| match self.scheduler.is_active() {
+            true => self.scheduler.holds(it.lease),
+            false => !it.undone.is_empty(),
+        };
+        let mut partitions = self.assignment.partitions.iter().map(|(_, it)| it);
+        let busy = partitions.find(|it| it.is_revoked && it.release_after.is_none() && is_busy(it));
+        plant!(cx.fx, "client-releases-partition-of-running-handler" => let busy = None::<&Partition>);
+        let Some(busy) = busy else {
+            self.draining_since = None;
+            return false;
+        };
+        let since = *self.draining_since.get_or_insert(cx.now);
+        let is_late = cx.is_due(since.after_ms(cx.config.consumer.max_poll_interval_ms));
+        if is_late && !self.is_rebalancing() {
+            cx.warn(format!(
+                "giving up {} although its records were not done within max.poll.interval.ms, so \
+                 they will be read again",
+                busy.id
+            ));
+        }
+        !is_late
+    }
+
+    pub(crate) fn add_metrics(&self, to: &mut Metrics) {
+        let own = &self.assignment.metrics;
+        to.records_consumed = own.records_consumed;
+        to.records_processed = own.records_processed;
+        to.handler_failures = own.handler_failures;
+        to.partitions_assigned = own.partitions_assigned;
+        to.partitions_revoked = own.partitions_revoked;
+        to.partitions_lost = own.partitions_lost;
     }
 
     pub(crate) fn close(&mut self) {
@@ -192,7 +242,12 @@ impl Consumer {
 
     pub(crate) fn uses(&self, topic: &str) -> bool {
         let mut assigned = self.assignment.slots.keys().map(|id| &id.topic);
-        assigned.any(|it| &**it == topic) || self.group.as_ref().is_some_and(|it| it.uses(topic))
+        assigned.any(|it| &**it == topic)
+            || self
+                .standalone
+                .as_ref()
+                .is_some_and(|it| it.topics.contains(topic))
+            || self.group.as_ref().is_some_and(|it| it.uses(topic))
     }
 
     pub(crate) fn status(&self, cluster: &Cluster) -> Status {
@@ -239,6 +294,9 @@ impl Consumer {
         let group = self.group.as_ref().filter(|it| it.is_subscribed());
         if let Some(group) = group.filter(|it| !it.is_stable()) {
             return group.waiting(cluster);
+        }
+        if self.standalone.is_some() && self.followed.is_none() {
+            return Some("looking up the subscribed topics".into());
         }
         let partitions = self.assignment.partitions.iter().map(|(_, it)| it);
         partitions.filter(|it| !it.is_paused).find_map(|it| {

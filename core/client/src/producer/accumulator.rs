@@ -74,6 +74,9 @@ pub(super) struct Accumulator {
     lingers_until: Option<Time>,
     partitioner: Partitioner,
     batch_size: usize,
+    /// The bytes after which records without a key move to the next partition.
+    sticky_bytes: usize,
+    delivery_timeout_ms: i64,
     max_record: usize,
     budget: usize,
     creates_topics: bool,
@@ -104,6 +107,8 @@ impl Accumulator {
             pending: BTreeSet::new(),
             lingers_until: None,
             partitioner: Partitioner(producer.key_hash),
+            sticky_bytes: if producer.is_sticky { STICKY_BYTES } else { 0 },
+            delivery_timeout_ms: producer.delivery_timeout_ms,
             batch_size: producer.batch_size.min(max_record),
             max_record,
             budget: config.buffer_memory,
@@ -134,9 +139,22 @@ impl Accumulator {
             return Ok(None);
         }
         let topic = self.topics.get_mut(name);
-        match topic.and_then(|topic| topic.choose(self.partitioner, record, size)) {
+        match topic
+            .and_then(|topic| topic.choose(self.partitioner, record, size, self.sticky_bytes))
+        {
             Some(slot) => Ok(Some(self.append_to(slot, record, size))),
             None => self.want(name, record.partition).map(|()| None),
+        }
+    }
+
+    /// The partition count of a topic, or `None` until its metadata has arrived.
+    pub(super) fn partition_count(&mut self, name: &str) -> Result<Option<u32>, Error> {
+        match self.topics.get_mut(name).filter(|it| 0 < it.count) {
+            Some(topic) => {
+                topic.is_used = true;
+                Ok(Some(topic.count as u32))
+            }
+            None => self.want(name, None).map(|()| None),
         }
     }
 
@@ -260,6 +278,7 @@ impl Accumulator {
             self.pending.remove(&number);
         }
         self.used_bytes -= batch.size;
+        self.measure(&batch, result.is_ok(), out);
         (self.is_full, out.has_progress) = (false, true);
         out.replies.push(Reply::Delivered(Delivered {
             batch: number,
@@ -268,6 +287,21 @@ impl Accumulator {
             partition: queue.id.clone(),
             result,
         }));
+    }
+
+    fn measure(&self, batch: &Batch, is_stored: bool, out: &mut Outputs) {
+        out.metrics.batch_retries += u64::from(batch.attempts.saturating_sub(1));
+        if !is_stored {
+            out.metrics.records_failed += u64::from(batch.count);
+            return;
+        }
+        out.metrics.records_sent += u64::from(batch.count);
+        out.metrics.bytes_sent += batch.size as u64;
+        if let Some(expires_at) = batch.expires_at {
+            // The expiry is the batch's start plus the timeout.
+            let end = out.now.after_ms(self.delivery_timeout_ms);
+            out.delivery_latency.record(expires_at, end);
+        }
     }
 
     /// Fails all batches.
@@ -333,6 +367,7 @@ impl Topic {
         partitioner: Partitioner,
         record: &Outgoing<'_>,
         size: usize,
+        sticky_bytes: usize,
     ) -> Option<usize> {
         let count = u32::try_from(self.count).ok().filter(|count| 0 < *count)?;
         self.is_used = true;
@@ -340,15 +375,15 @@ impl Topic {
             Some(index) => u32::try_from(index).ok().filter(|index| *index < count)?,
             None => match record.key.and_then(|key| partitioner.partition(key, count)) {
                 Some(index) => index,
-                None => self.stick(size),
+                None => self.stick(size, sticky_bytes),
             },
         };
         Some(self.slots[index as usize])
     }
 
     #[inline]
-    fn stick(&mut self, size: usize) -> u32 {
-        if STICKY_BYTES <= self.sticky_bytes {
+    fn stick(&mut self, size: usize, limit: usize) -> u32 {
+        if limit <= self.sticky_bytes {
             (self.sticky, self.sticky_bytes) = ((self.sticky + 1) % self.available.len(), 0);
         }
         self.sticky_bytes += size;

@@ -74,6 +74,14 @@ impl Producer {
         self.records.check(topic, record)
     }
 
+    /// The partition count of a topic, or `None` until its metadata has arrived.
+    pub fn partition_count(&mut self, topic: &str) -> Result<Option<u32>, Error> {
+        self.check_open()?;
+        let count = self.records.partition_count(topic);
+        self.wants_turn |= self.records.wants_turn;
+        count
+    }
+
     /// Stops lingering, because the application is waiting. Returns the number of the next batch,
     /// for [`Producer::is_flushed`].
     pub fn hurry(&mut self) -> u64 {

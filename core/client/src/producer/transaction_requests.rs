@@ -96,12 +96,13 @@ pub(super) fn call(
 }
 
 fn offset_commit(offsets: &GroupOffsets) -> TxnOffsetCommitRequest<'static> {
-    let partitions = offsets.offsets.iter().map(|(id, at)| {
+    let partitions = offsets.offsets.iter().map(|it| {
+        let (id, at) = (&it.partition, it.offset);
         let entry = TxnOffsetCommitRequestPartition {
             partition_index: id.partition,
             committed_offset: at.offset,
             committed_leader_epoch: at.leader_epoch,
-            committed_metadata: Some("".into()),
+            committed_metadata: Some(owned(&it.metadata)),
         };
         (id, entry)
     });

@@ -4,6 +4,7 @@ mod admin;
 mod consumer;
 mod consumer_protocol;
 mod guide;
+mod processing;
 mod producer;
 mod scenarios;
 mod security;

@@ -16,6 +16,8 @@ pub(super) struct Inbox {
     pub(super) ready: VecDeque<(Lock, Slice)>,
     held: BTreeMap<TopicPartition, BTreeMap<i64, Lock>>,
     pub(super) held_count: usize,
+    /// The number of records that the application has taken.
+    pub(super) taken: u64,
     /// An error for the application's next poll.
     pub(super) error: Option<Error>,
 }
@@ -40,6 +42,7 @@ impl Inbox {
             self.held_count += usize::from(held.insert(entry.offset, *lock).is_none());
         }
         slice.range.start = end;
+        self.taken += taken.range.len() as u64;
         self.ready.pop_front_if(|(_, it)| it.range.is_empty());
         Some(taken)
     }

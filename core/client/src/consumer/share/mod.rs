@@ -200,6 +200,10 @@ impl ShareConsumer {
     }
 
     #[inline]
+    pub(crate) fn records_consumed(&self) -> u64 {
+        self.inbox.taken
+    }
+
     fn on_activity(&mut self) {
         self.has_polled = true;
         let starts_linger = self.acknowledge_at.is_none() && !self.ledger.queued.is_empty();

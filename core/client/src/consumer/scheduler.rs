@@ -1,0 +1,515 @@
+//! Decides which records a pool of handlers may run. `processing` feeds it the consumer's records,
+//! and marks them as done.
+//!
+//! | state of a record | event | next |
+//! |---|---|---|
+//! | queued | it is the first of its lane | runnable |
+//! | runnable | a handler is free | running |
+//! | running | its handler succeeds | removed |
+//! | running | its handler fails, with retries left | delayed |
+//! | delayed | its backoff has elapsed | runnable |
+//! | not running | its partition's cutoff moves before it | removed, and still not done |
+//!
+//! A partition *drains* when it is revoked or processing stops. Its cutoff moves to after the last
+//! record that has started, so the commit covers all processed records and none is repeated.
+//!
+//! Invariants:
+//! - Lane order: a record starts only when the earlier records of its lane are done.
+//! - Suffix: a cutoff removes a record only together with all later ones that have not started.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use ottla_machine::{Switch, Time, plant};
+use ottla_record::crc32c;
+use serde::Deserialize;
+
+use super::assignment::Assignment;
+use super::records::ConsumerRecord;
+use crate::config::Config;
+use crate::context::Context;
+use crate::error::Error;
+use crate::limits::{LOOKAHEAD_PER_HANDLER, MAX_CONCURRENCY, MAX_HANDLER_BACKOFF_MS};
+
+/// Which records are processed one after another.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Order {
+    /// Those of a partition that have the same key. Records without a key have no order.
+    #[default]
+    Key,
+    /// Those of a partition.
+    Partition,
+    /// No records.
+    None,
+}
+
+/// The settings of concurrent processing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Processing {
+    /// The most handlers that run at once.
+    pub concurrency: usize,
+    /// Which records wait for each other.
+    pub order: Order,
+    /// How often a record is attempted again after a failure.
+    pub retries: u32,
+    /// The delay before the first retry. It doubles with each further one, up to 30 seconds.
+    pub backoff_ms: u32,
+    /// How long a revocation or a stop still starts the records that close the gaps between the
+    /// processed ones. After that, it waits only for the running handlers.
+    pub drain_ms: u32,
+}
+
+impl Default for Processing {
+    fn default() -> Processing {
+        Processing {
+            concurrency: 10,
+            order: Order::Key,
+            retries: 0,
+            backoff_ms: 100,
+            drain_ms: 10_000,
+        }
+    }
+}
+
+/// One attempt to process a record.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Job {
+    /// Identifies the record when the handler reports its result.
+    pub id: u64,
+    /// The record.
+    pub record: ConsumerRecord,
+    /// Starts at 1.
+    pub attempt: u32,
+}
+
+#[derive(Debug)]
+struct Held {
+    record: ConsumerRecord,
+    lease: u64,
+    /// A hash of what its order depends on. A collision only costs concurrency.
+    lane: Option<u64>,
+    attempts: u32,
+    is_running: bool,
+}
+
+/// The held records of one lease of a partition.
+#[derive(Debug, Default)]
+struct Share {
+    slot: usize,
+    count: usize,
+    /// The id after the last record that has started.
+    started_below: u64,
+    /// The id from which no record starts, once the partition drains.
+    cutoff: Option<u64>,
+    drains_until: Option<Time>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Scheduler {
+    /// `None` unless the application is processing.
+    settings: Option<Processing>,
+    /// By id. Ids follow the order in which the consumer has returned the records.
+    held: BTreeMap<u64, Held>,
+    shares: BTreeMap<u64, Share>,
+    lanes: BTreeMap<u64, VecDeque<u64>>,
+    runnable: BTreeSet<u64>,
+    /// The end of each backoff, from the turn after the failure on.
+    delayed: BTreeMap<u64, Option<Time>>,
+    running: usize,
+    bytes: usize,
+    budget: usize,
+    next_id: u64,
+    /// The oldest held record, and when to warn that it is still not done.
+    oldest: Option<(u64, Time)>,
+    pub(super) is_stopping: bool,
+    /// An error of the consumer that the application has yet to take.
+    pub(super) failure: Option<Error>,
+    /// Whether the application marks records when it is not processing.
+    pub(super) marks_otherwise: bool,
+    switch: Switch,
+}
+
+fn weight(record: &ConsumerRecord) -> usize {
+    let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    len(record.key()) + len(record.value()) + size_of::<Held>()
+}
+
+fn lane(order: Order, record: &ConsumerRecord) -> Option<u64> {
+    let key = match order {
+        Order::Key => record.key()?,
+        Order::Partition => &[],
+        Order::None => return None,
+    };
+    let partition = crc32c(record.topic().as_bytes()).wrapping_add(record.partition() as u32);
+    Some(u64::from(partition) << 32 | u64::from(crc32c(key)))
+}
+
+impl Scheduler {
+    pub(super) fn new(config: &Config) -> Scheduler {
+        Scheduler {
+            budget: config.buffer_memory,
+            marks_otherwise: config.consumer.marks_records,
+            ..Scheduler::default()
+        }
+    }
+
+    pub(super) fn start(&mut self, settings: Processing) -> Result<(), Error> {
+        self.check_idle()?;
+        if !(1..=MAX_CONCURRENCY).contains(&settings.concurrency) {
+            let (given, most) = (settings.concurrency, MAX_CONCURRENCY);
+            return Err(Error::invalid(format!(
+                "concurrency is {given}, but must be 1 to {most}"
+            )));
+        }
+        self.settings = Some(settings);
+        Ok(())
+    }
+
+    /// Forgets all records. The results of handlers that are still running are then ignored.
+    pub(super) fn end(&mut self) {
+        *self = Scheduler {
+            budget: self.budget,
+            next_id: self.next_id,
+            marks_otherwise: self.marks_otherwise,
+            ..Scheduler::default()
+        };
+    }
+
+    #[inline]
+    pub(super) fn is_active(&self) -> bool {
+        self.settings.is_some()
+    }
+
+    #[inline]
+    pub(super) fn check_idle(&self) -> Result<(), Error> {
+        match self.is_active() {
+            true => Err(Error::invalid(
+                "the consumer is running handlers, which take and finish all its records",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn holds(&self, lease: u64) -> bool {
+        self.shares.contains_key(&lease)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.held.is_empty()
+    }
+
+    pub(super) fn has_running(&self) -> bool {
+        0 < self.running
+    }
+
+    fn free_handlers(&self) -> usize {
+        self.settings.map_or(0, |it| it.concurrency) - self.running
+    }
+
+    pub(super) fn can_start(&self) -> bool {
+        0 < self.free_handlers() && !self.runnable.is_empty()
+    }
+
+    /// Whether a handler would stay idle without more records.
+    pub(super) fn wants_records(&self) -> bool {
+        !self.is_stopping && self.runnable.len() < self.free_handlers() && self.bytes < self.budget
+    }
+
+    /// How many more records of a lease it may hold.
+    pub(super) fn quota(&self, lease: u64) -> usize {
+        let window = self.settings.map_or(0, |it| it.concurrency) * LOOKAHEAD_PER_HANDLER;
+        window.saturating_sub(self.shares.get(&lease).map_or(0, |it| it.count))
+    }
+
+    pub(super) fn add(&mut self, record: ConsumerRecord, slot: usize, lease: u64) {
+        let id = self.next_id;
+        self.next_id += 1;
+        let lane = self.settings.and_then(|it| lane(it.order, &record));
+        plant!(self.switch, "client-ignores-key-order" => let lane = None);
+        let queue = lane.map(|it| self.lanes.entry(it).or_default());
+        if queue.as_ref().is_none_or(|it| it.is_empty()) {
+            self.runnable.insert(id);
+        }
+        queue.into_iter().for_each(|it| it.push_back(id));
+        let share = self.shares.entry(lease).or_default();
+        (share.slot, share.count) = (slot, share.count + 1);
+        self.bytes += weight(&record);
+        let held = Held {
+            record,
+            lease,
+            lane,
+            attempts: 0,
+            is_running: false,
+        };
+        self.held.insert(id, held);
+    }
+
+    /// Starts the oldest runnable record, which lets commits advance soonest.
+    pub(super) fn start_next(&mut self) -> Option<Job> {
+        if self.free_handlers() == 0 {
+            return None;
+        }
+        let id = self.runnable.pop_first()?;
+        let held = self.held.get_mut(&id).expect("a runnable record is held");
+        (held.is_running, held.attempts) = (true, held.attempts.saturating_add(1));
+        self.running += 1;
+        let share = self.shares.get_mut(&held.lease).expect("it has a share");
+        share.started_below = share.started_below.max(id + 1);
+        Some(Job {
+            id,
+            record: held.record.clone(),
+            attempt: held.attempts,
+        })
+    }
+
+    fn running(&self, id: u64) -> Option<&Held> {
+        self.held.get(&id).filter(|it| it.is_running)
+    }
+
+    /// Removes a record whose handler has succeeded, and returns it.
+    pub(super) fn complete(&mut self, id: u64) -> Option<ConsumerRecord> {
+        self.running(id)?;
+        Some(self.remove(id))
+    }
+
+    /// Returns false if the record has no retries left. It then still counts as running.
+    pub(super) fn fail(&mut self, id: u64) -> bool {
+        let Some((held, settings)) = self.running(id).zip(self.settings) else {
+            return true;
+        };
+        if settings.retries < held.attempts {
+            return false;
+        }
+        if self.shares[&held.lease].cutoff.is_some_and(|it| it <= id) {
+            self.remove(id);
+            return true;
+        }
+        self.held.get_mut(&id).expect("it is held").is_running = false;
+        self.running -= 1;
+        self.delayed.insert(id, None);
+        true
+    }
+
+    /// Gives up on a running record, and on the later ones of its partition.
+    pub(super) fn abandon(&mut self, id: u64) {
+        self.is_stopping = true;
+        if let Some(lease) = self.running(id).map(|it| it.lease) {
+            self.cut(lease, id);
+            self.remove(id);
+        }
+    }
+
+    fn remove(&mut self, id: u64) -> ConsumerRecord {
+        let held = self.held.remove(&id).expect("the record is held");
+        self.running -= usize::from(held.is_running);
+        self.bytes -= weight(&held.record);
+        self.runnable.remove(&id);
+        self.delayed.remove(&id);
+        let share = self.shares.get_mut(&held.lease).expect("it has a share");
+        share.count -= 1;
+        if share.count == 0 {
+            self.shares.remove(&held.lease);
+        }
+        if let Some(lane) = held.lane {
+            let queue = self.lanes.get_mut(&lane).expect("it has a lane");
+            let at = queue.binary_search(&id).expect("it is in its lane");
+            queue.remove(at);
+            match queue.front() {
+                Some(next) if at == 0 => _ = self.runnable.insert(*next),
+                Some(_) => {}
+                None => _ = self.lanes.remove(&lane),
+            }
+        }
+        held.record
+    }
+
+    /// Removes the records of a lease from `cutoff` on, except the running ones.
+    fn cut(&mut self, lease: u64, cutoff: u64) -> bool {
+        let share = self.shares.get_mut(&lease);
+        let Some(share) = share.filter(|it| it.cutoff.is_none_or(|old| cutoff < old)) else {
+            return false;
+        };
+        share.cutoff = Some(cutoff);
+        let later = self.held.range(cutoff..).rev();
+        let later = later.filter(|(_, it)| it.lease == lease && !it.is_running);
+        for id in later.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.remove(id);
+        }
+        true
+    }
+
+    /// Applies revocations, losses and a stop. Returns whether a cutoff has moved.
+    pub(super) fn follow(&mut self, assignment: &Assignment, now: Option<Time>) -> bool {
+        self.switch = assignment.switch;
+        let cutoff = |(lease, share): (&u64, &Share)| {
+            let is_over = now
+                .zip(share.drains_until)
+                .is_some_and(|(now, end)| end <= now);
+            match assignment
+                .partitions
+                .get(share.slot)
+                .filter(|it| it.lease == *lease)
+            {
+                Some(it) if !it.is_revoked && !self.is_stopping => None,
+                Some(_) if !is_over => Some((*lease, share.started_below)),
+                _ => Some((*lease, 0)),
+            }
+        };
+        let mut has_moved = false;
+        for (lease, cutoff) in self.shares.iter().filter_map(cutoff).collect::<Vec<_>>() {
+            has_moved |= self.cut(lease, cutoff);
+        }
+        has_moved
+    }
+
+    /// Other handlers keep the consumer in its group, so nothing else reports one that hangs.
+    fn warn_if_stuck(&mut self, cx: &mut Context<'_>) {
+        let Some((id, Held { record, .. })) = self.held.first_key_value() else {
+            return;
+        };
+        let next = cx.now.after_ms(cx.config.consumer.max_poll_interval_ms);
+        self.oldest.take_if(|(oldest, _)| oldest != id);
+        let (_, warn_at) = self.oldest.get_or_insert((*id, next));
+        if cx.is_due(*warn_at) {
+            *warn_at = next;
+            cx.is_due(next);
+            cx.warn(format!(
+                "offset {} of {} is not done after max.poll.interval.ms, and commits cannot pass it",
+                record.offset(),
+                record.topic_partition()
+            ));
+        }
+    }
+
+    /// Runs the timers of retries and of draining partitions.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, assignment: &Assignment) {
+        let Some(settings) = self.settings else {
+            return;
+        };
+        self.warn_if_stuck(cx);
+        if self.follow(assignment, Some(cx.now)) {
+            cx.notify();
+            cx.request_turn();
+        }
+        let end = cx.now.after_ms(settings.drain_ms.into());
+        for share in self
+            .shares
+            .values_mut()
+            .filter(|it| it.cutoff.is_some_and(|id| 0 < id))
+        {
+            if cx.is_due(*share.drains_until.get_or_insert(end)) {
+                cx.request_turn();
+            }
+        }
+        self.delayed.retain(|id, until| {
+            let first_ms = i64::from(settings.backoff_ms);
+            let doubled_ms = first_ms << (self.held[id].attempts - 1).min(20);
+            let delay_ms = doubled_ms.min(MAX_HANDLER_BACKOFF_MS.max(first_ms));
+            let is_due = cx.is_due(*until.get_or_insert(cx.now.after_ms(delay_ms)));
+            if is_due {
+                self.runnable.insert(*id);
+                cx.notify();
+            }
+            !is_due
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::offsets::{Start, TopicPartition};
+    use crate::producer::Outgoing;
+
+    /// A scheduler with one record for each key, whose id is its offset.
+    fn holding(keys: &str, settings: Processing) -> (Scheduler, Assignment) {
+        let (mut scheduler, mut assignment) = (Scheduler::default(), Assignment::default());
+        let id = TopicPartition::new("t", 0);
+        assignment.add(id.clone(), Start::Offset(0));
+        scheduler.start(settings).unwrap();
+        for (offset, key) in (0..).zip(keys.as_bytes().chunks(1)) {
+            let fields = Outgoing {
+                key: Some(key),
+                value: None,
+                headers: &[],
+                timestamp: 0,
+                partition: None,
+            };
+            let record = ConsumerRecord::new(id.clone(), offset, 0, &fields);
+            scheduler.add(record, 0, assignment.partitions[0].lease);
+        }
+        (scheduler, assignment)
+    }
+
+    fn start_all(scheduler: &mut Scheduler) -> Vec<u64> {
+        std::iter::from_fn(|| scheduler.start_next())
+            .map(|it| it.id)
+            .collect()
+    }
+
+    #[test]
+    fn record_waits_for_its_key_and_for_a_free_handler() {
+        let (mut it, _) = holding(
+            "aabc",
+            Processing {
+                concurrency: 2,
+                ..Processing::default()
+            },
+        );
+        assert_eq!(start_all(&mut it), [0, 2]);
+        it.complete(2);
+        assert_eq!(start_all(&mut it), [3]);
+        it.complete(3);
+        assert!(start_all(&mut it).is_empty());
+        it.complete(0);
+        assert_eq!(start_all(&mut it), [1]);
+    }
+
+    #[test]
+    fn revocation_closes_the_gaps_and_drops_the_rest() {
+        let (mut it, mut assignment) = holding("aabab", Processing::default());
+        assert_eq!(start_all(&mut it), [0, 2]);
+        assignment.revoke(|_| true);
+        it.follow(&assignment, None);
+        it.complete(0);
+        it.complete(2);
+        assert_eq!(start_all(&mut it), [1]);
+        it.complete(1);
+        assert!(it.is_empty() && it.lanes.is_empty() && it.shares.is_empty() && it.bytes == 0);
+    }
+
+    #[test]
+    fn lost_partition_starts_nothing_more() {
+        let (mut it, mut assignment) = holding(
+            "aab",
+            Processing {
+                retries: 1,
+                ..Processing::default()
+            },
+        );
+        assert_eq!(start_all(&mut it), [0, 2]);
+        assignment.lose_all();
+        it.follow(&assignment, None);
+        assert!(it.fail(0));
+        it.complete(2);
+        assert!(it.is_empty());
+    }
+
+    #[test]
+    fn failed_record_blocks_its_key() {
+        let (mut it, _) = holding(
+            "abab",
+            Processing {
+                retries: 1,
+                ..Processing::default()
+            },
+        );
+        assert_eq!(start_all(&mut it), [0, 1]);
+        assert!(it.fail(0));
+        it.abandon(1);
+        assert!(start_all(&mut it).is_empty());
+        assert_eq!(Vec::from_iter(it.held.keys()), [&0]);
+    }
+}
