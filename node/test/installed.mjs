@@ -24,7 +24,7 @@ run('npx', ['--no-install', 'ottla', '--version'])
 run('npx', ['--no-install', 'jest', '--ci'])
 run('npx', ['--no-install', 'jest', '--ci', '--globalSetup=./kafka-setup.js', '--testMatch=**/shared.test.js'])
 run('npx', ['--no-install', 'vitest', 'run'])
-run('node', ['--test', 'node.test.js', 'service.node.test.mjs', 'guide.test.mjs'])
+run('node', ['--test', 'node.test.js', 'service.node.test.mjs', 'guide.test.mjs', 'tracing.test.mjs', 'kafkajs.test.mjs', 'nest.test.mjs'])
 
 const strict = ['--strict', '--module', 'nodenext', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--types', 'node']
 run('npx', ['--no-install', 'tsc', '--noEmit', ...strict, 'types.mts', 'types.cts', 'client-types.mts'])

@@ -23,7 +23,7 @@ def lint() -> None:
     typed_scripts = ("test", "jepsen/run", "jepsen/check", "scripts/release")
     run(PYTHON, "-m", "ruff", "check", "--quiet", "--no-cache", "--isolated", *rules, ".", *typed_scripts, "bench/run", "scripts/fuzz")
     # Only source is type-checked: the package, and the tools that run the tests.
-    folders = ("python/ottla", "jepsen", "jepsen/overload", "bench", "scripts", "tests/runner", "tests/runner/stages")
+    folders = ("python/ottla", "python/ottla/compat", "jepsen", "jepsen/overload", "bench", "scripts", "tests/runner", "tests/runner/stages")
     sources = [path for folder in folders for path in sorted((ROOT / folder).glob("*.py")) if not path.name.startswith("test_")]
     run(PYTHON, "-m", "mypy", "--config-file", TESTS / "mypy.ini", "--cache-dir", CACHE / "mypy", "--scripts-are-modules",
         *typed_scripts, TESTS / "support" / "launcher.py", *sources,

@@ -1,0 +1,235 @@
+// Runs each scenario on KafkaJS and on the drop-in module, each with a new broker, and compares what they observe.
+
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+
+import original from 'kafkajs'
+import { Broker, Consumer } from 'ottla'
+import dropIn, { Kafka } from 'ottla/kafkajs'
+
+process.env.KAFKAJS_NO_PARTITIONER_WARNING = '1'
+
+const range = (count) => Array.from({ length: count }, (_, index) => index)
+const outcome = (promise) => promise.then(() => 'resolved', ({ name, type }) => [name, type])
+
+async function until(check) {
+  for (const deadline = Date.now() + 30_000; !(await check()); await sleep(10)) assert.ok(Date.now() < deadline, `timed out: ${check}`)
+}
+
+function worldOf(library, broker, clients = []) {
+  const kafka = new library.Kafka({ brokers: [broker.bootstrap], logLevel: library.logLevel.NOTHING })
+  const connect = async (client) => {
+    clients.push(client)
+    await client.connect()
+    return client
+  }
+  return {
+    broker,
+    clients,
+    onKafkaJs: () => worldOf(original, broker, clients),
+    producer: (config) => connect(kafka.producer(config)),
+    async consumer(subscription, config) {
+      const consumer = await connect(kafka.consumer({ groupId: 'g', heartbeatInterval: 100, maxWaitTimeInMs: 50, retry: { initialRetryTime: 20, retries: 8 }, ...config }))
+      await consumer.subscribe({ topics: ['t'], fromBeginning: true, ...subscription })
+      return consumer
+    },
+    async fill(count, topic = 't', partitions = 1) {
+      for (const it of range(count)) await broker.produce(topic, { value: String(it), partition: it % partitions })
+    },
+    committed: async () => (await broker.groups()).g.offsets.map(({ topic, partition, offset }) => `${topic}-${partition}@${offset}`),
+  }
+}
+
+async function rebalance(world, other) {
+  const [log, seen] = [[[], []], []]
+  const member = async (of, index) => {
+    const consumer = await of.consumer({ topics: ['four'] })
+    consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => log[index].push(payload.memberAssignment.four.length))
+    consumer.on(consumer.events.STOP, () => log[index].push('stop'))
+    await consumer.run({ eachMessage: async ({ partition, message }) => seen.push(`${partition}@${message.offset}`) })
+    return consumer
+  }
+  const round = async (count) => {
+    await world.fill(8, 'four', 4)
+    await until(() => seen.length >= count)
+    await world.broker.waitUntilCaughtUp('g')
+  }
+  const first = await member(world, 0)
+  await round(8)
+  const second = await member(other, 1)
+  await until(() => log[0].at(-1) === 2)
+  await round(16)
+  await second.disconnect()
+  await until(() => log[0].at(-1) === 4)
+  await round(24)
+  await first.disconnect()
+  return [log, seen.sort(), await world.committed()]
+}
+
+const SCENARIOS = {
+  async 'records and partitions'(world) {
+    const producer = await world.producer()
+    const messages = range(30).map((it) => ({ key: `key ${it}`, value: it ? `v${it}` : null, timestamp: String(2 ** 40 + it), headers: { one: 'a', two: ['b', 'c'] } }))
+    const sent = await producer.send({ topic: 'four', messages, compression: original.CompressionTypes.GZIP })
+    const [consumer, read] = [await world.consumer({ topics: [/fo.r/] }), []]
+    await consumer.run({ eachMessage: async ({ topic, partition, message: { key, value, headers, offset, timestamp } }) => read.push({ topic, partition, key, value, headers, offset, timestamp }) })
+    await until(() => read.length === 30)
+    await consumer.disconnect()
+    const places = sent.map(({ topicName, partition, errorCode, baseOffset }) => [topicName, partition, errorCode, baseOffset]).sort()
+    return [places, read.sort((a, b) => a.timestamp - b.timestamp), await world.committed()]
+  },
+
+  async 'other partitioners and errors'(world) {
+    const byLength = () => ({ message, partitionMetadata }) => message.key.length % partitionMetadata.length
+    for (const createPartitioner of [original.Partitioners.LegacyPartitioner, byLength]) {
+      await (await world.producer({ createPartitioner })).send({ topic: 'four', messages: range(12).map((it) => ({ key: 'k'.repeat(it + 1), value: 'v' })) })
+    }
+    const producer = await world.producer()
+    const sends = [{ topic: 'small', messages: [{ value: 'v'.repeat(500) }] }, { topic: 't', messages: [{ key: 'k' }] }, { messages: [] }, { topic: 'new', messages: [{ value: 'v' }] }]
+    const results = await Promise.all([...sends.map((it) => producer.send(it)), producer.transaction()].map(outcome))
+    await producer.disconnect()
+    return [(await world.broker.records('four')).map(({ partition, key }) => `${partition} ${key}`), results, await outcome(producer.send(sends[3]))]
+  },
+
+  async 'a new group starts at the end'(world) {
+    await world.fill(3)
+    const [consumer, seen] = [await world.consumer({ fromBeginning: undefined }), []]
+    await consumer.run({ eachMessage: async ({ message }) => seen.push(message.offset) })
+    await world.broker.waitForAssignment('g')
+    await world.fill(2)
+    await until(() => seen.length === 2)
+    await consumer.disconnect()
+    return [seen, await world.committed()]
+  },
+
+  async 'a failed handler is retried'(world) {
+    await world.fill(4)
+    const [consumer, seen] = [await world.consumer(), []]
+    const eachMessage = async ({ message: { offset } }) => {
+      seen.push(offset)
+      if (offset === '2' && seen.length < 5) throw new Error('the handler fails twice')
+    }
+    await consumer.run({ eachMessage })
+    await until(() => seen.includes('3'))
+    await consumer.disconnect()
+    return [seen, await world.committed()]
+  },
+
+  async 'a crash commits only the handled records'(world) {
+    await world.fill(4)
+    const [consumer, log] = [await world.consumer(), []]
+    for (const name of ['GROUP_JOIN', 'STOP', 'DISCONNECT', 'CRASH']) consumer.on(consumer.events[name], ({ payload }) => log.push([name, payload?.restart, payload?.error?.name]))
+    await consumer.run({ eachMessage: async ({ message }) => (message.offset === '2' ? message.missing.field : log.push(message.offset)) })
+    await until(() => log.at(-1)?.[0] === 'CRASH')
+    return [[...log], await world.committed()]
+  },
+
+  async 'a batch continues after its resolved offset'(world) {
+    await (await world.producer()).send({ topic: 't', messages: range(5).map((it) => ({ value: String(it) })) })
+    const [consumer, seen] = [await world.consumer(), []]
+    const eachBatch = async ({ batch, resolveOffset, heartbeat }) => {
+      seen.push([batch.firstOffset(), batch.lastOffset(), batch.highWatermark, batch.offsetLag(), batch.messages.length])
+      if (seen.length !== 2) resolveOffset((batch.messages[1] ?? batch.messages[0]).offset)
+      await heartbeat()
+    }
+    await consumer.run({ eachBatch, eachBatchAutoResolve: false })
+    await until(() => seen.length === 4)
+    await consumer.disconnect()
+    return [seen, await world.committed()]
+  },
+
+  async 'manual commits, a seek and a pause'(world) {
+    await world.fill(5)
+    const [consumer, seen] = [await world.consumer(), []]
+    const eachMessage = async ({ topic, partition, message: { offset }, pause }) => {
+      seen.push(offset)
+      if (offset === '1') await consumer.commitOffsets([{ topic, partition, offset: '2' }])
+      if (seen.length === 3) consumer.seek({ topic, partition, offset: '0' })
+      if (offset === '3') pause()
+    }
+    await consumer.run({ eachMessage, autoCommit: false })
+    await until(() => seen.includes('3'))
+    seen.push(consumer.paused())
+    consumer.resume([{ topic: 't', partitions: [0] }])
+    await until(() => seen.includes('4'))
+    await consumer.disconnect()
+    return [seen, await world.committed()]
+  },
+
+  async 'disconnect waits for the running handler'(world) {
+    await world.fill(5)
+    const [consumer, seen] = [await world.consumer(), []]
+    let disconnected
+    const eachMessage = async ({ message: { offset } }) => {
+      if (offset === '2') disconnected = consumer.disconnect().then(() => seen.push('disconnected'))
+      seen.push(await sleep(30, offset))
+    }
+    await consumer.run({ eachMessage })
+    await until(() => seen.includes('disconnected'))
+    await disconnected
+    return [seen, (await world.broker.groups()).g.members]
+  },
+
+  async transactions(world) {
+    const producer = await world.producer({ transactionalId: 'x', idempotent: true, maxInFlightRequests: 1 })
+    for (const [end, offset] of [['abort', '9'], ['commit', '7']]) {
+      const transaction = await producer.transaction()
+      await transaction.send({ topic: 't', messages: [{ value: end }] })
+      await transaction.sendOffsets({ consumerGroupId: 'g', topics: [{ topic: 'four', partitions: [{ partition: 0, offset }] }] })
+      await transaction[end]()
+      assert.equal(transaction.isActive(), false)
+    }
+    const [consumer, seen] = [await world.consumer({}, { groupId: 'reader' }), []]
+    await consumer.run({ eachMessage: async ({ message }) => seen.push(String(message.value)) })
+    await until(() => seen.length > 0)
+    return [seen, await world.committed()]
+  },
+
+  'a rebalance': (world) => rebalance(world, world),
+  'a mixed group that this library leads': (world) => rebalance(world, world.onKafkaJs()),
+  'a mixed group that KafkaJS leads': (world) => rebalance(world.onKafkaJs(), world),
+}
+
+async function observe(library, scenario) {
+  const broker = await Broker.start({ topics: ['t'] })
+  const world = worldOf(library, broker)
+  try {
+    await broker.createTopic('four', 4, { 'retention.ms': -1 })
+    await broker.createTopic('small', 1, { 'max.message.bytes': 200 })
+    return await scenario(world)
+  } finally {
+    await Promise.all(world.clients.map((it) => it.disconnect()))
+    await broker.close()
+  }
+}
+
+describe('both libraries behave alike', { concurrency: 2 }, () => {
+  for (const [name, scenario] of Object.entries(SCENARIOS)) test(name, async () => assert.deepEqual(await observe(dropIn, scenario), await observe(original, scenario)))
+})
+
+test("Ottla's own consumer joins a group of KafkaJS members, and then leads it", async () => {
+  await observe(original, async (world) => {
+    const theirs = await world.consumer({ topics: ['four'] })
+    await theirs.run({ eachMessage: async () => {} })
+    const ours = new Consumer(world.broker, { group: 'g', topics: ['four'] })
+    try {
+      await until(() => ours.assignment().length === 2)
+      await theirs.disconnect()
+      await until(() => ours.assignment().length === 4)
+      await (await world.consumer({ topics: ['four'] })).run({ eachMessage: async () => {} })
+      await until(() => ours.assignment().length === 2)
+    } finally {
+      await ours.close()
+    }
+  })
+})
+
+test('every function is there, and unsupported features throw', () => {
+  const config = { brokers: ['127.0.0.1:1'], logLevel: original.logLevel.NOTHING }
+  const names = (kafka) => [kafka.producer(), kafka.consumer({ groupId: 'g' })].flatMap((it) => [Object.keys(it).sort(), it.events])
+  assert.deepEqual(names(new Kafka(config)), names(new original.Kafka(config)))
+  for (const own of [{ socketFactory() {} }, { ssl: { rejectUnauthorized: false } }, { sasl: { mechanism: 'aws' } }]) assert.throws(() => new Kafka({ ...config, ...own }), /does not support/)
+  const consumer = new Kafka(config).consumer({ groupId: 'g' })
+  assert.throws(() => consumer.on(consumer.events.FETCH, () => {}), /does not/)
+})

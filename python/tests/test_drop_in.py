@@ -1,0 +1,263 @@
+"""Runs each scenario on aiokafka and on the drop-in module, each with a new broker, and compares what they observe."""
+
+import asyncio
+import dataclasses
+import inspect
+import ssl
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import aiokafka
+import pytest
+from aiokafka import TopicPartition, errors
+from aiokafka.coordinator.assignors.sticky.sticky_assignor import StickyPartitionAssignor
+
+import ottla
+from ottla.compat import aiokafka as drop_in
+
+T0 = TopicPartition("t", 0)
+MEMBER = {"group_id": "g", "auto_offset_reset": "earliest", "heartbeat_interval_ms": 100}
+
+
+@dataclasses.dataclass
+class World:
+    library: Any
+    kafka: ottla.Broker
+
+    def producer(self, **arguments: Any) -> Any:
+        return self.library.AIOKafkaProducer(bootstrap_servers=self.kafka.bootstrap, **arguments)
+
+    def consumer(self, *topics: str, **arguments: Any) -> Any:
+        return self.library.AIOKafkaConsumer(*topics, bootstrap_servers=self.kafka.bootstrap, **arguments)
+
+    def fill(self, count: int, topic: str = "t", partitions: int = 1) -> None:
+        for number in range(count):
+            self.kafka.produce(topic, str(number), partition=number % partitions, timestamp=2**41 // 2 + number)
+
+    def committed(self) -> Any:
+        return self.kafka.groups()["g"].offsets
+
+
+SCENARIOS: list[Callable[[World], Awaitable[Any]]] = []
+scenario = SCENARIOS.append
+
+
+async def outcome(call: Callable[[], Any]) -> Any:
+    try:
+        result = call()
+        return await result if inspect.isawaitable(result) else result
+    except Exception as error:
+        return type(error)
+
+
+class Listener(aiokafka.ConsumerRebalanceListener):
+    def __init__(self) -> None:
+        self.calls: list[tuple[str, int]] = []
+        self.changed = asyncio.Event()
+
+    async def on_partitions_revoked(self, revoked: Any) -> None:
+        self.calls.append(("revoked", len(revoked)))
+
+    async def on_partitions_assigned(self, assigned: Any) -> None:
+        self.calls.append(("assigned", len(assigned)))
+        self.changed.set()
+
+    async def until_assigned(self, count: int) -> None:
+        while self.calls[-1:] != [("assigned", count)]:
+            self.changed.clear()
+            await self.changed.wait()
+
+
+@scenario
+async def records_and_partitions(world: World) -> Any:
+    async with world.producer(compression_type="gzip", key_serializer=str.encode) as producer:
+        futures = [await producer.send("four", b"v%d" % it, f"key {it}", timestamp_ms=2**40 + it, headers=[("h", b"1"), ("h", b"")]) for it in range(40)]
+        futures.append(await producer.send("four", None, "tombstone", partition=3, timestamp_ms=2**40))
+        # aiokafka 0.14 reports the first timestamp of a batch for all its records.
+        sent = [(it.topic_partition, it.offset, it.timestamp_type) for it in await asyncio.gather(*futures)]
+        partitions = await producer.partitions_for("four")
+    async with world.consumer("four", auto_offset_reset="earliest", key_deserializer=bytes.decode) as consumer:
+        read = [await consumer.getone() for _ in futures]
+    return sent, partitions, sorted(read, key=lambda it: (it.partition, it.offset))
+
+
+@scenario
+async def custom_partitioner_and_batches(world: World) -> Any:
+    async with world.producer(partitioner=lambda key, all, available: sorted(all)[len(key)]) as producer:
+        chosen = [(await producer.send_and_wait("four", b"v", b"k" * it)).partition for it in range(4)]
+        batch, count = producer.create_batch(), 0
+        while batch.append(key=None, value=b"v" * 1000, timestamp=2**40):
+            count += 1
+        first = await (await producer.send_batch(batch, "four", partition=2))
+    return chosen, count, first.offset, [(it.partition, it.offset, it.value) for it in world.kafka.records("four")]
+
+
+@scenario
+async def producer_errors(world: World) -> Any:
+    async with world.producer(max_request_size=5000) as producer:
+        calls = [
+            lambda: producer.send_and_wait("t", b"v" * 6000),
+            lambda: producer.send_and_wait("small", b"v" * 1000),
+            lambda: producer.send("t", "text"),
+            lambda: producer.send("t"),
+            producer.begin_transaction,
+        ]
+        seen = [await outcome(it) for it in calls]
+    return seen, await outcome(lambda: producer.send("t", b"v")), await outcome(lambda: world.producer(acks=2)), await outcome(lambda: world.producer(unknown=1))
+
+
+@scenario
+async def default_starts_at_the_end_and_stop_commits(world: World) -> Any:
+    world.fill(3)
+    async with world.consumer("t", group_id="g") as consumer:
+        start = await consumer.position(T0)
+        world.fill(3)
+        read = [(await consumer.getone()).offset for _ in range(2)]
+    return start, read, world.committed(), await outcome(consumer.getone)
+
+
+@scenario
+async def failed_handler_with_manual_commits(world: World) -> Any:
+    world.fill(5)
+    seen = []
+    for fails_at in 2, 4:
+        with pytest.raises(KeyError):
+            async with world.consumer("t", **MEMBER, enable_auto_commit=False) as consumer:
+                async for record in consumer:
+                    seen.append(record.offset)
+                    if record.offset == fails_at:
+                        raise KeyError
+                    await consumer.commit({T0: (record.offset + 1, "note")} if record.offset % 2 else None)
+        seen.append(world.committed())
+    return seen
+
+
+@scenario
+async def seeks_pauses_and_lookups(world: World) -> Any:
+    world.fill(6)
+    async with world.consumer(**MEMBER, enable_auto_commit=False) as consumer:
+        consumer.assign([T0])
+
+        async def take(count: int) -> Any:
+            return [it.offset for it in (await consumer.getmany(timeout_ms=30_000, max_records=count))[T0]]
+
+        seen = [await take(2), await consumer.position(T0), await consumer.committed(T0), consumer.highwater(T0)]
+        await consumer.commit()
+        consumer.seek(T0, 4)
+        consumer.pause(T0)
+        seen += [consumer.paused(), await consumer.getmany(timeout_ms=50)]
+        consumer.resume(T0)
+        seen += [await take(9), await consumer.seek_to_committed(), await take(1)]
+        await consumer.seek_to_beginning()
+        seen += [await take(1), await consumer.beginning_offsets([T0]), await consumer.end_offsets([T0]), await consumer.topics()]
+        seen += [await consumer.offsets_for_times({T0: it}) for it in (2**40 + 3, 2**41)]
+        other = TopicPartition("four", 0)
+        calls = lambda: consumer.seek(other, 0), lambda: consumer.position(other), lambda: consumer.commit({other: 1}), lambda: consumer.subscribe(["t"])
+        return seen, [await outcome(it) for it in calls]
+
+
+@scenario
+async def pattern_and_unsubscribe(world: World) -> Any:
+    world.fill(1)
+    async with world.consumer(**MEMBER) as consumer:
+        consumer.subscribe(pattern="t|fo")
+        seen = [(await consumer.getone()).topic, set(consumer.subscription()), len(consumer.assignment())]
+        consumer.unsubscribe()
+        return seen, set(consumer.subscription()), set(consumer.assignment())
+
+
+async def rebalance(world: World, other: World) -> Any:
+    world.fill(8, "four", 4)
+    listeners, first, second = (Listener(), Listener()), world.consumer(**MEMBER), other.consumer(**MEMBER)
+    first.subscribe(["four"], listener=listeners[0])
+    second.subscribe(["four"], listener=listeners[1])
+    async with first:
+        before = [await first.getone() for _ in range(8)]
+        async with second:
+            await listeners[0].until_assigned(2)
+            at_rebalance = world.committed()
+            world.fill(8, "four", 4)
+            after = [await it.getone() for it in (first, second) for _ in range(4)]
+            shares = sorted(sorted(it.partition for it in member.assignment()) for member in (first, second))
+        await listeners[0].until_assigned(4)
+    return [it.calls for it in listeners], at_rebalance, shares, sorted((it.partition, it.offset) for it in before + after), world.committed()
+
+
+@scenario
+async def rebalance_commits_and_calls_the_listener(world: World) -> Any:
+    return await rebalance(world, world)
+
+
+@scenario
+async def mixed_group_with_this_leader(world: World) -> Any:
+    return await rebalance(world, World(aiokafka, world.kafka))
+
+
+@scenario
+async def mixed_group_with_aiokafka_as_leader(world: World) -> Any:
+    return await rebalance(World(aiokafka, world.kafka), world)
+
+
+@scenario
+async def transactions(world: World) -> Any:
+    async with world.producer(transactional_id="x") as producer:
+        outside = await outcome(lambda: producer.send("t", b"outside"))
+        with pytest.raises(KeyError):
+            async with producer.transaction():
+                await producer.send_and_wait("t", b"aborted")
+                raise KeyError
+        async with producer.transaction():
+            await producer.send("t", b"committed")
+            await producer.send_offsets_to_transaction({T0: 7}, "g")
+    seen = []
+    for level in "read_uncommitted", "read_committed":
+        async with world.consumer("t", auto_offset_reset="earliest", isolation_level=level) as consumer:
+            seen.append((await consumer.getone()).value)
+    return outside, seen, world.committed()
+
+
+@pytest.mark.parametrize("run", SCENARIOS, ids=lambda it: it.__name__)
+def test_both_libraries_behave_alike(run: Any) -> None:
+    def observe(library: Any) -> Any:
+        topics: Any = {"t": {"settings": {"retention.ms": -1}}, "four": {"partitions": 4, "settings": {"retention.ms": -1}}, "small": {"settings": {"max.message.bytes": 200}}}
+        with ottla.Broker(topics=topics) as kafka:
+            return asyncio.run(asyncio.wait_for(run(World(library, kafka)), 60))
+
+    assert observe(drop_in) == observe(aiokafka)
+
+
+@pytest.mark.parametrize("name", ["AIOKafkaProducer", "AIOKafkaConsumer"])
+def test_every_method_and_default_is_there(name: str) -> None:
+    from ottla.compat import _consumer, _producer, _settings
+
+    original, ours = getattr(aiokafka, name), getattr(drop_in, name)
+    assert [it for it in dir(original) if not it.startswith("_") and not hasattr(ours, it)] == []
+    defaults = _settings.CONNECTION | (_producer if "Producer" in name else _consumer)._DEFAULTS
+    for it in inspect.signature(original).parameters.values():
+        if it.kind is it.KEYWORD_ONLY and defaults[it.name] is not None and it.name != "partitioner":
+            assert defaults[it.name] == it.default, it.name
+
+
+def test_unsupported_features_raise() -> None:
+    unverified = ssl.create_default_context()
+    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+    for arguments in (
+        {"partition_assignment_strategy": [StickyPartitionAssignor]},
+        {"security_protocol": "SASL_PLAINTEXT", "sasl_mechanism": "GSSAPI"},
+        {"security_protocol": "SSL", "ssl_context": unverified},
+    ):
+        with pytest.raises(NotImplementedError):
+            drop_in.AIOKafkaConsumer(**arguments)
+
+
+def test_login_with_tls_and_scram() -> None:
+    async def send(kafka: ottla.Broker, password: str) -> Any:
+        context = ssl.create_default_context(cadata=kafka.ca_certificate)
+        login = {"sasl_mechanism": "SCRAM-SHA-256", "sasl_plain_username": "alice", "sasl_plain_password": password}
+        async with drop_in.AIOKafkaProducer(bootstrap_servers=kafka.bootstrap, security_protocol="SASL_SSL", ssl_context=context, **login) as producer:
+            return (await producer.send_and_wait("t", b"v")).offset
+
+    with ottla.Broker(topics=["t"], tls=True, users={"alice": "secret"}) as kafka:
+        assert asyncio.run(send(kafka, "secret")) == 0
+        with pytest.raises(errors.KafkaError):
+            asyncio.run(send(kafka, "wrong"))
