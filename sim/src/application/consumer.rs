@@ -38,7 +38,7 @@ pub async fn poll(consumer: &Handle) -> Result<Option<Polled<Batch>>, Error> {
     polled
 }
 
-fn is_explained(env: &Env, error: &Error) -> bool {
+pub fn is_explained(env: &Env, error: &Error) -> bool {
     let strategies = |it: &Application| it.settings.get("partition.assignment.strategy").cloned();
     let members = env.run.applications.iter();
     let mut members = members.filter(|it| it.setting("group.id") == env.script.setting("group.id"));

@@ -1,9 +1,9 @@
 //! Applications that run Ottla's real client against the simulated brokers: the profile `client`.
 //!
-//! Each application is a `process` with a program (`producer`, `consumer`, `processor`, `worker` or
-//! `operator`) and its `hosted` client machines. The `oracle` module compares what the programs are
-//! told with the brokers' disks. The brokers' own oracles are off, because they need the history of
-//! the model clients.
+//! Each application is a `process` with a program (`producer`, `consumer`, `pool`, `processor`,
+//! `worker` or `operator`) and its `hosted` client machines. The `oracle` module compares what the
+//! programs are told with the brokers' disks. The brokers' own oracles are off, because they need
+//! the history of the model clients.
 //!
 //! Once the cluster has recovered, every application must finish its work and close within
 //! [`PATIENCE`] (`client-progress`).
@@ -13,6 +13,7 @@ mod handle;
 mod hosted;
 mod operator;
 mod oracle;
+mod pool;
 mod process;
 mod processor;
 mod producer;

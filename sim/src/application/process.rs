@@ -17,7 +17,7 @@ use std::task::{Context, Poll, Waker};
 use super::handle::{Env, State};
 use super::hosted::{Delays, Wire};
 use super::oracle::Oracles;
-use super::{consumer, operator, processor, producer, worker};
+use super::{consumer, operator, pool, processor, producer, worker};
 use crate::draw::{Domain, Draw};
 use crate::net::ClientSocketEvent;
 use crate::script::applications::{Action, Application, Program};
@@ -183,6 +183,7 @@ impl Process {
                 Program::Operator(topics) => Box::pin(operator::run(env, topics)),
                 Program::Producer => Box::pin(producer::run(env)),
                 Program::Worker { topics, work } => Box::pin(worker::run(env, topics, work)),
+                Program::Pool(pool) => Box::pin(pool::run(env, pool)),
                 Program::Processor { work } => Box::pin(processor::run(env, work)),
                 Program::Consumer {
                     topics,
@@ -222,6 +223,6 @@ fn stage(program: &Program) -> Option<usize> {
         Program::Operator(_) => None,
         Program::Producer => Some(0),
         Program::Processor { .. } => Some(1),
-        Program::Consumer { .. } | Program::Worker { .. } => Some(2),
+        Program::Consumer { .. } | Program::Pool(_) | Program::Worker { .. } => Some(2),
     }
 }

@@ -56,6 +56,8 @@ pub enum Program {
         #[serde(with = "crate::nanos")]
         work: Nanos,
     },
+    /// Runs many handlers at once, which end in any order and may fail.
+    Pool(Pool),
     /// Accepts, releases and rejects records as a member of [`SHARE_GROUP`].
     Worker {
         /// The topics that it subscribes to.
@@ -70,6 +72,25 @@ pub enum Program {
         #[serde(with = "crate::nanos")]
         work: Nanos,
     },
+}
+
+/// The settings of a [`Program::Pool`]. With `enable.auto.offset.store=false` it polls and marks
+/// records itself, and otherwise it uses the client's concurrent processing.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+pub struct Pool {
+    /// The topics that it subscribes to.
+    pub topics: Vec<Topic>,
+    /// The most handlers that run at once.
+    pub concurrency: usize,
+    /// Whether the records of a partition wait for each other, instead of those of a key.
+    pub orders_partitions: bool,
+    /// How often a failed handler runs again.
+    pub retries: u32,
+    /// Whether it handles rebalances.
+    pub listens: bool,
+    /// The longest time that a handler takes.
+    #[serde(with = "crate::nanos")]
+    pub work: Nanos,
 }
 
 /// A topic of the applications.

@@ -144,6 +144,7 @@ fn kinds(script: &Script, application: &Application, topics: &[Topic]) -> Vec<(K
                 kinds.extend([(COMMIT, 0, 8), (CANCEL, 0, 8)]);
             }
         }
+        Program::Pool(_) => kinds.extend([(COMMIT, 0, 12), (CLOSE, 0, 3)]),
         Program::Worker { .. } => kinds.extend([(COMMIT, 2, 20), (CANCEL, 0, 4), (CLOSE, 0, 4)]),
         Program::Processor { .. } => kinds.extend([(ABORT, 0, 6), (CANCEL, 0, 10), (STALL, 0, 2)]),
     }

@@ -8,7 +8,7 @@ use ottla_protocol::ApiKey;
 use super::{Profile, application_steps, cluster, faults, share};
 use crate::draw::{Domain, Draw, Stream};
 use crate::script::applications::{
-    Application, DELIVERY_LIMIT, Offered, Program, SHARE_GROUP, Topic, TopicScript,
+    Application, DELIVERY_LIMIT, Offered, Pool, Program, SHARE_GROUP, Topic, TopicScript,
 };
 use crate::script::{Aim, Direction, Fault, MS, SECOND, Script, TimedFault, Trigger, US};
 
@@ -97,6 +97,10 @@ pub(super) fn script(seed: u64, base: impl FnOnce(Profile) -> Script) -> Script 
     let topics = topics(stream);
     add_applications(stream, &mut script, &topics);
     adapt_faults(stream, &mut script);
+    let stream = &mut Draw::new(seed).stream(Domain::Script, 104);
+    if stream.one_in(3) {
+        add_pools(stream, &mut script, &topics);
+    }
     let stream = &mut Draw::new(seed).stream(Domain::Script, 102);
     if !stream.one_in(4) {
         use_consumer_protocol(stream, &mut script);
@@ -106,6 +110,37 @@ pub(super) fn script(seed: u64, base: impl FnOnce(Profile) -> Script) -> Script 
         add_workers(stream, &mut script, &topics);
     }
     script
+}
+
+/// Adds a group whose members process records concurrently.
+fn add_pools(stream: &mut Stream, script: &mut Script, scripts: &[TopicScript]) {
+    let topics = scripts.iter().map(|it| it.topic);
+    let topics: Vec<Topic> = topics.filter(|it| *it != Topic::Recreated).collect();
+    for number in 0..stream.within(1, 3) {
+        let mut settings = Settings::new();
+        join(stream, &mut settings, "pools", number);
+        tune(stream, &mut settings);
+        set(&mut settings, "enable.auto.offset.store", !stream.one_in(3));
+        let pool = Pool {
+            topics: topics.clone(),
+            concurrency: stream.size(2, 32) as usize,
+            orders_partitions: stream.one_in(5),
+            retries: stream.below(3) as u32,
+            listens: stream.coin(),
+            work: stream.size(10 * MS, 800 * MS),
+        };
+        let mut application = Application {
+            id: script.applications.len() as u32 + 1,
+            start: stream.below(script.horizon / 2),
+            program: Program::Pool(pool),
+            settings,
+            offered: script.applications[0].offered,
+            is_probed: stream.coin(),
+            steps: Vec::new(),
+        };
+        application.steps = application_steps::steps(stream, script, &application, &[]);
+        script.applications.push(application);
+    }
 }
 
 /// Adds the members of a share group.

@@ -5,13 +5,15 @@
 //! - `client-positions`: a partition starts at the group's offset, or where `auto.offset.reset`
 //!   says. `latest` skips nothing in a partition that is newer than the consumer.
 //! - `client-commits`: a commit passes only records that a member has finished or skipped.
+//! - `client-order`: a handler starts only after those of the earlier records with its key, or of
+//!   its partition, have succeeded.
 //! - `client-ownership`: members of the same generation share no partition, nor do members of a
 //!   consumer group (KIP-848) that it has not removed. A member that gives up a partition whose
 //!   records the application holds logs a warning, and commits none of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client_core::{Batch, Outcome, Start, Status, TopicPartition};
+use ottla_client_core::{Batch, ConsumerRecord, Order, Outcome, Start, Status, TopicPartition};
 use ottla_machine::NodeId;
 
 use super::logs::{GroupPartition, Logs, is_volatile};
@@ -22,6 +24,7 @@ use crate::script::applications::{Application, Topic};
 const RECORDS: &str = "client-records";
 const POSITIONS: &str = "client-positions";
 const COMMITS: &str = "client-commits";
+const ORDER: &str = "client-order";
 const OWNERSHIP: &str = "client-ownership";
 
 /// A successful JoinGroup response.
@@ -144,6 +147,8 @@ struct Group {
     read_committed: bool,
     /// The offset below which members have finished or skipped every record.
     finished: BTreeMap<TopicPartition, i64>,
+    /// The records that pools have finished, which may be above `finished`.
+    done: BTreeSet<(TopicPartition, i64)>,
     /// The last JoinGroup response of a leader.
     generation: Option<Joined>,
 }
@@ -155,8 +160,19 @@ impl Group {
     }
 
     fn unfinished(&self, logs: &Logs, id: &TopicPartition, below: i64) -> Option<i64> {
-        let from = self.finished.get(id).copied().unwrap_or_default();
-        logs.partitions[id].first_required(from, below, self.read_committed)
+        self.all_unfinished(logs, id, below).next()
+    }
+
+    fn all_unfinished(
+        &self,
+        logs: &Logs,
+        id: &TopicPartition,
+        below: i64,
+    ) -> impl Iterator<Item = i64> {
+        let next = move |from| logs.partitions[id].first_required(from, below, self.read_committed);
+        let first = next(self.finished.get(id).copied().unwrap_or_default());
+        let required = std::iter::successors(first, move |at| next(at + 1));
+        required.filter(|at| !self.done.contains(&(id.clone(), *at)))
     }
 }
 
@@ -324,6 +340,77 @@ impl Consumers {
             *position = offset + 1;
         }
         Ok(())
+    }
+
+    /// A pool has started a handler.
+    pub fn on_job(
+        &mut self,
+        logs: &Logs,
+        client: u64,
+        record: &ConsumerRecord,
+        order: Order,
+    ) -> Verdict {
+        let (consumer, group) = self.of(client);
+        let (id, offset) = (record.topic_partition(), record.offset());
+        let log = &logs.partitions[id];
+        let is_stored = log
+            .at(offset)
+            .is_some_and(|it| it.is_visible != Some(false) && Some(&*it.value) == record.value());
+        require!(
+            is_stored,
+            RECORDS,
+            "{id} returned {offset}, which is not committed"
+        )?;
+        let is_owned = consumer.positions.contains_key(id);
+        require!(
+            is_owned,
+            OWNERSHIP,
+            "a handler starts for {id}, which was released"
+        )?;
+        let is_in_lane = |at: &i64| match order {
+            Order::Key => {
+                record.key().is_some()
+                    && log.at(*at).and_then(|it| it.key.as_deref()) == record.key()
+            }
+            Order::Partition => true,
+            Order::None => false,
+        };
+        let running = consumer
+            .in_hand
+            .iter()
+            .filter(|it| it.partition == *id && it.is_current);
+        let awaited = group
+            .all_unfinished(logs, id, offset)
+            .chain(running.map(|it| it.offset))
+            .find(is_in_lane);
+        consumer.in_hand.push(Held {
+            partition: id.clone(),
+            offset,
+            is_current: true,
+        });
+        awaited.map_or(Ok(()), |at| {
+            fired!(ORDER, "{id} starts {offset} before {at} is done")
+        })
+    }
+
+    pub fn on_job_ended(
+        &mut self,
+        logs: &Logs,
+        client: u64,
+        record: &ConsumerRecord,
+        is_done: bool,
+    ) {
+        let (consumer, group) = self.of(client);
+        let (id, offset) = (record.topic_partition(), record.offset());
+        // A lost partition may have returned, with a second handler for the record.
+        let is_it = |it: &Held| it.partition == *id && it.offset == offset;
+        if let Some(index) = consumer.in_hand.iter().rposition(is_it) {
+            consumer.in_hand.remove(index);
+        }
+        if is_done {
+            group.done.insert((id.clone(), offset));
+            group.finish(id, group.unfinished(logs, id, offset).unwrap_or(offset));
+        }
     }
 
     /// The application has processed the records in hand. It still holds them if `keeps`.
