@@ -2,7 +2,8 @@
 
 Each measurement is a process from `bench/clients/` that produces or consumes 100-byte records, one
 per call. It reports the CPU time of all its threads, from creating the client to the last record.
-All consumers of a round read the same topic.
+All consumers of a round read the same topic. It also measures the throughput of concurrent
+processing. Three rounds take about two minutes after the builds.
 """
 
 import os
@@ -20,27 +21,31 @@ PROGRAMS = ROOT / "bench" / "clients"
 BUILT = ROOT / ".cache" / "figures"
 NODE_RIVALS = ("kafkajs@2.2.4", "@platformatic/kafka@1.35.0")
 RECORDS = 1_000_000
+FEWER_RECORDS = 300_000
+"""For the rivals that take about 10 µs per record."""
+PROCESSED_RECORDS = 16_000
 
 
-class Pair(NamedTuple):
-    """One of our programs and its rival. `goal` is the highest acceptable ratio of their times."""
+class Match(NamedTuple):
+    """A rival, and our programs with the highest acceptable ratio of their time to its."""
 
     language: str
     action: str
-    ours: str
     rival: str
-    goal: float
+    goals: dict[str, float]
+    records: int = RECORDS
 
 
-PAIRS = (
-    Pair("Python", "produce", "ottla", "confluent-kafka", 1 / 2),
-    Pair("Python", "consume", "ottla", "confluent-kafka", 1 / 4),
-    Pair("Python", "produce", "ottla.aio", "aiokafka", 1 / 5),
-    Pair("Python", "consume", "ottla.aio", "aiokafka", 1 / 5),
-    Pair("Node", "produce", "ottla", "@platformatic/kafka", 1 / 3),
-    Pair("Node", "consume", "ottla", "kafkajs", 1 / 3),
-    Pair("C", "produce", "ottla", "librdkafka", 1 / 2),
-    Pair("C", "consume", "ottla", "librdkafka", 1 / 2),
+MATCHES = (
+    Match("Python", "produce", "confluent-kafka", {"ottla": 1 / 2}),
+    Match("Python", "consume", "confluent-kafka", {"ottla": 1 / 4}),
+    Match("Python", "produce", "aiokafka", {"ottla.aio": 1 / 5, "ottla.compat": 1 / 3}, FEWER_RECORDS),
+    Match("Python", "consume", "aiokafka", {"ottla.aio": 1 / 5, "ottla.compat": 1 / 3}, FEWER_RECORDS),
+    Match("Node", "produce", "@platformatic/kafka", {"ottla": 1 / 3}),
+    Match("Node", "produce", "kafkajs", {"ottla/kafkajs": 1 / 3}, FEWER_RECORDS),
+    Match("Node", "consume", "kafkajs", {"ottla": 1 / 3, "ottla/kafkajs": 1 / 3}),
+    Match("C", "produce", "librdkafka", {"ottla": 1 / 2}),
+    Match("C", "consume", "librdkafka", {"ottla": 1 / 2}),
 )
 
 
@@ -69,43 +74,54 @@ def build() -> None:
     print("librdkafka for C:", run("pkg-config", "--modversion", "rdkafka").strip(), flush=True)
 
 
-def microseconds(language: str, library: str, action: str, servers: str, topic: str) -> float:
-    """Runs one program, and returns its CPU time per record."""
+def seconds(language: str, library: str, action: str, servers: str, topic: str, records: int) -> float:
+    """Runs one program, and returns the time that it prints."""
     program: tuple[object, ...] = {
         "Python": (sys.executable, PROGRAMS / "python.py", library),
         "Node": ("node", PROGRAMS / "node.cjs", library),
         "C": (BUILT / library,),
     }[language]
-    seconds = run(*program, action, servers, topic, RECORDS,
-                  PYTHONPATH=str(BUILT / "python"), NODE_PATH=str(BUILT / "node_modules"))
-    return float(seconds) / RECORDS * 1e6
+    return float(run(*program, action, servers, topic, records,
+                     PYTHONPATH=str(BUILT / "python"), NODE_PATH=str(BUILT / "node_modules")))
 
 
-def measure_once(node: Ottla, pair: Pair, library: str) -> float:
-    if pair.action == "consume":
-        return microseconds(pair.language, library, pair.action, node.address, "input")
+def microseconds(node: Ottla, match: Match, library: str) -> float:
+    """Returns a library's CPU time per record."""
+    if match.action == "consume":
+        return seconds(match.language, library, "consume", node.address, f"input-{match.records}", match.records) / match.records * 1e6
     with Connection(node.address, 60) as raw:
         raw.create("output", PARTITIONS)
-    taken = microseconds(pair.language, library, pair.action, node.address, "output")
+    taken = seconds(match.language, library, "produce", node.address, "output", match.records)
     with Connection(node.address, 60) as raw:
         stored = sum(raw.list_offset("output", -1, partition).offset for partition in range(PARTITIONS))
-        assert stored == RECORDS, f"{library} stored {stored} of {RECORDS} records"
+        assert stored == match.records, f"{library} stored {stored} of {match.records} records"
         raw.ask("DeleteTopics", 6, timeout_ms=30_000, topics=[{"name": "output", "topic_id": None}])
-    return taken
+    return taken / match.records * 1e6
+
+
+def measure_processing(node: Ottla, rounds: int) -> None:
+    with Connection(node.address, 60) as raw:
+        raw.create("keyed", 1)
+    seconds("Python", "ottla", "fill", node.address, "keyed", PROCESSED_RECORDS)
+    for language, library in ("Python", "ottla"), ("Python", "ottla.aio"), ("Node", "ottla"):
+        rates = [PROCESSED_RECORDS / seconds(language, library, "process", node.address, "keyed", PROCESSED_RECORDS) for _ in range(rounds)]
+        show(f"{language} process, 100 handlers of 10 ms: {library}", rates, "records/s", "goal >= 8000")
 
 
 def measure(directory: Path, rounds: int) -> None:
     build()
     node = Ottla(directory / "broker", settings={**PAGE_CACHE, "group.initial.rebalance.delay.ms": "0"}).start()
     try:
-        with Connection(node.address, 60) as raw:
-            raw.create("input", PARTITIONS)
-        microseconds("C", "librdkafka", "produce", node.address, "input")
-        for pair in PAIRS:
-            times = [[measure_once(node, pair, library) for library in (pair.ours, pair.rival)] for _ in range(rounds)]
-            ours, rivals = zip(*times)
-            show(f"{pair.language} {pair.action}: {pair.rival}", rivals, "µs")
-            ratio = statistics.median(ours) / statistics.median(rivals)
-            show(f"{pair.language} {pair.action}: {pair.ours}", ours, "µs", f"ratio {ratio:.2f}, goal <= {pair.goal:.2f}")
+        for records in RECORDS, FEWER_RECORDS:
+            with Connection(node.address, 60) as raw:
+                raw.create(f"input-{records}", PARTITIONS)
+            seconds("C", "librdkafka", "produce", node.address, f"input-{records}", records)
+        for match in MATCHES:
+            rivals, *ours = zip(*([microseconds(node, match, it) for it in (match.rival, *match.goals)] for _ in range(rounds)))
+            show(f"{match.language} {match.action}: {match.rival}", rivals, "µs")
+            for (library, goal), times in zip(match.goals.items(), ours):
+                ratio = statistics.median(times) / statistics.median(rivals)
+                show(f"{match.language} {match.action}: {library}", times, "µs", f"ratio {ratio:.2f}, goal <= {goal:.2f}")
+        measure_processing(node, rounds)
     finally:
         node.stop()

@@ -1,8 +1,10 @@
 // node.cjs LIBRARY produce|consume SERVERS TOPIC COUNT: prints the CPU seconds that it takes.
+// The action `process` prints the seconds from the start of the first handler to the end of the last.
 
 const { randomUUID } = require('node:crypto')
 const { once } = require('node:events')
 const { finished } = require('node:stream/promises')
+const { setTimeout: sleep } = require('node:timers/promises')
 
 const [library, action, servers, topic, countText] = process.argv.slice(2)
 const count = Number(countText)
@@ -28,6 +30,19 @@ const programs = {
       }
       await consumer.close()
     },
+    async process({ Consumer }) {
+      const consumer = new Consumer(servers, { group, topics: [topic] })
+      let [start, left] = [undefined, count]
+      const handle = async () => {
+        start ??= performance.now()
+        await sleep(10)
+        if (--left === 0) consumer.stop()
+      }
+      await consumer.process(handle, { concurrency: 100 })
+      const seconds = (performance.now() - start) / 1000
+      await consumer.close()
+      return seconds
+    },
   },
   '@platformatic/kafka': {
     async produce({ Producer }) {
@@ -41,6 +56,13 @@ const programs = {
     },
   },
   kafkajs: {
+    // KafkaJS does not batch across calls, so each call has 1,000 records.
+    async produce({ Kafka, logLevel }) {
+      const producer = new Kafka({ brokers: [servers], logLevel: logLevel.NOTHING }).producer()
+      await producer.connect()
+      for (let sent = 0; sent < count; sent += 1000) await producer.send({ topic, messages: Array.from({ length: 1000 }, () => ({ value })) })
+      await producer.disconnect()
+    },
     async consume({ Kafka, logLevel }) {
       const consumer = new Kafka({ brokers: [servers], logLevel: logLevel.NOTHING }).consumer({ groupId: group, maxWaitTimeInMs: 500 })
       await consumer.subscribe({ topic, fromBeginning: true })
@@ -58,11 +80,11 @@ const programs = {
 }
 
 async function main() {
-  const loaded = require(library === 'ottla' ? '../../node' : library)
+  const loaded = require(library.replace(/^ottla/, '../../node'))
   const start = process.cpuUsage()
-  await programs[library][action](loaded)
+  const elapsed = await programs[library.replace('ottla/', '')][action](loaded)
   const { user, system } = process.cpuUsage(start)
-  console.log((user + system) / 1e6)
+  console.log(elapsed ?? (user + system) / 1e6)
 }
 
 main()

@@ -1,6 +1,10 @@
-"""python.py LIBRARY produce|consume SERVERS TOPIC COUNT: prints the CPU seconds that it takes."""
+"""python.py LIBRARY produce|consume SERVERS TOPIC COUNT: prints the CPU seconds that it takes.
+
+The action `process` prints the seconds from the start of the first handler to the end of the last.
+"""
 
 import asyncio
+import random
 import sys
 import time
 import uuid
@@ -9,6 +13,7 @@ import aiokafka
 import confluent_kafka
 import ottla
 import ottla.aio
+import ottla.compat
 
 VALUE = b"x" * 100
 GROUP = uuid.uuid4().hex
@@ -82,12 +87,50 @@ async def consume_aiokafka(servers: str, topic: str, count: int) -> None:
                 break
 
 
+def fill_ottla(servers: str, topic: str, count: int) -> None:
+    keys = random.Random(1)
+    with ottla.Producer(servers) as producer:
+        for _ in range(count):
+            producer.send(topic, VALUE, key=str(keys.randrange(1000)))
+
+
+def process_ottla(servers: str, topic: str, count: int) -> float:
+    starts: list[float] = []
+
+    def handle(_: object) -> None:
+        starts.append(time.monotonic())
+        time.sleep(0.01)
+        if len(starts) == count:
+            consumer.stop()
+
+    with ottla.Consumer(servers, group=GROUP, topics=[topic]) as consumer:
+        consumer.process(handle, concurrency=100)
+        return time.monotonic() - starts[0]
+
+
+async def process_aio(servers: str, topic: str, count: int) -> float:
+    starts: list[float] = []
+
+    async def handle(_: object) -> None:
+        starts.append(time.monotonic())
+        await asyncio.sleep(0.01)
+        if len(starts) == count:
+            consumer.stop()
+
+    async with ottla.aio.Consumer(servers, group=GROUP, topics=[topic]) as consumer:
+        await consumer.process(handle, concurrency=100)
+        return time.monotonic() - starts[0]
+
+
 def main(library: str, action: str, servers: str, topic: str, count: str) -> None:
-    name = {"ottla": "ottla", "confluent-kafka": "confluent", "ottla.aio": "aio", "aiokafka": "aiokafka"}[library]
+    name = {"ottla": "ottla", "confluent-kafka": "confluent", "ottla.aio": "aio", "aiokafka": "aiokafka", "ottla.compat": "aiokafka"}[library]
+    if library == "ottla.compat":
+        ottla.compat.install("aiokafka")
     start = time.process_time()
-    if coroutine := globals()[f"{action}_{name}"](servers, topic, int(count)):
-        asyncio.run(coroutine)
-    print(time.process_time() - start)
+    result = globals()[f"{action}_{name}"](servers, topic, int(count))
+    if asyncio.iscoroutine(result):
+        result = asyncio.run(result)
+    print(result or time.process_time() - start)
 
 
 if __name__ == "__main__":
