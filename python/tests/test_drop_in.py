@@ -166,6 +166,20 @@ async def pattern_and_unsubscribe(world: World) -> Any:
         return seen, set(consumer.subscription()), set(consumer.assignment())
 
 
+@scenario
+async def unsubscribe_leaves_the_group_and_subscribe_returns(world: World) -> Any:
+    world.fill(3)
+    async with world.consumer("t", **MEMBER, enable_auto_commit=False) as consumer:
+        seen = [(await consumer.getone()).offset]
+        consumer.unsubscribe()
+        consumer.subscribe(["t"])
+        seen.append((await consumer.getone()).offset)
+        consumer.unsubscribe()
+        while world.kafka.groups()["g"].members:
+            await asyncio.sleep(0.01)
+        return seen
+
+
 async def rebalance(world: World, other: World) -> Any:
     world.fill(8, "four", 4)
     listeners, first, second = (Listener(), Listener()), world.consumer(**MEMBER), other.consumer(**MEMBER)

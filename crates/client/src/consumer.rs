@@ -222,19 +222,19 @@ impl Consumer {
     /// consumer reads all their partitions.
     pub fn subscribe<'a>(&self, topics: impl IntoIterator<Item = &'a str>) -> Result<(), Error> {
         let topics: Vec<_> = topics.into_iter().collect();
-        self.with(|it| it.subscribe(topics))
+        self.change(|it| it.subscribe(topics))?
     }
 
     /// Like `subscribe`, for all topics whose whole name matches a regular expression in RE2
     /// syntax.
     pub fn subscribe_pattern(&self, pattern: &str) -> Result<(), Error> {
-        self.with(|it| it.subscribe_pattern(pattern))
+        self.change(|it| it.subscribe_pattern(pattern))?
     }
 
     /// Gives up all partitions, and leaves the group after committing the finished records.
     /// [`Consumer::ready`] waits for that.
     pub fn unsubscribe(&self) -> Result<(), Error> {
-        self.with(core::Consumer::unsubscribe)
+        self.change(core::Consumer::unsubscribe)?
     }
 
     /// The subscribed topics. For a pattern, these are the matches that the consumer knows of.
