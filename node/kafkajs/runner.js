@@ -5,7 +5,7 @@
 
 const { setImmediate } = require('node:timers/promises')
 
-const { KafkaJSNonRetriableError, KafkaJSNumberOfRetriesExceeded } = require('kafkajs')
+const { KafkaJSNonRetriableError, KafkaJSNumberOfRetriesExceeded, KafkaJSProtocolError } = require('kafkajs')
 
 const { unpackMessages } = require('../client/fetched.js')
 const { backoff, rethrow } = require('./settings.js')
@@ -16,6 +16,7 @@ const MAX_RECORDS = 50_000
 const CHECK_MS = 20
 const UNRECOVERABLE = ['RangeError', 'ReferenceError', 'SyntaxError', 'TypeError']
 const REBALANCE_CODES = ['ILLEGAL_GENERATION', 'UNKNOWN_MEMBER_ID', 'REBALANCE_IN_PROGRESS']
+const REBALANCING = { type: 'REBALANCE_IN_PROGRESS', code: 27, retriable: false, message: 'The group is rebalancing, so this consumer has to end its batch' }
 
 const keyOf = ({ topic, partition }) => `${partition} ${topic}`
 
@@ -169,8 +170,10 @@ class Runner {
     const owned = () => new Set(this.#call((consumer) => consumer.assignment()).map(keyOf))
     for (const id of partitions) {
       const key = keyOf(id)
+      // Without a commit, such a topic starts at its beginning again: resolved records may be unfinished.
+      if (topics.get(id.topic)) continue
       // KafkaJS skips to the end if it restarts before its first commit. That would lose records.
-      const start = unresolved.has(key) ? { offset: unresolved.get(key) } : isMixed && !topics.get(id.topic) ? 'latest' : undefined
+      const start = unresolved.has(key) ? { offset: unresolved.get(key) } : isMixed ? 'latest' : undefined
       const isNew = start !== undefined && (await this.#link.run((consumer) => consumer.committed(id))) === undefined
       if (isNew && owned().has(key)) this.#move(id, start)
     }
@@ -325,7 +328,12 @@ class Runner {
     const { topic, partition, highWatermark } = batch
     const startedAt = Date.now()
     const summary = { topic, partition, highWatermark, offsetLag: batch.offsetLag(), offsetLagLow: batch.offsetLagLow(), batchSize: batch.messages.length, firstOffset: batch.firstOffset(), lastOffset: batch.lastOffset() }
-    const heartbeat = () => this.#checkIn()
+    let isOver = false
+    // The rejection ends a long batch, which would otherwise run beside the partition's next owner.
+    const heartbeat = async () => {
+      await this.#checkIn()
+      if (state.isRevoked && !isOver) throw new KafkaJSProtocolError(REBALANCING)
+    }
     const pause = () => {
       this.setPaused([{ topic, partitions: [partition] }], true)
       return () => this.setPaused([{ topic, partitions: [partition] }], false)
@@ -336,9 +344,11 @@ class Runner {
       else if (this.#options.eachBatch) await this.#eachBatch(state, batch, heartbeat, pause)
       events.emit('END_BATCH_PROCESS', { ...summary, duration: Date.now() - startedAt })
     } catch (error) {
+      if (state.isRevoked && error?.type === REBALANCING.type) return
       logger.error(`Error when calling ${this.#options.eachMessage ? 'eachMessage' : 'eachBatch'}`, { topic, partition, offset: String(state.next), stack: error?.stack, error })
       throw error
     } finally {
+      isOver = true
       if (this.#options.autoCommit) await this.#commitResolved()
     }
   }

@@ -186,6 +186,35 @@ const SCENARIOS = {
     return [seen, await world.committed()]
   },
 
+  async 'a heartbeat ends a long batch at a rebalance'(world) {
+    await (await world.producer()).send({ topic: 't', messages: range(2).map((it) => ({ value: String(it) })) })
+    const [first, second, seen] = [await world.consumer(), await world.consumer(), []]
+    const eachBatch = async ({ batch, resolveOffset, heartbeat }) => {
+      seen.push(batch.firstOffset())
+      if (seen.length > 1) return
+      resolveOffset('0')
+      const beating = until(heartbeat)
+      seen.push(await outcome(beating))
+      await beating
+    }
+    await first.run({ eachBatch })
+    await until(() => seen.length === 1)
+    await second.run({ eachBatch })
+    await until(() => seen.length === 3)
+    return seen
+  },
+
+  async 'a group without commits reads from the beginning again'(world) {
+    await world.fill(2)
+    const [consumer, seen] = [await world.consumer(), []]
+    for (const count of [2, 4]) {
+      await consumer.run({ autoCommit: false, eachMessage: async ({ message }) => seen.push(message.offset) })
+      await until(() => seen.length === count)
+      await consumer.stop()
+    }
+    return seen
+  },
+
   'a rebalance': (world) => rebalance(world, world),
   'a mixed group that this library leads': (world) => rebalance(world, world.onKafkaJs()),
   'a mixed group that KafkaJS leads': (world) => rebalance(world.onKafkaJs(), world),
