@@ -1,12 +1,13 @@
 """Runs the handlers of `Consumer.process`. The native processor decides which record each gets, and what is committed."""
 
+import inspect
 import json
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Literal
 
 from ottla import _arguments as check
 from ottla import _ottla, _runtime
-from ottla._ottla import ConsumerRecord, KafkaError
+from ottla._ottla import ConsumerRecord, Delivery, KafkaError
 
 if TYPE_CHECKING:
     from ottla._ottla import _Job
@@ -43,6 +44,9 @@ def check_functions(handler: object, dead_letter: object) -> None:
         check.reject("handler", "a function", handler)
     if not (dead_letter is None or isinstance(dead_letter, str) or callable(dead_letter)):
         check.reject("dead_letter", "a topic or a function", dead_letter)
+    for name, function in ("handler", handler), ("dead_letter", dead_letter):
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f"{name} is a generator function, so calling it would not process the record")
 
 
 def letter_settings(consumer: "Settings") -> dict[str, Any]:
@@ -98,6 +102,11 @@ class Run:
     def raise_error(self) -> None:
         if self.error is not None:
             raise self.error
+
+
+def delivered(result: object) -> object:
+    """A function that returns a `Delivery` has succeeded only when that record is acknowledged."""
+    return result.result() if isinstance(result, Delivery) else result
 
 
 def reject_coroutine(name: str, result: object) -> None:

@@ -324,8 +324,8 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
                     await (await letters.send(str(dead_letter), job[1].raw_value, key=job[1].raw_key, headers=headers))
                 elif not callable(dead_letter):
                     raise error
-                elif inspect.isawaitable(result := dead_letter(job[1], error)):
-                    await result
+                elif inspect.isawaitable(result := dead_letter(job[1], error)) and isinstance(sent := await result, Delivery):
+                    await sent
 
             state = _processing.Run(self, settings)
             async with asyncio.TaskGroup() as tasks:
@@ -359,8 +359,8 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
                 await _load(self._deserializers, record._missing_schemas())
                 try:
                     with self.span(record):
-                        if inspect.isawaitable(result := handler(record)):
-                            await result
+                        if inspect.isawaitable(result := handler(record)) and isinstance(sent := await result, Delivery):
+                            await sent
                 except Exception as error:
                     if state.is_retried(job, error):
                         return

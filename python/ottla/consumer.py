@@ -264,7 +264,7 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
                     headers = _processing.letter_headers(job, error, self._settings.get("group.id"))
                     letters.send(str(dead_letter), job[1].raw_value, key=job[1].raw_key, headers=headers).result()
                 elif callable(dead_letter):
-                    _processing.reject_coroutine("dead_letter", dead_letter(job[1], error))
+                    _processing.reject_coroutine("dead_letter", _processing.delivered(dead_letter(job[1], error)))
                 else:
                     raise error
 
@@ -286,7 +286,7 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
             try:
                 try:
                     with self.span(job[1]):
-                        result = handler(job[1])
+                        result = _processing.delivered(handler(job[1]))
                 except Exception as error:
                     if run.is_retried(job, error):
                         return

@@ -118,6 +118,40 @@ def test_record_whose_dead_letter_fails_is_not_committed(kafka: ottla.Broker, st
     assert committed(kafka) == [1]
 
 
+@both
+@pytest.mark.parametrize("sender", ["handler", "dead_letter"])
+def test_record_is_not_done_until_a_returned_delivery_succeeds(kafka: ottla.Broker, style: str, sender: str) -> None:
+    fill(kafka, "t", "a")
+    kafka.refuse("Produce", "TOPIC_AUTHORIZATION_FAILED", topic="dead")
+
+    def functions(consumer: Any, producer: Any) -> Any:
+        def send(record: Any, *_: Any) -> Any:
+            consumer.stop()
+            return producer.send("dead", record.value)
+
+        return {"handler": lambda _: 1 / 0, sender: send}
+
+    async def run() -> None:
+        async with ottla.aio.Consumer(kafka, group="g", topics=["t"]) as consumer, ottla.aio.Producer(kafka) as producer:
+            await consumer.process(**functions(consumer, producer))
+
+    with pytest.raises(ottla.KafkaError, match="TOPIC_AUTHORIZATION_FAILED"):
+        if style == "asyncio":
+            asyncio.run(run())
+        else:
+            with ottla.Consumer(kafka, group="g", topics=["t"]) as consumer, ottla.Producer(kafka) as producer:
+                consumer.process(**functions(consumer, producer))
+    assert committed(kafka) in ([], [0])
+
+
+def test_generator_function_is_rejected_as_a_handler(kafka: ottla.Broker) -> None:
+    def handle(record: Any) -> Any:
+        yield record
+
+    with ottla.Consumer(kafka, group="g", topics=["t"]) as consumer, pytest.raises(TypeError, match="generator function"):
+        consumer.process(handle)
+
+
 def test_coroutine_handler_of_a_blocking_consumer_finishes_nothing(kafka: ottla.Broker) -> None:
     fill(kafka, "t", "a")
     with ottla.Consumer(kafka, group="g", topics=["t"]) as consumer:
