@@ -46,9 +46,8 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
-      # Some nightly stages get their tools from conda-forge.
+      # Some stages get their tools from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
-        if: inputs.stage
         with:
           init-shell: none
       - run: .ci/run ${STAGE:+"$STAGE"}

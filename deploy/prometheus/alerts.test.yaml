@@ -168,6 +168,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="OttlaDeadLettersFailing"}', value: 1}
 
+  - name: uploads are reported after five minutes without progress
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_tiered_upload_lag_seconds{job="ottla", instance="a"}', values: '0+60x30'}
+      - {series: 'ottla_tiered_upload_lag_seconds{job="ottla", instance="b"}', values: '20x30'}
+    promql_expr_test:
+      - eval_time: 6m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaUploadsStalled", instance="a"}', value: 1}
+
   - name: certificates are reported two weeks before they expire
     interval: 1m
     input_series:

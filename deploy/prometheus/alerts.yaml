@@ -152,3 +152,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write dead letters, so queues will pause."
           description: The node's log names the share group and the reason.
+      - alert: OttlaUploadsStalled
+        expr: ottla_tiered_upload_lag_seconds > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot upload to the object store, so its disks will fill."
+          description: Run `ottla doctor` for the partitions. The node's log has the store's error.

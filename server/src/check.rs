@@ -35,7 +35,7 @@ const BOOTSTRAP: &str = "bootstrap.checkpoint";
 const RECOVERY: &str = "recovery-point-offset-checkpoint";
 const LOG_START: &str = "log-start-offset-checkpoint";
 /// The offset checkpoints of a log directory, and the consequence of removing each.
-const CHECKPOINTS: [(&str, &str); 4] = [
+const CHECKPOINTS: [(&str, &str); 5] = [
     (RECOVERY, "the next start then recovers all segments"),
     (
         "replication-offset-checkpoint",
@@ -48,6 +48,10 @@ const CHECKPOINTS: [(&str, &str); 4] = [
     (
         "cleaner-offset-checkpoint",
         "compaction then starts from the beginning",
+    ),
+    (
+        "remote-deletion-checkpoint",
+        "objects of deleted topics may then stay in the store",
     ),
 ];
 
@@ -133,7 +137,7 @@ fn check_dir(
     let image = image.as_ref();
     check_bootstrap(dir, &mut findings);
     writeln!(out, "{}", summary(dir, &meta, marker.as_deref(), image))?;
-    let [recovery_points, _, log_starts, _] =
+    let [recovery_points, _, log_starts, ..] =
         CHECKPOINTS.map(|(file, without)| check_checkpoint(dir, file, without, &mut findings));
     let mut partitions = 0;
     for name in entries {

@@ -77,6 +77,8 @@ pub enum ScheduledEvent {
     Turn(u32),
     /// The job with this number of this incarnation completes.
     Job(u32, u64),
+    /// The message with this number arrives at the object store, or from it.
+    Store(u64),
     /// A client's timer fires.
     Client(u32),
     /// The fault with this index in the script.
@@ -109,6 +111,7 @@ impl ScheduledEvent {
             ScheduledEvent::Start(node) => (10, node.0 as u64 - 1, 0),
             ScheduledEvent::Triggered(place, _) => (12, *place as u64, 0),
             ScheduledEvent::Tick => (13, 0, 0),
+            ScheduledEvent::Store(number) => (14, *number, 0),
             ScheduledEvent::Horizon => (11, 0, 0),
         };
         mix(kind ^ mix(of ^ mix(nth)))

@@ -32,6 +32,7 @@ pub enum Domain {
     Buggify,
     Connection,
     Visit,
+    Store,
 }
 
 /// The random values of one seed.

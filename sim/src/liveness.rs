@@ -58,6 +58,10 @@ const MAX_PERIODS: u64 = 1_000;
 
 /// How long clients are idle before the shutdown.
 pub fn rest(script: &Script) -> Nanos {
+    if script.store.is_some() {
+        // Uploads wait for segments to roll.
+        return LONGEST_IN_CLUSTER_MS * MS;
+    }
     let set = |name: &&str| script.setting(name);
     let busy = INTERVALS.iter().filter_map(set);
     let shortest = busy.clone().min().unwrap_or(u64::MAX);

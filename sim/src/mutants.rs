@@ -55,7 +55,8 @@ pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> Vec<Found> {
         Profile::Security => bug.list == "security",
         Profile::Groups => bug.list == "groups",
         Profile::Share => bug.list == "share",
-        _ => !["groups", "share", "client", "security"].contains(&bug.list),
+        Profile::Tiered => bug.list == "tiered",
+        _ => !["groups", "share", "client", "security", "tiered"].contains(&bug.list),
     };
     let bugs = PLANTED.iter().filter(|bug| is_wanted(bug));
     let all: Vec<(&'static str, u64)> = bugs

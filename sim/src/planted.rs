@@ -34,6 +34,7 @@ pub static PLANTED: LazyLock<Vec<Planted>> = LazyLock::new(|| {
         ("groups", include_str!("../planted/groups.ron")),
         ("share", include_str!("../planted/share.ron")),
         ("security", include_str!("../planted/security.ron")),
+        ("tiered", include_str!("../planted/tiered.ron")),
     ];
     let parse = |(list, text)| {
         let bugs = ron::from_str::<Vec<Planted>>(text).expect("a list of planted bugs");

@@ -71,6 +71,13 @@ def conda_packages(prefix: Path, *packages: str) -> None:
     run("micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--channel", "conda-forge", *packages, attempts=3)
 
 
+def seaweedfs() -> None:
+    """Installs an S3 server, where tests/support/stores.py expects it."""
+    if not (CACHE / "seaweedfs" / "bin" / "weed").exists():
+        shutil.rmtree(CACHE / "seaweedfs", ignore_errors=True)
+        conda_packages(CACHE / "seaweedfs", "seaweedfs=4.18")
+
+
 def deployment_tools() -> None:
     """Installs the tools that check deploy/, where tests/support/deployments.py expects them."""
     programs("buildah", "strace")

@@ -1,8 +1,8 @@
 //! The embedded broker and its lifecycle: start, stop, crash, power cut and close.
 //! `embedded_node.rs` has the state of each node.
 
-use std::sync::Mutex;
 use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ottla_broker::{BrokerCommand, FAULT_EXEMPT_CLIENT_ID};
@@ -59,8 +59,15 @@ impl Broker {
         log: Log,
     ) -> Result<Broker, Error> {
         let network = (nodes.len() > 1).then(NetworkFaults::default);
+        let store = Arc::default();
         let members = nodes.into_iter().map(|(configuration, controller)| {
-            EmbeddedNode::new(configuration, controller, network.clone(), secured.as_ref())
+            EmbeddedNode::new(
+                configuration,
+                controller,
+                network.clone(),
+                secured.as_ref(),
+                Arc::clone(&store),
+            )
         });
         let mut broker = Broker {
             members: members.collect::<Result<_, _>>()?,

@@ -143,6 +143,16 @@ impl Builder {
         self.serve("http")
     }
 
+    /// Enables tiered storage, with an object store in memory and short intervals. A broker with a
+    /// [`Builder::directory`] also needs the setting `remote.log.storage.url`.
+    pub fn tiered_storage(self) -> Builder {
+        self.set("remote.log.storage.system.enable", "true")
+            .set("remote.log.manager.task.interval.ms", "50")
+            .set("remote.log.manager.task.retry.backoff.ms", "50")
+            .set("remote.log.manager.task.retry.backoff.max.ms", "200")
+            .set("log.retention.check.interval.ms", "100")
+    }
+
     fn serve(mut self, key: &str) -> Builder {
         self.settings.insert(0, (key.into(), "127.0.0.1:0".into()));
         self

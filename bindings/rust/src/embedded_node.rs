@@ -10,8 +10,8 @@
 //! Its ports stay reserved while it is stopped, so that no other process can take them.
 
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +33,7 @@ use ottla_runtime::binding;
 use ottla_runtime::configuration::{Configuration, Data};
 use ottla_runtime::listeners::Listener;
 use ottla_runtime::node::{Faults, MEMORY_DISK_BYTES, Node, NodeHandle, Storage};
+use ottla_runtime::tiering::MemoryStore;
 
 /// One node.
 pub(crate) struct EmbeddedNode {
@@ -42,6 +43,8 @@ pub(crate) struct EmbeddedNode {
     /// The process that runs its threads. A forked child does not inherit them.
     owner: u32,
     pub disk_faults: DiskFaults,
+    /// The object store in memory, which the nodes of a cluster share.
+    pub store: Arc<MemoryStore>,
     network: Option<NetworkFaults>,
     clients: ConnectionPool,
     node: Mutex<Option<Node>>,
@@ -67,6 +70,7 @@ impl EmbeddedNode {
         controller: Option<Port>,
         network: Option<NetworkFaults>,
         secured: Option<&Secured>,
+        store: Arc<MemoryStore>,
     ) -> Result<EmbeddedNode, Error> {
         let by = configuration.listeners.by.clone();
         let mut ports = Vec::new();
@@ -91,6 +95,7 @@ impl EmbeddedNode {
             resources: Mutex::new(Some(Resources { disk, ports })),
             owner: std::process::id(),
             disk_faults: DiskFaults::new("__cluster_metadata-0"),
+            store,
             network,
             node: Mutex::new(None),
             paused: AtomicBool::new(false),
@@ -164,6 +169,8 @@ impl EmbeddedNode {
         let faults = Faults {
             disk: self.disk_faults.clone(),
             network: self.network.clone(),
+            // Records in a directory would outlive their remote ones.
+            store: (!self.has_directory()).then(|| self.store.clone()),
         };
         let seed = random()?;
         let notes = notes(log, self.network.as_ref().map(|_| self.id()));

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_broker::{BrokerCommand, FaultAction, RequestFault};
 use ottla_protocol::{ApiKey, ErrorCode};
+use ottla_runtime::tiering::MEMORY_URL;
 
 use crate::broker::Broker;
 use crate::error::Error;
@@ -143,6 +144,22 @@ impl Broker {
         Ok(())
     }
 
+    /// Makes every request to the object store in memory fail; see
+    /// [`Builder::tiered_storage`](crate::Builder::tiered_storage).
+    pub fn store_outage(&self) -> Result<(), Error> {
+        let member = self.all()?[0];
+        let statics = &member.configuration.statics;
+        let url = statics.configured("remote.log.storage.url");
+        if !statics.is("remote.log.storage.system.enable") || url.is_some_and(|it| it != MEMORY_URL)
+        {
+            return Err(Error::invalid(
+                "the broker has no object store in memory: enable tiered storage without a URL",
+            ));
+        }
+        member.store.set_down(true);
+        Ok(())
+    }
+
     /// Clears all faults, and waits until the running nodes have caught up. It does not restart
     /// stopped nodes.
     pub fn heal(&self) -> Result<(), Error> {
@@ -161,6 +178,7 @@ impl Broker {
     pub(crate) fn clear_machine_faults(&self) {
         for member in &self.members {
             member.disk_faults.set_full(false);
+            member.store.set_down(false);
             member.disk_faults.set_slow(Duration::ZERO);
         }
         self.heal_network();

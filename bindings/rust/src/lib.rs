@@ -17,7 +17,8 @@
 //! | A node as `ottla serve` runs it | [`node`], [`directory`], [`binding`] |
 //!
 //! The client is always built. The features `broker`, `schemas` and `web` (the embedded broker's
-//! console, Schema Registry and HTTP API) add the rest, and are on by default.
+//! console, Schema Registry and HTTP API) add the rest, and are on by default. The feature
+//! `cloud-storage` lets the embedded broker tier to S3, GCS and Azure.
 //!
 //! This crate does not change signal handlers, loggers, the environment or the working directory,
 //! so many brokers can run in one process.

@@ -332,6 +332,10 @@ impl Broker {
                 self.step_shard(now, Event::Done(op, Ok(Output::Product(product))));
                 return true;
             }
+            Ok(Output::Store(result)) => {
+                self.step_shard(now, Event::Done(op, Ok(Output::Store(result))));
+                return true;
+            }
             Ok(Output::Disk(output)) => Ok(output),
             Err(fault) => Err(fault),
         };
@@ -412,6 +416,7 @@ impl Broker {
             match effect {
                 Effect::Reply(event) => self.on_shard(now, event, fx),
                 Effect::Disk(op, what) => fx.disk(op, what),
+                Effect::Store(op, what) => fx.push(Effect::Store(op, what)),
                 Effect::Work(op, job) => fx.work(op, job),
                 Effect::Note(note) => fx.note(note.level, note.text),
                 Effect::Connect(..)

@@ -22,7 +22,7 @@ use crate::draft::Draft;
 use crate::features::ELR_VERSION;
 use crate::topic_name::check_topic_name;
 use crate::view::DecisionContext;
-use crate::{ApiError, ConfigAlteration, ConfigChange, limits};
+use crate::{ApiError, ConfigAlteration, ConfigChange, limits, tiering};
 
 const MIN_ISR: &str = "min.insync.replicas";
 
@@ -72,6 +72,18 @@ fn alter(
     match scope {
         Scope::Broker => validate_broker(draft.image(), resource, &changed)?,
         _ => validate_resource(draft.image(), ctx, scope, &resource.name, &values)?,
+    }
+    if scope == Scope::Topic {
+        let layers = |topic| Layers {
+            topic: Some(topic),
+            ..draft.image().layers(None, ctx.view.node, &ctx.view.statics)
+        };
+        tiering::check_change(
+            draft.image(),
+            &resource.name,
+            &layers(&before),
+            &layers(&values),
+        )?;
     }
     let writes_unchanged = scope == Scope::Broker;
     changed.retain(|(name, value)| writes_unchanged || before.get(*name) != value.as_ref());

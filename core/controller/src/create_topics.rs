@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::{NodeId, Rng, age, plant};
-use ottla_metadata::config::{BadConfig, Layers, check_topic, given};
+use ottla_metadata::config::{BadConfig, Layers, TieringConfig, check_topic, given};
 use ottla_metadata::{Image, resource_type};
 use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, MetadataRecord, TopicRecord};
 use ottla_protocol::{ErrorCode, Uuid};
@@ -18,7 +18,7 @@ use crate::placement::{new_partition, spread, validate_assignments};
 use crate::soft::ControllerSoftState;
 use crate::topic_name::check_topic_name;
 use crate::view::DecisionContext;
-use crate::{ApiError, CreatedTopic, NewTopic, internal_topics, limits};
+use crate::{ApiError, CreatedTopic, NewTopic, internal_topics, limits, tiering};
 use ottla_protocol::messages::PartitionRecord;
 
 /// The name of the metadata log, whose directory is next to those of the topics.
@@ -70,6 +70,8 @@ fn create(
         ..draft.image().layers(None, view.node, &view.statics)
     };
     check_topic(&layers).map_err(invalid)?;
+    tiering::check_new(draft.image(), &topic.name, &layers)?;
+    let source = TieringConfig::resolve(&layers).source;
     let placed = place(draft.image(), rng, ctx, topic, *remaining)?;
     *remaining -= placed.len();
     let created = CreatedTopic {
@@ -99,7 +101,11 @@ fn create(
         draft.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
     }
     for (index, replicas) in placed.iter().enumerate() {
-        let record = new_partition(draft.image(), view, created.id, index as i32, replicas);
+        let mut record = new_partition(draft.image(), view, created.id, index as i32, replicas);
+        if let Some(source) = &source {
+            // Clients ignore metadata with an older epoch than that of a record they have read.
+            record.leader_epoch = source.epoch.0;
+        }
         age!(ctx.view.switch => let record = aged(record));
         draft.push(MetadataRecord::Partition(record));
     }

@@ -61,6 +61,7 @@ mod security;
 mod security_messages;
 mod sessions;
 mod soft;
+mod tiering;
 mod topic_name;
 mod unregister_broker;
 mod update_features;
@@ -82,5 +83,6 @@ pub use security_messages::{
     SecurityRequest, TokenChange,
 };
 pub use soft::ControllerSoftState;
+pub use tiering::TIERED_STORAGE;
 pub use topic_name::check_topic_name;
 pub use view::{ControllerView, Timer};

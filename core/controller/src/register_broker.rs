@@ -17,7 +17,7 @@ use crate::features::unsupported;
 use crate::membership::{assign_to_missing_dir, fence, leave};
 use crate::soft::ControllerSoftState;
 use crate::view::{Deadlines, DecisionContext};
-use crate::{ApiError, Registration, internal_topics};
+use crate::{ApiError, Registration, internal_topics, tiering};
 
 /// The broker's epoch.
 pub(crate) fn decide(
@@ -29,6 +29,7 @@ pub(crate) fn decide(
 ) -> Result<i64, ApiError> {
     check_dirs(draft, broker)?;
     check_features(draft, broker)?;
+    tiering::check_broker(draft.image(), broker)?;
     let is_new = draft.image().broker(broker.id).is_none();
     if let Some(old) = draft.image().broker(broker.id).cloned() {
         if old.incarnation == broker.incarnation {

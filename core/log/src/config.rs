@@ -25,6 +25,11 @@ pub struct LogConfig {
     pub delete: bool,
     /// Whether `cleanup.policy` includes `compact`, in which case every record needs a key.
     pub compact: bool,
+    /// `remote.storage.enable`: the log start offset may precede the first segment.
+    pub tiered: bool,
+    /// Whether the topic is tiered and `remote.log.copy.disable` is not set. The retention limits
+    /// above are then the local ones, and apply only to uploaded segments.
+    pub uploads: bool,
     /// `min.cleanable.dirty.ratio`, in millionths: a log is compacted when its dirty ratio exceeds
     /// this.
     pub min_cleanable_dirty_ratio: u32,
@@ -88,6 +93,8 @@ impl Default for LogConfig {
             retention_bytes: -1,
             delete: true,
             compact: false,
+            tiered: false,
+            uploads: false,
             min_cleanable_dirty_ratio: 500_000,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,

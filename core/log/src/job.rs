@@ -10,6 +10,7 @@ use ottla_record::{Batch, Compression, Header, Malformed};
 use crate::compaction::filter::{Filtered, Filtering, Mapped, Mapping};
 use crate::read::extract::{Extracted, Selection, extract};
 use crate::read::time_lookup::times;
+use crate::remote::{RemoteJob, RemoteProduct};
 use crate::{AppendRejection, LogConfig, Origin, Ready};
 
 /// Decompressing a byte takes about as long as copying this many.
@@ -39,6 +40,8 @@ pub enum LogJob {
     /// Removes from a chunk the records that compaction discards. Produces
     /// [`LogProduct::Filtered`].
     Filter(Box<Filtering>),
+    /// Builds or verifies objects of tiered storage. Produces [`LogProduct::Remote`].
+    Remote(RemoteJob),
 }
 
 /// The result of a [`LogJob`].
@@ -54,6 +57,8 @@ pub enum LogProduct {
     Mapped(Result<Mapped, String>),
     /// The result of `Filter`. Pass it to [`crate::Log::on_product`].
     Filtered(Result<Filtered, String>),
+    /// The result of `Remote`.
+    Remote(Result<RemoteProduct, String>),
 }
 
 impl Job for LogJob {
@@ -83,6 +88,7 @@ impl Job for LogJob {
                 LogProduct::Extracted(extract(&batches, &selection))
             }
             LogJob::Times(batch) => LogProduct::Times(Batch::parse(&batch).and_then(times)),
+            LogJob::Remote(job) => LogProduct::Remote(job.run()),
             LogJob::Map(mapping) => LogProduct::Mapped(mapping.run()),
             LogJob::Filter(filtering) => LogProduct::Filtered(filtering.run()),
         }

@@ -11,6 +11,7 @@
 //! | `segments`, `indexes` | Segment files and their metadata |
 //! | `producer_state`, `leader_epochs` | Duplicate detection, transactions, and leader epochs |
 //! | `retention`, `compaction` | Deleting and compacting old segments |
+//! | `tiered`, `remote` | Records in an object store, and the formats of its objects |
 //! | `shutdown` | Clean shutdown, and deleting a log |
 //! | `disk`, `rewrites`, `checkpoint`, `files` | File names, and small files and their formats |
 //!
@@ -49,10 +50,12 @@ mod offsets;
 mod open;
 mod producer_state;
 mod read;
+pub mod remote;
 mod retention;
 mod rewrites;
 mod segments;
 mod shutdown;
+mod tiered;
 mod transactions;
 
 pub use compaction::filter::{Chunk, Deletions, Filtered, Filtering, Mapped, Mapping};
@@ -65,6 +68,7 @@ pub use messages::{
     AppendRejection, Appended, Dirty, Found, LogEvent, LogPhase, Origin, Place, Prepared,
     ProducerView, Ready, RejectionKind, Slice, Start,
 };
+pub use open::remote_state::RemoteState;
 pub use open::repair::repair_header;
 pub use producer_state::ProducerEntry;
 pub use read::allowance::{CacheAllowance, FileRanges};

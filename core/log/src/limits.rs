@@ -121,3 +121,7 @@ pub(crate) fn noted(header: &Header, limit: usize, each: usize) -> Result<usize,
         false => Ok(capacity),
     }
 }
+
+/// The size of a chunk of a remote segment. One request transfers it, so it must be large enough to
+/// make the latency and price of a request negligible, and small enough to cache for each reader.
+pub const CHUNK_BYTES: Limit = Limit::new("bytes of a remote chunk", 4 << 20, 256);

@@ -22,6 +22,7 @@ use crate::rewrites::Rewrites;
 use crate::segments::Segment;
 use crate::segments::warming::{SealedSegments, Warming};
 use crate::shutdown::Shutdown;
+use crate::tiered::Tiered;
 use crate::transactions::EndedTransaction;
 use crate::{Dirty, LogConfig, LogEvent, LogPhase, Place, Start};
 
@@ -40,7 +41,9 @@ pub struct Log {
 
     pub(crate) directory: Directory,
     pub(crate) segments: BTreeMap<i64, Segment>,
+    /// The local log start offset.
     pub(crate) start: Offset,
+    pub(crate) tiered: Tiered,
     pub(crate) written: Offset,
     pub(crate) flushed: Offset,
     pub(crate) high_watermark: Offset,
@@ -104,6 +107,7 @@ impl Log {
             },
             segments: BTreeMap::new(),
             start: Offset(0),
+            tiered: Tiered::default(),
             written: Offset(0),
             flushed: Offset(0),
             high_watermark: Offset(0),

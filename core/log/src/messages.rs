@@ -77,7 +77,7 @@ pub enum LogEvent {
         /// The first undone offset.
         from: Offset,
     },
-    /// Segments or records were deleted; holds the new log start offset.
+    /// Segments or records were deleted; holds the new local log start offset.
     Started(Offset),
     /// Warming of the segment with this base offset has ended, successfully or not. Retry the read.
     Warm(Offset),

@@ -60,7 +60,7 @@ impl Log {
 
     /// The log start offset: the first offset that may be read.
     pub fn start_offset(&self) -> Offset {
-        self.start
+        self.tiered.start.unwrap_or(self.start)
     }
 
     /// The base offset of the segment that contains `offset`, or of the last one before it.
@@ -69,7 +69,7 @@ impl Log {
         Some(Offset(*base))
     }
 
-    /// Whether a read may start at `from`, which must be between the log start offset and the log
+    /// Whether a local read may start at `from`, which must be between the local start and the log
     /// end offset, inclusive.
     pub fn reaches(&self, from: Offset) -> bool {
         self.start <= from && from <= self.queue.tail.offset
@@ -92,6 +92,9 @@ impl Log {
         let to = to.min(self.high_watermark);
         if to > self.start {
             self.start = to;
+        }
+        if let Some(start) = self.tiered.start {
+            self.tiered.start = Some(start.max(to)).filter(|it| *it < self.start);
         }
     }
 
@@ -132,6 +135,10 @@ impl Log {
     pub fn update(&mut self, config: Arc<LogConfig>) {
         if let Some(opening) = &mut self.opening {
             opening.log.config = config.clone();
+        }
+        if !config.tiered {
+            // The topic's remote records are deleted.
+            self.tiered = Default::default();
         }
         self.config = config;
     }

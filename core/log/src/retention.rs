@@ -56,6 +56,8 @@ struct Expired {
     age_unknown: Option<i64>,
     /// Whether another segment becomes eligible once a pending operation completes.
     waits: bool,
+    /// Whether another segment becomes eligible once it is uploaded.
+    awaits_upload: bool,
 }
 
 /// The state of a log's in-progress deletions.
@@ -88,6 +90,7 @@ impl Log {
         }
         let mut expired = self.expired_segments(now, fx);
         self.retention.waits = expired.waits;
+        self.tiered.awaits_upload = expired.awaits_upload;
         if !expired.bases.is_empty() && self.forgets(expired.end) {
             expired.bases.clear();
             self.retention.waits = true;
@@ -158,6 +161,10 @@ impl Log {
                 expired.waits = true;
                 break;
             }
+            if !passed && self.lacks_upload(segment) {
+                expired.awaits_upload = true;
+                break;
+            }
             let waits = self.waits_for_index(segment, fx) || self.waits_for_snapshot(segment, fx);
             plant!(self.switch, "retention-above-high-watermark" => let waits = waits && segment.end <= self.high_watermark);
             if waits {
@@ -168,6 +175,13 @@ impl Log {
             expired.end = segment.end.0;
         }
         expired
+    }
+
+    /// Whether a sealed segment of a tiered log has offsets that the store lacks.
+    fn lacks_upload(&self, segment: &Segment) -> bool {
+        plant!(self.switch, "tiered-segment-deleted-before-upload" => return false);
+        let end = self.next_segment_base(Offset(segment.base));
+        self.offloads() && end.is_none_or(|end| self.tiered.uploaded < end)
     }
 
     /// Checks one slice of the producers for expiration. `settle` continues until all are checked.
@@ -358,6 +372,9 @@ impl Log {
         let first = self.segments.keys().next().copied();
         let start = first.map_or(self.written, Offset).max(self.start);
         if start > self.start {
+            if self.offloads() {
+                self.tiered.start = Some(self.start_offset());
+            }
             self.start = start;
             self.high_watermark = self.high_watermark.max(start);
         }
@@ -436,7 +453,7 @@ impl Log {
             // Trim the leader epochs last, because until now a crash could have restored a segment.
             let first = self.segments.keys().next().copied().map(Offset);
             self.epochs
-                .truncate_start(first.unwrap_or(self.start).min(self.start));
+                .truncate_start(first.unwrap_or(self.start).min(self.start_offset()));
         }
     }
 }

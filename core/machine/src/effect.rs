@@ -8,7 +8,8 @@ use core::fmt;
 use std::collections::BTreeMap;
 
 use crate::{
-    CloseMode, Conn, DiskOp, Endpoint, Level, Machine, Note, Op, Parts, Switch, Transport, Want,
+    CloseMode, Conn, DiskOp, Endpoint, Level, Machine, Note, Op, Parts, StoreOp, Switch, Transport,
+    Want,
 };
 
 /// An action that a machine requests from its driver or owner.
@@ -27,6 +28,8 @@ pub enum Effect<M: Machine> {
     Close(Conn, CloseMode),
     /// Performs a disk operation.
     Disk(Op, DiskOp),
+    /// Performs an operation on the object store.
+    Store(Op, StoreOp),
     /// Runs a CPU-bound job outside the step.
     Work(Op, M::Job),
     /// Writes a message to the operator's log.
@@ -278,6 +281,7 @@ where
             Effect::Send(conn, parts) => Effect::Send(*conn, parts.clone()),
             Effect::Close(conn, how) => Effect::Close(*conn, *how),
             Effect::Disk(op, what) => Effect::Disk(*op, what.clone()),
+            Effect::Store(op, what) => Effect::Store(*op, what.clone()),
             Effect::Work(op, job) => Effect::Work(*op, job.clone()),
             Effect::Note(note) => Effect::Note(note.clone()),
         }
@@ -298,6 +302,7 @@ where
             Effect::Send(conn, parts) => write!(f, "Send({conn:?}, {} bytes)", parts.len()),
             Effect::Close(conn, how) => f.debug_tuple("Close").field(conn).field(how).finish(),
             Effect::Disk(op, what) => f.debug_tuple("Disk").field(op).field(what).finish(),
+            Effect::Store(op, what) => f.debug_tuple("Store").field(op).field(what).finish(),
             Effect::Work(op, _) => f.debug_tuple("Work").field(op).finish(),
             Effect::Note(note) => f.debug_tuple("Note").field(note).finish(),
         }

@@ -4,7 +4,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use crate::{CloseReason, Conn, DiskOutput, Fault, Job, Machine, Op, Peer};
+use crate::{CloseReason, Conn, DiskOutput, Fault, Job, Machine, Op, Peer, StoreResult};
 
 /// An input to a machine.
 pub enum Event<M: Machine> {
@@ -30,6 +30,9 @@ pub enum Event<M: Machine> {
 pub enum Output<M: Machine> {
     /// The result of a disk operation.
     Disk(DiskOutput),
+    /// The outcome of a store operation. A store fault never concerns a log directory, so it is
+    /// not a [`Fault`].
+    Store(Box<StoreResult>),
     /// The result of a [`Job`].
     Product(<M::Job as Job>::Product),
 }
@@ -59,6 +62,7 @@ where
     fn clone(&self) -> Output<M> {
         match self {
             Output::Disk(output) => Output::Disk(output.clone()),
+            Output::Store(result) => Output::Store(result.clone()),
             Output::Product(product) => Output::Product(product.clone()),
         }
     }
@@ -85,6 +89,7 @@ impl<M: Machine> fmt::Debug for Output<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Output::Disk(output) => output.fmt(f),
+            Output::Store(result) => result.fmt(f),
             Output::Product(_) => f.write_str("Product"),
         }
     }

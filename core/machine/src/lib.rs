@@ -26,6 +26,7 @@ mod planted;
 mod replicated;
 mod rng;
 mod shrink;
+mod store;
 mod time;
 mod timers;
 mod tls;
@@ -47,6 +48,9 @@ pub use planted::planted_id;
 pub use replicated::{Cause, Deadlines, Decision, Entry, Release, Replicated};
 pub use rng::Rng;
 pub use shrink::is_sparse;
+pub use store::{
+    Bucket, ObjectStore, Precondition, StoreFault, StoreOp, StoreOutput, StoreResult, Version,
+};
 pub use time::{Now, Time, WallMs};
 pub use timers::Timers;
 pub use tls::TlsFailure;

@@ -19,6 +19,7 @@ mod frame;
 mod header;
 pub mod messages;
 pub mod record_frame;
+mod tiered_query;
 mod uuid;
 pub mod wire;
 
@@ -26,5 +27,6 @@ pub use api_key::ApiKey;
 pub use error_code::ErrorCode;
 pub use frame::{Frame, data, request, response};
 pub use messages::{RequestHeader, ResponseHeader, versions};
+pub use tiered_query::TieredQuery;
 pub use uuid::{BadUuid, Uuid};
 pub use wire::{DecodeError, Elements, EncodeError, Hole, MOST_ELEMENTS, Reader, Records, Writer};

@@ -136,7 +136,7 @@ impl Replica {
         let bounded = self
             .high_watermark
             .min(self.promised())
-            .max(self.log.start_offset());
+            .max(self.log.local_start());
         let end = self.log.assigned();
         let mut leader = Leader::begin(now.mono, term, bounded, end);
         leader.switch = self.log.switch();
@@ -186,7 +186,7 @@ impl Replica {
         sometimes!(fx, "a leader resigned while producers waited", if waiting > 0);
         // Followers serve readers too, and the checkpoint may exceed what this log has retained.
         let known = self.high_watermark().min(self.promised());
-        self.high_watermark = known.max(self.log.start_offset());
+        self.high_watermark = known.max(self.log.local_start());
         self.log.set_high_watermark(self.high_watermark);
         self.leader = None;
         (self.followed, self.leaders_high_watermark) = (LeaderEpoch::NONE, Offset(-1));
@@ -368,7 +368,7 @@ impl Replica {
         // An empty log fetches without an epoch, so the leader cannot make it truncate the epoch of
         // a term in which this replica led and wrote nothing.
         let is_older = |first: Header| first.partition_leader_epoch < self.log.latest_epoch().0;
-        if self.log.assigned() == self.log.start_offset()
+        if self.log.assigned() == self.log.local_start()
             && Header::parse(&batches).is_ok_and(is_older)
         {
             self.log.end_epoch();
@@ -455,7 +455,7 @@ impl Replica {
         match &self.leader {
             Some(leader) => {
                 leader.check();
-                let bound = self.promised().max(self.log.start_offset());
+                let bound = self.promised().max(self.log.local_start());
                 let high_watermark = leader.high_watermark();
                 assert!(
                     high_watermark <= bound,

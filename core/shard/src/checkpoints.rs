@@ -23,19 +23,24 @@ use ottla_machine::{Dir, DiskOutput, Emit, Fault, Name, Names, Offset, Spend};
 use ottla_metadata::METADATA_TOPIC;
 use ottla_replica::Replica;
 
+use crate::PartitionId;
 use crate::operations::OpKind;
 
 /// The files, in the order in which they are read and written.
-pub(crate) const FILES: [&str; 4] = [
+pub(crate) const FILES: [&str; 5] = [
     RECOVERY_POINTS,
     "replication-offset-checkpoint",
     "log-start-offset-checkpoint",
     "cleaner-offset-checkpoint",
+    "remote-deletion-checkpoint",
 ];
 const RECOVERY: usize = 0;
 const REPLICATION: usize = 1;
 const START: usize = 2;
 const CLEANER: usize = 3;
+/// The partitions of deleted topics that may still have remote objects, by topic id. Only a broker
+/// with an object store reads or writes this file.
+pub(crate) const PURGING: usize = 4;
 
 /// The key of a partition in a checkpoint: topic and index.
 pub(crate) type CheckpointKey = (String, i32);
@@ -113,12 +118,26 @@ impl Checkpoints {
         self.set(RECOVERY, &(METADATA_TOPIC.to_owned(), 0), Some(to.0));
     }
 
+    /// Records whether the remote objects of a deleted topic's partition are still to be deleted.
+    pub fn set_purging(&mut self, id: PartitionId, is_purging: bool) {
+        let key = (id.topic_id.to_string(), id.index);
+        self.set(PURGING, &key, is_purging.then_some(0));
+    }
+
+    /// The partitions whose remote objects are still to be deleted.
+    pub fn purging(&self) -> impl Iterator<Item = PartitionId> {
+        self.offsets[PURGING].keys().filter_map(|(id, index)| {
+            let (topic_id, index) = (id.parse().ok()?, *index);
+            Some(PartitionId { topic_id, index })
+        })
+    }
+
     /// Removes a partition. Its entry is stale until a later save is durable.
     pub fn forget(&mut self, key: &CheckpointKey) {
         if self.offsets.iter().any(|offsets| offsets.contains_key(key)) {
             self.stale.insert(key.clone(), self.begun);
         }
-        for file in 0..FILES.len() {
+        for file in 0..PURGING {
             self.set(file, key, None);
         }
     }

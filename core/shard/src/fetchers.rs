@@ -551,8 +551,8 @@ fn truncation_target(
     };
     sometimes!(fx, "a follower's log diverged from its leader's");
     // After an unclean election, the leader's log may end below this log's start offset.
-    Some(match end < log.start_offset() {
-        true => TruncationTarget::RestartAt(end),
+    Some(match end < log.local_start() {
+        true => TruncationTarget::RestartAt(end.min(log.start_offset())),
         false => TruncationTarget::EndAt(end),
     })
 }

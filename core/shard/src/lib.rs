@@ -6,7 +6,7 @@
 //! | level | modules | access |
 //! |---|---|---|
 //! | routing | this file, `routing` | [`Shard`] passes each event to the subsystems that it concerns, in order |
-//! | subsystems | `coordinators`, `fetchers`, `isr`, `journals`, `checkpointer`, `relocation`, `cleaner`, `retention`, `opener`, `shutdown`, ... | their own state, and the shared state that they borrow for one call |
+//! | subsystems | `coordinators`, `fetchers`, `isr`, `journals`, `checkpointer`, `relocation`, `cleaner`, `retention`, `tiered`, `opener`, `shutdown`, ... | their own state, and the shared state that they borrow for one call |
 //! | shared state | `partition`, `log_dir`, `metadata_cache`, `tickets`, `operations`, `timers` | their own state |
 //!
 //! A subsystem never calls the shard. If another subsystem has to act, it returns a value that the
@@ -60,6 +60,7 @@ mod operations;
 mod partition;
 mod query;
 mod relocation;
+mod remote;
 mod retention;
 mod routing;
 mod settings;
@@ -68,6 +69,7 @@ mod startup_report;
 mod tail_budget;
 mod throttle;
 mod tickets;
+mod tiered;
 mod timers;
 mod traffic;
 mod truncations;
@@ -109,6 +111,7 @@ use shutdown::ShardShutdown;
 use startup_report::StartupReport;
 use tail_budget::TailBudget;
 use tickets::Tickets;
+use tiered::Tiering;
 use timers::ShardTimers;
 use truncations::Truncations;
 pub use view::ReplicaView;
@@ -163,6 +166,8 @@ pub struct Shard {
     shutdown: ShardShutdown,
     startup_report: StartupReport,
     tail_budget: TailBudget,
+    /// Present only if the broker has an object store.
+    tiering: Option<Box<Tiering>>,
     write_backlogs: WriteBacklogs,
     truncations: Truncations,
     verification_calls: VerificationCalls,
@@ -197,6 +202,7 @@ impl Default for Shard {
             shutdown: ShardShutdown::default(),
             startup_report: StartupReport::default(),
             tail_budget: TailBudget::default(),
+            tiering: None,
             write_backlogs: WriteBacklogs::default(),
             truncations: Truncations::default(),
             verification_calls: VerificationCalls::default(),
@@ -208,6 +214,11 @@ impl Shard {
     /// Creates a shard that has not been started.
     pub fn new() -> Shard {
         Shard::default()
+    }
+
+    /// Whether tiered storage is enabled on this broker.
+    pub fn has_store(&self) -> bool {
+        self.tiering.is_some()
     }
 
     fn is_running(&self) -> bool {
@@ -370,6 +381,7 @@ impl Shard {
                     self.take_offline(dir, "cannot read a segment".to_owned(), fx);
                 }
             }
+            OpKind::Tiering => self.on_upload_read(op.seq, result, fx),
             // Nothing waits for these.
             OpKind::Close | OpKind::SetAside => {}
             OpKind::Relocation => {
@@ -378,7 +390,9 @@ impl Shard {
                 self.on_relocation_action(now, action, fx);
             }
             OpKind::Journal(_) => unreachable!("`on_done` handles the journals' operations"),
-            OpKind::Validation | OpKind::Compaction => panic!("a job completes with a product"),
+            OpKind::Validation | OpKind::Compaction | OpKind::RemoteRead => {
+                panic!("a job completes with a product")
+            }
         }
     }
 
@@ -388,6 +402,7 @@ impl Shard {
                 self.appender().on_validated(now, op.seq, validated, fx);
             }
             LogProduct::Extracted(records) => fx.reply(ShardReply::Extracted(op.seq, Ok(records))),
+            LogProduct::Remote(product) => self.on_remote_product(now, op, product, fx),
             LogProduct::Times(times) => {
                 let times = times.map_err(|why| why.to_string());
                 let step = self.block_reads.on_times(op.seq, times);
@@ -416,6 +431,9 @@ impl Machine for Shard {
             Event::Done(op, Ok(Output::Product(product))) => {
                 self.filtered(now, fx, |shard, fx| shard.on_product(now, op, product, fx));
             }
+            Event::Done(op, Ok(Output::Store(result))) => {
+                self.filtered(now, fx, |shard, fx| shard.on_stored(now, op, *result, fx));
+            }
             // A shard has no connections.
             Event::Opened(..)
             | Event::Secured(..)
@@ -426,7 +444,10 @@ impl Machine for Shard {
     }
 
     fn settle(&mut self, now: Now, fx: &mut Effects<Shard>) {
-        self.filtered(now, fx, |shard, fx| shard.settle_turn(now, fx));
+        self.filtered(now, fx, |shard, fx| {
+            shard.tier_some(now, fx);
+            shard.settle_turn(now, fx);
+        });
         self.journals.settle(now, fx);
     }
 
@@ -440,6 +461,12 @@ impl Machine for Shard {
             true => Some(Time::ZERO),
             false => (self.timers.next().into_iter())
                 .chain(self.journals.deadline())
+                .chain(
+                    self.tiering
+                        .as_ref()
+                        .filter(|_| self.is_running())
+                        .and_then(|it| it.deadline()),
+                )
                 .min(),
         }
     }
@@ -474,5 +501,8 @@ impl Machine for Shard {
         self.inspect_memory(out);
         self.isr.inspect(out);
         metrics::inspect_topics(&self.partitions, out);
+        if let Some(tiering) = &self.tiering {
+            tiering.inspect(&self.partitions, out);
+        }
     }
 }

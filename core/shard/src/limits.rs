@@ -150,3 +150,53 @@ pub const BACKLOG_SCAN_REQUESTS: usize = 16 << 10;
 
 /// How long a log directory with a full backlog rejects appends (the clients' `retry.backoff.ms`).
 pub const BACKLOG_BACKOFF_MS: i64 = 100;
+
+/// The tiered replicas that a settle visits. Each visit may encode a manifest.
+pub const TIER_VISITS: Limit = Limit::new("tiered replicas visited", 4, 1);
+
+/// The shortest interval between the periodic visits of a tiered replica.
+pub const MIN_TIER_INTERVAL_MS: i64 = 10;
+
+/// The concurrent requests for manifests, listings and deletions. After a failover, a thousand
+/// partitions claim their manifests in a few seconds without displacing reads and uploads.
+pub const CONTROL_REQUESTS: usize = 16;
+
+/// The unwritten chunks of one upload. With two, reading a chunk overlaps with writing another.
+pub const CHUNKS_PER_UPLOAD: usize = 2;
+
+/// How often a remote index is read before it counts as lost.
+pub const INDEX_ATTEMPTS: u8 = 5;
+
+/// The longest interval between two listings of a partition's remote segments: one day.
+pub const MAX_SWEEP_INTERVAL_MS: i64 = 86_400_000;
+
+/// The task intervals between the two passes over a deleted topic's objects. The default of ten
+/// minutes outlasts the timeouts of writes that were in flight.
+pub const PURGE_INTERVALS: i64 = 20;
+
+/// The backoff of a follower's fetches while it reads the manifest.
+pub const OFFSET_MOVED_BACKOFF_MS: i64 = 500;
+
+/// The most distinct warnings about the object store per [`STORE_WARNINGS_MS`].
+pub const STORE_WARNINGS: usize = 20;
+
+/// The time before a warning about the object store is repeated.
+pub const STORE_WARNINGS_MS: i64 = 60_000;
+
+/// The most chunks that are downloaded ahead of a reader. Eight hide 30 ms of latency at 1 GB/s.
+pub const READ_AHEAD_CHUNKS: usize = 8;
+
+/// The downloads that wait for memory. Each reader needs one per partition.
+pub const QUEUED_DOWNLOADS: usize = 16 << 10;
+
+/// How long a partly read chunk is protected from eviction: several round trips of a consumer.
+pub const REMOTE_LEASE_MS: i64 = 2000;
+
+/// The time after which an unused chunk is freed, even if the cache has space.
+pub const REMOTE_IDLE_MS: i64 = 60_000;
+
+/// An estimate of a cache entry's memory, apart from its object.
+pub const REMOTE_ENTRY_OVERHEAD: usize = 512;
+
+/// The batches that one remote read of a share group examines.
+pub const REMOTE_RANGE_BATCHES: usize = STEP_RECORDS / 2;

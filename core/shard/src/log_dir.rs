@@ -23,7 +23,7 @@ use ottla_machine::{Dir, DirEntry, DiskOp, DiskOutput, Emit, Fault, Kind, Level,
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::Uuid;
 
-use crate::checkpoints::{Checkpoints, FILES};
+use crate::checkpoints::{Checkpoints, FILES, PURGING};
 use crate::operations::{OpKind, Operations};
 use crate::{ShardEffects, Start, limits};
 
@@ -220,6 +220,8 @@ pub(crate) struct LogDirs {
     /// them. It does not before `metadata.version` 3.7-IV2.
     pub are_registered: bool,
     checkpoint_due: bool,
+    /// Whether tiered storage is enabled.
+    has_store: bool,
     /// Directories are removed only between startup and shutdown.
     removes: bool,
 }
@@ -248,6 +250,7 @@ impl LogDirs {
         fx: &mut ShardEffects,
     ) {
         (self.was_unclean, self.has_missing) = (!start.clean, !start.has_all_dirs);
+        self.has_store = statics.is("remote.log.storage.system.enable");
         for (at, ((dir, id), name)) in start.dirs.iter().zip(&start.dir_names).enumerate() {
             self.dirs.push(LogDir::new(*dir, *id, Arc::clone(name)));
             self.list(at, None, operations, fx);
@@ -457,7 +460,10 @@ impl LogDirs {
         operations: &mut Operations,
         fx: &mut ShardEffects,
     ) {
-        let Some(name) = FILES.get(file) else {
+        let Some(name) = FILES
+            .get(file)
+            .filter(|_| file != PURGING || self.has_store)
+        else {
             return;
         };
         let name = Name::new(name).expect("the constant is a valid file name");

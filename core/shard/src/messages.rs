@@ -106,6 +106,8 @@ pub struct Delivered {
 pub struct Start {
     /// This node.
     pub node: NodeId,
+    /// The cluster id, which is the first component of its keys in the object store.
+    pub cluster_id: Arc<str>,
     /// Each log directory with its directory id.
     pub dirs: Vec<(Dir, Uuid)>,
     /// Each directory's name in `cordoned.log.dirs`.
@@ -339,7 +341,7 @@ pub struct WatchKey {
 #[derive(Clone, Copy, Debug)]
 pub enum Query {
     /// ListOffsets. `timestamp` is a time, or -1 latest, -2 earliest, -3 maximum timestamp, -4
-    /// earliest local, -5 latest tiered.
+    /// earliest local, -5 latest tiered, -6 earliest pending upload, or a `TieredQuery`.
     ListOffset {
         /// The client's leader epoch; `NONE` is not checked.
         current_leader_epoch: LeaderEpoch,

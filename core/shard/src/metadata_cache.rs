@@ -41,6 +41,7 @@ impl Default for MetadataCache {
                 strict_validation: false,
                 validates_in_jobs: false,
                 producer_id_expiration_ms: 0,
+                has_store: false,
             },
             statics: StaticConfig::new(),
             image: None,
@@ -59,6 +60,7 @@ impl MetadataCache {
             strict_validation: start.strict_validation,
             validates_in_jobs: self.statics.integer("num.io.threads") > 1,
             producer_id_expiration_ms: start.producer_id_expiration_ms,
+            has_store: self.statics.is("remote.log.storage.system.enable"),
         };
     }
 
@@ -106,6 +108,10 @@ impl MetadataCache {
 
     pub fn node(&self) -> NodeId {
         self.node.id
+    }
+
+    pub fn has_store(&self) -> bool {
+        self.node.has_store
     }
 
     pub fn statics(&self) -> &StaticConfig {

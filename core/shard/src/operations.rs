@@ -38,6 +38,10 @@ pub(crate) enum OpKind {
     Journal(usize),
     /// Reading or decoding records for dead letters.
     Extraction,
+    /// An operation for a manifest, an upload or a deletion in the object store.
+    Tiering,
+    /// Downloading or verifying an object for readers.
+    RemoteRead,
 }
 
 impl OpKind {
@@ -58,6 +62,8 @@ impl OpKind {
             OpKind::SetAside => (11, 0),
             OpKind::Journal(dir) => (12, dir),
             OpKind::Extraction => (13, 0),
+            OpKind::Tiering => (14, 0),
+            OpKind::RemoteRead => (15, 0),
         };
         Owner {
             part: OWN,
@@ -84,6 +90,8 @@ impl OpKind {
             11 => OpKind::SetAside,
             12 => OpKind::Journal(dir),
             13 => OpKind::Extraction,
+            14 => OpKind::Tiering,
+            15 => OpKind::RemoteRead,
             other => panic!("no operation of the shard has the owner {other}"),
         }
     }

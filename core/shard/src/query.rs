@@ -4,6 +4,7 @@ use ottla_log::Absent;
 use ottla_machine::{Offset, Ticket};
 use ottla_protocol::ErrorCode;
 
+use crate::remote::Miss;
 use crate::tickets::{Claim, Tickets};
 use crate::{PartitionId, Query, Read, limits};
 
@@ -18,6 +19,8 @@ pub(crate) enum Requester {
     Loader(u32, u64),
     /// The extraction with this number.
     Extraction(u64),
+    /// An upload to the object store, with the number of the read.
+    Upload(u64),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +52,8 @@ pub(crate) struct PendingQuery {
     /// The log start offset after the requested deletion, now durable. Other requests may have
     /// raised it since.
     pub start: Option<Offset>,
+    /// Whether a fetch returns no remote records, because they are being downloaded.
+    pub skips_remote: bool,
 }
 
 impl PendingQuery {
@@ -60,6 +65,7 @@ impl PendingQuery {
             warmed: None,
             end: None,
             start: None,
+            skips_remote: false,
         }
     }
 
@@ -103,6 +109,14 @@ pub(crate) enum QueryBlocker {
     Followers(Offset),
     /// Data of an old segment must be read first.
     Uncached(Absent),
+    /// The records are in the object store, and not in the cache.
+    Remote(Miss),
+}
+
+impl From<Miss> for QueryBlocker {
+    fn from(miss: Miss) -> QueryBlocker {
+        QueryBlocker::Remote(miss)
+    }
 }
 
 impl From<ErrorCode> for QueryBlocker {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ottla_log::LogConfig;
 use ottla_machine::{CollectBTree, NodeId};
-use ottla_metadata::config::{Layers, StaticConfig, TopicConfig};
+use ottla_metadata::config::{Layers, StaticConfig, TieringConfig, TopicConfig};
 use ottla_record::Compression;
 
 use crate::PartitionId;
@@ -32,6 +32,8 @@ pub(crate) struct NodeSettings {
     /// Whether `num.io.threads` is above 1. Otherwise there is no spare CPU for jobs.
     pub validates_in_jobs: bool,
     pub producer_id_expiration_ms: i64,
+    /// `remote.log.storage.system.enable`.
+    pub has_store: bool,
 }
 
 /// The effective configuration of one topic.
@@ -49,6 +51,8 @@ pub(crate) struct TopicSettings {
     pub throttled_leading: ThrottledReplicas,
     /// `follower.replication.throttled.replicas` on this node.
     pub throttled_following: ThrottledReplicas,
+    /// Present if the topic is tiered, or may have remote records to delete.
+    pub tiering: Option<TieringConfig>,
 }
 
 /// The partitions of a topic that a replication quota applies to on this node.
@@ -89,7 +93,16 @@ impl ThrottledReplicas {
 impl TopicSettings {
     /// Resolves the layers of the topic of this name.
     pub fn resolve(name: &str, layers: &Layers<'_>, node: &NodeSettings) -> TopicSettings {
-        let topic = TopicConfig::resolve(layers);
+        let mut topic = TopicConfig::resolve(layers);
+        let tiering = node.has_store.then(|| TieringConfig::resolve(layers));
+        let tiering = tiering.filter(|it| it.is_enabled || it.deletes_on_disable);
+        let tiered = tiering.as_ref().filter(|it| it.is_enabled);
+        if let Some(tiered) = tiered {
+            // A broker's default policy can change after the controller has validated the topic.
+            (topic.delete, topic.compact) = (true, false);
+            topic.retention_ms = tiered.local_retention_ms;
+            topic.retention_bytes = tiered.local_retention_bytes;
+        }
         let unsigned = |number: i32| u32::try_from(number).unwrap_or(0);
         let log = LogConfig {
             segment_bytes: u64::from(unsigned(topic.segment_bytes)),
@@ -105,6 +118,8 @@ impl TopicSettings {
             retention_bytes: topic.retention_bytes,
             delete: topic.delete,
             compact: topic.compact,
+            tiered: tiered.is_some(),
+            uploads: tiered.is_some_and(|it| it.uploads),
             min_cleanable_dirty_ratio: (topic.min_cleanable_dirty_ratio * 1e6) as u32,
             min_compaction_lag_ms: topic.min_compaction_lag_ms,
             max_compaction_lag_ms: topic.max_compaction_lag_ms,
@@ -133,6 +148,7 @@ impl TopicSettings {
             flush_ms: layers.integer("flush.ms"),
             throttled_leading: throttled("leader.replication.throttled.replicas"),
             throttled_following: throttled("follower.replication.throttled.replicas"),
+            tiering,
         }
     }
 

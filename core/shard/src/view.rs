@@ -34,6 +34,8 @@ pub struct ReplicaView<'a> {
     pub last_stable_offset: Offset,
     /// The first offset that may be read.
     pub log_start: Offset,
+    /// The first offset on the local disk. Earlier records are only in the object store.
+    pub local_start: Offset,
     /// The offset below which all records are durable.
     pub flushed: Offset,
     /// The offset below which all records are written.
@@ -59,6 +61,7 @@ impl<'a> ReplicaView<'a> {
             high_watermark: replica.map_or(Offset(0), |replica| replica.high_watermark()),
             last_stable_offset: replica.map_or(Offset(0), |replica| replica.last_stable_offset()),
             log_start: at(Log::start_offset),
+            local_start: at(Log::local_start),
             flushed: at(Log::flushed),
             written: at(Log::written),
             assigned: at(Log::assigned),

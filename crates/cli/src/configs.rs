@@ -163,6 +163,7 @@ pub(crate) fn can_delete_records(values: &Values) -> bool {
         "retention.",
         "cleanup.policy",
         "unclean.leader.election.enable",
+        "remote.log.delete.on.disable",
     ];
     let mut keys = values.keys();
     keys.any(|key| parts.iter().any(|part| key.contains(part)))

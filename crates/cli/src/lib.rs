@@ -31,6 +31,7 @@ mod profile_file;
 mod quota;
 mod ready;
 mod records;
+mod restore;
 mod schema;
 mod target;
 mod token;

@@ -22,7 +22,7 @@ use crate::context::Context;
 use crate::error::{Error, Failures, Result};
 use crate::flags::{Confirm, parse_pair, parse_position};
 use crate::output::Table;
-use crate::topic_views;
+use crate::{restore, topic_views};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -68,6 +68,8 @@ pub(crate) enum Command {
     },
     /// Delete the oldest records of a topic
     Trim(Trim),
+    /// Recreate tiered topics from an object store, after the loss of their cluster
+    Restore(restore::Restore),
 }
 
 #[derive(Args, Debug)]
@@ -165,6 +167,7 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
             confirm,
         } => delete(topics, if_exists, confirm, cx),
         Command::Trim(arguments) => trim(arguments, cx),
+        Command::Restore(arguments) => restore::run(&arguments, cx),
     }
 }
 

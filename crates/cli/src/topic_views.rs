@@ -7,8 +7,9 @@ use ottla_client::admin::{
     ConfigEntry, DescribeLogDirs, DescribeResourceConfigs, DescribeTopics, FoundOffset,
     ListPartitionOffsets, ListTopics, PartitionDescription, Resource, TopicDescription,
 };
-use ottla_client::{Start, TopicPartition};
-use ottla_operations::units::bytes;
+use ottla_client::{Blocking, Start, TopicPartition};
+use ottla_operations::tiered::{self, RemoteState};
+use ottla_operations::units::{bytes, duration};
 use serde::Serialize;
 
 use crate::configs;
@@ -141,6 +142,25 @@ struct Partition<'a> {
     start_offset: Option<i64>,
     end_offset: Option<i64>,
     bytes: Option<u64>,
+    #[serde(flatten)]
+    remote: Option<RemoteState>,
+}
+
+/// The state of a topic's partitions in the object store, if it is tiered.
+fn remote(
+    topic: &TopicDescription,
+    configs: &[ConfigEntry],
+    cx: &Context,
+) -> Result<BTreeMap<TopicPartition, RemoteState>> {
+    let enables =
+        |it: &ConfigEntry| it.name == tiered::ENABLE && it.value.as_deref() == Some("true");
+    let led = ids(topic)
+        .zip(&topic.partitions)
+        .filter(|it| it.1.leader.is_some());
+    Ok(match configs.iter().any(enables) {
+        true => tiered::read(cx.admin()?, led.map(|it| it.0).collect()).wait(),
+        false => BTreeMap::new(),
+    })
 }
 
 pub(crate) fn describe(topics: Vec<String>, all_configs: bool, cx: &Context) -> Result {
@@ -170,6 +190,9 @@ pub(crate) fn describe(topics: Vec<String>, all_configs: bool, cx: &Context) -> 
         .split();
     errors.values().for_each(|it| cx.out.warn(it));
     for (index, topic) in topics.values().enumerate() {
+        let configs = configs.remove(&Resource::Topic(topic.name.clone()));
+        let mut configs = configs.unwrap_or_default();
+        let remote = remote(topic, &configs, cx)?;
         let partitions = topic
             .partitions
             .iter()
@@ -179,10 +202,9 @@ pub(crate) fn describe(topics: Vec<String>, all_configs: bool, cx: &Context) -> 
                 start_offset: starts.get(&id).map(|it| it.offset),
                 end_offset: ends.get(&id).map(|it| it.offset),
                 bytes: sizes.get(&id).copied(),
+                remote: remote.get(&id).copied(),
             });
-        let mut configs = configs
-            .remove(&Resource::Topic(topic.name.clone()))
-            .unwrap_or_default();
+
         configs.retain(|it| all_configs || it.source == "topic");
         let details = Details {
             topic: &topic.name,
@@ -199,12 +221,18 @@ pub(crate) fn describe(topics: Vec<String>, all_configs: bool, cx: &Context) -> 
 
 fn print(details: &Details<'_>, summary: &Summary<'_>, cx: &Context) -> Result {
     cx.out.object(details)?;
+    let remote = RemoteState::total(details.partitions.iter().filter_map(|it| it.remote));
+    let remote = remote.map(|it| {
+        let [stored, pending] = [it.remote_bytes, it.pending_bytes].map(|it| cell(it.map(bytes)));
+        format!("{stored}, and {pending} not uploaded yet")
+    });
     cx.out.fields(&[
         ("Topic", summary.topic.into()),
         ("Id", summary.id.into()),
         ("Partitions", summary.partitions.to_string()),
         ("Replicas", summary.replication_factor.to_string()),
         ("Size", cell(summary.bytes.map(bytes))),
+        ("Remote", remote.unwrap_or_default()),
         ("Problems", summary.problems()),
     ])?;
     let header = [
@@ -215,6 +243,9 @@ fn print(details: &Details<'_>, summary: &Summary<'_>, cx: &Context) -> Result {
         "START",
         "END",
         "SIZE",
+        "REMOTE",
+        "PENDING",
+        "UPLOAD LAG",
     ];
     let table = Table::of(&details.partitions, header, |it| {
         [
@@ -227,8 +258,12 @@ fn print(details: &Details<'_>, summary: &Summary<'_>, cx: &Context) -> Result {
             cell(it.start_offset),
             cell(it.end_offset),
             cell(it.bytes.map(bytes)),
+            cell(it.remote.and_then(|it| it.remote_bytes).map(bytes)),
+            cell(it.remote.and_then(|it| it.pending_bytes).map(bytes)),
+            cell(it.remote.and_then(|it| it.upload_lag_ms).map(duration)),
         ]
     });
-    cx.out.section(&table.optional(&["SIZE"]))?;
+    cx.out
+        .section(&table.optional(&["SIZE", "REMOTE", "PENDING", "UPLOAD LAG"]))?;
     cx.out.section(&configs::table(&details.configs, true))
 }

@@ -41,7 +41,7 @@ fn forward(from: &mut Effects<Client>, state: &mut State, to: &mut Effects<Hoste
                 state.is_logging = true;
                 to.push(Effect::Note(note));
             }
-            Effect::Disk(..) => unreachable!("the client uses no files"),
+            Effect::Disk(..) | Effect::Store(..) => unreachable!("the client uses no storage"),
         }
     }
     has_progress

@@ -254,6 +254,9 @@ impl State {
                 snapshot.gaps.insert(*part, error.clone());
             }
         }
+        if let Some(earlier) = earlier.as_ref().filter(|_| !is_complete) {
+            snapshot.remote = earlier.snapshot.remote.clone();
+        }
         let sample = Rc::new(Sample::new(snapshot));
         let now = &sample.snapshot;
         self.history

@@ -34,6 +34,7 @@ use crate::notifier::{CatchUp, locked};
 use crate::panics::panic_message;
 use crate::pool::Pool;
 use crate::sockets::Sockets;
+use crate::store_threads::StoreThreads;
 use crate::timer::{Sleep, sleep_until};
 
 /// A longer time between two turns may be a pause of the process.
@@ -51,6 +52,7 @@ pub(crate) struct Resources<M: Machine> {
     pub(crate) sockets: Box<dyn Sockets>,
     pub(crate) notes: Notes,
     pub(crate) job_threads: Rc<Pool>,
+    pub(crate) store: Option<StoreThreads>,
     pub(crate) clock: Clock,
     pub(crate) shared: Arc<Shared<M>>,
     pub(crate) replies: Sender<FromMachine<M::Reply>>,
@@ -65,11 +67,12 @@ struct Running<M: Machine> {
     sockets: Box<dyn Sockets>,
     notes: Notes,
     job_threads: Rc<Pool>,
+    store: Option<StoreThreads>,
     commands: VecDeque<M::Command>,
     products: VecDeque<Product<M::Job>>,
     /// The jobs of this turn.
     new_jobs: Vec<(Op, M::Job)>,
-    /// The number of outstanding jobs.
+    /// The number of outstanding jobs and store operations.
     jobs: usize,
     inspections: Vec<Inspection<M>>,
     /// Inspections that wait until the machine is idle.
@@ -110,6 +113,7 @@ impl<M: Machine> Driver<M> {
             sockets: resources.sockets,
             notes: resources.notes,
             job_threads: resources.job_threads,
+            store: resources.store,
             commands: VecDeque::new(),
             products: VecDeque::new(),
             new_jobs: Vec::new(),
@@ -301,6 +305,7 @@ impl<M: Machine> Running<M> {
         let again = self.core.is_ready()
             || !self.commands.is_empty()
             || !self.products.is_empty()
+            || self.store.as_ref().is_some_and(StoreThreads::is_ready)
             || self.polls_network && self.sockets.is_ready()
             || deadline.is_some_and(|at| at <= now.mono);
         let wanted = self.skips_wait || !self.idle_inspections.is_empty();
@@ -373,6 +378,10 @@ impl<M: Machine> Running<M> {
                 Err(message) => panic!("a job panicked: {message}"),
             };
         }
+        if let Some((op, result)) = self.store.as_ref().and_then(StoreThreads::completion) {
+            self.jobs -= 1;
+            return Some(Event::Done(op, Ok(Output::Store(Box::new(result)))));
+        }
         self.commands.pop_front().map(Event::Command)
     }
 
@@ -386,6 +395,14 @@ impl<M: Machine> Running<M> {
                 }
                 Some(Effect::Note(note)) => (self.notes)(note),
                 Some(Effect::Work(op, job)) => self.new_jobs.push((op, job)),
+                Some(Effect::Store(op, what)) => {
+                    let store = self
+                        .store
+                        .as_ref()
+                        .expect("the machine has no object store");
+                    store.submit(op, what);
+                    self.jobs += 1;
+                }
                 Some(_) => unreachable!("the driver core takes every other effect"),
             }
         }

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use ottla_machine::{Machine, Note};
+use ottla_machine::{Machine, Note, ObjectStore};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{LocalSet, spawn_local, unconstrained};
 
@@ -22,6 +22,7 @@ use crate::notifier::{Notifier, locked};
 use crate::pool::Pool;
 use crate::signals;
 use crate::sockets::OpenSockets;
+use crate::store_threads::StoreThreads;
 
 /// How long a host's shutdown waits for a DNS lookup in progress.
 const RESOLVER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -89,6 +90,21 @@ impl Host {
         M::Command: Send,
         M::Reply: Send,
     {
+        self.add_with_store(machine, setup, None)
+    }
+
+    /// Starts a machine that may use an object store.
+    pub fn add_with_store<M>(
+        &self,
+        machine: M,
+        setup: Setup,
+        store: Option<Arc<dyn ObjectStore>>,
+    ) -> Handle<M>
+    where
+        M: Machine + Send + 'static,
+        M::Command: Send,
+        M::Reply: Send,
+    {
         let shared = Arc::new(Shared::new());
         let (replies, receiver) = channel();
         let (remains, remaining) = channel();
@@ -96,7 +112,7 @@ impl Host {
         let launch: Launch = Box::new(move |job_threads, clock| {
             begin(
                 machine,
-                setup,
+                (setup, store),
                 (shared, replies, remains),
                 job_threads,
                 clock,
@@ -128,7 +144,7 @@ type Ends<M> = (
 /// Starts running a machine. Called on the host's thread.
 fn begin<M>(
     machine: M,
-    setup: Setup,
+    (setup, store): (Setup, Option<Arc<dyn ObjectStore>>),
     (shared, replies, remains): Ends<M>,
     job_threads: &Rc<Pool>,
     clock: Clock,
@@ -153,6 +169,7 @@ fn begin<M>(
         sockets,
         notes: setup.notes,
         job_threads: job_threads.clone(),
+        store: store.map(|it| StoreThreads::new(it, shared.notifier.clone())),
         clock,
         shared,
         replies,

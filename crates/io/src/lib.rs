@@ -70,6 +70,7 @@ mod signals;
 pub mod simulated;
 mod socket;
 mod sockets;
+mod store_threads;
 #[cfg(not(simulated_network))]
 mod stream;
 #[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "linux.rs")]

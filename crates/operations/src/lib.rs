@@ -18,5 +18,6 @@ pub mod selection;
 pub mod shell;
 pub mod snapshot;
 pub mod state_topics;
+pub mod tiered;
 pub mod tokens;
 pub mod units;

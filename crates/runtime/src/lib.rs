@@ -5,7 +5,7 @@
 //! |---|---|
 //! | Collect raw settings | [`settings`], [`providers`] |
 //! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`], [`console`], [`apis`], [`host_acls`] |
-//! | Acquire resources | [`binding`], [`directory`] |
+//! | Acquire resources | [`binding`], [`directory`], [`tiering`] |
 //! | Start and stop the broker | [`node`] |
 //!
 //! This crate has no process-wide state, so many nodes can run in one process.
@@ -29,4 +29,5 @@ mod roles;
 pub mod security;
 pub mod settings;
 pub mod threads;
+pub mod tiering;
 mod zookeeper;

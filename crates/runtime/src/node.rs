@@ -32,6 +32,7 @@ use crate::directory::{Claim, Untaken};
 pub use crate::failure::Failure;
 use crate::security::{Refresher, RefresherThread, ServerKeys, TlsListeners};
 use crate::settings::Asker;
+use crate::tiering::{self, MemoryStore};
 
 const JOURNAL_BYTES: &str = "log.flush.journal.max.bytes";
 
@@ -70,6 +71,8 @@ pub struct Faults {
     pub disk: DiskFaults,
     /// Network faults, if the node is part of an embedded cluster.
     pub network: Option<NetworkFaults>,
+    /// The store that the node uses if its settings name no other.
+    pub store: Option<Arc<MemoryStore>>,
 }
 
 impl Faults {
@@ -302,6 +305,8 @@ impl Node {
         seed: [u8; 32],
         mut notes: Box<dyn FnMut(Note) + Send>,
     ) -> Result<Node, Failure> {
+        let memory = faults.as_ref().and_then(|it| it.store.clone());
+        let store = tiering::store(&configuration.statics, memory)?;
         let security = &configuration.security;
         let tls = security.tls_listeners();
         let refresher = security.refresher(tls.clone(), &configuration.statics, &mut notes);
@@ -326,14 +331,12 @@ impl Node {
         let started = Instant::now();
         let host = Host::with_job_threads("ottla", threads.io.max(1))
             .map_err(|error| broken("start the broker thread", &error))?;
-        let handle = host.add(
-            Broker::new(),
-            Setup {
-                sockets,
-                files,
-                notes,
-            },
-        );
+        let setup = Setup {
+            sockets,
+            files,
+            notes,
+        };
+        let handle = host.add_with_store(Broker::new(), setup, store);
         if refresher.as_ref().is_some_and(Refresher::has_keys) {
             handle.send(BrokerCommand::HoldClients);
         }

@@ -17,7 +17,7 @@ use crate::resource_limits::produced;
 
 /// Prefixes of the metrics that appear only on a secured node, with groups of the newer protocols,
 /// or after a limit was exceeded.
-const CONDITIONAL: [&str; 10] = [
+const CONDITIONAL: [&str; 11] = [
     "ottla_audit_",
     "ottla_authentications",
     "ottla_authorization_",
@@ -26,6 +26,7 @@ const CONDITIONAL: [&str; 10] = [
     "ottla_group_state",
     "ottla_other_clients",
     "ottla_sharegroup_",
+    "ottla_tiered_",
     "ottla_tls_",
     "ottla_unauthenticated_",
 ];

@@ -255,7 +255,7 @@ impl Hosted {
                 self.jobs.push((oracles.now + lasts, op, job));
             }
             Effect::Note(note) => oracles.trace(self.script.id, || format!("logs {note:?}")),
-            Effect::Disk(..) => unreachable!("the client uses no files"),
+            Effect::Disk(..) | Effect::Store(..) => unreachable!("the client uses no storage"),
         }
     }
 

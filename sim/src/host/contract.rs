@@ -74,7 +74,7 @@ impl Host for Contract {
             Effect::Send(conn, parts) => connections.send(conn, parts, cx),
             Effect::Close(conn, how) => connections.close(conn, how, cx),
             Effect::Connect(conn, to, _) => connections.connect(conn, &to, cx.outside),
-            Effect::Reply(_) | Effect::Work(..) | Effect::Note(_) => {
+            Effect::Reply(_) | Effect::Store(..) | Effect::Work(..) | Effect::Note(_) => {
                 unreachable!("the effect is not for a host")
             }
         }

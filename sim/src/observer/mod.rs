@@ -8,6 +8,7 @@
 mod committed_log;
 mod metadata_log;
 mod metadata_model;
+mod store;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use crate::script::{Nanos, Script};
 use crate::topology::{MAX_NODES, index};
 pub use committed_log::{CommittedLog, LogCursor, Requirement, StoredBatch};
 pub use metadata_log::{MetadataCommit, MetadataLog, Voters, replay, snapshot_end};
+pub use store::StoreTruth;
 
 /// A partition's state in the metadata.
 pub type Assignment = Arc<ottla_metadata::Partition>;
@@ -64,6 +66,7 @@ pub struct ReplicaState {
     pub partition: Partition,
     pub leader_epoch: Option<i32>,
     pub log_start: i64,
+    pub local_start: i64,
     pub high_watermark: i64,
     pub last_stable: i64,
     pub written: i64,
@@ -77,6 +80,7 @@ impl ReplicaState {
             partition: Partition::of(replica),
             leader_epoch: replica.leader_epoch.map(|epoch| epoch.0),
             log_start: replica.log_start.0,
+            local_start: replica.local_start.0,
             high_watermark: replica.high_watermark.0,
             last_stable: replica.last_stable_offset.0,
             written: replica.written.0,
@@ -226,6 +230,8 @@ pub struct Observer {
     pub partitions: BTreeMap<Partition, PartitionTruth>,
     /// The loss of each node, until the node has caught up.
     pub losses: [Option<Loss>; MAX_NODES],
+    /// The object store.
+    pub store: StoreTruth,
     /// The last epoch in which each node was seen as the active controller.
     led: [i32; MAX_NODES],
 }
@@ -241,6 +247,7 @@ impl Observer {
             controller: None,
             partitions: BTreeMap::new(),
             losses: [None; MAX_NODES],
+            store: StoreTruth::default(),
             led: [-1; MAX_NODES],
         }
     }

@@ -53,6 +53,7 @@ pub mod sent_bytes;
 mod share;
 #[cfg(test)]
 mod tests;
+mod tiered;
 mod topics;
 mod transaction_index;
 mod transactions;
@@ -409,6 +410,7 @@ impl Oracles {
                 Box::<quorum::Quorum>::default(),
                 Box::<controller::Controller>::default(),
                 Box::<replication::Replication>::default(),
+                Box::<tiered::Tiered>::default(),
                 Box::<responses::Responses>::default(),
                 Box::<isr_changes::IsrChanges>::default(),
                 Box::<convergence::Convergence>::default(),

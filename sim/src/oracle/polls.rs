@@ -209,6 +209,10 @@ fn readable(
     if scene.may_stop_at_open_transaction(asked, named) || !scene.is_from_leader(asked, named) {
         return None;
     }
+    // A read from the object store can take longer than any fetch waits.
+    if super::tiered::is_tiered(scene, partition) {
+        return None;
+    }
     let book = scene.ledger.books.get(&partition)?;
     let struck = book.struck.is_some_and(|struck| struck >= asked.at);
     let damaged = scene.atlas.damaged_from(partition).is_some();

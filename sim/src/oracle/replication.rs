@@ -97,7 +97,7 @@ impl Replication {
             return violation(scene, node, partition, &why);
         }
         let cursor = self.matching.entry((node, partition)).or_default();
-        cursor.offset = cursor.offset.min(written).max(replica.log_start);
+        cursor.offset = cursor.offset.min(written).max(replica.local_start);
         if self.written.insert((node, partition), written) != Some(written)
             && let Some(assignment) = scene.assignment(partition)
         {

@@ -7,6 +7,7 @@
 //! - a first segment that a power loss removed before any client saw it;
 //! - records that compaction may have removed, whose timestamps no longer delay retention;
 //! - partitions with a corrupt segment;
+//! - tiered partitions, which the oracle `tiered` checks;
 //! - `__share_group_state`, whose pruning `share-replay` checks;
 //! - processes in which a failed sync discarded data;
 //! - topics whose settings are uncertain, because their name may have been reused.
@@ -110,6 +111,7 @@ impl Retention {
                 || *how == Death::PowerCut && !was_durable(scene, partition, began)
                 || hurt
                 || log.dir.starts_with(share_log::TOPIC)
+                || super::tiered::is_tiered(scene, partition)
                 || scene.ledger.may_be_deleted(&partition.topic)
             {
                 continue;

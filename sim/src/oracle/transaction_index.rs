@@ -37,7 +37,7 @@ impl Span {
     /// The offset of the first batch that the replica still serves.
     fn first_served(&self, replica: &ReplicaState) -> Option<i64> {
         let mut batches = self.batches.iter();
-        let (first, _) = batches.find(|(_, last)| *last >= replica.log_start)?;
+        let (first, _) = batches.find(|(_, last)| *last >= replica.local_start)?;
         (*first < replica.high_watermark).then_some(*first)
     }
 }
@@ -120,7 +120,7 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
         .clone()
         .filter(|it| it.end >= if is_compacted { i64::MAX } else { end });
     let served = open.filter_map(|it| it.first_served(replica));
-    let highest = served.min().unwrap_or(end).max(replica.log_start);
+    let highest = served.min().unwrap_or(end).max(replica.local_start);
     let is_missed =
         |it: &&Span| is_compacted && it.end < end && scene.may_have_missed(partition, it.end);
     let mut missed = spans.clone().filter(is_missed);
@@ -156,7 +156,7 @@ fn check_aborted<'a>(
     let Some(view) = view else {
         return Ok(());
     };
-    let mut listed = view.aborted(Offset(replica.log_start), Offset(end));
+    let mut listed = view.aborted(Offset(replica.local_start), Offset(end));
     for span in spans.filter(|it| it.is_aborted && it.end < end) {
         let served = span.first_served(replica);
         let firsts = span.first..=served.unwrap_or(span.end);

@@ -9,6 +9,7 @@ mod faults;
 mod operations;
 pub mod security;
 pub mod share;
+mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +25,7 @@ pub use faults::{
 pub use operations::{
     Assignor, ClientScript, ConfigResource, NEVER, Operation, Place, Subscribed, TimedOp, Versions,
 };
+pub use store::StoreScript;
 
 /// Everything that is decided before a run.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -63,6 +65,9 @@ pub struct Script {
     /// Authentication, ACLs, and the users who test them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security: Option<security::Security>,
+    /// The object store, if topics are tiered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<StoreScript>,
 }
 
 /// Whether these topic settings enable compaction.

@@ -15,6 +15,7 @@ mod security;
 mod settings;
 mod share;
 mod sizes;
+mod tiered;
 mod transactions;
 
 use crate::draw::{Domain, Draw, Stream};
@@ -50,11 +51,13 @@ pub enum Profile {
     Groups,
     /// Share groups, mostly on clusters. One in 16 seeds of `Mixed` and `Cluster` is of this kind.
     Share,
+    /// Tiered topics and a faulty object store, mostly on clusters. `Mixed` does not include it.
+    Tiered,
 }
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Profile); 12] = [
+    pub const ALL: [(&'static str, Profile); 13] = [
         ("mixed", Profile::Mixed),
         ("calm", Profile::Calm),
         ("crashes", Profile::Crashes),
@@ -67,6 +70,7 @@ impl Profile {
         ("security", Profile::Security),
         ("groups", Profile::Groups),
         ("share", Profile::Share),
+        ("tiered", Profile::Tiered),
     ];
 }
 
@@ -77,6 +81,12 @@ pub fn script(seed: u64, profile: Profile) -> Script {
         && shape(draw, Profile::Share).0 == Profile::Cluster;
     match profile {
         Profile::Client => applications::script(seed, |size| generate(seed, size)),
+        Profile::Tiered => {
+            let mut script = generate(seed, profile);
+            let is_faulty = shape(draw, profile).1 != Profile::Calm;
+            tiered::add(&mut draw.stream(Domain::Script, 50), is_faulty, &mut script);
+            script
+        }
         Profile::Mixed | Profile::Cluster if is_share => generate(seed, Profile::Share),
         _ => generate(seed, profile),
     }
@@ -86,31 +96,13 @@ fn generate(seed: u64, profile: Profile) -> Script {
     let draw = Draw::new(seed);
     let stream = |of: u64| draw.stream(Domain::Script, of);
     let (is_secured, is_groups) = (profile == Profile::Security, profile == Profile::Groups);
-    let is_share = profile == Profile::Share;
+    let (is_share, is_tiered) = (profile == Profile::Share, profile == Profile::Tiered);
     let (size, profile, seconds) = shape(draw, profile);
-    let mut script = Script {
-        seed,
-        planted: None,
-        applications: Vec::new(),
-        security: None,
-        limits: stream(8).coin().then_some(seed),
-        aged: stream(14).one_in(4),
-        topology: cluster::topology(&mut stream(15), size),
-        arm: if stream(2).coin() {
-            Arm::Contract
-        } else {
-            Arm::DriverCore
-        },
-        horizon: seconds * SECOND,
-        settings: settings::settings(&mut stream(4)),
-        weather: weather(&mut stream(5)),
-        chances: faults::chances(&mut stream(6), profile),
-        faults: Vec::new(),
-        clients: Vec::new(),
-    };
+    let mut script = without_workload(seed, size, profile, seconds);
     let focus = match is_groups {
         true => Focus::Groups,
         false if is_share => Focus::Share,
+        false if is_tiered => tiered::focus(&mut stream(22), &mut script),
         false => Focus::draw(&mut stream(22), size, &script.topology),
     };
     let is_large = (stream(16).one_in(3) || focus == Focus::Coordinators) && !is_secured;
@@ -123,6 +115,7 @@ fn generate(seed: u64, profile: Profile) -> Script {
     }
     script.aged |=
         matches!(focus, Focus::Transactions | Focus::Coordinators) && stream(23).one_in(3);
+    script.aged &= !is_tiered;
     add_clients(draw, focus, &mut script);
     let may_have_groups = matches!(focus, Focus::Everything | Focus::Coordinators) && !is_secured;
     let has_groups = is_groups || may_have_groups && stream(30).one_in(6);
@@ -157,6 +150,32 @@ fn generate(seed: u64, profile: Profile) -> Script {
     script
 }
 
+/// A script with nodes, settings and latencies, but no clients or scheduled faults.
+fn without_workload(seed: u64, size: Profile, profile: Profile, seconds: u64) -> Script {
+    let stream = |of: u64| Draw::new(seed).stream(Domain::Script, of);
+    Script {
+        seed,
+        planted: None,
+        applications: Vec::new(),
+        security: None,
+        store: None,
+        limits: stream(8).coin().then_some(seed),
+        aged: stream(14).one_in(4),
+        topology: cluster::topology(&mut stream(15), size),
+        arm: if stream(2).coin() {
+            Arm::Contract
+        } else {
+            Arm::DriverCore
+        },
+        horizon: seconds * SECOND,
+        settings: settings::settings(&mut stream(4)),
+        weather: weather(&mut stream(5)),
+        chances: faults::chances(&mut stream(6), profile),
+        faults: Vec::new(),
+        clients: Vec::new(),
+    }
+}
+
 /// Chooses the size of the cluster, the kind of faults, and their duration in seconds.
 fn shape(draw: Draw, profile: Profile) -> (Profile, Profile, u64) {
     let stream = |of: u64| draw.stream(Domain::Script, of);
@@ -164,7 +183,7 @@ fn shape(draw: Draw, profile: Profile) -> (Profile, Profile, u64) {
         (Profile::Single | Profile::Cluster | Profile::Quorum, _) => profile,
         (Profile::Mixed, 0) => Profile::Quorum,
         (Profile::Mixed, 5) if stream(27).coin() => Profile::Quorum,
-        (Profile::Groups, 0..=5) | (Profile::Share, 0..=6) => Profile::Cluster,
+        (Profile::Groups, 0..=5) | (Profile::Share | Profile::Tiered, 0..=6) => Profile::Cluster,
         (_, 0..=4) => Profile::Cluster,
         _ => Profile::Single,
     };
@@ -175,7 +194,9 @@ fn shape(draw: Draw, profile: Profile) -> (Profile, Profile, u64) {
         (_, Profile::Single, 0) => Profile::Calm,
         (_, Profile::Single, 1..=4) | (.., 1) => Profile::Crashes,
         (.., 5) => Profile::Network,
-        (_, Profile::Single, 6) if !is_groups && !is_share => Profile::Idle,
+        (_, Profile::Single, 6) if !is_groups && !is_share && profile != Profile::Tiered => {
+            Profile::Idle
+        }
         _ => Profile::Mixed,
     };
     let seconds = match (profile, size) {

@@ -14,6 +14,7 @@ mod lives;
 mod phases;
 mod process;
 mod rehearsal;
+mod store;
 mod turns;
 mod users;
 mod voters;
@@ -103,6 +104,7 @@ pub struct World {
     now: Nanos,
     clock: Clock,
     around: Surroundings,
+    store: store::Traffic,
     nodes: Vec<Node>,
     /// The nodes that may want a turn, as one bit each.
     stirred: u8,
@@ -153,6 +155,7 @@ impl World {
                 &script.chances,
             ),
             nodes: script.topology.ids().map(Node::new).collect(),
+            store: store::Traffic::default(),
             stirred: 0,
             atlas,
             clients: Vec::new(),
@@ -315,6 +318,7 @@ impl World {
                     process.job_done(number);
                 }
             }
+            ScheduledEvent::Store(number) => self.on_store(number),
             ScheduledEvent::Client(id) => self.on_client_time(id),
             ScheduledEvent::Fault(place) => self.on_fault_due(place),
             ScheduledEvent::Triggered(place, occasion) => self.inject(place, Some(occasion)),

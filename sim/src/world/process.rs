@@ -10,8 +10,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use ottla_broker::{Broker, BrokerCommand, BrokerReply, LOGS};
 use ottla_machine::limits::TURN_ROUNDS;
 use ottla_machine::{
-    Dir, DiskOp, Effect, Effects, Emit, Event, Job, Machine, Note, Now, Op, Output, Spent, Switch,
-    Time,
+    Dir, DiskOp, Effect, Effects, Emit, Event, Job, Machine, Note, Now, Op, Output, Spent, StoreOp,
+    StoreResult, Switch, Time,
 };
 use ottla_record::Header;
 
@@ -95,6 +95,8 @@ pub(crate) struct TurnOutcome {
     pub panicked: Option<String>,
     /// The jobs to complete later.
     pub jobs: Vec<u64>,
+    /// The requests to the object store.
+    pub requests: Vec<(Op, StoreOp)>,
     /// If set, the caller must request a shutdown with this timeout.
     pub stops: Option<Nanos>,
     /// Whether the turn did nothing although the broker's deadline is still due.
@@ -143,7 +145,8 @@ pub(crate) struct Process {
     tls: Tls,
     asks: VecDeque<BrokerCommand>,
     jobs: BTreeMap<u64, (Op, <Broker as Machine>::Job)>,
-    products: VecDeque<(Op, <<Broker as Machine>::Job as Job>::Product)>,
+    /// The results of jobs and of requests to the object store.
+    products: VecDeque<(Op, Output<Broker>)>,
     next_job: u64,
     /// The number of turns so far.
     pub turns: u64,
@@ -234,8 +237,14 @@ impl Process {
     /// Completes a job.
     pub(crate) fn job_done(&mut self, number: u64) {
         if let Some((op, job)) = self.jobs.remove(&number) {
-            self.products.push_back((op, job.run()));
+            self.products.push_back((op, Output::Product(job.run())));
         }
+    }
+
+    /// Completes a request to the object store.
+    pub(crate) fn store_done(&mut self, op: Op, result: StoreResult) {
+        self.products
+            .push_back((op, Output::Store(Box::new(result))));
     }
 
     /// When the next turn is due: now if an event is ready, and otherwise at the broker's deadline.
@@ -317,7 +326,7 @@ impl Process {
             return Some(event);
         }
         if let Some((op, product)) = self.products.pop_front() {
-            return Some(Event::Done(op, Ok(Output::Product(product))));
+            return Some(Event::Done(op, Ok(product)));
         }
         self.asks.pop_front().map(Event::Command)
     }
@@ -366,6 +375,7 @@ impl Process {
             match effect {
                 Effect::Reply(tell) => turned.tells.push(tell),
                 Effect::Note(note) => turned.notes.push(note),
+                Effect::Store(op, what) => turned.requests.push((op, what)),
                 Effect::Work(op, job) => {
                     self.next_job += 1;
                     self.jobs.insert(self.next_job, (op, job));

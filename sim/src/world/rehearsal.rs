@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::World;
 use crate::draw::Domain;
 use crate::oracle::{Rehearsal, Stage, Verdict, fired};
-use crate::script::{Arm, Chances, Nanos, SECOND, Script, Topology};
+use crate::script::{Arm, Chances, Nanos, SECOND, Script, StoreScript, Topology};
 use crate::topology::index;
 
 const NAME: &str = "recovery";
@@ -72,6 +72,10 @@ impl World {
             clients: Vec::new(),
             applications: Vec::new(),
             security: self.script.security.clone(),
+            store: self.script.store.as_ref().map(|it| StoreScript {
+                latency: it.latency,
+                ..StoreScript::default()
+            }),
             ..*self.script
         };
         // What compaction would do next says nothing about what was recovered.
@@ -82,6 +86,7 @@ impl World {
         let mut copy = World::new(Arc::new(script), false);
         copy.oracles = None;
         copy.users.clear();
+        copy.observer.store = self.observer.store.clone();
         copy.observer.guarantee = crate::observer::Guarantee::None;
         for (own, original) in copy.around.nodes.iter_mut().zip(&self.around.nodes) {
             own.media = original.media.clone();

@@ -135,6 +135,7 @@ impl Watch for Watcher<'_> {
                     bytes.iter().for_each(|bytes| self.hash.bytes(bytes));
                 }
             }
+            Effect::Store(_, what) => self.hash.bytes(what.key().as_bytes()),
             Effect::Close(conn, _) => self.hash.number(9 ^ conn.0 << 8),
             Effect::Receive(conn, _) => self.hash.number(10 ^ conn.0 << 8),
             Effect::Reply(_) | Effect::Connect(..) | Effect::Work(..) | Effect::Note(_) => {}
@@ -348,6 +349,9 @@ impl World {
             let weather = &self.script.weather;
             let lasts = weather.job.draw(self.around.draw, Domain::Job, 0, n);
             self.schedule(self.now + lasts, ScheduledEvent::Job(life, number));
+        }
+        for (op, what) in turned.requests {
+            self.ask_store(life, op, what);
         }
         for reply in turned.tells {
             match reply {

@@ -133,7 +133,7 @@ impl TestEvent {
             Event::Done(op, result) => {
                 let result = result.map(|output| match output {
                     Output::Disk(output) => output,
-                    Output::Product(_) => panic!("the suite runs no jobs"),
+                    Output::Product(_) | Output::Store(_) => panic!("the suite uses only files"),
                 });
                 TestEvent::Done(op.seq, result)
             }

@@ -21,6 +21,7 @@ mod pki;
 mod recode;
 mod record_input;
 mod regexes;
+mod remote;
 mod requests;
 mod sasl;
 mod schemas;
@@ -65,6 +66,11 @@ pub const TARGETS: &[Target] = &[
         name: "share-state",
         run: share_state::log,
         memory: |len| 65_536 + 1_024 * len as u64,
+    },
+    Target {
+        name: "remote",
+        run: remote::object,
+        memory: |len| 65_536 + 64 * len as u64,
     },
     Target {
         name: "batch",

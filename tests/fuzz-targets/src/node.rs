@@ -176,6 +176,7 @@ impl Node {
             Effect::Work(op, job) => self.jobs.push_back((op, job)),
             Effect::Reply(reply) => self.reply = Some(reply),
             Effect::Note(_) => {}
+            Effect::Store(..) => unreachable!("the node has no object store"),
             Effect::Receive(conn, want) => {
                 let client = self.client(conn);
                 assert!(client.want.is_none(), "a Receive is already pending");

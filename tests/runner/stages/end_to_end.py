@@ -7,7 +7,7 @@ from typing import Any
 from .. import builds, options
 from ..commands import run
 from ..paths import CACHE, PYTHON, SKIPPED, TESTS
-from ..prerequisites import deployment_tools, kafka_jars, node_modules, programs, python_environment
+from ..prerequisites import deployment_tools, kafka_jars, node_modules, programs, python_environment, seaweedfs
 from ..stage import Function, stage
 
 E2E = TESTS / "e2e"
@@ -112,9 +112,10 @@ def crash() -> None:
 
 @folder_stage("tests/e2e/migration/*")
 def cluster() -> None:
-    """real clusters: crashes under load, rolling restarts, reassignment, coordinator failover and dedicated controllers"""
+    """real clusters: crashes under load, rolling restarts, reassignment, coordinator failover, dedicated controllers and tiered storage"""
     programs("openssl", "strace")
     kafka_jars()
+    seaweedfs()
     pytest("cluster", workers=4)
 
 

@@ -23,6 +23,7 @@ PLANTED = {
     "groups": (100, ("partition-assigned-before-its-release", "commit-of-a-former-owner-taken", "heartbeat-shows-uncommitted-epoch",
                      "loaded-consumers-have-no-session", "streams-task-assigned-before-release")),
     "share": (100, ("share-acknowledged-before-commit", "share-locked-records-acquired-again", "share-snapshot-drops-earlier-batches")),
+    "tiered": (100, ("tiered-segment-deleted-before-upload", "tiered-failed-write-counts-as-uploaded", "tiered-restart-forgets-log-start")),
 }
 
 
@@ -55,7 +56,8 @@ def sim() -> None:
     # These take two seconds, and optimizing them takes a minute.
     run("cargo", "test", "--locked", "--release", "--quiet", "--lib", "--config=profile.release.package.ottla-sim.opt-level=0", cwd=SIM)
     once, again = CACHE / "hashes", CACHE / "hashes-again"
-    search("coverage", "--seeds", "1..500", "--also", "security=80", "--also", "groups=60", "--most", "20", "--hashes", once)
+    search("coverage", "--seeds", "1..500", "--also", "security=80", "--also", "groups=60", "--also", "tiered=60",
+           "--most", "20", "--hashes", once)
     # Another process with another environment must produce the same runs.
     search("hunt", "--seeds", "1..30", "--hashes", again, SURROUNDINGS="x" * 4096)
     if differ := set(again.read_text().splitlines()) - set(once.read_text().splitlines()):
@@ -77,7 +79,7 @@ def sim_clusters() -> None:
 def sim_profiles() -> None:
     """300 new seeds of each other profile"""
     build()
-    for profile in ("mixed", "single", "quorum", "calm", "crashes", "network", "idle", "client", "security", "groups", "share"):
+    for profile in ("mixed", "single", "quorum", "calm", "crashes", "network", "idle", "client", "security", "groups", "share", "tiered"):
         search("hunt", "--profile", profile, "--seeds", new_seeds(300))
 
 
@@ -126,7 +128,7 @@ def planted_storage() -> None:
 @stage(kind="nightly")
 def planted_features() -> None:
     """the simulator finds each planted bug of the client, security, new groups and queues"""
-    for profile in ("client", "security", "groups", "share"):
+    for profile in ("client", "security", "groups", "share", "tiered"):
         find_planted_bugs(profile, profile)
 
 

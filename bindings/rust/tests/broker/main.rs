@@ -11,4 +11,5 @@ mod modern_groups;
 mod ottla_client;
 mod scenarios;
 mod security;
+mod tiered;
 mod topics;

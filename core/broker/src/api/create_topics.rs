@@ -5,7 +5,7 @@
 //! immediately. A duplicate name gets one INVALID_REQUEST result.
 //!
 //! Needs Create on the cluster or on each topic. The response describes a topic only with
-//! DescribeConfigs on it.
+//! DescribeConfigs on it. Restoring a tiered topic also needs Alter on the cluster.
 //!
 //! Version notes: 5: the new topic's partition count, replication factor and configs.
 //! 6: THROTTLING_QUOTA_EXCEEDED. 7: its id.
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_controller::{ApiError, CreatedTopic, NewTopic, Request, Response};
 use ottla_machine::{CollectBTree, Level, Now};
-use ottla_metadata::config::{Layers, describe_topic};
+use ottla_metadata::config::{Layers, RESTORE_SOURCE, describe_topic};
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::create_topics_response::{
@@ -54,6 +54,10 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let allowed = once.filter(|topic| {
         let checked = guard.topic_or_cluster(&mut context.audit, Operation::Create, &topic.name);
         checked.is_ok()
+            && (!restores(topic)
+                || guard
+                    .check(&mut context.audit, Operation::Alter, Resource::Cluster)
+                    .is_ok())
     });
     let mut topics: Vec<NewTopic> = allowed.map(new_topic).collect();
     let mutations = mutation_quota::admit_new(context, &call, &mut topics);
@@ -70,6 +74,12 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     mutation_quota::store(context, pending, mutations);
     context.pending.settle(pending, PartResult::Guard(guard));
     Ok(when_complete(context, now, pending))
+}
+
+/// Whether the topic would continue the remote records of another, which the caller might not be
+/// allowed to read.
+fn restores(topic: &CreatableTopic<'_>) -> bool {
+    topic.configs.iter().any(|it| it.name == RESTORE_SOURCE)
 }
 
 fn count<'a>(topics: &'a [CreatableTopic<'_>]) -> BTreeMap<&'a str, usize> {
@@ -146,6 +156,9 @@ fn finish(context: &mut RequestContext, now: Now, pending: PendingRequest<PartRe
             Err((ErrorCode::InvalidRequest, "Duplicate topic name.".into()))
         } else if !guard.allows_topic_or_cluster(Operation::Create, &topic.name) {
             Err((resource.error(), "Authorization failed.".into()))
+        } else if restores(topic) && !guard.allows(Operation::Alter, Resource::Cluster) {
+            let why = "Restoring a topic needs Alter on the cluster.";
+            Err((Resource::Cluster.error(), why.into()))
         } else {
             let refused = || Err(otherwise.clone());
             results.remove(&*topic.name).unwrap_or_else(refused)

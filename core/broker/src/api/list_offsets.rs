@@ -3,8 +3,8 @@
 //! Sends one shard query per partition. Special timestamps: -1 latest, -2 earliest, -3 maximum
 //! timestamp (from version 7), -4 earliest local (8), -5 latest tiered (9), -6 earliest not yet
 //! tiered (11). Other negative values, and these in older versions, get UNSUPPORTED_VERSION per
-//! partition. There is no tiered storage, so -6 finds nothing. A duplicate partition gets one
-//! INVALID_REQUEST result.
+//! partition. A duplicate partition gets one INVALID_REQUEST result. Ottla's tools query the sizes
+//! and the upload lag of a tiered partition with the timestamps of [`TieredQuery`].
 //!
 //! Needs Describe on each topic, whatever the replica id.
 //!
@@ -19,7 +19,7 @@ use ottla_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use ottla_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
-use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
+use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, TieredQuery};
 use ottla_shard::{Follower, Isolation, Query, Source};
 
 use super::{Access, Api, ApiOutcome, epoch, isolation, refused, submit, when_complete};
@@ -95,7 +95,9 @@ fn question(
 ) -> Result<Query, ErrorCode> {
     let timestamp = partition.timestamp;
     let special = SPECIAL.iter().find(|(value, _)| *value == timestamp);
-    let known = timestamp >= -2 || special.is_some_and(|(_, first)| version >= *first);
+    let known = timestamp >= -2
+        || TieredQuery::of(timestamp).is_some()
+        || special.is_some_and(|(_, first)| version >= *first);
     if !known {
         return Err(ErrorCode::UnsupportedVersion);
     }

@@ -15,7 +15,7 @@
 //! | Leaving | it may stop, or the controller does not know it | Left |
 
 use ottla_controller::{
-    Heartbeat, HeartbeatReply, READABLE_FEATURES, Registration, Request, Response,
+    Heartbeat, HeartbeatReply, READABLE_FEATURES, Registration, Request, Response, TIERED_STORAGE,
 };
 use ottla_machine::{NodeId, Now, Offset, Time};
 use ottla_metadata::{ControllerNode, Endpoint, FeatureRange};
@@ -362,6 +362,12 @@ impl Membership {
 
     fn registration(&self, settings: &MetadataNodeSettings) -> Registration {
         let booted = &settings.booted;
+        let tiers = settings.statics.is("remote.log.storage.system.enable");
+        let tiering = tiers.then(|| FeatureRange {
+            name: TIERED_STORAGE.to_owned(),
+            min: 0,
+            max: 1,
+        });
         let endpoint = |(listener, at): (u16, &ListenerAddress)| Endpoint {
             name: at.name.clone(),
             host: at.host.clone(),
@@ -372,7 +378,7 @@ impl Membership {
             id: self.node,
             incarnation: self.incarnation,
             endpoints: (0..).zip(&settings.listeners).map(endpoint).collect(),
-            features: features(),
+            features: features().into_iter().chain(tiering).collect(),
             rack: settings
                 .statics
                 .configured("broker.rack")

@@ -67,7 +67,8 @@ impl Broker {
         let node = context.config.node_id;
         let answered = fetched.is_some();
         context.departures.on_fetched(now.mono, by.0, answered);
-        let fetched = match fetched.map(|all| LogBounds::new(by, node, all, &self.image)) {
+        let tiers = self.shard.has_store();
+        let fetched = match fetched.map(|all| LogBounds::new(by, node, all, &self.image, tiers)) {
             Some(Ok(bounds)) => return self.query_bounds(now, Box::new(bounds)),
             Some(Err(all)) => Some(all),
             None => None,

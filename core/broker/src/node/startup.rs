@@ -140,6 +140,7 @@ impl Broker {
         }
         let shard = ottla_shard::Start {
             node: booted.meta.node_id,
+            cluster_id: booted.meta.cluster_id.as_str().into(),
             dirs: self.dirs.clone(),
             dir_names: self
                 .dirs

@@ -17,6 +17,7 @@ use ottla_shard::{Fetched, is_out_of_range};
 pub(super) const VERSIONS: RangeInclusive<i16> = 8..=11;
 
 const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
 const EARLIEST_LOCAL: i64 = -4;
 
 /// A fetch some of whose partitions were out of range.
@@ -32,6 +33,9 @@ pub(crate) struct LogBounds {
     names: BTreeMap<Uuid, Arc<str>>,
     /// The special timestamp of the current query.
     wanted: i64,
+    /// Whether this node can read remote records, so that its logs may start before the leader's
+    /// files do.
+    tiers: bool,
 }
 
 impl LogBounds {
@@ -41,6 +45,7 @@ impl LogBounds {
         replica: NodeId,
         fetched: Vec<Fetched>,
         image: &Image,
+        tiers: bool,
     ) -> Result<LogBounds, Vec<Fetched>> {
         let lost = fetched
             .iter()
@@ -59,6 +64,7 @@ impl LogBounds {
             fetched,
             names,
             wanted: LATEST,
+            tiers,
         })
     }
 
@@ -118,7 +124,7 @@ impl LogBounds {
         }
         match self.wanted {
             LATEST => Ok(LogBounds {
-                wanted: EARLIEST_LOCAL,
+                wanted: if self.tiers { EARLIEST } else { EARLIEST_LOCAL },
                 ..self
             }),
             _ => Err(self.fetched),

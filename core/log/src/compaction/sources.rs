@@ -25,7 +25,10 @@ impl Compaction {
             LogProduct::Mapped(Err(why)) | LogProduct::Filtered(Err(why)) => {
                 self.abort_on_corruption(log, &why, fx);
             }
-            LogProduct::Validated(_) | LogProduct::Times(_) | LogProduct::Extracted(_) => {}
+            LogProduct::Validated(_)
+            | LogProduct::Remote(_)
+            | LogProduct::Times(_)
+            | LogProduct::Extracted(_) => {}
         }
     }
 

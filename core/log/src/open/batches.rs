@@ -116,13 +116,14 @@ impl Opening {
     /// make unwritten data durable.
     pub(super) fn on_written_again(
         &mut self,
+        seq: u64,
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
         out: &mut Vec<LogEvent>,
     ) {
         match (&result, &mut self.stage) {
             (Ok(_), OpeningStage::Scanning(scanning)) => scanning.writing_again -= 1,
-            _ => self.on_step(result, fx, out),
+            _ => self.on_step(seq, result, fx, out),
         }
     }
 }

@@ -192,7 +192,11 @@ impl Opening {
             OpeningStage::TruncatingSynced(more) if more > 1 => {
                 self.stage = OpeningStage::TruncatingSynced(more - 1);
             }
-            OpeningStage::TruncatingSynced(_) => self.name_swapped(fx),
+            OpeningStage::TruncatingSynced(_) => {
+                if !self.write_remote_state(fx) {
+                    self.name_swapped(fx);
+                }
+            }
             OpeningStage::Swapping(more) if more > 1 => {
                 self.stage = OpeningStage::Swapping(more - 1)
             }
@@ -254,11 +258,14 @@ impl Opening {
     }
 
     /// Initializes the log's offsets and marks it as open.
-    fn open_as(&mut self, fx: &mut impl Emit) {
+    pub(super) fn open_as(&mut self, fx: &mut impl Emit) {
         let log_start = self.log_start();
         plant!(fx, "deletion-forgotten-in-recovery" => let log_start = if self.recovers() { Offset(0) } else { log_start });
         let first = self.log.segments.keys().next().copied().unwrap_or(0);
         self.log.start = log_start.max(Offset(first));
+        let has_remote = self.log.config.tiered && log_start < self.log.start;
+        plant!(fx, "tiered-restart-forgets-log-start" => let has_remote = false);
+        self.log.tiered.start = has_remote.then_some(log_start);
         let tail = self.log.active().map(Tail::of);
         let end = tail.map_or(Offset(0), |tail| tail.offset);
         sometimes!(fx, "a log start offset was beyond the last segment", if end < self.log.start);
@@ -279,7 +286,7 @@ impl Opening {
         }
         self.log.drop_markers_from(self.log.written);
         self.log.epochs.truncate_end(self.log.written);
-        self.log.epochs.truncate_start(self.log.start);
+        self.log.epochs.truncate_start(self.log.start_offset());
         self.adopt_segments();
         let end = self.log.written.0;
         self.log.modified |= self.recovers() || end > 0 && !self.log.snapshots.contains(&end);

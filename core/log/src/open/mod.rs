@@ -20,6 +20,7 @@ mod corruption;
 mod later_epochs;
 mod orphans;
 mod recovery;
+pub(crate) mod remote_state;
 pub(crate) mod repair;
 mod segment_scan;
 mod small_files;
@@ -36,6 +37,7 @@ use crate::disk::load::Load;
 use crate::disk::ops::PendingOp;
 use crate::indexes::{OffsetIndex, TimeIndex};
 use crate::limits::LIST_ENTRIES;
+use crate::open::remote_state::{RemoteState, RemoteStep};
 use crate::open::segment_scan::SegmentScan;
 use crate::{Log, LogEvent, Start};
 
@@ -69,6 +71,7 @@ pub(crate) enum OpeningStage {
     /// Waiting for this many renames of compacted segments, after which the directory is synced.
     Swapping(usize),
     SwappingSynced,
+    Remote(RemoteStep),
 }
 
 /// A log that is being opened, and the progress so far.
@@ -95,6 +98,8 @@ pub(crate) struct Opening {
     pub(crate) tail_times: TimeIndex,
     /// The offset to truncate to; see [`Log::open_truncated`].
     pub(crate) end: Offset,
+    /// See [`Log::continue_after`].
+    pub(crate) remote: Option<RemoteState>,
     /// Set if the system ran out of a resource. Opening can be retried once all outstanding
     /// operations have completed.
     pub(crate) failed: Option<Fault>,
@@ -121,6 +126,7 @@ impl Opening {
             tail_index: OffsetIndex::default(),
             tail_times: TimeIndex::default(),
             end: Offset(i64::MAX),
+            remote: None,
             failed: None,
             corruption: None,
         };
@@ -147,7 +153,7 @@ impl Opening {
             return self.on_done_after_failure(seq, result, out);
         }
         if self.owns(seq) {
-            return self.on_step(result, fx, out);
+            return self.on_step(seq, result, fx, out);
         }
         match self.log.ops.take(seq) {
             None => {}
@@ -156,14 +162,14 @@ impl Opening {
                     self.log.offline(fault, what, out);
                 }
             }
-            Some(PendingOp::WrittenAgain) => self.on_written_again(result, fx, out),
+            Some(PendingOp::WrittenAgain) => self.on_written_again(seq, result, fx, out),
             Some(waiting) => {
                 assert_eq!(
                     waiting,
                     PendingOp::Opening,
                     "one stage at a time: no other operation is outstanding"
                 );
-                self.on_step(result, fx, out);
+                self.on_step(seq, result, fx, out);
             }
         }
     }
@@ -218,6 +224,7 @@ impl Opening {
     /// Handles the completion of an operation of the current stage.
     fn on_step(
         &mut self,
+        seq: u64,
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
         out: &mut Vec<LogEvent>,
@@ -242,6 +249,13 @@ impl Opening {
             | OpeningStage::TruncatingSynced(_)
             | OpeningStage::Swapping(_)
             | OpeningStage::SwappingSynced) => self.on_completion(stage, result, fx),
+            OpeningStage::Remote(step) => match self.on_remote_step(step, seq, result, fx) {
+                Ok(true) => {
+                    self.open_as(fx);
+                    Ok(())
+                }
+                other => other.map(drop),
+            },
         };
         match going {
             Err(fault @ (Fault::Full | Fault::Busy)) => self.failed = Some(fault),
@@ -257,6 +271,7 @@ impl Opening {
             | OpeningStage::Snapshot(load, _)
             | OpeningStage::TailIndex(load)
             | OpeningStage::TailTimes(load) => load.owns(seq),
+            OpeningStage::Remote(step) => step.owns(seq),
             _ => false,
         }
     }
@@ -273,6 +288,12 @@ impl Opening {
             | OpeningStage::TailIndex(load)
             | OpeningStage::TailTimes(load) => {
                 log.ops.wait_for(load.abandon(fx));
+                None
+            }
+            OpeningStage::Remote(
+                RemoteStep::Metadata(it) | RemoteStep::Snapshot(it) | RemoteStep::Epochs(it),
+            ) => {
+                log.ops.wait_for(it.abandon(fx));
                 None
             }
             OpeningStage::TimesReading(_, file) | OpeningStage::TailFirst(file) => Some(file),

@@ -184,7 +184,7 @@ impl Log {
 /// The encoded size of a record's offset and timestamp.
 const TIME: usize = 16;
 
-fn time(bytes: &[u8; TIME]) -> (i64, i64) {
+pub(crate) fn time(bytes: &[u8; TIME]) -> (i64, i64) {
     let number = |at: usize| i64::from_be_bytes(std::array::from_fn(|n| bytes[at + n]));
     (number(0), number(8))
 }

@@ -3,9 +3,6 @@
 use super::keys::LISTENER_PREFIX;
 use super::{Definition, Scope, Unit, UpdateMode, definitions, topic_synonyms};
 
-/// The name prefixes of the settings for tiered storage, which Ottla lacks.
-const TIERED_STORAGE: [&str; 4] = ["remote.", "local.", "log.remote.", "log.local."];
-
 impl Definition {
     /// Whether Ottla acts on this setting.
     pub fn has_effect(&self) -> bool {
@@ -65,9 +62,6 @@ impl Definition {
             return "Ottla does not support this security setting. A value other than the default \
                     stops startup."
                 .to_owned();
-        }
-        if TIERED_STORAGE.iter().any(|it| self.name.starts_with(it)) {
-            return "Has no effect: Ottla does not support tiered storage.".to_owned();
         }
         "Has no effect: Ottla accepts it for compatibility with Kafka.".to_owned()
     }

@@ -22,6 +22,7 @@ pub mod properties;
 mod removed;
 mod statics;
 mod synonyms;
+mod tiering;
 mod topic;
 mod validate;
 
@@ -40,6 +41,7 @@ pub use overrides::{Override, overrides};
 pub use removed::{Removed, removed};
 pub use statics::{BadSetting, INTERNAL_TOPIC_REPLICAS, REBALANCE_DELAY, SHIPPED, StaticConfig};
 pub use synonyms::{Unit, broker_names, topic_synonyms};
+pub use tiering::{RESTORE_SOURCE, RestoreSource, TieringConfig};
 pub use topic::TopicConfig;
 pub use validate::{
     BadConfig, check_broker, check_client_metrics, check_group, check_topic, given, normalize,

@@ -355,7 +355,10 @@ fn topic_configs_from_clients_are_validated() {
     // An omitted config takes the broker's value.
     let lag = [("min.compaction.lag.ms", Some("101"))];
     assert!(matches!(validate(&lag), Err(BadConfig::Conflict(_))));
-    let tiered = [("remote.storage.enable", Some("true"))];
+    let tiered = [
+        ("remote.storage.enable", Some("true")),
+        ("cleanup.policy", Some("compact")),
+    ];
     assert!(matches!(validate(&tiered), Err(BadConfig::Conflict(_))));
 }
 

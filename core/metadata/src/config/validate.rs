@@ -12,7 +12,8 @@ use super::describe::group_default;
 use super::keys::broker_key;
 use super::statics::converted;
 use super::{
-    BadValue, Layers, Scope, StaticConfig, UpdateMode, definitions, lookup, nearest, topic_synonyms,
+    BadValue, Layers, Scope, StaticConfig, TieringConfig, UpdateMode, definitions, lookup, nearest,
+    topic_synonyms,
 };
 
 /// The reason for rejecting configs.
@@ -98,13 +99,9 @@ pub fn check_topic(layers: &Layers<'_>) -> Result<(), BadConfig> {
             "conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})"
         )));
     }
-    if layers.is("remote.storage.enable") {
-        return Err(BadConfig::Conflict(
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."
-                .to_owned(),
-        ));
-    }
-    Ok(())
+    TieringConfig::resolve(layers)
+        .check(layers)
+        .map_err(BadConfig::Conflict)
 }
 
 /// Validates a dynamic config for one broker or for all of them.

@@ -55,6 +55,7 @@ impl Opener {
         partition.is_replacement = true;
         partition.names = self.file_names();
         (partition.truncation, partition.before_reopening) = (None, None);
+        partition.remote_state = None;
         // Offsets that were flushed are assigned again.
         partition.unflushed = Unflushed::default();
         partition.last_report.clear();

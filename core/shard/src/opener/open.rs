@@ -170,6 +170,9 @@ impl Opener {
             None => Log::open(place, config, start, now, fx),
         };
         log.set_cleaned(offsets.cleaned);
+        if let Some(state) = &partition.remote_state {
+            log.continue_after((**state).clone());
+        }
         let mut high_watermark = offsets.high_watermark;
         if let Some(before) = &partition.before_reopening {
             high_watermark = before.high_watermark;

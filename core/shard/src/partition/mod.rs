@@ -36,8 +36,8 @@ mod watches;
 
 use std::sync::Arc;
 
-use ottla_log::{LogPhase, UncommittedMarkers};
-use ottla_machine::{Emit, Level, Name, Names, NodeId, Offset};
+use ottla_log::{LogPhase, RemoteState, UncommittedMarkers};
+use ottla_machine::{Emit, LeaderEpoch, Level, Name, Names, NodeId, Offset};
 use ottla_metadata::Partition as Metadata;
 use ottla_replica::{Leader, Promise, Replica};
 
@@ -86,6 +86,8 @@ pub(crate) enum Wait {
     Saved(u64),
     /// Every in-sync replica starts at or after this offset.
     Deleted(Offset),
+    /// A manifest or another object has been downloaded.
+    Remote,
 }
 
 /// The in-memory commit state of a replica whose log was closed for truncation or relocation.
@@ -124,6 +126,10 @@ pub(crate) struct Partition {
     /// Whether the metadata has taken the partition from this node.
     pub leaving: bool,
     pub truncation: Option<Truncation>,
+    /// The state with which the log continues after that truncation, if it has remote records.
+    pub remote_state: Option<Box<RemoteState>>,
+    /// The leader epoch in which this node has compared its empty log with the object store.
+    pub restored_in: LeaderEpoch,
     /// The state of its closed log, until that has been reopened.
     pub before_reopening: Option<CommitState>,
     /// A follower's durable log start offset, until this save makes a newer one durable.
@@ -183,6 +189,8 @@ impl Partition {
             parked: Vec::new(),
             leaving: false,
             truncation: None,
+            remote_state: None,
+            restored_in: LeaderEpoch::NONE,
             before_reopening: None,
             durable_start: None,
             followed_start: Offset(0),
@@ -246,6 +254,23 @@ impl Partition {
     /// Whether other nodes have replicas.
     pub fn is_replicated(&self) -> bool {
         self.metadata.replicas.len() > 1
+    }
+
+    /// Whether the log is empty and may have to continue the records of a restored topic. It must
+    /// not assign offsets until that is known.
+    pub fn awaits_restore(&self) -> bool {
+        let tiering = self.settings.tiering.as_ref();
+        let is_empty = |it: &Replica| it.log().assigned() == it.log().start_offset();
+        tiering.is_some_and(|it| it.is_enabled && it.source.is_some())
+            && self.restored_in != self.metadata.leader_epoch
+            && self
+                .replica()
+                .is_some_and(|it| is_empty(it) && it.leader().is_none())
+    }
+
+    pub fn has_unflushed_records(&self) -> bool {
+        self.replica()
+            .is_some_and(|it| it.log().flushed() < it.high_watermark())
     }
 
     pub fn key(&self) -> CheckpointKey {

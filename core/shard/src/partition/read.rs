@@ -10,13 +10,14 @@
 use ottla_log::{Absent, BatchRange, Blocks, FileRanges, Found, LogPhase, RangeRead};
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Parts, plant};
 use ottla_metadata::Image;
-use ottla_protocol::ErrorCode;
+use ottla_protocol::{ErrorCode, TieredQuery};
 use ottla_record::HEADER_LEN;
 use ottla_replica::{Leader, Promise, Replica};
 
 use super::{Partition, PartitionStage};
 use crate::log_dir::LogDir;
 use crate::query::{PendingQuery, QueryBlocker, QueryKind};
+use crate::remote::RemoteLog;
 use crate::{Answer, Isolation, Query, Read, ReadAnswer, ReplicaLocation, Source};
 
 /// The state that a query of one partition can see.
@@ -25,6 +26,8 @@ pub(crate) struct QueryEvaluator<'a> {
     pub dir: &'a LogDir,
     pub blocks: &'a Blocks,
     pub image: Option<&'a Image>,
+    /// Present if the topic is tiered.
+    pub remote: Option<RemoteLog<'a>>,
 }
 
 impl QueryEvaluator<'_> {
@@ -88,6 +91,7 @@ impl QueryEvaluator<'_> {
         if answer.preferred.is_some() {
             return Ok(Answer::Read(answer));
         }
+        require_local_for_follower(replica, read)?;
         if read.last_fetched_epoch != LeaderEpoch::NONE {
             answer.diverging = self.divergence(replica, read)?;
             if answer.diverging.is_some() {
@@ -95,7 +99,7 @@ impl QueryEvaluator<'_> {
             }
         }
         if !log.reaches(read.from) {
-            return Err(ErrorCode::OffsetOutOfRange.into());
+            return self.read_remote(replica, read, pending, answer);
         }
         let end = visible(replica, read.isolation);
         if read.counts_only {
@@ -129,6 +133,41 @@ impl QueryEvaluator<'_> {
         answer.next = slice.next;
         (answer.records, answer.ranges) = (slice.parts, slice.ranges);
         Ok(Answer::Read(answer))
+    }
+
+    /// Completes the result of a read whose offset is not in the local log.
+    fn read_remote(
+        &self,
+        replica: &Replica,
+        read: &Read,
+        pending: &PendingQuery,
+        mut answer: ReadAnswer,
+    ) -> Result<Answer, QueryBlocker> {
+        let remote = self.remote.filter(|it| it.log.is_remote(read.from));
+        let remote = remote.ok_or(ErrorCode::OffsetOutOfRange)?;
+        let is_committed = read.isolation == Isolation::ReadCommitted;
+        answer.aborted = is_committed.then(Vec::new);
+        if pending.skips_remote {
+            return Ok(Answer::Read(answer));
+        }
+        let end = visible(replica, read.isolation);
+        let max_bytes = if read.counts_only { 0 } else { read.max_bytes };
+        let slice = remote.read(
+            read.from,
+            end,
+            max_bytes,
+            read.at_least_one && !read.counts_only,
+        )?;
+        // Waiting would not enlarge the result, because it ends with its chunk.
+        answer.available = if read.counts_only { usize::MAX } else { 0 };
+        answer.aborted = is_committed.then_some(slice.aborted);
+        (answer.next, answer.records) = (slice.next, slice.records);
+        Ok(Answer::Read(answer))
+    }
+
+    /// The remote records, if there are any that the local log lacks.
+    fn offloaded(&self) -> Option<RemoteLog<'_>> {
+        self.remote.filter(|it| it.log.has_remote())
     }
 
     /// Where the reader's log diverges from this one. A follower also drops its records in a gap
@@ -243,7 +282,10 @@ impl QueryEvaluator<'_> {
                 Err(absent) => return Err(absent.into()),
             }
         }
-        let range = log.read_range(self.blocks, read, end, pending.is_last_try())?;
+        let range = match self.offloaded().filter(|_| read.from < log.local_start()) {
+            Some(remote) => remote.read_range(read, end)?,
+            None => log.read_range(self.blocks, read, end, pending.is_last_try())?,
+        };
         if end <= range.offsets.end {
             require_flush(replica, end, pending.end)?;
         }
@@ -267,11 +309,13 @@ impl QueryEvaluator<'_> {
         let end = visible(replica, isolation);
         match timestamp {
             EARLIEST | EARLIEST_LOCAL => {
-                let start = log.start_offset();
+                let start = if timestamp == EARLIEST {
+                    log.start_offset()
+                } else {
+                    log.local_start()
+                };
                 Ok(listed(Some((start, NO_TIMESTAMP, log.epoch_at(start)))))
             }
-            // There is no tiered storage.
-            LATEST_TIERED | EARLIEST_PENDING => Ok(listed(None)),
             LATEST => {
                 require_known_end(replica, isolation, end, flushed_for)?;
 
@@ -279,14 +323,31 @@ impl QueryEvaluator<'_> {
             }
             MAX_TIMESTAMP => {
                 require_known_end(replica, isolation, end, flushed_for)?;
-                Ok(listed(log.max_timestamp(blocks, end)?))
+                let local = log.max_timestamp(blocks, end)?;
+                let remote = self.offloaded().map(|it| it.max_timestamp(local, end));
+                Ok(listed(remote.unwrap_or(Ok(local))?))
             }
             time if time >= 0 => {
-                let found = log.offset_for_timestamp(blocks, time, end)?;
+                let remote = self
+                    .offloaded()
+                    .map(|it| it.offset_for_timestamp(time, end));
+                let found = match remote.transpose()?.flatten() {
+                    Some(found) => Some(found),
+                    None => log.offset_for_timestamp(blocks, time, end)?,
+                };
                 if found.is_none() {
                     require_known_end(replica, isolation, end, flushed_for)?;
                 }
                 Ok(listed(found))
+            }
+            _ if matches!(timestamp, LATEST_TIERED | EARLIEST_PENDING)
+                || TieredQuery::of(timestamp).is_some() =>
+            {
+                let remote = self.remote.filter(|_| self.partition.settings.log.tiered);
+                let found = remote.and_then(|it| tiered_offset(&it, timestamp));
+                Ok(listed(
+                    found.map(|(offset, epoch)| (offset, NO_TIMESTAMP, epoch)),
+                ))
             }
             _ => Err(ErrorCode::UnsupportedVersion.into()),
         }
@@ -398,6 +459,36 @@ fn require_known_end(
         return Err(ErrorCode::OffsetNotAvailable.into());
     }
     require_flush(replica, end, flushed_for)
+}
+
+/// Rejects a follower's read of remote records. It restarts its log at the local start instead.
+fn require_local_for_follower(replica: &Replica, read: &Read) -> Result<(), ErrorCode> {
+    let (log, is_follower) = (
+        replica.log(),
+        matches!(read.isolation, Isolation::Replica(_)),
+    );
+    match log.has_remote() && is_follower && read.from < log.local_start() {
+        true => Err(ErrorCode::OffsetMovedToTieredStorage),
+        false => Ok(()),
+    }
+}
+
+/// The offset and leader epoch for one of the special timestamps of tiered storage.
+fn tiered_offset(remote: &RemoteLog<'_>, timestamp: i64) -> Option<(Offset, LeaderEpoch)> {
+    let (log, manifest) = (remote.log, remote.manifest);
+    let value = match TieredQuery::of(timestamp) {
+        Some(TieredQuery::RemoteBytes) => manifest?.size() as i64,
+        Some(TieredQuery::PendingBytes) => log.size_beyond(manifest?) as i64,
+        Some(TieredQuery::UploadLagMs) => remote.upload_lag_ms,
+        None => {
+            let offset = match timestamp {
+                LATEST_TIERED => manifest?.segments.last()?.end.plus(-1),
+                _ => manifest?.end().max(log.start_offset()),
+            };
+            return Some((offset, log.epoch_at(offset)));
+        }
+    };
+    Some((Offset(value), LeaderEpoch::NONE))
 }
 
 fn listed(found: Option<Found>) -> Answer {

@@ -29,7 +29,7 @@ impl Partition {
             replicas: metadata.replicas.clone(),
             min_insync_replicas: self.min_insync_replicas(),
         };
-        let leads = metadata.leader == self.node;
+        let leads = metadata.leader == self.node && !self.awaits_restore();
         let replica = self.replica_mut().expect("an open partition has a log");
         let unstable = replica.log().first_unstable_offset();
         sometimes!(fx, "a log was opened with an open transaction", if unstable.is_some());

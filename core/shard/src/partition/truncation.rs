@@ -69,6 +69,10 @@ impl Partition {
             TruncationTarget::EndAt(end) => format!(
                 "{name}: truncating to offset {end}, where the log diverges from the leader's"
             ),
+            TruncationTarget::RestartAt(_) if let Some(state) = &self.remote_state => format!(
+                "{name}: continuing at offset {}, after the records in tiered storage",
+                state.end
+            ),
             TruncationTarget::RestartAt(start) => format!(
                 "{name}: truncating fully and starting at offset {start}, because the leader has \
                  none of this log's records"

@@ -9,8 +9,8 @@ use ottla_machine::{Emit, LeaderEpoch, Level, Name, Now, Spend, plant, sometimes
 use ottla_metadata::{Image, Partition as Metadata, Topic};
 use ottla_protocol::{ErrorCode, Uuid};
 
-use crate::partition::Partition;
 use crate::partition::placement::assigned_dir;
+use crate::partition::{Partition, Wait};
 use crate::timers::ShardTimer;
 use crate::{PartitionId, Shard, ShardEffects, ShardReply, limits};
 
@@ -28,6 +28,9 @@ impl Shard {
             self.isr.reconfigure(now, config);
             (self.fetchers).reconfigure(now, config, &mut self.partitions, &mut self.timers, fx);
             self.cleaner.reconfigure(now, config, &mut self.timers);
+            if let Some(tiering) = &mut self.tiering {
+                tiering.reconfigure(now.mono, config);
+            }
         }
     }
 
@@ -125,7 +128,14 @@ impl Shard {
                 let partition = &mut self.partitions[slot];
                 let before = std::mem::replace(&mut partition.metadata, metadata.clone());
                 self.isr.count_change(node, &before, metadata);
+                let was_tiered = partition.settings.log.tiered;
                 if partition.update_settings(self.metadata.settings_of(topic)) {
+                    if partition.settings.log.tiered != was_tiered {
+                        // A tiered log takes its start offset from the checkpoint alone.
+                        self.partitions.mark_offsets_changed(slot);
+                        self.dirs.request_checkpoint();
+                        self.retry_parked(now, slot, |wait| wait == Wait::Remote, fx);
+                    }
                     // A lower retention should free disk space immediately.
                     self.retention.restart();
                 }
@@ -190,6 +200,9 @@ impl Shard {
         if !partition.is_open() {
             return;
         }
+        if let Some(tiering) = &mut self.tiering {
+            tiering.on_role(partition);
+        }
         let (before, after) = partition.apply_role(now, &mut self.tickets, fx);
         let has_followers =
             partition.metadata.leader == partition.node && partition.is_replicated();
@@ -226,6 +239,7 @@ impl Shard {
     /// and its files are deleted.
     fn remove_replica(&mut self, slot: u32, fx: &mut ShardEffects) {
         self.partitions.mark_leaving(slot);
+        self.on_tiered_replica_removed(slot);
         self.fetchers.unfollow(slot);
         let topic_id = self.partitions[slot].id.topic_id;
         let error = match self.metadata.image().and_then(|it| it.topic(topic_id)) {

@@ -8,6 +8,7 @@ use crate::checkpointer::SaveOutcome;
 use crate::log_dir::FoundDirectory;
 use crate::partition::Wait;
 use crate::relocation::RelocationAction;
+use crate::tiered::Tiering;
 use crate::{Shard, ShardEffects, ShardReply, ShardStage, Start, limits};
 
 impl Shard {
@@ -18,6 +19,7 @@ impl Shard {
         self.metadata.start(start);
         let (statics, timers) = (self.metadata.statics(), &mut self.timers);
         self.block_reads = BlockReads::new(fx.switch());
+        self.tiering = (self.metadata.has_store()).then(|| Box::new(Tiering::new(start, statics)));
         self.coordinators.start(statics, start.rng.clone());
         self.relocations.start(start.rng.clone());
         self.isr.start(statics);
@@ -60,6 +62,7 @@ impl Shard {
         if self.stage == ShardStage::Reading && self.dirs.are_read() {
             self.stage = ShardStage::Running;
             fx.reply(ShardReply::Started);
+            self.resume_purges();
             self.dirs.start_removals(&mut self.operations, fx);
         }
     }

@@ -117,7 +117,8 @@ impl Shard {
             // The leader must learn of it, or it redirects consumers here for deleted offsets.
             let is_follower = partition.metadata.leader != partition.node;
             if is_follower && partition.is_open() && partition.truncation.is_none() {
-                partition.follow_log_start(start, &mut self.dirs, fx);
+                // A tiered log keeps its start offset, which this call reads from it.
+                partition.follow_log_start(Offset(0), &mut self.dirs, fx);
                 self.partitions.mark_dirty(slot);
             }
         }
@@ -137,6 +138,7 @@ impl Shard {
             return self.partitions.mark_dirty(slot);
         }
         (partition.truncation, partition.before_reopening) = (None, None);
+        partition.remote_state = None;
         let start = partition.replica().map(|it| it.log().start_offset());
         partition.followed_start = start.unwrap_or_default();
         if self.shutdown.waits_for(slot) {

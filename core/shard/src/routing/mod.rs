@@ -10,6 +10,7 @@
 //! | `requests` | appends, transaction markers and coordinator requests |
 //! | `queries` | reads and other queries, and their waits |
 //! | `replication` | fetch responses, follower fetches and ISR changes |
+//! | `tiered` | uploads, remote reads and their completions |
 //!
 //! This file lends shared state to the subsystems that need too much of it for an argument list.
 
@@ -20,6 +21,7 @@ mod queries;
 mod replication;
 mod requests;
 mod stalls;
+mod tiered;
 mod turn;
 
 use crate::Shard;

@@ -82,6 +82,8 @@ impl Shard {
             dir: &self.dirs[partition.dir],
             blocks: self.block_reads.cache(),
             image: self.metadata.image(),
+            remote: (self.tiering.as_ref())
+                .and_then(|it| it.remote_log(now.mono, id, partition.replica()?.log())),
         };
         let mut answer = match evaluator.evaluate(&query) {
             Ok(answer) => answer,
@@ -105,6 +107,9 @@ impl Shard {
             }
             (_, Answer::Location(location)) => location.future = self.relocations.future(id),
             _ => {}
+        }
+        if self.tiering.is_some() {
+            self.after_remote_query(now, slot, &query.kind, &answer, fx);
         }
         self.respond(query.requester, answer, fx);
     }
@@ -138,6 +143,7 @@ impl Shard {
             }
             QueryBlocker::Delete(before) => self.delete_records(now, slot, before, query, fx),
             QueryBlocker::Followers(start) => self.park(slot, Wait::Deleted(start), query, fx),
+            QueryBlocker::Remote(miss) => self.on_remote_miss(now, slot, miss, query, fx),
             QueryBlocker::Uncached(absent) => self.on_cache_miss(now, slot, absent, query, fx),
         }
     }
@@ -256,12 +262,16 @@ impl Shard {
         self.respond(waiter.query.requester, answer, fx);
     }
 
-    fn respond(&mut self, requester: Requester, answer: Answer, fx: &mut ShardEffects) {
+    pub(super) fn respond(&mut self, requester: Requester, answer: Answer, fx: &mut ShardEffects) {
         let ticket = match requester {
             Requester::Immediate(ticket) => Some(ticket),
             Requester::Parked(claim) => self.tickets.take_claimed(claim),
             Requester::Extraction(number) => {
                 return self.extractions.on_log_read(number, answer, fx);
+            }
+            Requester::Upload(number) => {
+                let tiering = self.tiering.as_mut().expect("an upload needs a store");
+                return tiering.on_log_read(number, answer, fx);
             }
             Requester::Loader(slot, number) => {
                 return self
@@ -275,7 +285,13 @@ impl Shard {
         }
     }
 
-    fn park(&mut self, slot: u32, wait: Wait, mut query: PendingQuery, fx: &mut ShardEffects) {
+    pub(super) fn park(
+        &mut self,
+        slot: u32,
+        wait: Wait,
+        mut query: PendingQuery,
+        fx: &mut ShardEffects,
+    ) {
         let partition = &mut self.partitions[slot];
         // The parked queries may wait for this follower.
         let of_follower = matches!(query.kind, QueryKind::Read(read)

@@ -39,6 +39,9 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         for part in fetched {
+            if self.on_offset_moved(now, &part) {
+                continue;
+            }
             let (partitions, timers) = (&mut self.partitions, &mut self.timers);
             match self
                 .fetchers

@@ -171,6 +171,7 @@ impl World {
             dir_names.push("second".into());
         }
         let start = Start {
+            cluster_id: "cluster".into(),
             node: NODE,
             dirs,
             clean: world.setting.clean,

@@ -6,6 +6,8 @@ use ottla_client::admin::{
     ConfigEntry, DescribeConfigs, PartitionDescription, Resource, TopicDescription,
 };
 use ottla_operations::snapshot::{Offsets, Snapshot};
+use ottla_operations::tiered::RemoteState;
+use ottla_operations::units::duration;
 
 use super::cells::{config, group_state, lag_text, latest, replication};
 use super::topics::replication_factor;
@@ -78,6 +80,7 @@ pub fn page(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
             (stat("Records", or_unknown(totals.records, number), (Tone::Neutral, "from start to end offset")))
             (stat("Size", or_unknown(totals.bytes, size), (Tone::Neutral, replicas)))
             (stat("Throughput", latest(rate), (Tone::Neutral, "records per second")))
+            (remote(&sample.snapshot, name))
         }
         .columns {
             (card("Throughput", "records per second", chart(rate, "records/s", &state.activity.marks())))
@@ -201,4 +204,19 @@ pub async fn settings(visit: &Visit) -> Result<Response, Problem> {
         name,
         html! { .card { (table("Settings", &["Setting", "Value", "Source", ""], rows)) } },
     )
+}
+
+/// The topic's size in the object store and its upload lag, if it is tiered.
+fn remote(snapshot: &Snapshot, topic: &str) -> Markup {
+    let [first, last] = [0, i32::MAX].map(|index| TopicPartition::new(topic, index));
+    let partitions = snapshot.remote.range(first..=last).map(|(_, it)| *it);
+    let Some(total) = RemoteState::total(partitions) else {
+        return html! {};
+    };
+    let bytes = |bytes: Option<u64>| bytes.map_or("unknown".into(), |it| size(it as _));
+    let pending = format!("{} not uploaded yet", bytes(total.pending_bytes));
+    html! {
+        (stat("Remote size", bytes(total.remote_bytes), (Tone::Neutral, "in the object store")))
+        (stat("Upload lag", or_unknown(total.upload_lag_ms, duration), (Tone::Neutral, pending)))
+    }
 }

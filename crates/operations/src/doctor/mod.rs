@@ -11,6 +11,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod uploads;
 
 pub use finding::{Finding, NotChecked, Reason, Report, Severity};
 
@@ -41,6 +42,7 @@ pub fn diagnose(earlier: &Snapshot, later: &Snapshot) -> Report {
     let mut findings = Vec::new();
     brokers::check(later, &mut findings);
     replicas::check(later, &mut findings);
+    findings.extend(uploads::stalled(later));
     transactions::check(earlier, later, &mut findings);
     groups::check(earlier, later, &mut findings);
     settings::check(later, &mut findings);

@@ -16,13 +16,14 @@ use ottla_machine::CollectBTree;
 
 use super::state::{Broker, BrokerState, Group, Offsets, Part, STALL_MS, Snapshot};
 use crate::connection::Probe;
-use crate::units;
+use crate::{tiered, units};
 
 const TOPIC_CONFIGS: &[&str] = &[
     "cleanup.policy",
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
     "min.insync.replicas",
+    tiered::ENABLE,
     "retention.bytes",
     "retention.ms",
     "unclean.leader.election.enable",
@@ -220,6 +221,12 @@ impl Snapshot {
                 }
             }
         }
+        let is_tiered = |topic: &str| self.topic_config(topic, tiered::ENABLE) == Some(true);
+        let led = self
+            .partitions()
+            .filter_map(|(id, it)| self.is_up(it.leader?).then_some(id));
+        let partitions = led.filter(|id| is_tiered(&id.topic)).collect();
+        self.remote = tiered::read(admin, partitions).await;
         Ok(())
     }
 

@@ -8,6 +8,8 @@ use ottla_client::admin::{
 };
 use ottla_client::{Error, TopicPartition};
 
+use crate::tiered::RemoteState;
+
 /// The age from which an uncommitted record is overdue. It is twice the commit interval of Kafka
 /// Connect, the longest among common consumers.
 pub const STALL_MS: i64 = 120_000;
@@ -71,6 +73,8 @@ pub struct Snapshot {
     pub topic_configs: BTreeMap<String, Configs>,
     /// The configs of each broker that concern durability, throttling and transactions.
     pub broker_configs: BTreeMap<i32, Configs>,
+    /// The state of the tiered partitions. It belongs to [`Part::Configs`].
+    pub remote: BTreeMap<TopicPartition, RemoteState>,
     /// The log directories of each broker.
     pub log_dirs: BTreeMap<i32, Vec<LogDirDescription>>,
     /// The reassignments in progress.

@@ -561,6 +561,7 @@ pub(crate) fn script(operations: Vec<Operation>) -> Script {
         aged: false,
         applications: Vec::new(),
         security: None,
+        store: None,
         topology: Topology::default(),
         arm: Arm::Contract,
         horizon: HORIZON,

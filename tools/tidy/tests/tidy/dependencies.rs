@@ -30,6 +30,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("core/coordinator", 3),
     ("core/client", 3),
     ("crates/schema-client", 3),
+    ("crates/store", 3),
     ("core/shard", 4),
     ("crates/io", 4),
     ("core/broker", 5),

@@ -419,8 +419,10 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "remote.list.offsets.request.timeout.ms" Long "30000" [1..] Medium cluster;
     "remote.log.index.file.cache.total.size.bytes" Long "1073741824" [1..] Low cluster;
     "remote.log.index.file.cache.ttl.ms" Long "900000" [-1..] Low readonly internal;
-    "remote.log.manager.copier.thread.pool.size" Int "10" [1..] Medium cluster;
-    "remote.log.manager.copy.max.bytes.per.second" Long "9223372036854775807" [1..] Medium cluster;
+    "remote.log.manager.copier.thread.pool.size" Int "10" [1..] Medium cluster
+        => "The number of chunks that the broker uploads concurrently.";
+    "remote.log.manager.copy.max.bytes.per.second" Long "9223372036854775807" [1..] Medium cluster
+        => "Limits the rate of the broker's uploads to the object store.";
     "remote.log.manager.copy.quota.window.num" Int "11" [1..] Medium readonly;
     "remote.log.manager.copy.quota.window.size.seconds" Int "1" [1..] Medium readonly;
     "remote.log.manager.expiration.thread.pool.size" Int "10" [1..] Medium cluster;
@@ -428,9 +430,13 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "remote.log.manager.fetch.quota.window.num" Int "11" [1..] Medium readonly;
     "remote.log.manager.fetch.quota.window.size.seconds" Int "1" [1..] Medium readonly;
     "remote.log.manager.follower.thread.pool.size" Int "2" [1..] Medium cluster;
-    "remote.log.manager.task.interval.ms" Long "30000" [1..] Low readonly;
-    "remote.log.manager.task.retry.backoff.max.ms" Long "30000" [1..] Low readonly internal;
-    "remote.log.manager.task.retry.backoff.ms" Long "500" [1..] Low readonly internal;
+    "remote.log.manager.task.interval.ms" Long "30000" [1..] Low readonly
+        => "How often a tiered partition is checked for records to upload or expire.";
+    "remote.log.manager.task.retry.backoff.max.ms" Long "30000" [1..] Low readonly internal
+        => "The longest backoff after requests to the object store have failed.";
+    "remote.log.manager.task.retry.backoff.ms" Long "500" [1..] Low readonly internal
+        => "The first backoff after a request to the object store has failed. It doubles up to \
+            `remote.log.manager.task.retry.backoff.max.ms`.";
     "remote.log.manager.task.retry.jitter" Double "0.2" [0.0 to 0.5] Low readonly internal;
     "remote.log.manager.thread.pool.size" Int "2" [1..] Medium readonly;
     "remote.log.metadata.custom.metadata.max.bytes" Int "128" [0..] Low readonly;
@@ -438,12 +444,22 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "remote.log.metadata.manager.class.path" String null any Medium readonly;
     "remote.log.metadata.manager.impl.prefix" String "rlmm.config." [filled] Medium readonly;
     "remote.log.metadata.manager.listener.name" String null [filled] Medium readonly;
+    "remote.log.reader.cache.bytes" Long "268435456" [1..] Medium cluster
+        => "The memory for downloaded chunks of tiered topics. Kafka does not have this setting.";
     "remote.log.reader.max.pending.tasks" Int "100" [1..] Medium readonly;
-    "remote.log.reader.threads" Int "10" [1..] Medium cluster;
+    "remote.log.reader.threads" Int "10" [1..] Medium cluster
+        => "The number of chunks that the broker downloads concurrently.";
     "remote.log.storage.manager.class.name" String null [filled] Medium readonly;
     "remote.log.storage.manager.class.path" String null any Medium readonly;
     "remote.log.storage.manager.impl.prefix" String "rsm.config." [filled] Medium readonly;
-    "remote.log.storage.system.enable" Boolean "false" any Medium readonly;
+    "remote.log.storage.options" Password null any Medium readonly
+        => "The endpoint, region and credentials of the object store, as `name=value` pairs \
+            separated by commas. Kafka does not have this setting.";
+    "remote.log.storage.system.enable" Boolean "false" any Medium readonly
+        => "Enables tiered storage on this broker. It requires `remote.log.storage.url`.";
+    "remote.log.storage.url" String null [filled] Medium readonly
+        => "The object store for tiered storage: `s3://bucket/prefix`, `gs://bucket/prefix`, \
+            `az://container/prefix` or `file:///path`. Kafka does not have this setting.";
     "replica.alter.log.dirs.io.max.bytes.per.second" Long null [0..] Medium cluster internal
         => "Limits the rate at which replicas move between this broker's log directories.";
     "replica.fetch.backoff.ms" Int "1000" [0..] Medium readonly;

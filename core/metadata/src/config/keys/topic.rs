@@ -35,8 +35,12 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
     "leader.replication.throttled.replicas" List "" [throttled] Medium dynamic
         => "The replicas whose responses to followers count against \
             `leader.replication.throttled.rate`.";
-    "local.retention.bytes" Long "-2" [-2..] Medium dynamic;
-    "local.retention.ms" Long "-2" [-2..] Medium dynamic;
+    "local.retention.bytes" Long "-2" [-2..] Medium dynamic
+        => "With tiered storage, deletes the oldest uploaded segments from a disk that has more \
+            than this of the partition. -2 means `retention.bytes`.";
+    "local.retention.ms" Long "-2" [-2..] Medium dynamic
+        => "With tiered storage, deletes uploaded segments from the disk when their newest \
+            record is older than this. -2 means `retention.ms`.";
     "max.compaction.lag.ms" Long "9223372036854775807" [1..] Medium dynamic
         => "The longest time a record waits before it becomes due for compaction.";
     "max.decompressed.message.bytes" Int "2147483639" [1..2147483639] Medium dynamic;
@@ -61,10 +65,20 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
     "preallocate" Boolean "false" any Medium dynamic;
     "remote.copy.lag.bytes" Long "-1" [-1..] Medium dynamic;
     "remote.copy.lag.ms" Long "0" [-1..] Medium dynamic;
-    "remote.log.copy.disable" Boolean "false" any Medium dynamic;
-    "remote.log.delete.on.disable" Boolean "false" any Medium dynamic;
+    "remote.log.copy.disable" Boolean "false" any Medium dynamic
+        => "Stops the uploads of a tiered topic. Its remote records stay readable until they \
+            expire.";
+    "remote.log.delete.on.disable" Boolean "false" any Medium dynamic
+        => "Allows turning `remote.storage.enable` off, which deletes the remote records.";
+    "remote.log.restore.source" String null [filled] Low dynamic internal
+        => "Set by `ottla topic restore`: the cluster id and topic id whose remote records this \
+            topic continues, and its first leader epoch. Kafka does not have this setting.";
+    "remote.log.upload.max.wait.ms" Long "3600000" [1..] Medium dynamic internal
+        => "The longest time that a committed record of a tiered topic waits for its upload to \
+            start, even if its segment is still active. Kafka does not have this setting.";
     "remote.storage.enable" Boolean "false" any Medium dynamic
-        => "Must be `false`: Ottla does not support tiered storage.";
+        => "Uploads the topic's records to the object store at `remote.log.storage.url`. Not for \
+            compacted topics.";
     "retention.bytes" Long "-1" any Medium dynamic
         => "Deletes the oldest segments of a partition that exceeds this size. -1 means no limit.";
     "retention.ms" Long "604800000" [-1..] Medium dynamic

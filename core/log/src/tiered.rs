@@ -1,0 +1,108 @@
+//! The local side of a tiered log (KIP-405). Its log start offset may precede its first segment,
+//! and the records in between are in an object store.
+//!
+//! Only the log start offset is checkpointed, as in Kafka. The local start follows from the files.
+//!
+//! Invariants:
+//! - Uploaded first: a segment with records at or above the log start offset is deleted only after
+//!   the owner has confirmed that the store has them.
+//! - Complete epochs: the leader epochs reach back to the log start offset, so that divergence is
+//!   detected below the local start too.
+
+use std::ops::Range;
+
+use ottla_machine::{LeaderEpoch, Offset};
+
+use crate::Log;
+use crate::remote::Manifest;
+
+/// The relation of a log to its remote records.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Tiered {
+    /// The log start offset, if it is below the local start.
+    pub(crate) start: Option<Offset>,
+    /// The store has this log's records below this offset.
+    pub(crate) uploaded: Offset,
+    /// Whether the last retention check retained a segment only because it is not uploaded.
+    pub(crate) awaits_upload: bool,
+}
+
+impl Log {
+    /// The first offset that may be read from this replica's files.
+    pub fn local_start(&self) -> Offset {
+        self.start
+    }
+
+    /// Whether the record at `offset` is only in the object store.
+    pub fn is_remote(&self, offset: Offset) -> bool {
+        (self.tiered.start).is_some_and(|start| start <= offset && offset < self.start)
+    }
+
+    /// Whether any record is only in the object store.
+    pub fn has_remote(&self) -> bool {
+        self.tiered.start.is_some()
+    }
+
+    /// Lets local retention delete the records below `end`, because the store has them.
+    pub fn set_uploaded(&mut self, end: Offset) {
+        self.tiered.uploaded = end;
+    }
+
+    /// Whether local retention waits for [`Log::set_uploaded`].
+    pub fn awaits_upload(&self) -> bool {
+        self.tiered.awaits_upload
+    }
+
+    /// Whether deleting a segment leaves the log start offset unchanged. A topic that no longer
+    /// uploads needs that until its remote records have expired.
+    pub(crate) fn offloads(&self) -> bool {
+        self.config.uploads || self.has_remote()
+    }
+
+    /// The base offset of the first segment after `offset`. The records in between are sealed.
+    pub fn next_segment_base(&self, offset: Offset) -> Option<Offset> {
+        let (base, _) = self.segments.range(offset.0 + 1..).next()?;
+        Some(Offset(*base))
+    }
+
+    /// The size of the local records that a manifest lacks, in bytes. It may be too low by a part
+    /// of one segment, but it never counts a record that the manifest has.
+    pub fn size_beyond(&self, manifest: &Manifest) -> u64 {
+        let end = manifest.end();
+        let mut later = self.segments.values().filter(|it| end < it.end);
+        let Some(first) = later.next() else {
+            return 0;
+        };
+        let overlapping = manifest.segments_from(Offset(first.base)).iter();
+        let first = (first.size).saturating_sub(overlapping.map(|it| it.size).sum());
+        first + later.map(|it| it.size).sum::<u64>()
+    }
+
+    /// The end of the prefix that this log shares with a manifest. Two logs that have the same
+    /// leader epoch at one offset are equal up to there.
+    ///
+    /// With `trusts`, offsets that precede all known epochs count as shared: the checkpoint may be
+    /// lost, and that must not cost the remote records.
+    pub fn shared_end(&self, manifest: &Manifest, trusts: bool) -> Offset {
+        let mut end = manifest.end().min(self.written);
+        for &(epoch, start) in manifest.epochs.iter().rev() {
+            if start < end && trusts && self.epoch_at(end.plus(-1)) == LeaderEpoch::NONE {
+                return end;
+            }
+            let shared_end = end.min(self.epoch_end(epoch).1);
+            if start < shared_end && self.epoch_at(shared_end.plus(-1)) == epoch {
+                return shared_end;
+            }
+            end = end.min(start);
+        }
+        Offset(0)
+    }
+
+    /// The producer id, first offset and marker offset of the aborted transactions that overlap a
+    /// range, in marker order.
+    pub fn aborted_ranges(&self, range: Range<Offset>) -> Vec<(i64, Offset, Offset)> {
+        let overlapping = self.aborted.overlapping(range.start, range.end);
+        let entries = overlapping.map(|it| (it.producer_id, Offset(it.first), Offset(it.last)));
+        entries.collect()
+    }
+}

@@ -1,0 +1,53 @@
+//! Finds the remote segments of a partition that its manifest does not list: expired ones, and
+//! those of abandoned uploads. A write of those may arrive late, so listings repeat at growing
+//! intervals.
+//!
+//! The caller must have confirmed that its manifest is the current one, and have no write of it in
+//! flight. An unlisted segment of its own or an earlier epoch can then never become listed.
+
+use std::collections::BTreeSet;
+
+use ottla_log::remote::{Manifest, RemoteSegment};
+use ottla_machine::{Switch, Time, plant};
+
+use crate::limits;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sweep {
+    /// The time of the next listing.
+    pub list_at: Option<Time>,
+    interval_ms: i64,
+    /// The names of the segments to delete.
+    pub garbage: Vec<String>,
+}
+
+impl Sweep {
+    /// Lists now, and again after `interval_ms`.
+    pub fn restart(&mut self, now: Time, interval_ms: i64) {
+        (self.list_at, self.interval_ms) = (Some(now), interval_ms);
+    }
+
+    /// Handles a listing. `uploading` is the id of the segment that is being uploaded.
+    pub fn on_listed(
+        &mut self,
+        now: Time,
+        mut names: Vec<String>,
+        manifest: &Manifest,
+        uploading: Option<u64>,
+        switch: Switch,
+    ) {
+        let listed = manifest.segments.iter().chain(&manifest.detached);
+        let mut live = BTreeSet::new();
+        live.extend(listed.map(|it| it.id).chain(uploading));
+        let owner = manifest.owner;
+        plant!(switch, "tiered-sweep-deletes-successors-segments" => let owner = Manifest::tombstone().owner);
+        names.retain(|name| {
+            let parsed = RemoteSegment::parse_name(name);
+            parsed.is_some_and(|(epoch, id)| epoch <= owner && !live.contains(&id))
+        });
+        plant!(switch, "tiered-abandoned-segments-leak" => names.clear());
+        self.garbage = names;
+        self.list_at = Some(now.after_ms(self.interval_ms));
+        self.interval_ms = (self.interval_ms.saturating_mul(4)).min(limits::MAX_SWEEP_INTERVAL_MS);
+    }
+}

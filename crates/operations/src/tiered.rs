@@ -1,0 +1,68 @@
+//! Reads how much of each tiered partition is in the object store, and how far uploads lag.
+
+use std::collections::BTreeMap;
+
+use ottla_client::admin::{ListTieredState, TieredQuery};
+use ottla_client::{Admin, TopicPartition};
+use serde::Serialize;
+
+/// The topic config that enables tiered storage.
+pub const ENABLE: &str = "remote.storage.enable";
+
+/// The state of a tiered partition, or the total of several. Unknown values are `None`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct RemoteState {
+    /// The size of the records in the object store.
+    pub remote_bytes: Option<u64>,
+    /// The size of the records that are not uploaded yet.
+    pub pending_bytes: Option<u64>,
+    /// For how long an upload has been due without one completing.
+    pub upload_lag_ms: Option<i64>,
+}
+
+impl RemoteState {
+    /// The sums of the sizes and the longest lag, unless there are no partitions.
+    pub fn total(partitions: impl IntoIterator<Item = RemoteState>) -> Option<RemoteState> {
+        let sum = |a: Option<u64>, b: Option<u64>| Some(a?.saturating_add(b?));
+        partitions.into_iter().reduce(|a, b| RemoteState {
+            remote_bytes: sum(a.remote_bytes, b.remote_bytes),
+            pending_bytes: sum(a.pending_bytes, b.pending_bytes),
+            upload_lag_ms: a.upload_lag_ms.max(b.upload_lag_ms),
+        })
+    }
+}
+
+/// Reads the state from the partitions' leaders. It omits partitions that return an error, as all
+/// of Kafka's do.
+pub async fn read(
+    admin: &Admin,
+    partitions: Vec<TopicPartition>,
+) -> BTreeMap<TopicPartition, RemoteState> {
+    let mut states = BTreeMap::<_, RemoteState>::new();
+    if partitions.is_empty() {
+        return states;
+    }
+    let queries = [
+        TieredQuery::RemoteBytes,
+        TieredQuery::PendingBytes,
+        TieredQuery::UploadLagMs,
+    ];
+    let calls = queries.map(|query| {
+        let partitions = partitions.clone();
+        (query, admin.run(ListTieredState { partitions, query }))
+    });
+    for (query, call) in calls {
+        for (id, found) in call.await.map(|it| it.split().0).unwrap_or_default() {
+            let (state, value) = (
+                states.entry(id).or_default(),
+                u64::try_from(found.offset).ok(),
+            );
+            match query {
+                TieredQuery::RemoteBytes => state.remote_bytes = value,
+                TieredQuery::PendingBytes => state.pending_bytes = value,
+                TieredQuery::UploadLagMs => state.upload_lag_ms = value.map(|_| found.offset),
+            }
+        }
+    }
+    states
+}

@@ -1,0 +1,144 @@
+//! A store in a directory, which the processes of one machine or a network file system can share.
+//! The one of `object_store` has no conditional replacement.
+//!
+//! A write syncs a temporary file, renames it, and syncs the directories up to the root. A
+//! conditional write holds a lock on the file `.lock` next to the object. Names that start with a
+//! dot are not objects, and the version of an object is its content.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Component, Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use ottla_machine::{
+    ObjectStore, Precondition, StoreFault, StoreOp, StoreOutput, StoreResult, Version,
+};
+
+pub(crate) struct DirectoryStore {
+    root: PathBuf,
+    writes: AtomicU64,
+}
+
+/// Turns "not found" into `None`.
+fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// Records are private. The group may read them, as in a log directory.
+fn create(path: &Path) -> io::Result<File> {
+    File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o640)
+        .open(path)
+}
+
+fn create_dir(path: &Path) -> io::Result<()> {
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o750)
+        .create(path)
+}
+
+impl DirectoryStore {
+    pub(crate) fn open(path: &str) -> Result<DirectoryStore, String> {
+        if !path.starts_with('/') {
+            return Err("a file:// URL needs an absolute path, as in file:///var/tiered".into());
+        }
+        let (root, writes) = (PathBuf::from(path), AtomicU64::new(0));
+        Ok(DirectoryStore { root, writes })
+    }
+
+    fn put(&self, path: &Path, bytes: Bytes, only_if: &Precondition) -> io::Result<StoreResult> {
+        let dir = path.parent().ok_or(ErrorKind::InvalidInput)?;
+        create_dir(dir)?;
+        let lock = (*only_if != Precondition::None).then(|| create(&dir.join(".lock")));
+        let lock = lock.transpose()?;
+        if let Some(lock) = &lock {
+            // A paused process may hold the lock for any time.
+            lock.try_lock()
+                .map_err(|_| io::Error::other("another write is in progress"))?;
+            let expected = match only_if {
+                Precondition::Is(version) => Some(&version.0[..]),
+                Precondition::Absent | Precondition::None => None,
+            };
+            if found(fs::read(path))?.as_deref() != expected {
+                return Ok(Err(StoreFault::Conflict));
+            }
+        }
+        let temporary = dir.join(self.temporary_name());
+        let written = create(&temporary).and_then(|mut file| {
+            file.write_all(&bytes)?;
+            file.sync_all()?;
+            fs::rename(&temporary, path)
+        });
+        if written.is_err() {
+            // The first error is the one to report.
+            let _ = fs::remove_file(&temporary);
+        }
+        written?;
+        let top = self.root.parent().unwrap_or(&self.root);
+        for dir in dir.ancestors().take_while(|it| it.starts_with(top)) {
+            File::open(dir)?.sync_all()?;
+        }
+        Ok(Ok(StoreOutput::Written(Version(bytes))))
+    }
+
+    /// Processes in different containers can have the same id, so the name includes the time.
+    fn temporary_name(&self) -> String {
+        let nanos = SystemTime::UNIX_EPOCH
+            .elapsed()
+            .unwrap_or_default()
+            .as_nanos();
+        let (process, write) = (
+            std::process::id(),
+            self.writes.fetch_add(1, Ordering::Relaxed),
+        );
+        format!(".{process}-{nanos}-{write}.tmp")
+    }
+
+    fn try_perform(&self, op: StoreOp) -> io::Result<StoreResult> {
+        let key = Path::new(op.key());
+        if !key
+            .components()
+            .all(|it| matches!(it, Component::Normal(_)))
+        {
+            return Err(io::Error::other("the key leaves the store's directory"));
+        }
+        let path = self.root.join(key);
+        Ok(Ok(match op {
+            StoreOp::Put(_, bytes, only_if) => return self.put(&path, bytes, &only_if),
+            StoreOp::Get(_) => match found(fs::read(path))?.map(Bytes::from) {
+                Some(bytes) => StoreOutput::Object(bytes.clone(), Version(bytes)),
+                None => StoreOutput::Absent,
+            },
+            StoreOp::List(_) => {
+                let mut names = Vec::new();
+                for entry in found(fs::read_dir(path))?.into_iter().flatten() {
+                    let entry = entry?;
+                    let is_dir = found(entry.file_type())?.is_some_and(|it| it.is_dir());
+                    names.extend(entry.file_name().into_string().ok().filter(|_| is_dir));
+                }
+                StoreOutput::Listed(names)
+            }
+            StoreOp::Delete(_) => {
+                found(fs::remove_dir_all(path))?;
+                StoreOutput::Deleted
+            }
+        }))
+    }
+}
+
+impl ObjectStore for DirectoryStore {
+    fn perform(&self, op: StoreOp) -> StoreResult {
+        let failed = |error| StoreFault::Unknown(format!("{}: {error}", self.root.display()));
+        self.try_perform(op).map_err(failed)?
+    }
+}

@@ -1,0 +1,54 @@
+//! The object stores of tiered storage: a directory, memory, and with the feature `cloud` S3, GCS
+//! and Azure. Each implements [`ObjectStore`], whose guarantees are in `core/machine/CONTRACT.md`.
+//!
+//! - No retries: an operation makes one attempt, and the caller backs off.
+//! - No secrets in errors: a message has no option value, query string or response body.
+
+#![forbid(unsafe_code)]
+
+#[cfg(feature = "cloud")]
+mod cloud;
+mod directory;
+#[cfg(feature = "cloud")]
+mod http;
+mod memory;
+
+use std::sync::Arc;
+
+use ottla_machine::ObjectStore;
+
+pub use memory::MemoryStore;
+
+/// The URL of an embedded broker's store.
+pub const MEMORY_URL: &str = "memory://";
+
+/// Opens the store at `url`, without contacting it. `options` has `name=value` pairs, separated by
+/// commas. An error says what is wrong with either.
+pub fn open(url: &str, options: &str) -> Result<Arc<dyn ObjectStore>, String> {
+    let pairs = options
+        .split(',')
+        .map(str::trim)
+        .filter(|it| !it.is_empty());
+    let pairs: Option<Vec<_>> = pairs.map(|it| it.split_once('=')).collect();
+    let options = pairs.ok_or("the options must be name=value pairs, separated by commas")?;
+    match url.split_once("://") {
+        Some(("file", _)) if !options.is_empty() => Err("a file:// store has no options".into()),
+        Some(("file", path)) => Ok(Arc::new(directory::DirectoryStore::open(path)?)),
+        Some(("s3" | "gs" | "az", rest)) if rest.contains(['@', '?', '#']) => Err(
+            "the URL may only have a bucket and a prefix: put credentials in the options".into(),
+        ),
+        #[cfg(feature = "cloud")]
+        Some((scheme @ ("s3" | "gs" | "az"), rest)) => {
+            Ok(Arc::new(cloud::CloudStore::open(scheme, rest, &options)?))
+        }
+        #[cfg(not(feature = "cloud"))]
+        Some(("s3" | "gs" | "az", _)) => Err("this build supports only file:// stores: use \
+             `ottla serve`, or enable the Cargo feature cloud-storage"
+            .into()),
+        _ => Err(
+            "expected s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or \
+                  file:///path"
+                .into(),
+        ),
+    }
+}

@@ -1,0 +1,284 @@
+//! Checks the object store against the committed logs.
+//!
+//! - Every object that a manifest lists exists, and has exactly the committed batches.
+//! - A manifest's generation and owner never decrease, and it loses only records below the log
+//!   start offset.
+//! - A replica lacks only records that the manifest has.
+//! - The log start offset passes only records that retention or DeleteRecords may delete.
+//! - At rest, all stable records are uploaded, and no segment is left that the manifest lacks.
+//!
+//! After an unclean election only the existence of objects is checked.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_log::remote::{Manifest, RemoteSegment, SegmentIndex};
+use ottla_machine::CollectBTree;
+use ottla_protocol::Uuid;
+use ottla_record::{Batches, Header};
+
+use super::{Oracle, Rest, Scene, Verdict, Violation, fired, require};
+use crate::history::{Partition, Seen};
+use crate::node_config;
+use crate::observer::{ClusterEvent, LogCursor, ReplicaState};
+use crate::script::{Operation, SECOND};
+
+const NAME: &str = "tiered";
+
+/// What is known about one partition.
+#[derive(Debug, Default)]
+struct Known {
+    /// The committed batches.
+    batches: Vec<Header>,
+    /// Its directory in the store, and its manifest when it was last checked.
+    stored: Option<(String, Manifest)>,
+    /// The keys of the objects of each segment whose content was checked, by id.
+    verified: BTreeMap<u64, Vec<String>>,
+    /// The highest log start offset that was checked.
+    start: i64,
+}
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub struct Tiered {
+    partitions: BTreeMap<Partition, Known>,
+    /// How many of the store's changes were checked.
+    checked: usize,
+}
+
+fn partition_of(dir: &str) -> Option<Partition> {
+    let (topic, index) = dir.split_once('/')?.1.split_once('/')?;
+    Some(Partition::new(
+        topic.parse::<Uuid>().ok()?.0,
+        index.parse().ok()?,
+    ))
+}
+
+impl Oracle for Tiered {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        if let (Some(_), Seen::Cluster(ClusterEvent::Committed(partition, batches))) =
+            (&scene.script.store, seen)
+        {
+            let known = self.partitions.entry(*partition).or_default();
+            known.batches.extend(batches.iter().map(|it| it.header));
+        }
+        Ok(())
+    }
+
+    fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
+        if scene.script.store.is_none() {
+            return Ok(());
+        }
+        let changes = &scene.observer.store.changes;
+        for dir in &changes[std::mem::replace(&mut self.checked, changes.len())..] {
+            if let Some(partition) = partition_of(dir).filter(|it| scene.truth(*it).is_some()) {
+                self.partitions
+                    .entry(partition)
+                    .or_default()
+                    .check_store(scene, partition, dir)?;
+            }
+        }
+        for replica in replicas {
+            let is_checked = scene.truth(replica.partition).is_some_and(|it| !it.unclean);
+            if let Some(known) = self
+                .partitions
+                .get_mut(&replica.partition)
+                .filter(|_| is_checked)
+            {
+                known.check_replica(scene, replica)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn rested(&mut self, scene: &Scene<'_>, rest: Rest) -> Verdict {
+        let leaders = scene.broker.iter().flat_map(|it| it.logs());
+        for leader in leaders.filter(|it| it.is_open() && it.leader_epoch.is_some()) {
+            let partition = Partition::of(&leader);
+            let stored = self
+                .partitions
+                .get(&partition)
+                .and_then(|it| it.stored.as_ref());
+            if rest.lasted < 4 * SECOND || !is_tiered(scene, partition) {
+                continue;
+            }
+            let (name, stable) = (scene.name(partition), leader.last_stable_offset);
+            let Some((dir, manifest)) = stored else {
+                return fired!("{name} has no manifest");
+            };
+            let end = manifest.end().max(leader.log_start);
+            require!(
+                stable <= end,
+                "{name} is stable up to {stable}, but uploaded up to {end}"
+            )?;
+            check_orphans(scene, dir, manifest)?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether tiering is enabled for a partition.
+pub(super) fn is_tiered(scene: &Scene<'_>, partition: Partition) -> bool {
+    let truth = scene
+        .truth(partition)
+        .filter(|_| scene.script.store.is_some());
+    truth.is_some_and(|truth| {
+        let statics = node_config::settings(scene.script, scene.node);
+        let layers = scene
+            .observer
+            .image()
+            .layers(Some(&truth.topic), scene.node, &statics);
+        layers.is("remote.storage.enable")
+    })
+}
+
+fn check_orphans(scene: &Scene<'_>, dir: &str, manifest: &Manifest) -> Verdict {
+    let listed = manifest.segments.iter().chain(&manifest.detached);
+    let listed: BTreeSet<String> = listed.map(RemoteSegment::name).collect_btree();
+    let store = &scene.observer.store;
+    for (name, _) in store.bucket.below(dir).filter_map(|it| it.split_once('/')) {
+        let is_known = listed.contains(name) || store.unlisted.contains(&format!("{dir}/{name}"));
+        require!(
+            is_known,
+            "{dir}/{name} is not in the manifest, but was not deleted"
+        )?;
+    }
+    Ok(())
+}
+
+impl Known {
+    fn check_store(&mut self, scene: &Scene<'_>, partition: Partition, dir: &str) -> Verdict {
+        let Some(manifest) = scene.observer.store.manifest(dir) else {
+            return require!(self.stored.is_none(), "{dir}/manifest was deleted");
+        };
+        let truth = &scene.observer.partitions[&partition];
+        let name = &truth.log.dir;
+        if let Some((_, old)) = self.stored.as_ref().filter(|it| it.1 != manifest) {
+            let [before, after] = [old, &manifest].map(|it| (it.generation, it.owner));
+            let advances = before.0 < after.0 && before.1 <= after.1;
+            require!(
+                advances,
+                "{name}: generation and owner went from {before:?} to {after:?}"
+            )?;
+            // As in Kafka, a new leader may still have records that retention has deleted.
+            let (from, to) = (old.end(), manifest.end());
+            require!(
+                from <= to || truth.unclean || old.segments.is_empty(),
+                "{name}: the manifest's end went from {from} to {to}"
+            )?;
+        }
+        let (start, allowed) = (manifest.start.0, truth.highest_start);
+        require!(
+            start <= allowed || truth.unclean,
+            "{name}: the manifest starts at {start}, but the log at {allowed}"
+        )?;
+        for segment in &manifest.segments {
+            if !self.verified.contains_key(&segment.id) {
+                let dir = manifest.dir_of(dir, segment);
+                let keys = self.check_segment(scene, &dir, segment, !truth.unclean);
+                let keys =
+                    keys.map_err(|why| Violation::new(NAME, format!("{name}: {dir} {why}")))?;
+                self.verified.insert(segment.id, keys);
+            }
+            for key in &self.verified[&segment.id] {
+                let exists = scene.observer.store.bucket.objects.contains_key(key);
+                require!(
+                    exists,
+                    "{name}: {key} was deleted, but the manifest lists it"
+                )?;
+            }
+        }
+        self.stored = Some((dir.to_owned(), manifest));
+        Ok(())
+    }
+
+    /// Returns the keys of its objects.
+    fn check_segment(
+        &self,
+        scene: &Scene<'_>,
+        dir: &str,
+        segment: &RemoteSegment,
+        compares: bool,
+    ) -> Result<Vec<String>, String> {
+        let objects = &scene.observer.store.bucket.objects;
+        let index = objects.get(&SegmentIndex::key(dir)).ok_or("has no index")?;
+        let index = SegmentIndex::parse(index, segment.id).map_err(|why| why.to_string())?;
+        let (mut found, mut keys) = (Vec::new(), vec![SegmentIndex::key(dir)]);
+        for number in 0..index.chunks.len() {
+            let chunk = objects.get(keys.push_mut(SegmentIndex::chunk_key(dir, number)));
+            let batches = Batches::new(chunk.ok_or(format!("lacks chunk {number}"))?);
+            found.extend(
+                batches
+                    .flatten()
+                    .filter(|_| compares)
+                    .map(|it| *it.header()),
+            );
+        }
+        let overlaps =
+            |it: &&Header| segment.base.0 < it.next_offset() && it.base_offset < segment.end.0;
+        let stamp = |it: &Header| (it.base_offset, it.partition_leader_epoch, it.crc);
+        let committed = self.batches.iter().filter(overlaps).map(stamp);
+        match !compares || committed.eq(found.iter().map(stamp)) {
+            true => Ok(keys),
+            false => Err("does not have the committed batches".into()),
+        }
+    }
+
+    fn check_replica(&mut self, scene: &Scene<'_>, replica: &ReplicaState) -> Verdict {
+        let (start, local) = (replica.log_start, replica.local_start);
+        let uploaded = self.stored.as_ref().map_or(0, |it| it.1.end().0);
+        require!(
+            local <= start.max(uploaded),
+            "{}: the replica lacks {start}..{local}, but the manifest ends at {uploaded}",
+            scene.name(replica.partition)
+        )?;
+        if replica.leader_epoch.is_none() || start <= self.start {
+            return Ok(());
+        }
+        let from =
+            std::mem::replace(&mut self.start, start).max(scene.ledger.given_up(replica.partition));
+        let alters = |op: &Operation| matches!(op, Operation::AlterConfig { name, .. } if name.contains("retention"));
+        if start <= from
+            || !is_tiered(scene, replica.partition)
+            || scene.script.operations().any(alters)
+        {
+            return Ok(());
+        }
+        self.check_retention(scene, replica, from)
+    }
+
+    /// Checks that retention may delete the records from `from` to the replica's log start offset.
+    fn check_retention(&self, scene: &Scene<'_>, replica: &ReplicaState, from: i64) -> Verdict {
+        let (start, truth) = (
+            replica.log_start,
+            &scene.observer.partitions[&replica.partition],
+        );
+        let statics = node_config::settings(scene.script, scene.node);
+        let layers = scene
+            .observer
+            .image()
+            .layers(Some(&truth.topic), scene.node, &statics);
+        let (most_ms, most) = (
+            layers.integer("retention.ms"),
+            layers.integer("retention.bytes"),
+        );
+        let tail =
+            LogCursor::at(truth.log.end()).read(scene.media, &truth.log.dir, replica.written);
+        let kept = self.batches.iter().chain(tail.iter().map(|it| &it.header));
+        let kept: usize = kept
+            .filter(|it| start < it.next_offset())
+            .map(Header::size)
+            .sum();
+        let by_size = 0 <= most && (most <= kept as i64 || replica.written < replica.assigned);
+        let mut deleted = self
+            .batches
+            .iter()
+            .filter(|it| (from..start).contains(&it.base_offset));
+        let now = scene.clock.latest(scene.at);
+        let by_age = 0 <= most_ms && deleted.all(|it| most_ms < now - it.max_timestamp);
+        require!(
+            by_size || by_age,
+            "{}: {from}..{start} were deleted, leaving {kept} bytes, with retention.bytes={most} and retention.ms={most_ms}",
+            truth.log.dir
+        )
+    }
+}

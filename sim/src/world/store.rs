@@ -1,0 +1,124 @@
+//! The requests to the object store that are in flight, and their faults.
+//!
+//! A request takes effect even if its process has died since.
+
+use std::collections::BTreeMap;
+
+use ottla_machine::{Op, StoreFault, StoreOp, StoreResult};
+
+use super::World;
+use crate::agenda::ScheduledEvent;
+use crate::draw::Domain;
+use crate::script::{MS, SECOND};
+use crate::topology::node_of;
+use crate::trace::Lane;
+
+/// A message between a process and the store.
+enum Message {
+    /// A request. Without an `Op`, the process gets no response to it.
+    Request {
+        life: u32,
+        op: Option<Op>,
+        what: StoreOp,
+        is_late: bool,
+    },
+    Response {
+        life: u32,
+        op: Op,
+        result: StoreResult,
+    },
+}
+
+/// The messages in flight, by number.
+#[derive(Default)]
+pub(super) struct Traffic {
+    messages: BTreeMap<u64, Message>,
+    sent: u64,
+}
+
+impl World {
+    fn send_store(&mut self, delay: u64, message: Message) {
+        self.store.sent += 1;
+        self.store.messages.insert(self.store.sent, message);
+        let store = self.script.store.as_ref().expect("the run has a store");
+        let latency = store
+            .latency
+            .draw(self.around.draw, Domain::Store, 0, self.store.sent);
+        self.schedule(
+            self.now + delay + latency,
+            ScheduledEvent::Store(self.store.sent),
+        );
+    }
+
+    /// Sends a request, and decides its fate.
+    pub(super) fn ask_store(&mut self, life: u32, op: Op, what: StoreOp) {
+        let store = self.script.store.as_ref().expect("the run has a store");
+        let (draw, n, now) = (self.around.draw, self.store.sent, self.now);
+        let is_faulty = now < self.script.horizon;
+        let happens =
+            |kind, odds| is_faulty && odds > 0 && draw.one_in(Domain::Store, kind, n, odds);
+        let is_down = is_faulty
+            && store
+                .outages
+                .iter()
+                .any(|(from, to)| (*from..*to).contains(&now));
+        let timeout = draw.below(Domain::Store, 4, n, 500 * MS);
+        let delay = match () {
+            () if is_down || happens(1, store.fails) => None,
+            () if happens(2, store.loses_reply) => Some(0),
+            () if happens(3, store.lands_late) => {
+                Some(timeout + draw.below(Domain::Store, 5, n, 3 * SECOND))
+            }
+            () => {
+                return self.send_store(
+                    0,
+                    Message::Request {
+                        life,
+                        op: Some(op),
+                        what,
+                        is_late: false,
+                    },
+                );
+            }
+        };
+        if let Some(delay) = delay {
+            self.send_store(
+                delay,
+                Message::Request {
+                    life,
+                    op: None,
+                    what,
+                    is_late: true,
+                },
+            );
+        }
+        let result = Err(StoreFault::Unknown("the request has timed out".into()));
+        self.send_store(timeout, Message::Response { life, op, result });
+    }
+
+    /// A message arrives.
+    pub(super) fn on_store(&mut self, number: u64) {
+        match self.store.messages.remove(&number) {
+            Some(Message::Request {
+                life,
+                op,
+                what,
+                is_late,
+            }) => {
+                self.say(Lane::Disk(node_of(life)), || {
+                    format!("the store performs: {what:?}")
+                });
+                let result = self.observer.store.apply(what, is_late);
+                if let Some(op) = op {
+                    self.send_store(0, Message::Response { life, op, result });
+                }
+            }
+            Some(Message::Response { life, op, result }) => {
+                if let Some((process, _)) = self.outside_life(life) {
+                    process.store_done(op, result);
+                }
+            }
+            None => unreachable!("a message arrives once"),
+        }
+    }
+}

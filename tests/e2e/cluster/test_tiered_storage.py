@@ -1,0 +1,223 @@
+"""Tiered storage with real processes: a cluster on SeaweedFS, and single nodes on a directory."""
+
+import shutil
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from brokers import Ottla, wait_until
+from commands import Cli
+from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from launcher import Cluster
+from stores import QUICK, SECRET, SeaweedFs
+from wire import Record, now_ms
+
+pytestmark = pytest.mark.ottla_only
+
+TIERED = {"remote.storage.enable": "true", "local.retention.bytes": "0", "segment.bytes": "1048576", "remote.log.upload.max.wait.ms": "1000"}
+EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED = -2, -3, -4, -5
+KAFKA_STORAGE_ERROR = 56
+
+Own = Callable[..., Ottla]
+
+
+def value(number: int) -> bytes:
+    return b"%08d" % number * 125
+
+
+def produce(address: str, numbers: range, during: Callable[[], object] = lambda: None) -> None:
+    """Writes to partition 0 of `t`, and calls `during` halfway."""
+    errors: list[KafkaError | None] = []
+    producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "batch.size": 50_000, "log_level": 0})
+    for number in numbers:
+        producer.produce("t", value(number), partition=0, on_delivery=lambda error, _: errors.append(error))
+        if number == numbers[len(numbers) // 2]:
+            producer.poll(1)
+            during()
+    assert producer.flush(60) == 0 and errors == [None] * len(numbers)
+
+
+def consume(address: str, start: int = 0) -> list[bytes]:
+    """The committed values of partition 0 of `t`."""
+    consumer = Consumer({"bootstrap.servers": address, "group.id": "g", "enable.partition.eof": True, "check.crcs": True,
+                         "auto.offset.reset": "error", "enable.auto.commit": False, "log_level": 0})
+    consumer.assign([TopicPartition("t", 0, start)])
+    values: list[bytes] = []
+    while True:
+        message: Message | None = consumer.poll(60)
+        assert message, f"nothing follows {len(values)} records"
+        if message.error():
+            consumer.close()
+            assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
+            return values
+        values.append(message.value())
+
+
+def offset(node: Ottla, timestamp: int) -> int:
+    with node.connect() as raw:
+        found = raw.list_offset("t", timestamp)
+        return -1 if found.error_code else found.offset
+
+
+def await_remote(node: Ottla, end: int) -> None:
+    wait_until(lambda: offset(node, EARLIEST_LOCAL) == end, f"the records below {end} to be only in the store", 15, 0.05)
+
+
+def local_bytes(node: Ottla) -> int:
+    return sum(it.stat().st_size for it in (node.data / "t-0").glob("*.log"))
+
+
+@pytest.fixture
+def weed(tmp_path: Path) -> Iterator[SeaweedFs]:
+    with SeaweedFs(tmp_path / "weed") as server:
+        yield server
+
+
+@pytest.fixture
+def store(tmp_path: Path) -> Path:
+    (tmp_path / "store").mkdir()
+    return tmp_path / "store"
+
+
+@pytest.fixture
+def single(own: Own, store: Path) -> Ottla:
+    """A node on `store`, with a tiered topic `t`."""
+    node = own(settings={**QUICK, "remote.log.storage.url": store.as_uri()}).start()
+    with node.connect() as raw:
+        raw.create("t", **TIERED)
+    return node
+
+
+def test_a_cluster_loses_nothing_in_kills_and_an_outage_and_is_restored(tmp_path: Path, weed: SeaweedFs, own: Own) -> None:
+    cluster = Cluster.static(tmp_path, settings={**weed.settings, "broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500"})
+
+    def leader() -> Ottla:
+        return cluster.nodes[wait_until(lambda: max(0, cluster.partitions("t")[0][0]), "a leader")]
+
+    try:
+        cluster.start()
+        cluster.create_topic("t", 1, 3, {**TIERED, "min.insync.replicas": "2"})
+        for first in range(0, 12_000, 4_000):
+            victim = leader()
+            produce(cluster.address, range(first, first + 4_000), victim.kill)
+            victim.start()
+            wait_until(cluster.fully_replicated, "the killed leader to catch up", 60, 0.1)
+        await_remote(leader(), 12_000)
+
+        weed.pause()
+        produce(cluster.address, range(12_000, 15_000))
+        assert consume(cluster.address, 12_000) == [value(it) for it in range(12_000, 15_000)]
+        assert offset(leader(), EARLIEST_LOCAL) == 12_000
+        weed.resume()
+        await_remote(leader(), 15_000)
+
+        # A replica that has lost the partition copies none of the remote records.
+        empty = next(it for it in cluster.nodes.values() if it is not leader())
+        empty.kill()
+        shutil.rmtree(empty.data / "t-0")
+        weed.pause()
+        produce(cluster.address, range(15_000, 15_010))
+        weed.resume()
+        empty.start()
+        wait_until(cluster.fully_replicated, "the empty replica to catch up", 60, 0.1)
+        assert local_bytes(empty) < 100_000
+        await_remote(leader(), 15_010)
+        assert consume(cluster.address) == [value(it) for it in range(15_010)]
+        assert SECRET not in Cli(tmp_path, cluster.address)("cluster", "config", "--broker", 1, "--all")
+        assert not any(SECRET in it.log(10_000) or "panicked" in it.log(10_000) for it in cluster.nodes.values())
+    finally:
+        cluster.kill()
+
+    node = own(settings=weed.settings).start()
+    cli = Cli(tmp_path, node.address, {"OTTLA_STORE_OPTIONS": weed.options})
+    [row] = cli.json("topic", "restore", "--from", weed.url, "-c", "min.insync.replicas=1")
+    assert (row["topic"], row["start_offset"], row["end_offset"]) == ("t", 0, 15_010)
+    produce(node.address, range(15_010, 15_020))
+    assert consume(node.address) == [value(it) for it in range(15_020)]
+
+
+def test_remote_records_are_found_by_time_and_described(single: Ottla, tmp_path: Path) -> None:
+    since = now_ms() - 100_000
+    with single.connect() as raw:
+        for number in range(40):
+            raw.produce("t", [Record(value=bytes(100_000), timestamp=since + 10 * number)])
+    await_remote(single, 40)
+    single.kill().start()
+    assert wait_until(lambda: offset(single, LATEST_TIERED) == 39, "the manifest")
+    assert [offset(single, it) for it in (EARLIEST, since + 165, MAX_TIMESTAMP)] == [0, 17, 39]
+    cli = Cli(tmp_path, single.address)
+    [partition] = cli.json("topic", "describe", "t")[0]["partitions"]
+    assert partition["remote_bytes"] > 4_000_000 and (partition["pending_bytes"], partition["upload_lag_ms"]) == (0, 0)
+    assert "UPLOAD LAG" in cli("topic", "describe", "t")
+
+
+def test_aborted_remote_records_are_skipped(single: Ottla) -> None:
+    producer = Producer({"bootstrap.servers": single.address, "transactional.id": "x", "batch.size": 50_000})
+    producer.init_transactions(30)
+    for first, end in ((0, producer.commit_transaction), (1500, producer.abort_transaction), (3000, producer.commit_transaction)):
+        producer.begin_transaction()
+        for number in range(first, first + 1500):
+            producer.produce("t", value(number), partition=0)
+        producer.flush(30)
+        end(30)
+    await_remote(single, 4503)
+    assert consume(single.address) == [value(it) for it in (*range(1500), *range(3000, 4500))]
+
+
+def test_a_missing_or_corrupt_object_is_an_error_that_names_it(single: Ottla, store: Path) -> None:
+    produce(single.address, range(3000))
+    await_remote(single, 3000)
+    missing, corrupt, *_ = sorted(store.rglob("*.log"))
+    missing.unlink()
+    corrupt.write_bytes(corrupt.read_bytes()[:-1] + b"?")
+    with single.connect() as raw:
+        for chunk in (missing, corrupt):
+            assert raw.fetch("t", int(chunk.parent.name[:20]), wait=10_000).error_code == KAFKA_STORAGE_ERROR
+            wait_until(lambda: str(chunk.relative_to(store)) in single.log(), "the object's name in the log")
+
+
+def test_retention_and_deletion_remove_only_the_clusters_own_objects(single: Ottla, own: Own, store: Path, tmp_path: Path) -> None:
+    produce(single.address, range(3000))
+    await_remote(single, 3000)
+    single.stop()
+    originals = set(store.rglob("*.log"))
+    node = own("second", settings=single.settings).start()
+    cli = Cli(tmp_path, node.address)
+    cli("topic", "restore", "--from", store.as_uri(), "t")
+    produce(node.address, range(3000, 7000))
+    await_remote(node, 7000)
+    added = sorted(set(store.rglob("*.log")) - originals)
+    cli("topic", "alter", "t", "-c", "retention.bytes=1000000", "--yes")
+    wait_until(lambda: not added[0].exists(), "retention to delete an object")
+    start = offset(node, EARLIEST)
+    assert consume(node.address, start) == [value(it) for it in range(start, 7000)] and 4000 < start < 6100
+    cli("topic", "delete", "t", "--yes")
+    wait_until(lambda: not any(it.exists() for it in added), "the deleted topic's objects to be deleted")
+    assert all(it.exists() for it in originals)
+
+
+def test_tiering_is_turned_on_and_off_for_an_existing_topic(own: Own, store: Path, tmp_path: Path) -> None:
+    node = own(settings={**QUICK, "remote.log.storage.url": store.as_uri()}).start()
+    cli = Cli(tmp_path, node.address)
+    cli("topic", "create", "t")
+    produce(node.address, range(100))
+    cli("topic", "alter", "t", "--yes", *(f"-c{name}={setting}" for name, setting in TIERED.items()))
+    await_remote(node, 100)
+    assert consume(node.address) == [value(it) for it in range(100)]
+    assert "compact" in cli.error("topic", "alter", "t", "--yes", "-c", "cleanup.policy=compact")
+    assert "remote.log.delete.on.disable" in cli.error("topic", "alter", "t", "--yes", "-c", "remote.storage.enable=false")
+    cli("topic", "alter", "t", "--yes", "-c", "remote.storage.enable=false", "-c", "remote.log.delete.on.disable=true")
+    wait_until(lambda: offset(node, EARLIEST) == 100 and not list(store.rglob("*.log")), "the remote records to be deleted")
+
+
+def test_a_node_without_a_store_rejects_tiered_topics(own: Own, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, own().start().address)
+    assert "remote.log.storage.system.enable" in cli.error("topic", "create", "t", "-c", "remote.storage.enable=true")
+
+
+def test_a_share_group_reads_remote_records(single: Ottla, tmp_path: Path) -> None:
+    produce(single.address, range(1500))
+    await_remote(single, 1500)
+    cli = Cli(tmp_path, single.address)
+    cli("group", "config", "q", "-c", "share.auto.offset.reset=earliest")
+    assert cli("consume", "t", "--share-group", "q", "-n", 1500).split() == [value(it).decode() for it in range(1500)]
