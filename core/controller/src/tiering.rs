@@ -73,8 +73,8 @@ fn check_enabling(image: &Image, topic: &str) -> Result<(), ApiError> {
     match image.brokers().find(|it| !can_tier(&it.features)) {
         None => Ok(()),
         Some(broker) => invalid(format!(
-            "Tiered Storage functionality is disabled in the broker {}. Every broker must run \
-             Ottla with {REMEDY}. Restart that one with them, or unregister it if it is gone.",
+            "Tiered Storage functionality is disabled in the broker. Every broker must run \
+             Ottla with {REMEDY}. Restart broker {} with them, or unregister it if it is gone.",
             broker.id
         )),
     }
