@@ -59,7 +59,7 @@ const MAX_PERIODS: u64 = 1_000;
 /// How long clients are idle before the shutdown.
 pub fn rest(script: &Script) -> Nanos {
     if script.store.is_some() {
-        // Uploads wait for segments to roll.
+        // Uploads wait for up to `remote.log.upload.max.wait.ms`.
         return LONGEST_IN_CLUSTER_MS * MS;
     }
     let set = |name: &&str| script.setting(name);

@@ -73,8 +73,12 @@ impl Log {
         let Some(first) = later.next() else {
             return 0;
         };
-        let overlapping = manifest.segments_from(Offset(first.base)).iter();
-        let first = (first.size).saturating_sub(overlapping.map(|it| it.size).sum());
+        let overlapping = manifest.segments_from(Offset(first.base));
+        let first = match overlapping.first() {
+            // The size of its records before the manifest's is unknown.
+            Some(oldest) if first.base < oldest.base.0 => 0,
+            _ => (first.size).saturating_sub(overlapping.iter().map(|it| it.size).sum()),
+        };
         first + later.map(|it| it.size).sum::<u64>()
     }
 

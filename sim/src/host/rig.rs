@@ -263,7 +263,7 @@ impl Rig {
             };
             let answer = result.map(|output| match output {
                 Output::Disk(output) => output,
-                Output::Product(_) => panic!("there are no jobs"),
+                Output::Product(_) | Output::Store(_) => panic!("there are only files"),
             });
             dones.push((seq, answer));
         }
