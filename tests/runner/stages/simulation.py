@@ -23,7 +23,7 @@ PLANTED = {
     "groups": (100, ("partition-assigned-before-its-release", "commit-of-a-former-owner-taken", "heartbeat-shows-uncommitted-epoch",
                      "loaded-consumers-have-no-session", "streams-task-assigned-before-release")),
     "share": (100, ("share-acknowledged-before-commit", "share-locked-records-acquired-again", "share-snapshot-drops-earlier-batches")),
-    "tiered": (100, ("tiered-segment-deleted-before-upload", "tiered-failed-write-counts-as-uploaded", "tiered-restart-forgets-log-start")),
+    "tiered": (100, ("tiered-segment-deleted-before-upload", "tiered-manifest-written-unconditionally", "tiered-restart-forgets-log-start")),
 }
 
 
