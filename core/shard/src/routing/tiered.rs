@@ -68,7 +68,7 @@ impl Shard {
                 self.partitions.mark_dirty(slot);
             }
             TierAction::StartAdvanced => {
-                self.partitions[slot].wake_followers(fx);
+                self.partitions.wake_followers(slot, fx);
                 self.partitions.mark_offsets_changed(slot);
                 self.partitions.mark_dirty(slot);
             }
