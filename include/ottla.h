@@ -782,6 +782,9 @@ struct OttlaError *ottla_resume(const struct OttlaBroker *broker);
 // Fills the disk until `ottla_heal`. Topics can still be created and deleted.
 struct OttlaError *ottla_disk_full(const struct OttlaBroker *broker);
 
+// Makes every request to the object store in memory fail until `ottla_heal`.
+struct OttlaError *ottla_store_outage(const struct OttlaBroker *broker);
+
 // Adds latency to every sync and every uncached read until `ottla_heal`.
 struct OttlaError *ottla_slow_disk(const struct OttlaBroker *broker, uint64_t by_ms);
 

@@ -237,6 +237,10 @@ class Broker {
     return this.#call('slowDisk', given, { ms: milliseconds, node })
   }
 
+  storeOutage(...given) {
+    return this.#call('storeOutage', given)
+  }
+
   heal(...given) {
     return this.#call('heal', given)
   }

@@ -267,6 +267,8 @@ export class Broker {
   isolateLeader(topic: string, partition?: number): Promise<number>
   /** Fills the disk until `heal`. A full node rejects records as a leader and falls behind as a follower. */
   diskFull(node?: number): Promise<void>
+  /** Makes every request to the object store in memory fail until `heal`. */
+  storeOutage(): Promise<void>
   /** Adds latency to every sync and every uncached read until `heal`. */
   slowDisk(ms: number, node?: number): Promise<void>
   /** Clears all faults. It does not restart stopped nodes. */

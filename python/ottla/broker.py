@@ -231,6 +231,10 @@ class Broker(Kafka):
         """Fills the disk until `heal`. A full node rejects records as a leader and falls behind as a follower."""
         self._native.disk_full(_node(node))
 
+    def store_outage(self) -> None:
+        """Makes every request to the object store in memory fail until `heal`."""
+        self._native.store_outage()
+
     def slow_disk(self, by: Duration, node: int | None = None) -> None:
         """Adds latency to every sync and every uncached read until `heal`."""
         self._native.slow_disk(check.seconds("by", by), _node(node))

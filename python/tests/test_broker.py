@@ -245,3 +245,13 @@ def test_docstring_examples_pass() -> None:
     for module in (ottla, ottla.broker):
         found = doctest.testmod(module)
         assert found.attempted and not found.failed
+
+
+def test_store_outage_needs_tiered_storage_and_leaves_local_records_readable():
+    with ottla.Broker() as kafka, pytest.raises(ValueError, match="no object store"):
+        kafka.store_outage()
+    with ottla.Broker(settings={"remote.log.storage.system.enable": "true"}) as kafka:
+        kafka.store_outage()
+        kafka.create_topic("t", settings={"remote.storage.enable": "true", "local.retention.bytes": "0"})
+        kafka.produce("t", "kept")
+        assert [record.value for record in kafka.records("t")] == [b"kept"]

@@ -122,6 +122,12 @@ pub extern "C" fn ottla_disk_full(broker: Option<&OttlaBroker>) -> Option<Box<Ot
     with(broker, |broker| Ok(broker.disk_full()?))
 }
 
+/// Makes every request to the object store in memory fail until `ottla_heal`.
+#[unsafe(no_mangle)]
+pub extern "C" fn ottla_store_outage(broker: Option<&OttlaBroker>) -> Option<Box<OttlaError>> {
+    with(broker, |broker| Ok(broker.store_outage()?))
+}
+
 /// Adds latency to every sync and every uncached read until `ottla_heal`.
 #[unsafe(no_mangle)]
 pub extern "C" fn ottla_slow_disk(

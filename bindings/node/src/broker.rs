@@ -313,6 +313,12 @@ impl Broker {
         })
     }
 
+    /// Takes the object store down.
+    #[napi]
+    pub fn store_outage(&self) -> AsyncTask<Call<()>> {
+        self.call(ottla::Broker::store_outage)
+    }
+
     /// Clears all faults.
     #[napi]
     pub fn heal(&self) -> AsyncTask<Call<()>> {

@@ -322,6 +322,10 @@ impl Broker {
         })
     }
 
+    fn store_outage(&self, py: Python<'_>) -> PyResult<()> {
+        self.call(py, ottla::Broker::store_outage)
+    }
+
     fn heal(&self, py: Python<'_>) -> PyResult<()> {
         self.call(py, ottla::Broker::heal)
     }
