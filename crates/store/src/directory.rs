@@ -4,12 +4,15 @@
 //! A write syncs a temporary file, renames it, and syncs the directories up to the root. A
 //! conditional write holds a lock on the file `.lock` next to the object. Names that start with a
 //! dot are not objects, and the version of an object is its content.
+//!
+//! The first write creates the file `.store` in the root. If that disappears, as it does with an
+//! unmounted file system, all operations fail. Writes would otherwise go below the mount point.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -17,9 +20,13 @@ use ottla_machine::{
     ObjectStore, Precondition, StoreFault, StoreOp, StoreOutput, StoreResult, Version,
 };
 
+const MARKER: &str = ".store";
+
 pub(crate) struct DirectoryStore {
     root: PathBuf,
     writes: AtomicU64,
+    /// Whether this process has seen the [`MARKER`].
+    is_marked: AtomicBool,
 }
 
 /// Turns "not found" into `None`.
@@ -52,13 +59,32 @@ impl DirectoryStore {
         if !path.starts_with('/') {
             return Err("a file:// URL needs an absolute path, as in file:///var/tiered".into());
         }
-        let (root, writes) = (PathBuf::from(path), AtomicU64::new(0));
-        Ok(DirectoryStore { root, writes })
+        Ok(DirectoryStore {
+            root: PathBuf::from(path),
+            writes: AtomicU64::new(0),
+            is_marked: AtomicBool::new(false),
+        })
+    }
+
+    /// Fails if the root is no longer the directory that earlier operations have used.
+    fn check_root(&self) -> io::Result<()> {
+        let was_marked = self.is_marked.load(Ordering::Acquire);
+        if self.root.join(MARKER).try_exists()? {
+            self.is_marked.store(true, Ordering::Release);
+        } else if was_marked {
+            return Err(io::Error::other(format!(
+                "its file {MARKER} has disappeared: mount the directory again or put it back"
+            )));
+        }
+        Ok(())
     }
 
     fn put(&self, path: &Path, bytes: Bytes, only_if: &Precondition) -> io::Result<StoreResult> {
         let dir = path.parent().ok_or(ErrorKind::InvalidInput)?;
         create_dir(dir)?;
+        if !self.is_marked.load(Ordering::Acquire) {
+            create(&self.root.join(MARKER))?;
+        }
         let lock = (*only_if != Precondition::None).then(|| create(&dir.join(".lock")));
         let lock = lock.transpose()?;
         if let Some(lock) = &lock {
@@ -139,6 +165,9 @@ impl DirectoryStore {
 impl ObjectStore for DirectoryStore {
     fn perform(&self, op: StoreOp) -> StoreResult {
         let failed = |error| StoreFault::Unknown(format!("{}: {error}", self.root.display()));
-        self.try_perform(op).map_err(failed)?
+        self.check_root().map_err(failed)?;
+        let result = self.try_perform(op).map_err(failed)?;
+        self.check_root().map_err(failed)?;
+        result
     }
 }

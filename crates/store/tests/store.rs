@@ -87,6 +87,21 @@ fn listing_and_deletion_stay_within_their_directory() {
 }
 
 #[test]
+fn unmounted_directory_is_an_outage() {
+    let dir = tempfile::tempdir().unwrap();
+    let (root, away) = (dir.path().join("store"), dir.path().join("away"));
+    let store = open(&format!("file://{}", root.display()), "").unwrap();
+    put(&*store, "a/b", "1", Precondition::None).unwrap();
+    std::fs::rename(&root, &away).unwrap();
+    std::fs::create_dir(&root).unwrap();
+    assert!(put(&*store, "a/c", "2", Precondition::None).is_err());
+    assert!(store.perform(StoreOp::Get("a/b".into())).is_err());
+    std::fs::remove_dir(&root).unwrap();
+    std::fs::rename(&away, &root).unwrap();
+    assert_eq!(get(&*store, "a/b").unwrap().0, "1");
+}
+
+#[test]
 fn invalid_urls_and_options_are_rejected_without_repeating_secrets() {
     for (url, options, expected) in [
         ("bucket", "", "expected s3://"),

@@ -78,6 +78,8 @@ impl Tier {
 
     /// Creates the first manifest of a partition.
     fn create(&mut self, epoch: LeaderEpoch, v: &mut Visit<'_>) -> Result<(), String> {
+        // The objects of an upload may have disappeared with the manifest.
+        self.upload = None;
         let log = v.log();
         if !v.config.is_enabled {
             // The topic was never tiered. Enabling it resets the tier.
