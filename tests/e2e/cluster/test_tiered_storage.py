@@ -176,6 +176,23 @@ def test_a_missing_or_corrupt_object_is_an_error_that_names_it(single: Ottla, st
             wait_until(lambda: str(chunk.relative_to(store)) in single.log(), "the object's name in the log")
 
 
+def test_an_old_version_of_the_manifest_deletes_nothing(single: Ottla, store: Path) -> None:
+    produce(single.address, range(100))
+    await_remote(single, 100)
+    [manifest] = store.rglob("manifest")
+    old = manifest.read_bytes()
+    produce(single.address, range(100, 200))
+    await_remote(single, 200)
+    single.stop()
+    latest = manifest.read_bytes()
+    manifest.write_bytes(old)
+    single.start()
+    wait_until(lambda: "Restore its latest version" in single.log(), "the leader to reject the manifest", 10)
+    single.stop()
+    manifest.write_bytes(latest)
+    assert consume(single.start().address) == [value(it) for it in range(200)]
+
+
 def test_retention_and_deletion_remove_only_the_clusters_own_objects(single: Ottla, own: Own, store: Path, tmp_path: Path) -> None:
     produce(single.address, range(3000))
     await_remote(single, 3000)

@@ -13,6 +13,13 @@ pub(super) fn is_adoptable(manifest: &Manifest, log: &Log) -> bool {
     log.assigned() == log.start_offset() && log.assigned() < manifest.end()
 }
 
+/// Whether a manifest is an old version of itself: it lacks records that have left the disk. After
+/// an unclean election it may lack them too, but its owner is then later than their epoch.
+pub(super) fn is_outdated(manifest: &Manifest, log: &Log) -> bool {
+    let next = manifest.end().max(log.start_offset());
+    log.is_remote(next) && manifest.owner <= log.epoch_at(next)
+}
+
 /// Makes a predecessor's manifest describe this log. Returns a warning if records are lost, which
 /// takes an unclean election. Their segments are detached, and not deleted.
 pub(super) fn reconcile(manifest: &mut Manifest, log: &Log) -> Option<String> {

@@ -63,6 +63,17 @@ impl Tier {
         if !v.config.is_enabled {
             manifest.truncate(Offset(0));
             (manifest.start, manifest.detached) = (v.log().local_start(), Vec::new());
+        } else if revision::is_outdated(&manifest, v.log()) {
+            // Claiming it would detach its segments, and the sweep would delete the later ones.
+            self.upload = None;
+            return Err(format!(
+                "{} in the object store ends at offset {}, but the records below {} were deleted \
+                 from the disk. Restore its latest version, or give up the remote records (ottla \
+                 topic trim)",
+                manifest_key(&self.dir),
+                manifest.end(),
+                v.log().local_start()
+            ));
         } else if !revision::is_adoptable(&manifest, v.log()) {
             if let Some(why) = revision::reconcile(&mut manifest, v.log()) {
                 v.fx.note(Level::Warn, format!("{}: {why}", v.partition.dir_name));
