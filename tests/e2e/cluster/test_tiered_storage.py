@@ -213,6 +213,18 @@ def test_retention_and_deletion_remove_only_the_clusters_own_objects(single: Ott
     assert all(it.exists() for it in originals)
 
 
+def test_a_partition_added_after_a_restore_starts_empty(single: Ottla, own: Own, store: Path, tmp_path: Path) -> None:
+    produce(single.address, range(10))
+    await_remote(single, 10)
+    old, new = Cli(tmp_path, single.address), Cli(tmp_path, own("second", settings=single.settings).start().address)
+    new("topic", "restore", "--from", store.as_uri(), "t")
+    for cli, text in ((old, "old"), (new, "new")):
+        cli("topic", "alter", "t", "--partitions", 2, "--yes")
+        cli("produce", "t", "-p", 1, "-v", text)
+        wait_until(lambda: cli.json("topic", "describe", "t")[0]["partitions"][1].get("remote_bytes"), "the upload")
+    assert new("consume", "t", "-p", 1, "--until", "end").split() == ["new"]
+
+
 def test_tiering_is_turned_on_and_off_for_an_existing_topic(own: Own, store: Path, tmp_path: Path) -> None:
     node = own(settings={**QUICK, "remote.log.storage.url": store.as_uri()}).start()
     cli = Cli(tmp_path, node.address)

@@ -102,7 +102,8 @@ impl Tier {
             .config
             .source
             .as_ref()
-            .filter(|_| log.assigned() == Offset(0))
+            // A partition that was added after the restore has earlier epochs, and no source.
+            .filter(|it| it.epoch <= epoch && log.assigned() == Offset(0))
         {
             let dir = format!("{}/{}/{}", source.cluster, source.topic, self.id.index);
             let get = StoreOp::Get(manifest_key(&dir));
