@@ -10,7 +10,7 @@ from commands import Cli
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 from launcher import Cluster
 from stores import QUICK, SECRET, SeaweedFs
-from wire import Record, now_ms
+from wire import Record, batch, now_ms
 
 pytestmark = pytest.mark.ottla_only
 
@@ -223,6 +223,22 @@ def test_a_partition_added_after_a_restore_starts_empty(single: Ottla, own: Own,
         cli("produce", "t", "-p", 1, "-v", text)
         wait_until(lambda: cli.json("topic", "describe", "t")[0]["partitions"][1].get("remote_bytes"), "the upload")
     assert new("consume", "t", "-p", 1, "--until", "end").split() == ["new"]
+
+
+def test_an_empty_leader_accepts_no_record_before_it_has_read_the_manifest(single: Ottla, store: Path) -> None:
+    wait_until(lambda: list(store.rglob("manifest")), "the first manifest")
+    single.stop()
+    away = store.rename(store.with_name("away"))
+    store.write_text("not a directory")
+    single.start()
+    with single.connect() as raw:
+        topic = {"name": "t", "partition_data": [{"index": 0, "records": batch([b"early"])}]}
+        response = raw.ask("Produce", 9, acks=-1, timeout_ms=60_000, topic_data=[topic])
+    assert response.responses[0].partition_responses[0].error_code == KafkaError.NOT_LEADER_FOR_PARTITION
+    store.unlink()
+    away.rename(store)
+    produce(single.address, range(10))
+    assert consume(single.address) == [value(it) for it in range(10)]
 
 
 def test_tiering_is_turned_on_and_off_for_an_existing_topic(own: Own, store: Path, tmp_path: Path) -> None:

@@ -256,16 +256,19 @@ impl Partition {
         self.metadata.replicas.len() > 1
     }
 
-    /// Whether the log is empty and may have to continue the records of a restored topic. It must
-    /// not assign offsets until that is known.
+    /// Whether the log is empty and may have to continue remote records: the topic is restored, or
+    /// an earlier leader had a disk that is lost. It must not assign offsets until that is known.
     pub fn awaits_restore(&self) -> bool {
-        let tiering = self.settings.tiering.as_ref();
-        let is_empty = |it: &Replica| it.log().assigned() == it.log().start_offset();
-        tiering.is_some_and(|it| it.is_enabled && it.source.is_some())
-            && self.restored_in != self.metadata.leader_epoch
-            && self
-                .replica()
-                .is_some_and(|it| is_empty(it) && it.leader().is_none())
+        let Some(tiering) = self.settings.tiering.as_ref().filter(|it| it.is_enabled) else {
+            return false;
+        };
+        let epoch = self.metadata.leader_epoch;
+        let may_continue = |log: &ottla_log::Log| match tiering.source {
+            Some(_) => log.assigned() == log.start_offset(),
+            None => log.assigned() == Offset(0) && LeaderEpoch(0) < epoch,
+        };
+        let candidate = self.replica().filter(|it| it.leader().is_none());
+        self.restored_in != epoch && candidate.is_some_and(|it| may_continue(it.log()))
     }
 
     pub fn has_unflushed_records(&self) -> bool {
