@@ -248,7 +248,7 @@ def test_docstring_examples_pass() -> None:
 
 
 def test_store_outage_needs_tiered_storage_and_leaves_local_records_readable():
-    with ottla.Broker() as kafka, pytest.raises(ValueError, match="no object store"):
+    with ottla.Broker() as kafka, pytest.raises(ottla.KafkaError, match="no object store"):
         kafka.store_outage()
     with ottla.Broker(settings={"remote.log.storage.system.enable": "true"}) as kafka:
         kafka.store_outage()
