@@ -165,8 +165,11 @@ pub(crate) fn can_delete_records(values: &Values) -> bool {
         "unclean.leader.election.enable",
         "remote.log.delete.on.disable",
     ];
+    // The topic may already have `remote.log.delete.on.disable=true`.
+    let tiering = values.get(ottla_operations::tiered::ENABLE);
+    let ends_tiering = tiering.is_some_and(|it| it.as_deref() != Some("true"));
     let mut keys = values.keys();
-    keys.any(|key| parts.iter().any(|part| key.contains(part)))
+    ends_tiering || keys.any(|key| parts.iter().any(|part| key.contains(part)))
 }
 
 /// The configs with their sources. Unless `all`, it leaves out the defaults.
