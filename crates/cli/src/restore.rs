@@ -309,6 +309,10 @@ pub(crate) fn run(arguments: &Restore, cx: &Context) -> Result {
         print(selected.into_values(), "The store has no topics.", cx)?;
         return failures.finish();
     }
+    if selected.is_empty() {
+        let why = "found no topic to restore in the store: check --from and --source";
+        return Err(Error::failed(why));
+    }
     cx.check_writable()?;
     let topics = selected.values().map(|it| it.creation(arguments)).collect();
     let mut restored = Vec::new();

@@ -27,6 +27,7 @@ pub(crate) fn store(
                 .to_owned(),
         ),
     };
-    let invalid = |why| Failure::Misuse(format!("cannot use remote.log.storage.url: {why}"));
+    let with = options.map_or("", |_| " with remote.log.storage.options");
+    let invalid = |why| Failure::Misuse(format!("cannot use remote.log.storage.url{with}: {why}"));
     opened.map(Some).map_err(invalid)
 }

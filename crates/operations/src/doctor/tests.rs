@@ -6,6 +6,7 @@ use ottla_client::{Error, ErrorCode, TopicPartition};
 
 use super::*;
 use crate::snapshot::{Broker, BrokerState, Group, Offsets};
+use crate::tiered::RemoteState;
 
 const NOW_MS: i64 = 1_800_000_000_000;
 
@@ -262,4 +263,22 @@ fn one_deleted_offset_may_be_a_marker_and_is_no_problem() {
         assert_eq!(names(&now, &now), ["records-missed"]);
         assert_eq!(diagnose(&now, &now).has_problems(), is_problem);
     }
+}
+
+#[test]
+fn uploads_are_stalled_after_five_minutes_even_if_their_size_is_unknown() {
+    let diagnosed = |lag_ms, pending_bytes| {
+        let mut now = healthy();
+        let state = RemoteState {
+            remote_bytes: None,
+            pending_bytes,
+            upload_lag_ms: Some(lag_ms),
+        };
+        now.remote.insert(id(), state);
+        format!("{:?}", diagnose(&now, &now).findings)
+    };
+    assert_eq!(diagnosed(300_000, Some(5)), "[]");
+    let known = diagnosed(300_001, Some(5));
+    assert!(known.contains("uploads-stalled") && known.contains("5 B stay"));
+    assert!(diagnosed(300_001, None).contains("New records stay"));
 }
