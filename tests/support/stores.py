@@ -6,6 +6,8 @@ The settings always name the endpoint and the credentials, so no node looks for 
 import json
 import signal
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
 
@@ -24,6 +26,20 @@ QUICK = {"remote.log.storage.system.enable": "true", "remote.log.manager.task.in
 def s3_options(port: int) -> str:
     """The value of remote.log.storage.options for an S3 server on this machine."""
     return f"endpoint=http://127.0.0.1:{port},allow_http=true,region=us-east-1,access_key_id={KEY_ID},secret_access_key={SECRET}"
+
+
+@contextmanager
+def outage(store: Path) -> Iterator[None]:
+    """Makes every operation of a file:// store fail, by putting a file in place of its directory."""
+    moved = store.rename(store.with_suffix(".away"))
+    store.touch()
+    try:
+        yield
+    finally:
+        # A link replaces the file atomically, so that no retry creates an empty store in between.
+        link = store.with_suffix(".link")
+        link.symlink_to(moved)
+        link.replace(store)
 
 
 class SeaweedFs:

@@ -18,6 +18,7 @@ from certificates import Authority, IdentityProvider, password_of
 from commands import DEADLINE_SECONDS, Cli
 from launcher import Cluster
 from secured import DENY, OTHER_ADDRESS, Acl, Operation, Resource, grant, revoke, secure
+from stores import QUICK, outage
 
 CONSOLE = ["--console", "127.0.0.1:0"]
 SETTINGS = {"console": "127.0.0.1:0", "offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
@@ -431,6 +432,21 @@ def test_invalid_settings_are_rejected(tmp_path: Path) -> None:
     assert "use https://" in cli.error(*serve, *CONSOLE, "--console-url", "http://kafka.example", code=2)
     assert "missing.pem" in cli.error(*serve, *CONSOLE, "--console-keystore", "missing.pem", code=2)
     assert "OTTLA_CONSOLE" in Cli(tmp_path, None, {"OTTLA_CONSOLE": "8080"}).error(*serve, code=2)
+
+
+def test_page_of_a_tiered_topic_shows_its_uploads(own: Any, tmp_path: Path) -> None:
+    store = tmp_path / "store"
+    node = own(settings={**SETTINGS, **QUICK, "remote.log.storage.url": store.as_uri()}).start()
+    cli, browser = Cli(tmp_path, node.address), Browser(node.stdout()).log_in()
+    cli("topic", "create", "local")
+    cli("topic", "create", "tiered", "-c", "remote.storage.enable=true", "-c", "remote.log.upload.max.wait.ms=100")
+    cli("produce", "tiered", "-X", "compression.type=none", stdin="x" * 20_000)
+    browser.sees("Remote size 20.1 kB in the object store Upload lag 0ms 0 B not uploaded yet", "/topic", name="tiered")
+    assert "Remote size" not in browser.sees("Throughput", "/topic", name="local").text
+    with outage(store):
+        cli("produce", "tiered", "-X", "compression.type=none", stdin="x" * 10_000)
+        stalled = r"Remote size 20.1 kB in the object store Upload lag [1-9]\w+ 10.1 kB not uploaded yet"
+        browser.until(lambda it: bool(re.search(stalled, it.text)), "/topic", name="tiered")
 
 
 def test_pages_explain_a_dead_broker(standalone: Any, tmp_path: Path) -> None:

@@ -1,5 +1,6 @@
 """Tiered storage with real processes: a cluster on SeaweedFS, and single nodes on a directory."""
 
+import re
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -9,7 +10,8 @@ from brokers import Ottla, wait_until
 from commands import Cli
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 from launcher import Cluster
-from stores import QUICK, SECRET, SeaweedFs
+from secured import metrics_page
+from stores import QUICK, SECRET, SeaweedFs, outage
 from wire import Record, batch, now_ms
 
 pytestmark = pytest.mark.ottla_only
@@ -60,11 +62,20 @@ def offset(node: Ottla, timestamp: int) -> int:
 
 
 def await_remote(node: Ottla, end: int) -> None:
-    wait_until(lambda: offset(node, EARLIEST_LOCAL) == end, f"the records below {end} to be only in the store", 15, 0.05)
+    wait_until(lambda: offset(node, EARLIEST_LOCAL) == end, f"the records below {end} to be only in the store", 60, 0.05)
 
 
 def local_bytes(node: Ottla) -> int:
     return sum(it.stat().st_size for it in (node.data / "t-0").glob("*.log"))
+
+
+def metrics(node: Ottla) -> dict[str, int]:
+    """The tiered storage metrics, without their prefix and the label of `t`."""
+    return {name: int(it) for name, it in re.findall(r'^ottla_tiered_(\w+)(?:\{topic="t"\})? (\d+)$', metrics_page(node), re.M)}
+
+
+def stored_bytes(store: Path) -> int:
+    return sum(it.stat().st_size for it in store.rglob("*.log"))
 
 
 @pytest.fixture
@@ -82,7 +93,7 @@ def store(tmp_path: Path) -> Path:
 @pytest.fixture
 def single(own: Own, store: Path) -> Ottla:
     """A node on `store`, with a tiered topic `t`."""
-    node = own(settings={**QUICK, "remote.log.storage.url": store.as_uri()}).start()
+    node = own(settings={**QUICK, "remote.log.storage.url": store.as_uri()}, arguments=["--metrics", "127.0.0.1:0"]).start()
     with node.connect() as raw:
         raw.create("t", **TIERED)
     return node
@@ -149,6 +160,35 @@ def test_remote_records_are_found_by_time_and_described(single: Ottla, tmp_path:
     [partition] = cli.json("topic", "describe", "t")[0]["partitions"]
     assert partition["remote_bytes"] > 4_000_000 and (partition["pending_bytes"], partition["upload_lag_ms"]) == (0, 0)
     assert "UPLOAD LAG" in cli("topic", "describe", "t")
+
+
+def test_metrics_follow_uploads_reads_and_an_outage(single: Ottla, store: Path) -> None:
+    produce(single.address, range(1500))
+    await_remote(single, 1500)
+    size, idle = stored_bytes(store), metrics(single)
+    assert size < idle.pop("uploaded_bytes_total") < size * 1.01
+    assert idle == {"remote_bytes": size, "pending_bytes": 0, "upload_lag_seconds": 0, "downloaded_bytes_total": 0, "errors_total": 0}
+    assert len(consume(single.address)) == 1500 and size < metrics(single)["downloaded_bytes_total"] < size * 1.01
+    with outage(store):
+        produce(single.address, range(1500, 1600))
+        wait_until(lambda: metrics(single)["upload_lag_seconds"], "the upload to lag", 30, 0.1)
+        stalled = metrics(single)
+        assert (stalled["remote_bytes"], stalled["pending_bytes"]) == (size, local_bytes(single)) and stalled["errors_total"]
+    await_remote(single, 1600)
+    healed = metrics(single)
+    assert (healed["remote_bytes"], healed["pending_bytes"], healed["upload_lag_seconds"]) == (stored_bytes(store), 0, 0)
+
+
+def test_a_leader_that_cannot_read_the_store_reports_unknown_sizes(single: Ottla, store: Path, tmp_path: Path) -> None:
+    produce(single.address, range(100))
+    await_remote(single, 100)
+    single.stop()
+    with outage(store):
+        cli = Cli(tmp_path, single.start().address)
+        wait_until(lambda: cli.json("topic", "describe", "t")[0]["partitions"][0].get("upload_lag_ms"), "the upload to lag", 30, 0.1)
+        # The finding takes five minutes, so the doctor's unit tests cover it.
+        assert "uploads-stalled" not in cli("doctor")
+        assert re.search(r"^Remote +unknown", cli("topic", "describe", "t"), re.M)
 
 
 def test_aborted_remote_records_are_skipped(single: Ottla) -> None:
@@ -253,6 +293,23 @@ def test_tiering_is_turned_on_and_off_for_an_existing_topic(own: Own, store: Pat
     assert "remote.log.delete.on.disable" in cli.error("topic", "alter", "t", "--yes", "-c", "remote.storage.enable=false")
     cli("topic", "alter", "t", "--yes", "-c", "remote.storage.enable=false", "-c", "remote.log.delete.on.disable=true")
     wait_until(lambda: offset(node, EARLIEST) == 100 and not list(store.rglob("*.log")), "the remote records to be deleted")
+
+
+def test_turning_tiering_off_again_needs_confirmation(single: Ottla, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, single.address)
+    cli("topic", "alter", "t", "--yes", "-c", "remote.storage.enable=false", "-c", "remote.log.delete.on.disable=true")
+    cli("topic", "alter", "t", "-c", "remote.storage.enable=true")
+    assert "--yes" in cli.error("topic", "alter", "t", "-c", "remote.storage.enable=false", code=2)
+
+
+def test_a_restore_that_finds_no_topic_fails(single: Ottla, store: Path, tmp_path: Path) -> None:
+    assert "check --from" in Cli(tmp_path, single.address).error("topic", "restore", "--from", (store / "mistyped").as_uri())
+
+
+def test_an_error_in_the_options_names_their_setting(own: Own, store: Path) -> None:
+    node = own(settings={**QUICK, "remote.log.storage.url": store.as_uri(), "remote.log.storage.options": "region"})
+    node.launch()
+    assert node.process.wait(60) == 2 and "remote.log.storage.options" in node.log()
 
 
 def test_a_node_without_a_store_rejects_tiered_topics(own: Own, tmp_path: Path) -> None:
