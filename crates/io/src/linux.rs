@@ -191,13 +191,21 @@ fn link_to(file: impl AsFd) -> String {
     format!("/proc/self/fd/{}", file.as_fd().as_raw_fd())
 }
 
-/// The command line of a process, or an empty string if it is unknown.
+/// The command line of a process, or an empty string if it is unknown. The values of `name=value`
+/// arguments are left out, because they may be secrets.
 pub(crate) fn command_of(process: u32) -> String {
     let Ok(bytes) = std::fs::read(format!("/proc/{process}/cmdline")) else {
         return String::new();
     };
     let text = String::from_utf8_lossy(&bytes);
-    text.trim_end_matches('\0').replace(['\0', '\n'], " ")
+    let arguments = text.trim_end_matches('\0').split('\0');
+    let hide = |it: &str| match it.split_once('=') {
+        Some((name, _)) => format!("{name}=..."),
+        None => it.to_owned(),
+    };
+    Vec::from_iter(arguments.map(hide))
+        .join(" ")
+        .replace('\n', " ")
 }
 
 /// Takes an open file description lock, which also conflicts with POSIX record locks. Returns
