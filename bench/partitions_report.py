@@ -74,7 +74,9 @@ def read(results: Path) -> list[Row]:
 
 
 def summarize(runs: Sequence[Row]) -> Row:
-    row = {name: (statistics.mode if isinstance(value, str) else statistics.median)([run[name] for run in runs]) for name, value in runs[0].items()}
+    # The warm-up runs of the two generators have different measurements.
+    row = {name: (statistics.mode if isinstance(value, str) else statistics.median)([run[name] for run in runs if name in run])
+           for name, value in runs[0].items()}
     rates = [run.get("records_per_second", 0) for run in runs]
     return {**row, "least_rate": min(rates), "most_rate": max(rates)}
 
