@@ -101,8 +101,8 @@ def test_broker_thread_makes_no_blocking_file_call_with_one_cpu(own) -> None:
         raw.ask("DeleteTopics", 5, topic_names=["t"], timeout_ms=10_000)
         wait_until(lambda: not list(node.data.glob("t-0*")), "the deletion")
     lines = [it for it in trace.read_text().splitlines() if str(node.directory) in it and "RWF_NOWAIT" not in it]
-    # The mapping is for mincore, which finds the range in the page cache before it is sent.
-    assert {it.split("(")[0] for it in lines} in ({"mmap", "sendfile"}, {"mmap", "pread64"})
+    # The mapping is for mincore, which finds a range in the page cache unless it was just written.
+    assert {it.split("(")[0] for it in lines} - {"mmap"} in ({"sendfile"}, {"pread64"})
 
 
 def test_liveness_probe_fails_while_the_broker_thread_hangs(own) -> None:
