@@ -162,6 +162,19 @@ def test_remote_records_are_found_by_time_and_described(single: Ottla, tmp_path:
     assert "UPLOAD LAG" in cli("topic", "describe", "t")
 
 
+def test_an_invisible_newest_record_is_not_replaced_by_a_remote_one(single: Ottla) -> None:
+    produce(single.address, range(10))
+    await_remote(single, 10)
+    producer = Producer({"bootstrap.servers": single.address, "transactional.id": "x"})
+    producer.init_transactions(30)
+    producer.begin_transaction()
+    producer.produce("t", value(10), partition=0, timestamp=now_ms() + 60_000)
+    assert producer.flush(30) == 0
+    with single.connect() as raw:
+        found = [raw.list_offset("t", MAX_TIMESTAMP, isolation=it) for it in (0, 1)]
+    assert [(it.error_code, it.offset) for it in found] == [(0, 10), (0, -1)]
+
+
 def test_metrics_follow_uploads_reads_and_an_outage(single: Ottla, store: Path) -> None:
     produce(single.address, range(1500))
     await_remote(single, 1500)

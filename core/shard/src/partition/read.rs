@@ -324,7 +324,10 @@ impl QueryEvaluator<'_> {
             MAX_TIMESTAMP => {
                 require_known_end(replica, isolation, end, flushed_for)?;
                 let local = log.max_timestamp(blocks, end)?;
-                let remote = self.offloaded().map(|it| it.max_timestamp(local, end));
+                // There is no result while the newest local record is not visible.
+                let is_hidden = local.is_none() && log.local_start() < log.assigned();
+                let remote = self.offloaded().filter(|_| !is_hidden);
+                let remote = remote.map(|it| it.max_timestamp(local, end));
                 Ok(listed(remote.unwrap_or(Ok(local))?))
             }
             time if time >= 0 => {
