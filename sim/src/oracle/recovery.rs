@@ -162,7 +162,11 @@ fn producers(
         let newest = newest.find(|it| it.producer.is_some_and(|of| of.id == id));
         let aborted = newest.is_some_and(|batch| !batch.control)
             && known.get(&id) == Some(&(last.0 + 1, NO_SEQUENCE));
-        let later = later || aborted;
+        // Only a marker may be left of an epoch whose batches were deleted or are remote.
+        let outlived = left.first > 0
+            && last.1 == NO_SEQUENCE
+            && known.get(&id).is_some_and(|it| it.0 == last.0);
+        let later = later || aborted || outlived;
         if known.get(&id) != Some(&last) && !later && !forgets(id) {
             return fired!(
                 "{name}: the log ends for producer {id} with epoch and sequence {last:?}, but its state is {:?}",

@@ -3,7 +3,7 @@
 //! - Every object that a manifest lists exists, and has exactly the committed batches.
 //! - A manifest's generation and owner never decrease, and it loses only records below the log
 //!   start offset.
-//! - A replica lacks only records that the manifest has.
+//! - A replica lacks only records that the manifest has, or that the log start offset has passed.
 //! - The log start offset passes only records that retention or DeleteRecords may delete.
 //! - At rest, all stable records are uploaded, and no segment is left that the manifest lacks.
 //!
@@ -226,8 +226,11 @@ impl Known {
     fn check_replica(&mut self, scene: &Scene<'_>, replica: &ReplicaState) -> Verdict {
         let (start, local) = (replica.log_start, replica.local_start);
         let uploaded = self.stored.as_ref().map_or(0, |it| it.1.end().0);
+        // A crash may undo an advance of the log start offset, but not the deletion that followed.
+        let truth = scene.observer.partitions.get(&replica.partition);
+        let deleted = truth.map_or(start, |it| it.highest_start.max(start));
         require!(
-            local <= start.max(uploaded),
+            local <= deleted.max(uploaded),
             "{}: the replica lacks {start}..{local}, but the manifest ends at {uploaded}",
             scene.name(replica.partition)
         )?;
