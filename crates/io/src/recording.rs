@@ -109,6 +109,14 @@ impl RecordingFiles {
         }
     }
 
+    fn record_finished(&mut self, finished: &[Finished]) {
+        for (id, done) in finished {
+            if let Some(change) = self.in_flight.remove(id) {
+                self.record(change, done);
+            }
+        }
+    }
+
     fn record(&self, change: MirrorChange, done: &CallDone) {
         let mut mirror = locked(&self.recording.mirror);
         let failed = matches!(
@@ -180,14 +188,20 @@ impl Files for RecordingFiles {
         done
     }
 
+    fn promote(&mut self, root: Dir, file: Fd) {
+        self.real.promote(root, file);
+    }
+
+    fn dispatch(&mut self, into: &mut Vec<Finished>) {
+        let from = into.len();
+        self.real.dispatch(into);
+        self.record_finished(&into[from..]);
+    }
+
     fn reap(&mut self, into: &mut Vec<Finished>) {
         let from = into.len();
         self.real.reap(into);
-        for (id, done) in &into[from..] {
-            if let Some(change) = self.in_flight.remove(id) {
-                self.record(change, done);
-            }
-        }
+        self.record_finished(&into[from..]);
     }
 
     fn range(&mut self, file: Fd, at: u64, len: u32) -> Result<Range, Errno> {
