@@ -3,7 +3,7 @@
 //! mirror holds all data in memory.
 //!
 //! The mirror treats data as durable only if it was written before a sync started, and only once
-//! that sync has ended.
+//! that sync has ended. A sync on an express lane starts when the call ahead of it has ended.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -51,6 +51,10 @@ pub struct RecordingFiles {
     real: Box<RealFiles>,
     recording: Recording,
     in_flight: BTreeMap<CallId, MirrorChange>,
+    /// The last call of each express lane, until it ends.
+    lane_tails: BTreeMap<(Dir, u8), CallId>,
+    /// The syncs that have not started, by the call ahead of each.
+    queued_syncs: BTreeMap<CallId, (CallId, FileCall)>,
 }
 
 impl RecordingFiles {
@@ -75,6 +79,8 @@ impl RecordingFiles {
                 mirror: Arc::new(Mutex::new(mirror)),
             },
             in_flight: BTreeMap::new(),
+            lane_tails: BTreeMap::new(),
+            queued_syncs: BTreeMap::new(),
         })
     }
 
@@ -113,6 +119,12 @@ impl RecordingFiles {
         for (id, done) in finished {
             if let Some(change) = self.in_flight.remove(id) {
                 self.record(change, done);
+            }
+            self.lane_tails.retain(|_, tail| tail != id);
+            if let Some((sync, call)) = self.queued_syncs.remove(id)
+                && let Some(change) = self.change(&call)
+            {
+                self.in_flight.insert(sync, change);
             }
         }
     }
@@ -176,7 +188,17 @@ impl Files for RecordingFiles {
     }
 
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone> {
-        let change = self.change(&call);
+        let ahead = match lane {
+            Lane::Express(lane) => self.lane_tails.insert((root, lane), id),
+            _ => None,
+        };
+        let change = match (ahead, &call) {
+            (Some(ahead), FileCall::Fdatasync { .. }) => {
+                self.queued_syncs.insert(ahead, (id, call.clone()));
+                None
+            }
+            _ => self.change(&call),
+        };
         let done = self.real.submit(id, lane, root, call);
         match (&done, change) {
             (Some(done), Some(change)) => self.record(change, done),
