@@ -2,12 +2,11 @@
 //!
 //! The hash function is fixed and weak, so a client must not be able to choose the keys. A table's
 //! order differs between platforms and is never exposed.
-#![allow(clippy::disallowed_types, reason = "no method exposes the order")]
 
-use std::collections::HashMap;
 use std::fmt;
-use std::hash::Hash;
+use std::hash::{BuildHasher, Hash};
 
+use hashbrown::HashTable;
 use rustc_hash::FxBuildHasher;
 
 use crate::is_sparse;
@@ -17,54 +16,64 @@ const KEPT_ENTRIES: usize = 4096;
 
 /// A map whose keys are handles, sequence numbers or other ids that the cluster assigns.
 #[derive(Clone)]
-pub struct IdMap<K, V>(HashMap<K, V, FxBuildHasher>);
+pub struct IdMap<K, V>(HashTable<(K, V)>);
 
 /// A set of such ids.
 pub type IdSet<K> = IdMap<K, ()>;
 
 impl<K, V> Default for IdMap<K, V> {
     fn default() -> IdMap<K, V> {
-        IdMap(HashMap::default())
+        IdMap(HashTable::new())
     }
+}
+
+fn hash<K: Hash>(key: &K) -> u64 {
+    FxBuildHasher.hash_one(key)
 }
 
 impl<K: Copy + Hash + Ord, V> IdMap<K, V> {
     /// The value of `key`.
     pub fn get(&self, key: &K) -> Option<&V> {
-        self.0.get(key)
+        self.0.find(hash(key), |it| it.0 == *key).map(|it| &it.1)
     }
 
     /// The value of `key`.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        self.0.get_mut(key)
+        let entry = self.0.find_mut(hash(key), |it| it.0 == *key);
+        entry.map(|it| &mut it.1)
     }
 
     /// Whether `key` has a value.
     pub fn contains_key(&self, key: &K) -> bool {
-        self.0.contains_key(key)
+        self.get(key).is_some()
     }
 
     /// Sets the value of `key`, and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        self.0.insert(key, value)
+        if let Some(old) = self.get_mut(&key) {
+            return Some(std::mem::replace(old, value));
+        }
+        (self.0).insert_unique(hash(&key), (key, value), |it| hash(&it.0));
+        None
     }
 
     /// Removes `key`, and returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        let removed = self.0.remove(key);
+        let entry = self.0.find_entry(hash(key), |it| it.0 == *key).ok();
+        let removed = entry.map(|it| it.remove().0.1);
         self.shrink();
         removed
     }
 
     /// Removes the entries that `keep` rejects.
     pub fn retain(&mut self, keep: impl Fn(&V) -> bool) {
-        self.0.retain(|_, value| keep(value));
+        self.0.retain(|(_, value)| keep(value));
         self.shrink();
     }
 
     fn shrink(&mut self) {
         if KEPT_ENTRIES < self.0.capacity() && is_sparse(self.0.len(), self.0.capacity()) {
-            self.0.shrink_to_fit();
+            self.0.shrink_to_fit(|it| hash(&it.0));
         }
     }
 
@@ -97,7 +106,7 @@ impl<K: Copy + Hash + Ord, V> IdMap<K, V> {
     /// All entries, in ascending order of their keys.
     pub fn sorted(&self) -> impl Iterator<Item = (K, &V)> {
         let keys = self.keys_where(|_| true).into_iter();
-        keys.map(|key| (key, &self.0[&key]))
+        keys.filter_map(|key| Some((key, self.get(&key)?)))
     }
 }
 

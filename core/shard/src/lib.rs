@@ -278,10 +278,7 @@ impl Shard {
                     self.partitions.unwatch(slot, key);
                 }
             }
-            ShardCommand::FollowerFetched(session) => {
-                let forgotten = self.isr.lags_before(now);
-                (self.partitions.fetch_times).record(session, now.mono, forgotten);
-            }
+            ShardCommand::FollowerFetched(session) => self.on_follower_fetched(now, session),
             ShardCommand::Altered(id, epoch, outcome) => {
                 self.on_isr_outcome(now, id, epoch, outcome, fx);
             }
@@ -297,6 +294,11 @@ impl Shard {
             ShardCommand::ReadsSince(oldest) => self.close_files(oldest, fx),
             ShardCommand::Stop => self.stop(fx),
         }
+    }
+
+    fn on_follower_fetched(&mut self, now: Now, session: u32) {
+        let forgotten = self.isr.lags_before(now);
+        (self.partitions.fetch_times).record(session, now.mono, forgotten);
     }
 
     /// Handles a completion from the disk. The journals' own effects must not be filtered again.

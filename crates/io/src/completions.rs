@@ -1,7 +1,7 @@
 //! The queue through which threads return the results of file calls.
 
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use ottla_driver::{CallDone, CallId, Fd};
 
@@ -31,12 +31,12 @@ impl Completion {
 #[derive(Debug, Default)]
 pub(crate) struct Completions {
     made: Mutex<Vec<Completion>>,
-    notifier: OnceLock<Arc<Notifier>>,
+    notifier: Mutex<Option<Arc<Notifier>>>,
 }
 
 impl Completions {
     pub(crate) fn wake_by(&self, notifier: Arc<Notifier>) {
-        let is_first = self.notifier.set(notifier).is_ok();
+        let is_first = locked(&self.notifier).replace(notifier).is_none();
         assert!(is_first, "a file backend belongs to one machine");
     }
 
@@ -46,7 +46,8 @@ impl Completions {
 
     pub(crate) fn put(&self, made: impl IntoIterator<Item = Completion>) {
         locked(&self.made).extend(made);
-        if let Some(notifier) = self.notifier.get() {
+        let notifier = locked(&self.notifier).clone();
+        if let Some(notifier) = notifier {
             notifier.notify();
         }
     }

@@ -139,7 +139,7 @@ pub(crate) fn send_flags(more: bool) -> SendFlags {
     SendFlags::NOSIGNAL | more
 }
 
-/// Sets whether the socket holds back partial segments. Turning that off sends them.
+/// Sets whether the socket holds back partial packets. Turning that off sends them.
 pub(crate) fn cork(stream: impl AsFd, is_on: bool) {
     // This fails only on a broken socket, which the next send reports.
     let _ = sockopt::set_tcp_cork(stream, is_on);

@@ -29,7 +29,7 @@ pub(crate) fn is_cached(_file: impl AsFd, _at: u64, _len: usize, _is_recent: boo
     true
 }
 
-/// Does nothing, so the parts of a response may leave in separate segments.
+/// Does nothing, so the parts of a response may leave in separate packets.
 pub(crate) fn cork(_stream: impl AsFd, _is_on: bool) {}
 
 /// Does nothing, because only Linux can do this for a single file.

@@ -218,7 +218,7 @@ impl Sending {
 
     /// Sends as much as the socket accepts. Returns `None` if it accepts nothing.
     pub(crate) fn send(&mut self, stream: &TcpStream) -> Option<Result<usize, SendError>> {
-        // Each range would end a TCP segment, and wake the peer.
+        // Each range would end a TCP packet, and wake the peer.
         let has_ranges = 1 < self.descriptors.len();
         if has_ranges {
             cork(stream, true);

@@ -7,23 +7,11 @@
 //! The watch records that its follower is caught up. The follower's last fetch offset cannot tell:
 //! after a partition has moved to another fetcher, the old one's fetch may repeat a lower offset.
 
-use ottla_machine::{IdMap, Offset, Time};
+use ottla_machine::Offset;
 
+use super::fetch_times::FetchTimes;
 use super::{Partition, PartitionStage, Partitions};
 use crate::{ShardEffects, ShardReply, WatchKey};
-
-/// The time of the last fetch in each follower's session, by the session's generation.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct FetchTimes(IdMap<u32, Time>);
-
-impl FetchTimes {
-    /// Records a fetch. A new session drops those that have not fetched since `forgotten`.
-    pub fn record(&mut self, session: u32, now: Time, forgotten: Time) {
-        if self.0.insert(session, now).is_none() {
-            self.0.retain(|time| forgotten <= *time);
-        }
-    }
-}
 
 impl Partition {
     /// Credits the followers whose watches have seen less than `below`.
@@ -33,10 +21,10 @@ impl Partition {
         };
         for (follower, session, seen) in self.watches.idle_followers() {
             if seen < below
-                && let Some(time) = times.0.get(&session)
+                && let Some(time) = times.last(session)
                 && let Some(leader) = replica.leader_mut()
             {
-                leader.on_repeated_fetch(*time, follower);
+                leader.on_repeated_fetch(time, follower);
             }
         }
     }

@@ -22,6 +22,7 @@
 pub(crate) mod append;
 mod append_queue;
 pub(crate) mod directory;
+mod fetch_times;
 mod idle_followers;
 mod offsets;
 pub(crate) mod placement;

@@ -8,7 +8,7 @@ use ottla_protocol::Uuid;
 use ottla_replica::Released;
 
 use super::Partition;
-use super::idle_followers::FetchTimes;
+use super::fetch_times::FetchTimes;
 use super::slots_by_id::SlotsById;
 use crate::operations::{OpKind, Operations};
 use crate::{LOGS, PartitionId};

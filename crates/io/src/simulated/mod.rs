@@ -94,6 +94,7 @@ pub fn start<M: Machine + 'static>(
         sockets: (setup.sockets)(shared.notifier.clone())?,
         notes: setup.notes,
         job_threads: Rc::new(Pool::new("work".into(), 1)),
+        store: None,
         clock: Clock::start(),
         shared: shared.clone(),
         replies,

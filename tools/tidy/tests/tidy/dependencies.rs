@@ -83,6 +83,7 @@ const PURE: &[&str] = &[
     "regex-lite",
     "ring",
     "rpds",
+    "rustc-hash",
     "serde",
     "serde_json",
     "slab",
