@@ -199,8 +199,8 @@ def test_a_leader_that_cannot_read_the_store_reports_unknown_sizes(single: Ottla
     with outage(store):
         cli = Cli(tmp_path, single.start().address)
         wait_until(lambda: cli.json("topic", "describe", "t")[0]["partitions"][0].get("upload_lag_ms"), "the upload to lag", 30, 0.1)
-        # The finding takes five minutes, so the doctor's unit tests cover it.
-        assert "uploads-stalled" not in cli("doctor")
+        # The finding takes five minutes, so unit tests cover it. The exit code also depends on the machine's free space.
+        assert "uploads-stalled" not in [it.get("name") for it in cli.json("doctor", code=None)]
         assert re.search(r"^Remote +unknown", cli("topic", "describe", "t"), re.M)
 
 
