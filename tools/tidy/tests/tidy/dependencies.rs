@@ -48,6 +48,14 @@ const LAYERS: &[(&str, u32)] = &[
     ("bindings/c", 10),
     ("bindings/node", 10),
     ("bindings/python", 10),
+    ("sql/dialect", 1),
+    ("sql/engine", 2),
+    ("sql/flink", 2),
+    ("sql/formats", 4),
+    ("sql/sink", 4),
+    ("sql/query", 7),
+    ("sql/worker", 8),
+    ("sql", 9),
 ];
 
 /// The layers of the crates that are not shipped. Product crates may use them only in tests.

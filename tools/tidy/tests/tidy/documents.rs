@@ -51,6 +51,7 @@ fn links_and_paths_exist() {
                 "server/",
                 "bindings/",
                 "sim/",
+                "sql/",
                 "tools/",
                 "tests/",
             ];

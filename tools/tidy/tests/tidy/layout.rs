@@ -5,11 +5,13 @@ use ottla_tidy::{Source, sources};
 use crate::report;
 
 fn rust_files() -> Vec<Source> {
-    ["core", "crates", "bindings", "server", "tests", "tools"]
-        .iter()
-        .flat_map(|folder| sources(folder, ".rs"))
-        .filter(|s| !s.is_generated())
-        .collect()
+    [
+        "core", "crates", "bindings", "server", "sql", "tests", "tools",
+    ]
+    .iter()
+    .flat_map(|folder| sources(folder, ".rs"))
+    .filter(|s| !s.is_generated())
+    .collect()
 }
 
 #[test]

@@ -1,0 +1,1 @@
+//! The pure operators of continuous queries, with their clock and state.

@@ -1,0 +1,1 @@
+//! Translates statements into Flink SQL.

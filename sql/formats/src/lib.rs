@@ -1,0 +1,1 @@
+//! Converts between Kafka records and rows.

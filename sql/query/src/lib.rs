@@ -1,0 +1,1 @@
+//! Runs ad-hoc and push queries on a cluster.

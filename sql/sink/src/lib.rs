@@ -1,0 +1,1 @@
+//! Writes rows to Parquet files in a directory or an object store.

@@ -1,0 +1,3 @@
+//! The `ottla-sql` command.
+
+fn main() {}

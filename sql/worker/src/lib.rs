@@ -1,0 +1,1 @@
+//! Runs persistent queries exactly once, and serves statements over HTTP.
