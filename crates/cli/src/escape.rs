@@ -11,7 +11,7 @@ pub fn escape(text: &str) -> Cow<'_, str> {
 }
 
 /// Escapes the control characters that JSON allows in strings. The value stays the same.
-pub(crate) fn escape_json(json: &str) -> Cow<'_, str> {
+pub fn escape_json(json: &str) -> Cow<'_, str> {
     replace_controls(json, |c| format!("\\u{:04x}", u32::from(c)))
 }
 

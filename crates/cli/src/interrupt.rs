@@ -20,6 +20,7 @@ use tokio::sync::watch;
 pub struct Interrupt {
     is_set: watch::Sender<bool>,
     is_taken: Arc<AtomicBool>,
+    is_terminated: Arc<AtomicBool>,
 }
 
 impl Interrupt {
@@ -38,13 +39,17 @@ impl Interrupt {
         let interrupt = Interrupt {
             is_set: watch::Sender::new(false),
             is_taken: Arc::default(),
+            is_terminated: Arc::default(),
         };
         let shared = interrupt.clone();
         let receive = async move {
             loop {
                 let code = tokio::select! {
                     _ = interrupts.recv() => 130,
-                    _ = terminations.recv() => 143,
+                    _ = terminations.recv() => {
+                        shared.is_terminated.store(true, Ordering::SeqCst);
+                        143
+                    }
                 };
                 if !shared.is_taken.load(Ordering::SeqCst) || shared.is_set.send_replace(true) {
                     std::process::exit(code);
@@ -59,6 +64,14 @@ impl Interrupt {
     pub(crate) fn take(&self) -> Interrupt {
         self.is_taken.store(true, Ordering::SeqCst);
         self.clone()
+    }
+
+    /// Forgets a Ctrl-C and restores the default, for a shell that continues with its next
+    /// statement. Returns false after SIGTERM, which ends the shell too.
+    pub fn release(&self) -> bool {
+        self.is_taken.store(false, Ordering::SeqCst);
+        self.is_set.send_replace(false);
+        !self.is_terminated.load(Ordering::SeqCst)
     }
 
     /// Whether a signal has arrived.

@@ -1,6 +1,5 @@
 //! Writes records to standard output, and knows when the command should stop.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -8,12 +7,11 @@ use std::time::{Duration, Instant};
 use ottla_client::ConsumerRecord;
 use ottla_operations::records::{Codec, Template, write_json};
 use ottla_schema_client::SchemaId;
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
 
 use crate::context::Context;
 use crate::error::Result;
 use crate::interrupt::Interrupt;
+use crate::output::watch_reader;
 
 /// How long a consumer may be idle before the user learns why.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -115,28 +113,4 @@ impl<'a> Printer<'a> {
 fn seems_encoded(record: &ConsumerRecord) -> bool {
     let id = record.value().and_then(|it| SchemaId::of(it, None));
     matches!(id, Some(SchemaId::Id(1..0x100_0000)))
-}
-
-/// Notices that the reader of a pipe has exited, even if there is nothing to write. Without this,
-/// `ottla consume | head -1` would wait for another record.
-#[allow(
-    deprecated,
-    reason = "the descriptor has to stay open, and standard output does"
-)]
-fn watch_reader() -> Arc<AtomicBool> {
-    let has_exited = Arc::new(AtomicBool::new(false));
-    let shared = has_exited.clone();
-    // This fails for a regular file, which has no reader. A write still detects a closed pipe.
-    std::thread::spawn(move || -> io::Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_io()
-            .build()?;
-        runtime.block_on(async {
-            let stdout = AsyncFd::with_interest(io::stdout(), Interest::ERROR)?;
-            let is_error = stdout.ready(Interest::ERROR).await?.ready().is_error();
-            shared.store(is_error, Ordering::Relaxed);
-            Ok(())
-        })
-    });
-    has_exited
 }
