@@ -1,0 +1,79 @@
+//! The input of a decoder: a borrowed record.
+
+use ottla_client::{Chunk, ConsumerRecord, Entry, RecordHeader, Slice};
+
+/// A record to decode.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Record<'a> {
+    /// The partition.
+    pub partition: i32,
+    /// The offset.
+    pub offset: i64,
+    /// Milliseconds since the epoch.
+    pub timestamp: i64,
+    /// The key.
+    pub key: Option<&'a [u8]>,
+    /// The value. `None` is a tombstone.
+    pub value: Option<&'a [u8]>,
+    /// The headers.
+    pub headers: Headers<'a>,
+}
+
+/// The headers of a [`Record`].
+#[derive(Clone, Copy, Debug, Default)]
+pub enum Headers<'a> {
+    /// The record has none.
+    #[default]
+    None,
+    /// The headers of a fetched record, which are parsed only on demand.
+    Fetched(&'a Chunk, &'a Entry),
+    /// These headers.
+    Listed(&'a [RecordHeader<'a>]),
+}
+
+impl<'a> Record<'a> {
+    /// The fetched record with this index entry.
+    #[inline]
+    pub fn fetched(chunk: &'a Chunk, entry: &'a Entry) -> Record<'a> {
+        Record {
+            partition: chunk.partition().partition,
+            offset: entry.offset,
+            timestamp: entry.timestamp,
+            key: chunk.bytes(entry.key),
+            value: chunk.bytes(entry.value),
+            headers: match entry.header_count {
+                0 => Headers::None,
+                _ => Headers::Fetched(chunk, entry),
+            },
+        }
+    }
+
+    /// The records of a slice from `Batch::slices`.
+    pub fn all(slice: &'a Slice) -> impl Iterator<Item = Record<'a>> + Clone {
+        let entries = slice.entries().iter();
+        entries.map(|entry| Record::fetched(slice.chunk(), entry))
+    }
+}
+
+impl<'a> From<&'a ConsumerRecord> for Record<'a> {
+    fn from(record: &'a ConsumerRecord) -> Record<'a> {
+        Record::fetched(record.chunk(), record.entry())
+    }
+}
+
+impl<'a> Headers<'a> {
+    pub(crate) fn iter(self) -> impl Iterator<Item = RecordHeader<'a>> {
+        let (fetched, listed) = match self {
+            Headers::None => (None, &[][..]),
+            Headers::Fetched(chunk, entry) => (Some(chunk.headers(entry)), &[][..]),
+            Headers::Listed(headers) => (None, headers),
+        };
+        fetched.into_iter().flatten().chain(listed.iter().copied())
+    }
+
+    /// The value of the last header with this name.
+    pub(crate) fn last(self, name: &str) -> Option<&'a [u8]> {
+        let named = self.iter().filter(|it| it.key == name.as_bytes());
+        named.last()?.value
+    }
+}
