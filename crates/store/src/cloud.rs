@@ -18,6 +18,7 @@ use ottla_machine::{
     ObjectStore, Precondition, StoreFault, StoreOp, StoreOutput, StoreResult, Version,
 };
 
+use crate::MovingStore;
 use crate::http::Http;
 
 pub(crate) struct CloudStore {
@@ -214,13 +215,35 @@ impl CloudStore {
     }
 }
 
+fn block_on<T>(work: impl Future<Output = Result<T, StoreFault>>) -> Result<T, StoreFault> {
+    // Without an I/O driver, a runtime costs a few allocations.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build();
+    let runtime = runtime.map_err(|why| StoreFault::Unknown(why.to_string()))?;
+    runtime.block_on(work)
+}
+
 impl ObjectStore for CloudStore {
     fn perform(&self, op: StoreOp) -> StoreResult {
-        // Without an I/O driver, a runtime costs a few allocations.
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .build();
-        let runtime = runtime.map_err(|why| StoreFault::Unknown(why.to_string()))?;
-        runtime.block_on(self.run(op))
+        block_on(self.run(op))
+    }
+}
+
+impl MovingStore for CloudStore {
+    fn move_object(&self, from: &str, to: &str) -> Result<bool, StoreFault> {
+        let (from, to) = (self.path(from)?, self.path(to)?);
+        let exists = async |path| match self.client.head(path).await {
+            Err(Error::NotFound { .. }) => Ok(false),
+            other => other.map(|_| true).map_err(unknown),
+        };
+        block_on(async {
+            // Servers differ in the error that they return for a copy without a source.
+            if !exists(&from).await? {
+                return exists(&to).await;
+            }
+            self.client.rename(&from, &to).await.map_err(unknown)?;
+            Ok(true)
+        })
     }
 }

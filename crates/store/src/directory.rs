@@ -20,6 +20,8 @@ use ottla_machine::{
     ObjectStore, Precondition, StoreFault, StoreOp, StoreOutput, StoreResult, Version,
 };
 
+use crate::MovingStore;
+
 const MARKER: &str = ".store";
 
 pub(crate) struct DirectoryStore {
@@ -110,11 +112,28 @@ impl DirectoryStore {
             let _ = fs::remove_file(&temporary);
         }
         written?;
-        let top = self.root.parent().unwrap_or(&self.root);
-        for dir in dir.ancestors().take_while(|it| it.starts_with(top)) {
-            File::open(dir)?.sync_all()?;
-        }
+        self.sync_ancestors(dir)?;
         Ok(Ok(StoreOutput::Written(Version(bytes))))
+    }
+
+    fn sync_ancestors(&self, dir: &Path) -> io::Result<()> {
+        let top = self.root.parent().unwrap_or(&self.root);
+        let mut dirs = dir.ancestors().take_while(|it| it.starts_with(top));
+        dirs.try_for_each(|dir| File::open(dir)?.sync_all())
+    }
+
+    fn try_move(&self, from: &str, to: &str) -> io::Result<bool> {
+        let (from, to) = (self.path(from)?, self.path(to)?);
+        let dir = to.parent().ok_or(ErrorKind::InvalidInput)?;
+        if from.try_exists()? {
+            create_dir(dir)?;
+            fs::rename(from, &to)?;
+        } else if !to.try_exists()? {
+            return Ok(false);
+        }
+        // An earlier attempt may have ended between the rename and this sync.
+        self.sync_ancestors(dir)?;
+        Ok(true)
     }
 
     /// Processes in different containers can have the same id, so the name includes the time.
@@ -130,15 +149,28 @@ impl DirectoryStore {
         format!(".{process}-{nanos}-{write}.tmp")
     }
 
-    fn try_perform(&self, op: StoreOp) -> io::Result<StoreResult> {
-        let key = Path::new(op.key());
+    fn path(&self, key: &str) -> io::Result<PathBuf> {
+        let key = Path::new(key);
         if !key
             .components()
             .all(|it| matches!(it, Component::Normal(_)))
         {
             return Err(io::Error::other("the key leaves the store's directory"));
         }
-        let path = self.root.join(key);
+        Ok(self.root.join(key))
+    }
+
+    /// Runs an operation, and checks the root before and after it.
+    fn checked<T>(&self, operation: impl FnOnce() -> io::Result<T>) -> Result<T, StoreFault> {
+        let failed = |error| StoreFault::Unknown(format!("{}: {error}", self.root.display()));
+        self.check_root().map_err(failed)?;
+        let result = operation().map_err(failed)?;
+        self.check_root().map_err(failed)?;
+        Ok(result)
+    }
+
+    fn try_perform(&self, op: StoreOp) -> io::Result<StoreResult> {
+        let path = self.path(op.key())?;
         Ok(Ok(match op {
             StoreOp::Put(_, bytes, only_if) => return self.put(&path, bytes, &only_if),
             StoreOp::Get(_) => match found(fs::read(path))?.map(Bytes::from) {
@@ -164,10 +196,12 @@ impl DirectoryStore {
 
 impl ObjectStore for DirectoryStore {
     fn perform(&self, op: StoreOp) -> StoreResult {
-        let failed = |error| StoreFault::Unknown(format!("{}: {error}", self.root.display()));
-        self.check_root().map_err(failed)?;
-        let result = self.try_perform(op).map_err(failed)?;
-        self.check_root().map_err(failed)?;
-        result
+        self.checked(|| self.try_perform(op))?
+    }
+}
+
+impl MovingStore for DirectoryStore {
+    fn move_object(&self, from: &str, to: &str) -> Result<bool, StoreFault> {
+        self.checked(|| self.try_move(from, to))
     }
 }

@@ -15,16 +15,28 @@ mod memory;
 
 use std::sync::Arc;
 
-use ottla_machine::ObjectStore;
+use ottla_machine::{ObjectStore, StoreFault};
 
 pub use memory::MemoryStore;
 
 /// The URL of an embedded broker's store.
 pub const MEMORY_URL: &str = "memory://";
 
+/// A store that can also move objects, which the Parquet sink needs.
+pub trait MovingStore: ObjectStore {
+    /// Moves the object `from`, if there is one, to `to`, where it appears atomically. Returns
+    /// whether `to` exists afterwards, so a move can be repeated. After a fault, both may exist.
+    fn move_object(&self, from: &str, to: &str) -> Result<bool, StoreFault>;
+}
+
 /// Opens the store at `url`, without contacting it. `options` has `name=value` pairs, separated by
 /// commas. An error says what is wrong with either.
 pub fn open(url: &str, options: &str) -> Result<Arc<dyn ObjectStore>, String> {
+    Ok(open_moving(url, options)?)
+}
+
+/// Like [`open`], for a caller that moves objects.
+pub fn open_moving(url: &str, options: &str) -> Result<Arc<dyn MovingStore>, String> {
     let pairs = options
         .split(',')
         .map(str::trim)

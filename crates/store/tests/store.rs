@@ -121,3 +121,18 @@ fn invalid_urls_and_options_are_rejected_without_repeating_secrets() {
         );
     }
 }
+
+#[test]
+fn move_can_be_repeated_and_reports_a_missing_object() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = ottla_store::open_moving(&format!("file://{}", dir.path().display()), "").unwrap();
+    put(&*store, "a/b", "1", Precondition::None).unwrap();
+    for _ in 0..2 {
+        assert_eq!(store.move_object("a/b", "c/d/e"), Ok(true));
+        assert_eq!(get(&*store, "a/b"), None);
+        assert_eq!(get(&*store, "c/d/e").unwrap().0, "1");
+    }
+    assert_eq!(store.move_object("a/b", "f/g"), Ok(false));
+    assert!(!dir.path().join("f").exists());
+    assert!(store.move_object("c/d/e", "../e").is_err());
+}
