@@ -1,0 +1,127 @@
+//! The clients of one identity on one cluster.
+
+use std::time::Duration;
+
+use ottla_client::admin::{CreateTopic, DescribeTopic, TopicDescription};
+use ottla_client::{Admin, Builder, Consumer, ErrorCode, Producer, Runtime};
+use ottla_operations::connection::Connection;
+use ottla_schema_client::Registry;
+
+use crate::error::Result;
+use crate::service::Service;
+
+/// The client's default for `default.api.timeout.ms`.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A cluster as one user sees it. Clones share their threads and their admin client.
+#[derive(Clone)]
+pub struct Cluster {
+    connection: Connection,
+    registry: Option<Registry>,
+    service: Service,
+    runtime: Runtime,
+    admin: Admin,
+}
+
+impl Cluster {
+    /// Starts the clients' threads. It does not wait for the cluster.
+    pub fn new(
+        connection: Connection,
+        registry: Option<Registry>,
+        service: Service,
+    ) -> Result<Cluster> {
+        Cluster::on(Runtime::start()?, connection, registry, service)
+    }
+
+    /// The same service with another user's credentials, on the same threads.
+    pub fn as_user(&self, connection: Connection, registry: Option<Registry>) -> Result<Cluster> {
+        let (runtime, service) = (self.runtime.clone(), self.service.clone());
+        Cluster::on(runtime, connection, registry, service)
+    }
+
+    fn on(
+        runtime: Runtime,
+        connection: Connection,
+        registry: Option<Registry>,
+        service: Service,
+    ) -> Result<Cluster> {
+        let admin = shared(connection.admin(), &runtime).build()?;
+        Ok(Cluster {
+            connection,
+            registry,
+            service,
+            runtime,
+            admin,
+        })
+    }
+
+    /// The service.
+    pub fn service(&self) -> &Service {
+        &self.service
+    }
+
+    /// The Schema Registry, if one is configured.
+    pub fn registry(&self) -> Option<&Registry> {
+        self.registry.as_ref()
+    }
+
+    /// The admin client.
+    pub fn admin(&self) -> &Admin {
+        &self.admin
+    }
+
+    /// Configures a consumer that reads committed records, commits nothing, and fails instead of
+    /// skipping deleted offsets. It logs nothing.
+    pub fn consumer(&self) -> Builder<Consumer> {
+        shared(self.connection.consumer(), &self.runtime)
+            .set("isolation.level", "read_committed")
+            .set("enable.auto.commit", false)
+            .set("auto.offset.reset", "none")
+    }
+
+    /// Configures a producer that waits for all in-sync replicas. It logs nothing.
+    pub fn producer(&self) -> Builder<Producer> {
+        shared(self.connection.producer(), &self.runtime).set("acks", "all")
+    }
+
+    /// How long to retry a request: `--timeout`, or `default.api.timeout.ms`.
+    pub fn timeout(&self) -> Duration {
+        let ms = self.connection.get("default.api.timeout.ms");
+        let ms = ms.and_then(|it| it.trim().parse().ok());
+        ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis)
+    }
+
+    /// Describes a topic, or returns `None` if it does not exist.
+    pub async fn describe(&self, topic: &str) -> Result<Option<TopicDescription>> {
+        let topic = topic.to_owned();
+        match self.admin.run(DescribeTopic { topic }).await {
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+            described => Ok(Some(described?)),
+        }
+    }
+
+    /// Creates a topic unless it exists, which needs no permission to create topics. Returns
+    /// whether this call has created it.
+    pub async fn ensure_topic(&self, topic: CreateTopic) -> Result<bool> {
+        if self.describe(&topic.topic).await?.is_some() {
+            return Ok(false);
+        }
+        match self.admin.run(topic).await {
+            Err(error) if error.is(ErrorCode::TopicAlreadyExists) => Ok(false),
+            created => Ok(created.map(|()| true)?),
+        }
+    }
+
+    /// Like [`Cluster::ensure_topic`], for one of the service's topics, which have one partition.
+    pub async fn ensure_internal_topic(&self, name: &str, configs: &[(&str, &str)]) -> Result {
+        let mut topic = CreateTopic::new(name, 1);
+        let configs = configs.iter().map(|it| (it.0.to_owned(), it.1.to_owned()));
+        topic.configs.extend(configs);
+        self.ensure_topic(topic).await.map(drop)
+    }
+}
+
+/// Errors and warnings of statements report what a client's log would.
+fn shared<C>(builder: Builder<C>, runtime: &Runtime) -> Builder<C> {
+    builder.runtime(runtime).log(|_, _| {})
+}

@@ -1,0 +1,144 @@
+//! Accounts for the memory of queries: each has its own limit, within that of the process.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use datafusion::error::DataFusionError;
+use datafusion::execution::memory_pool::{
+    MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
+};
+use ottla_operations::units;
+
+use crate::error::Result;
+use crate::limits::Limits;
+
+/// Bytes in use, with the limit that a flag has set.
+#[derive(Debug)]
+struct Account {
+    used: AtomicUsize,
+    limit: usize,
+}
+
+impl Account {
+    fn new(limit: usize) -> Account {
+        let used = AtomicUsize::new(0);
+        Account { used, limit }
+    }
+
+    fn try_add(&self, bytes: usize) -> bool {
+        let add = |used: usize| used.checked_add(bytes).filter(|it| *it <= self.limit);
+        self.used.try_update(Relaxed, Relaxed, add).is_ok()
+    }
+}
+
+/// The memory of a process.
+#[derive(Debug)]
+pub(crate) struct Memory {
+    total: Arc<Account>,
+    query_limit: usize,
+}
+
+impl Memory {
+    pub(crate) fn new(limits: &Limits) -> Memory {
+        Memory {
+            total: Arc::new(Account::new(limits.total_memory)),
+            query_limit: limits.query_memory,
+        }
+    }
+
+    /// The pool of one query.
+    pub(crate) fn pool(&self) -> Arc<dyn MemoryPool> {
+        Arc::new(QueryPool {
+            own: Account::new(self.query_limit),
+            total: self.total.clone(),
+        })
+    }
+
+    pub(crate) fn reserve(&self) -> Reservation {
+        Reservation(MemoryConsumer::new("state").register(&self.pool()))
+    }
+}
+
+/// The memory of one query's state. Dropping it releases the memory.
+#[derive(Debug)]
+pub struct Reservation(MemoryReservation);
+
+impl Reservation {
+    /// Sets the size. If that exceeds `--query-memory` or `--total-memory`, the error names the flag.
+    pub fn resize(&self, bytes: usize) -> Result {
+        Ok(self.0.try_resize(bytes)?)
+    }
+}
+
+#[derive(Debug)]
+struct QueryPool {
+    own: Account,
+    total: Arc<Account>,
+}
+
+impl fmt::Display for QueryPool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {} bytes", self.reserved(), self.own.limit)
+    }
+}
+
+impl MemoryPool for QueryPool {
+    fn name(&self) -> &str {
+        "query"
+    }
+
+    fn grow(&self, _: &MemoryReservation, bytes: usize) {
+        self.own.used.fetch_add(bytes, Relaxed);
+        self.total.used.fetch_add(bytes, Relaxed);
+    }
+
+    fn shrink(&self, _: &MemoryReservation, bytes: usize) {
+        self.own.used.fetch_sub(bytes, Relaxed);
+        self.total.used.fetch_sub(bytes, Relaxed);
+    }
+
+    fn try_grow(&self, _: &MemoryReservation, bytes: usize) -> Result<(), DataFusionError> {
+        let (who, limit, flag) = if !self.own.try_add(bytes) {
+            ("the query needs", self.own.limit, "--query-memory")
+        } else if !self.total.try_add(bytes) {
+            self.own.used.fetch_sub(bytes, Relaxed);
+            ("all queries need", self.total.limit, "--total-memory")
+        } else {
+            return Ok(());
+        };
+        let limit = units::bytes(limit as u64);
+        Err(DataFusionError::ResourcesExhausted(format!(
+            "{who} more than {limit} of memory: raise {flag}, or keep fewer rows or groups"
+        )))
+    }
+
+    fn reserved(&self) -> usize {
+        self.own.used.load(Relaxed)
+    }
+
+    fn memory_limit(&self) -> MemoryLimit {
+        MemoryLimit::Finite(self.own.limit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_names_the_exceeded_limit_and_reserves_nothing() {
+        let memory = Memory::new(&Limits {
+            query_memory: 100,
+            total_memory: 150,
+            max_push_queries: 1,
+        });
+        let (first, second) = (memory.reserve(), memory.reserve());
+        first.resize(100).unwrap();
+        let message = |it: &Reservation, bytes| it.resize(bytes).unwrap_err().message;
+        assert!(message(&first, 101).contains("--query-memory"));
+        assert!(message(&second, 51).contains("--total-memory"));
+        drop(first);
+        second.resize(100).unwrap();
+    }
+}

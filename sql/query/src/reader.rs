@@ -1,0 +1,141 @@
+//! Reads the committed records in fixed ranges of offsets.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use ottla_client::admin::{ListPartitionOffsets, TopicDescription};
+use ottla_client::{Chunk, Consumer, Entry, Polled, Slice, Start, TopicPartition};
+use ottla_operations::records::Ends;
+
+use crate::cluster::Cluster;
+use crate::error::Result;
+
+/// The most records of one poll, and so the most rows of a batch.
+pub(crate) const POLL_RECORDS: usize = 8192;
+/// A position that moves past transaction markers does not end a poll, so polls are short.
+const POLL_TIMEOUT: Duration = Duration::from_millis(20);
+
+/// An offset in each partition.
+pub type Offsets = BTreeMap<TopicPartition, i64>;
+/// Offsets to read in each partition.
+pub(crate) type Ranges = BTreeMap<TopicPartition, Range<i64>>;
+
+/// All partitions of a topic.
+pub(crate) fn partitions(topic: &TopicDescription) -> Vec<TopicPartition> {
+    let indexes = topic.partitions.iter().map(|it| it.partition);
+    let id = |index| TopicPartition::new(topic.name.as_str(), index);
+    indexes.map(id).collect()
+}
+
+/// Looks up a place in each partition, before any open transaction.
+pub(crate) async fn list_offsets(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+    at: Start,
+) -> Result<Offsets> {
+    let call = ListPartitionOffsets::new(partitions.iter().cloned(), at).committed();
+    let found = cluster.admin().run(call).await?.all()?;
+    Ok(found.into_iter().map(|(id, it)| (id, it.offset)).collect())
+}
+
+/// The offsets from the log start to the last stable offset.
+pub(crate) async fn stored(cluster: &Cluster, partitions: &[TopicPartition]) -> Result<Ranges> {
+    let list = |at| list_offsets(cluster, partitions, at);
+    let (starts, ends) = futures::try_join!(list(Start::Earliest), list(Start::Latest))?;
+    let range = |(id, end): (TopicPartition, i64)| {
+        let start = starts.get(&id).map_or(0, |it| end.min(*it));
+        (id, start..end)
+    };
+    Ok(ends.into_iter().map(range).collect())
+}
+
+/// The number of offsets in ranges.
+pub(crate) fn size(ranges: &Ranges) -> u64 {
+    let sizes = ranges.values().map(|it| (it.end - it.start).max(0) as u64);
+    sizes.sum()
+}
+
+/// Consecutive records of one partition.
+#[derive(Clone)]
+pub(crate) struct Run {
+    slice: Slice,
+    len: usize,
+}
+
+impl Run {
+    /// The records of a slice that are before an offset.
+    pub(crate) fn before(slice: &Slice, end: i64) -> Run {
+        Run {
+            len: slice.entries().partition_point(|it| it.offset < end),
+            slice: slice.clone(),
+        }
+    }
+
+    pub(crate) fn partition(&self) -> &TopicPartition {
+        self.slice.chunk().partition()
+    }
+
+    pub(crate) fn records(&self) -> impl ExactSizeIterator<Item = (&Chunk, &Entry)> + Clone {
+        let entries = self.slice.entries()[..self.len].iter();
+        entries.map(|entry| (&**self.slice.chunk(), entry))
+    }
+}
+
+/// A read that ends. Dropping it closes its consumer.
+pub(crate) struct Reader {
+    /// `None` if there is nothing to read.
+    consumer: Option<Consumer>,
+    ranges: Ranges,
+    ends: Ends,
+    remaining: u64,
+    timeout: Duration,
+}
+
+impl Reader {
+    pub(crate) fn new(cluster: &Cluster, mut ranges: Ranges) -> Result<Reader> {
+        ranges.retain(|_, range| !range.is_empty());
+        let mut consumer = None;
+        if !ranges.is_empty() {
+            let starts = ranges.iter();
+            let starts = starts.map(|(id, it)| (id.clone(), Start::Offset(it.start)));
+            consumer.insert(cluster.consumer().build()?).assign(starts)?;
+        }
+        Ok(Reader {
+            consumer,
+            ends: Ends::new(ranges.iter().map(|(id, it)| (id.clone(), it.end)).collect()),
+            remaining: size(&ranges),
+            ranges,
+            timeout: cluster.timeout(),
+        })
+    }
+
+    /// Reads all that a topic has now.
+    pub(crate) async fn all(cluster: &Cluster, topic: &TopicDescription) -> Result<Reader> {
+        Reader::new(cluster, stored(cluster, &partitions(topic)).await?)
+    }
+
+    /// The number of offsets that are left.
+    pub(crate) fn remaining(&self) -> u64 {
+        self.remaining
+    }
+
+    /// Waits for the next records, and returns `None` at the end. An outage that lasts longer than
+    /// the cluster's timeout is an error.
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Run>>> {
+        let started = Instant::now();
+        while let Some(consumer) = self.consumer.as_ref().filter(|_| 0 < self.remaining) {
+            let polled = consumer.poll(POLL_RECORDS, POLL_TIMEOUT).await?;
+            self.remaining = self.ends.remaining(consumer)?;
+            if let Some(Polled::Records(batch)) = polled {
+                let run = |it: &Slice| Run::before(it, self.ranges[it.chunk().partition()].end);
+                let runs = batch.slices().iter().map(run).filter(|it| 0 < it.len);
+                return Ok(Some(runs.collect()));
+            }
+            if self.timeout <= started.elapsed() {
+                consumer.check_idle(self.timeout)?;
+            }
+        }
+        Ok(None)
+    }
+}

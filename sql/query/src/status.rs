@@ -1,0 +1,136 @@
+//! The status topic: workers report on their persistent queries, and any client reads the reports.
+//!
+//! The topic is compacted. A record's key is a query's id, and its value is a [`QueryStatus`] as
+//! JSON. A tombstone removes the status of a dropped query. No result depends on this topic.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client::Message;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
+use crate::reader::Reader;
+
+/// Small segments let compaction keep the topic short, because every reader reads all of it.
+const CONFIGS: [(&str, &str); 3] = [
+    ("cleanup.policy", "compact"),
+    ("segment.bytes", "1048576"),
+    ("segment.ms", "3600000"),
+];
+
+/// What a persistent query is doing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum QueryState {
+    /// No worker has reported on it recently.
+    #[default]
+    Waiting,
+    /// A worker is loading its state.
+    Restoring,
+    /// It processes records.
+    Running,
+    /// It retries after an outage.
+    Retrying,
+    /// `PAUSE` has stopped it.
+    Paused,
+    /// An error has stopped it.
+    Failed,
+}
+
+impl QueryState {
+    /// The name, as in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            QueryState::Waiting => "waiting",
+            QueryState::Restoring => "restoring",
+            QueryState::Running => "running",
+            QueryState::Retrying => "retrying",
+            QueryState::Paused => "paused",
+            QueryState::Failed => "failed",
+        }
+    }
+}
+
+/// A worker's report on a persistent query. `None` is unknown.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct QueryStatus {
+    /// What the query is doing.
+    pub state: QueryState,
+    /// The worker's name.
+    pub worker: Option<String>,
+    /// The offsets of the input that it has not processed.
+    pub lag: Option<u64>,
+    /// The memory of its state.
+    pub state_bytes: Option<u64>,
+    /// The number of its bad records.
+    pub errors: Option<u64>,
+    /// The reason it has failed or retries, or else the reason for the last bad record.
+    pub last_error: Option<String>,
+    /// Its watermark, in milliseconds since the epoch.
+    pub watermark_ms: Option<i64>,
+    /// The partition that holds the watermark back, as `TOPIC-INDEX`.
+    pub watermark_partition: Option<String>,
+}
+
+/// A persistent query with its status: an element of the response to `GET /queries`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct QueryReport {
+    /// The name in statements.
+    pub name: String,
+    /// The statement that has created it.
+    pub sql: String,
+    /// Its latest status.
+    #[serde(flatten)]
+    pub status: QueryStatus,
+}
+
+impl QueryStatus {
+    /// A worker repeats a status at least this often, even if it has not changed.
+    pub const HEARTBEAT: Duration = Duration::from_secs(10);
+
+    /// Creates the status topic unless it exists.
+    pub async fn ensure_topic(cluster: &Cluster) -> Result {
+        let topic = cluster.service().status_topic();
+        cluster.ensure_internal_topic(&topic, &CONFIGS).await
+    }
+
+    /// The record for the status topic. Send it outside of any transaction.
+    pub fn to_message(&self, query_id: &str) -> Message {
+        let json = serde_json::to_vec(self).expect("a status has no maps");
+        Message::new(json).key(query_id.to_owned())
+    }
+
+    /// The latest status of each query, by its id. After three missed heartbeats, a query that has
+    /// not failed is [`QueryState::Waiting`].
+    pub async fn read_all(cluster: &Cluster) -> Result<BTreeMap<String, QueryStatus>> {
+        let topic = cluster.service().status_topic();
+        let mut latest = BTreeMap::new();
+        let Some(description) = cluster.describe(&topic).await? else {
+            return Ok(BTreeMap::new());
+        };
+        let mut reader = Reader::all(cluster, &description).await?;
+        while let Some(runs) = reader.next().await? {
+            for (chunk, entry) in runs.iter().flat_map(|it| it.records()) {
+                let id = String::from_utf8_lossy(chunk.bytes(entry.key).unwrap_or_default());
+                match chunk.bytes(entry.value) {
+                    Some(json) => latest.insert(id.into_owned(), (entry.timestamp, json.to_vec())),
+                    None => latest.remove(&*id),
+                };
+            }
+        }
+        let oldest_ms = ottla_operations::units::now_ms() - 3 * Self::HEARTBEAT.as_millis() as i64;
+        let parse = |(id, (written_ms, json)): (String, (i64, Vec<u8>))| {
+            let mut status: QueryStatus = serde_json::from_slice(&json).map_err(|why| {
+                Error::failed(format!("topic {topic} has an invalid status for {id}: {why}"))
+            })?;
+            if written_ms < oldest_ms && status.state != QueryState::Failed {
+                (status.state, status.worker, status.lag) = (QueryState::Waiting, None, None);
+            }
+            Ok((id, status))
+        };
+        latest.into_iter().map(parse).collect()
+    }
+}
