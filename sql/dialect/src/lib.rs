@@ -1,10 +1,36 @@
 //! Parses and plans statements in ksqlDB's syntax. It does no I/O.
+//!
+//! [`split`] a script, [`StatementText::parse`] each part, resolve [`Select::sources`] in the
+//! [`Catalog`] or among the topics, and pass the relations to one of the `plan_` functions.
 
+mod catalog;
+mod clauses;
+mod error;
+mod name;
+mod parse;
+mod plan;
 mod relation;
+mod script;
+mod session;
+mod statement;
+mod streaming_plan;
 mod types;
 
+pub use catalog::{Catalog, Change, Definition, Query};
+pub use clauses::{Emit, OnError, QueryOptions, Start, Window, WindowShape, Within};
+pub use error::{Error, Position, Result};
+pub use name::{Name, quote};
+pub use parse::{MAX_STATEMENT_BYTES, parse};
+pub use plan::{insert_rows, plan_ad_hoc, plan_persistent, plan_push, plan_stored};
 pub use relation::{
     Column, EventTime, Format, Kind, ROW_OFFSET, ROW_PARTITION, ROW_TIME, Relation, Role,
     TOMBSTONE, WINDOW_END, WINDOW_START, WindowKey,
 };
+pub use script::{StatementText, is_complete, split};
+pub use session::{physical_expr, session_state};
+pub use statement::{
+    Control, Declare, Destination, DropObject, IfExists, Insert, Listing, Persist, Select, Sink,
+    Statement, TopicProperties,
+};
+pub use streaming_plan::{JoinKind, Source, StreamingPlan};
 pub use types::SqlType;

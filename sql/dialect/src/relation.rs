@@ -1,6 +1,7 @@
 //! Streams and tables: how the records of a topic map to rows. The catalog stores these
 //! definitions, so their JSON form must stay readable.
 
+use std::fmt;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -122,7 +123,36 @@ pub struct EventTime {
     pub pattern: Option<String>,
 }
 
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Kind::Stream => "stream",
+            Kind::Table => "table",
+        })
+    }
+}
+
+/// Prints the name that properties use.
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Format::None => "NONE",
+            Format::Kafka => "KAFKA",
+            Format::Delimited(_) => "DELIMITED",
+            Format::Json => "JSON",
+            Format::JsonSchema => "JSON_SR",
+            Format::Avro => "AVRO",
+            Format::Protobuf => "PROTOBUF",
+        })
+    }
+}
+
 impl Relation {
+    /// The key columns, in their order.
+    pub fn keys(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().filter(|it| it.role == Role::Key)
+    }
+
     /// The schema of the rows that records decode to, and that encode to records: the columns, the
     /// bounds of the window if there is one, and the four pseudo-columns. Encoding ignores the
     /// partition and the offset, which may be null.

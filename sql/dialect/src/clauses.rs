@@ -1,0 +1,105 @@
+//! The streaming clauses of a `SELECT`, and the options of a persistent query.
+
+use serde::{Deserialize, Serialize};
+
+/// The clause `WINDOW`. Windows include their start and exclude their end, except that a session
+/// ends at its last row. Fixed windows are aligned to the epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Window {
+    /// The assignment of rows to windows.
+    pub shape: WindowShape,
+    /// `GRACE PERIOD`. The default is 24 hours, or zero with `EMIT FINAL`.
+    pub grace_ms: i64,
+    /// `RETENTION`: the time for which the output topic should keep a window.
+    pub retention_ms: Option<i64>,
+}
+
+/// The assignment of rows to windows. All durations are positive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WindowShape {
+    /// `TUMBLING (SIZE ...)`.
+    Tumbling {
+        /// The length of a window.
+        size_ms: i64,
+    },
+    /// `HOPPING (SIZE ..., ADVANCE BY ...)`.
+    Hopping {
+        /// The length of a window.
+        size_ms: i64,
+        /// The distance between starts. It is at most the size.
+        advance_ms: i64,
+    },
+    /// `SESSION (...)`.
+    Session {
+        /// The longest pause within a session.
+        gap_ms: i64,
+    },
+}
+
+/// The clause `WITHIN`. Two rows match if `left - before_ms <= right <= left + after_ms` holds for
+/// their event times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Within {
+    /// The time by which the right row may precede the left one.
+    pub before_ms: i64,
+    /// The time by which the right row may follow the left one.
+    pub after_ms: i64,
+    /// `GRACE PERIOD`. The default is 24 hours.
+    pub grace_ms: i64,
+}
+
+/// The clause `EMIT`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Emit {
+    /// Every change of the result.
+    Changes,
+    /// One row per window, when it closes. It requires `WINDOW`.
+    Final,
+}
+
+/// The position at which a new query starts to read streams. Tables are read from their start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Start {
+    /// The oldest record.
+    #[default]
+    Earliest,
+    /// The next record that arrives.
+    Latest,
+}
+
+/// The property `ON_ERROR`: the handling of undecodable, late and failing rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OnError {
+    /// `'log'`: the query writes them to the error topic, and continues.
+    #[default]
+    Log,
+    /// `'fail'`: the query stops.
+    Fail,
+}
+
+/// The options of a continuous query. A push query has the defaults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct QueryOptions {
+    /// `ON_ERROR`.
+    pub on_error: OnError,
+    /// `IDLE_TIMEOUT`: ten seconds by default, and `None` for `'never'`.
+    pub idle_timeout_ms: Option<i64>,
+    /// `PRELOAD`: whether a new query loads its joined tables before it reads streams.
+    pub preload: bool,
+    /// The session's `auto.offset.reset` when the query was created.
+    pub start: Start,
+}
+
+impl Default for QueryOptions {
+    fn default() -> QueryOptions {
+        QueryOptions {
+            on_error: OnError::Log,
+            idle_timeout_ms: Some(10_000),
+            preload: true,
+            start: Start::Earliest,
+        }
+    }
+}

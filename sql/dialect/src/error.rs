@@ -1,0 +1,83 @@
+//! The error of parsing, planning and changing the catalog, with its position in the script.
+
+use std::fmt;
+
+use datafusion::error::DataFusionError;
+use datafusion::sql::sqlparser::tokenizer::Span;
+
+/// The result of this crate's functions.
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// A place in a script. Both numbers start at 1, and columns count characters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// The line.
+    pub line: u64,
+    /// The column.
+    pub column: u64,
+}
+
+/// A rejected statement. It prints as `line 1, column 8: message`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error {
+    /// The problem and its remedy, without the position.
+    pub message: String,
+    /// The start of the offending text, if it is known.
+    pub position: Option<Position>,
+}
+
+impl Position {
+    /// Returns `None` for generated syntax, which has an empty span.
+    pub(crate) fn of(span: Span) -> Option<Position> {
+        let (line, column) = (span.start.line, span.start.column);
+        (line > 0).then_some(Position { line, column })
+    }
+}
+
+impl Error {
+    /// An error without a position.
+    pub fn new(message: impl Into<String>) -> Error {
+        Error {
+            message: message.into(),
+            position: None,
+        }
+    }
+
+    /// Sets the position, unless the error already has a more precise one.
+    pub fn at(mut self, position: Option<Position>) -> Error {
+        self.position = self.position.or(position);
+        self
+    }
+
+    pub(crate) fn spanning(span: Span, message: impl Into<String>) -> Error {
+        Error::new(message).at(Position::of(span))
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(Position { line, column }) = self.position {
+            write!(f, "line {line}, column {column}: ")?;
+        }
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Error {}
+
+/// Keeps the root cause, without DataFusion's prefixes and its request for a bug report.
+impl From<DataFusionError> for Error {
+    fn from(error: DataFusionError) -> Error {
+        let span = error.diagnostic().and_then(|it| it.span);
+        let position = span.map(|it| Position {
+            line: it.start.line,
+            column: it.start.column,
+        });
+        let message = match error.find_root() {
+            DataFusionError::NotImplemented(what) => format!("not supported: {what}"),
+            DataFusionError::Internal(what) => what.clone(),
+            root => root.message().into_owned(),
+        };
+        Error { message, position }
+    }
+}

@@ -1,0 +1,210 @@
+//! Parsed statements. Names in them are not yet resolved, and properties are already validated.
+
+use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::tokenizer::Span;
+use serde::{Deserialize, Serialize};
+
+use crate::clauses::{Emit, QueryOptions, Start, Window, Within};
+use crate::error::Position;
+use crate::name::Name;
+use crate::relation::{Column, Format, Kind, WindowKey};
+
+/// A parsed statement.
+#[derive(Clone, Debug)]
+pub enum Statement {
+    /// An ad-hoc query, a lookup or a push query.
+    Select(Box<Select>),
+    /// `CREATE STREAM` or `CREATE TABLE` over a topic.
+    Declare(Box<Declare>),
+    /// `CREATE STREAM`, `TABLE` or `SINK ... AS SELECT`, or `INSERT INTO ... SELECT`.
+    Persist(Box<Persist>),
+    /// `INSERT INTO ... VALUES`.
+    Insert(Box<Insert>),
+    /// `DROP STREAM`, `TABLE` or `SINK`.
+    Drop(DropObject),
+    /// `PAUSE`, `RESUME` or `TERMINATE`, for one query or, without a name, for `ALL`.
+    Control(Control, Option<Name>),
+    /// `SHOW` or `LIST`.
+    Show(Listing),
+    /// `DESCRIBE name [EXTENDED]`, for a stream, table, sink, query or topic.
+    Describe(Name),
+    /// `DESCRIBE FUNCTION name`.
+    DescribeFunction(Name),
+    /// `EXPLAIN` before a [`Statement::Select`] or a [`Statement::Persist`].
+    Explain(Box<Statement>),
+    /// `EXPLAIN name`, for a persistent query.
+    ExplainQuery(Name),
+    /// `SET 'auto.offset.reset' = ...`, or `UNSET`, which gives the default.
+    SetStart(Start),
+}
+
+/// A `SELECT`, with its streaming clauses.
+#[derive(Clone, Debug)]
+pub struct Select {
+    /// The streams, tables and topics that it reads, in the order of their first use. The caller
+    /// resolves each one, and passes the results to the planner in the same order.
+    pub sources: Vec<Name>,
+    /// `None` without an `EMIT` clause. A [`Statement::Select`] with one is a push query.
+    pub emit: Option<Emit>,
+    pub(crate) query: ast::Query,
+    pub(crate) window: Option<(Window, Span)>,
+    pub(crate) within: Vec<(Within, Span)>,
+    pub(crate) partition_by: Vec<ast::Expr>,
+    pub(crate) position: Option<Position>,
+}
+
+/// The behavior of `CREATE` if the name exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfExists {
+    /// It is an error.
+    Fail,
+    /// `IF NOT EXISTS`: nothing changes.
+    Skip,
+    /// `OR REPLACE`.
+    Replace,
+}
+
+/// The properties that describe a topic. `None` means that the statement omits the property.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopicProperties {
+    /// `KAFKA_TOPIC`.
+    pub topic: Option<String>,
+    /// `PARTITIONS`.
+    pub partitions: Option<i32>,
+    /// `REPLICAS`.
+    pub replicas: Option<i16>,
+    /// `RETENTION_MS`.
+    pub retention_ms: Option<i64>,
+    /// `CLEANUP_POLICY`.
+    pub cleanup_policy: Option<String>,
+    /// `KEY_FORMAT` or `FORMAT`, with `KEY_DELIMITER`.
+    pub key_format: Option<Format>,
+    /// `VALUE_FORMAT` or `FORMAT`, with `VALUE_DELIMITER`.
+    pub value_format: Option<Format>,
+    /// `WRAP_SINGLE_VALUE`.
+    pub wraps_single_value: Option<bool>,
+    /// `WINDOW_TYPE` and `WINDOW_SIZE`.
+    pub window: Option<WindowKey>,
+    /// `TIMESTAMP`.
+    pub timestamp: Option<Name>,
+    /// `TIMESTAMP_FORMAT`.
+    pub timestamp_format: Option<String>,
+}
+
+/// `CREATE STREAM` or `CREATE TABLE` over a topic.
+#[derive(Clone, Debug)]
+pub struct Declare {
+    /// The text of the statement.
+    pub sql: String,
+    /// The name.
+    pub name: Name,
+    /// A stream or a table.
+    pub kind: Kind,
+    /// `OR REPLACE` or `IF NOT EXISTS`.
+    pub if_exists: IfExists,
+    /// `CREATE SOURCE ...`: statements cannot insert into it, or delete its topic.
+    pub read_only: bool,
+    /// The declared columns. The registry supplies the key or value columns if there are none.
+    pub columns: Vec<Column>,
+    /// The properties. `topic`, `key_format` and `value_format` are always set.
+    pub properties: TopicProperties,
+}
+
+/// A statement that starts a persistent query.
+#[derive(Clone, Debug)]
+pub struct Persist {
+    /// The text of the statement.
+    pub sql: String,
+    /// The stream, table or sink that receives the rows.
+    pub name: Name,
+    /// The form of the statement.
+    pub into: Destination,
+    /// `OR REPLACE` or `IF NOT EXISTS`.
+    pub if_exists: IfExists,
+    /// `RESET=true`: `OR REPLACE` discards the state and offsets of the previous query.
+    pub reset: bool,
+    /// The properties of the output topic.
+    pub properties: TopicProperties,
+    /// The options of the query. The caller sets `start` from its session.
+    pub options: QueryOptions,
+    /// The query.
+    pub select: Select,
+}
+
+/// The receiver of a persistent query's rows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Destination {
+    /// `CREATE STREAM` or `CREATE TABLE`.
+    New(Kind),
+    /// `INSERT INTO`, with the property `QUERY_ID`.
+    Existing(Option<String>),
+    /// `CREATE SINK`.
+    Sink(Sink),
+}
+
+/// The properties of `CREATE SINK`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sink {
+    /// `TARGET`: the name of a location that the worker's configuration defines.
+    pub target: String,
+    /// `TABLE`: the data set within the target. The default is the sink's name in lower case. It
+    /// has only ASCII letters, digits, `_`, `-` and single inner dots, so it is never a path.
+    pub table: String,
+    /// `ROLL_BYTES`: the size at which the sink commits its files.
+    pub roll_bytes: Option<u64>,
+    /// `ROLL_INTERVAL`: the age at which the sink commits its files.
+    pub roll_ms: Option<i64>,
+}
+
+/// `INSERT INTO ... VALUES`.
+#[derive(Clone, Debug)]
+pub struct Insert {
+    /// The stream or table.
+    pub name: Name,
+    pub(crate) columns: Vec<Name>,
+    pub(crate) rows: Vec<Vec<ast::Expr>>,
+}
+
+/// `DROP STREAM`, `DROP TABLE` or `DROP SINK`.
+#[derive(Clone, Debug)]
+pub struct DropObject {
+    /// The name.
+    pub name: Name,
+    /// `None` for a sink.
+    pub kind: Option<Kind>,
+    /// `IF EXISTS`.
+    pub if_exists: bool,
+    /// `DELETE TOPIC`.
+    pub delete_topic: bool,
+}
+
+/// A change to whether a persistent query runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Control {
+    /// The query stops, and keeps its state.
+    Pause,
+    /// A paused or failed query continues.
+    Resume,
+    /// The query is removed. Its stream or table stays.
+    Terminate,
+}
+
+/// The subject of `SHOW`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    /// `STREAMS`.
+    Streams,
+    /// `TABLES`.
+    Tables,
+    /// `SINKS`.
+    Sinks,
+    /// `QUERIES`.
+    Queries,
+    /// `TOPICS`, without internal ones.
+    Topics,
+    /// `ALL TOPICS`.
+    AllTopics,
+    /// `FUNCTIONS`.
+    Functions,
+}
