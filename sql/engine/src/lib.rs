@@ -1,1 +1,14 @@
-//! The pure operators of continuous queries, with their clock and state.
+//! The pure operators of continuous queries, with their clock and state. A [`Dataflow`] does no
+//! I/O and reads no clock. STATE.md describes the state that it stores.
+
+mod dataflow;
+mod error;
+mod input;
+mod options;
+mod output;
+
+pub use dataflow::Dataflow;
+pub use error::{Error, Result};
+pub use input::{Input, PartitionId, Source};
+pub use options::{Limits, Options};
+pub use output::{BadRow, Cause, Checkpoint, Output, Position, StateEntry, Status};

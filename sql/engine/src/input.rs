@@ -1,0 +1,34 @@
+//! The data that a caller passes to a dataflow.
+
+use datafusion::arrow::array::RecordBatch;
+use ottla_sql_dialect::Relation;
+
+/// A stream or table that a query reads. A relation that is joined with itself is one source. Two
+/// sources may have the same topic, and then each has its own offsets.
+#[derive(Clone, Debug)]
+pub struct Source {
+    /// The definition.
+    pub relation: Relation,
+    /// The columns that the query reads, as ascending indexes into `Relation::schema()`. The
+    /// others may be null.
+    pub needed: Vec<usize>,
+}
+
+/// A partition of a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PartitionId {
+    /// The index in `Dataflow::sources`.
+    pub source: usize,
+    /// The partition of the source's topic.
+    pub partition: i32,
+}
+
+/// Consecutive records of one partition.
+#[derive(Clone, Debug)]
+pub struct Input {
+    /// The decoded records in offset order, in the layout of `Relation::schema()`.
+    pub rows: RecordBatch,
+    /// The offset and the reason of each undecodable record. They come back as bad rows when the
+    /// partition's offset passes them, so that they commit with that offset.
+    pub undecodable: Vec<(i64, String)>,
+}

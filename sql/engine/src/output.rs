@@ -1,0 +1,97 @@
+//! The data that a dataflow returns to its caller.
+
+use bytes::Bytes;
+use datafusion::arrow::array::RecordBatch;
+
+use crate::input::PartitionId;
+
+/// Results, which belong to the transaction of the next checkpoint.
+#[derive(Clone, Debug, Default)]
+pub struct Output {
+    /// Rows in the layout of `Dataflow::schema`. No batch is empty.
+    pub rows: Vec<RecordBatch>,
+    /// The rows that the query could not process.
+    pub bad_rows: Vec<BadRow>,
+}
+
+/// A row that the query could not process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BadRow {
+    /// The record of the row. The result of an aggregate has none, and its reason names the group.
+    pub position: Option<Position>,
+    /// The kind of failure.
+    pub cause: Cause,
+    /// The failure in words.
+    pub reason: String,
+}
+
+/// The position of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    /// The source and the partition.
+    pub id: PartitionId,
+    /// The offset.
+    pub offset: i64,
+}
+
+/// The kind of a bad row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The record is not a row of its relation, or has no valid event time.
+    Undecodable,
+    /// A window of the row had closed.
+    Late,
+    /// An expression or an aggregate failed on the row.
+    Failed,
+}
+
+impl Cause {
+    /// The name in the error topic.
+    pub fn name(self) -> &'static str {
+        match self {
+            Cause::Undecodable => "undecodable",
+            Cause::Late => "late",
+            Cause::Failed => "failed",
+        }
+    }
+}
+
+/// The end of a transaction.
+#[derive(Clone, Debug, Default)]
+pub struct Checkpoint {
+    /// The last results: tables emit their changed keys here.
+    pub output: Output,
+    /// The records for the state topic, in order. They include the offsets and the clock. They are
+    /// empty if nothing has changed, or if the dataflow is not durable.
+    pub entries: Vec<StateEntry>,
+}
+
+/// A record of the state topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateEntry {
+    /// The key, for which `StateEntry::is_key` is true.
+    pub key: Bytes,
+    /// The value, or `None` for a tombstone.
+    pub value: Option<Bytes>,
+}
+
+impl StateEntry {
+    /// Whether a key of the state topic belongs to the dataflow. The caller may store its own
+    /// records under keys that start with an ASCII character.
+    pub fn is_key(key: &[u8]) -> bool {
+        key.first().is_some_and(|it| !it.is_ascii())
+    }
+}
+
+/// The condition of a dataflow, for `DESCRIBE` and metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Status {
+    /// The memory of the state, in bytes.
+    pub state_bytes: usize,
+    /// The number of groups, windows and rows in the state.
+    pub state_entries: usize,
+    /// The watermark, once there is one.
+    pub watermark_ms: Option<i64>,
+    /// The active partition with the lowest event time, which holds the watermark back.
+    pub watermark_partition: Option<PartitionId>,
+}
