@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use prost_reflect::MessageDescriptor;
+
 use crate::avro::Avro;
 use crate::defects::Defects;
 use crate::error::{Error, Incompatibility};
@@ -185,6 +187,16 @@ impl Schema {
             Parsed::Avro(it) => it.record_name(),
             Parsed::Protobuf(it) => it.record_name(),
             Parsed::Json(it) => it.record_name(),
+        }
+    }
+
+    /// The Protobuf message with this name, by default the file's first, linked with its imports.
+    /// Returns `None` if the schema has no such message, or another format.
+    #[doc(hidden)] // It would make the version of `prost-reflect` a part of the stable API.
+    pub fn descriptor(&self, message: Option<&str>) -> Option<MessageDescriptor> {
+        match &self.0 {
+            Parsed::Protobuf(it) => it.descriptor(message).ok(),
+            _ => None,
         }
     }
 

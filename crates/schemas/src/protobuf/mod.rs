@@ -110,6 +110,10 @@ impl Protobuf {
         compatibility::incompatibilities(&self.messages, &writer.messages)
     }
 
+    pub fn descriptor(&self, message: Option<&str>) -> Result<MessageDescriptor, Error> {
+        indexes::find(&self.messages, message)
+    }
+
     pub fn encode(
         &self,
         value: &Value,
