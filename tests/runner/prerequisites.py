@@ -53,6 +53,16 @@ def kafka_jars(*more: str) -> None:
                 run(PYTHON, "-B", TESTS / "support" / "class_archives.py")
 
 
+def flink_jars() -> None:
+    """Installs Apache Flink with its Kafka connector, where tests/support/flink.py expects it."""
+    pom = TESTS / "java" / "flink" / "pom.xml"
+    with _outdated("flink", pom) as outdated:
+        if outdated:
+            shutil.rmtree(CACHE / "flink", ignore_errors=True)
+            run("mvn", "--quiet", "--batch-mode", "--file", pom, "dependency:copy-dependencies", "-DincludeScope=runtime",
+                f"-DoutputDirectory={CACHE / 'flink'}", attempts=3)
+
+
 def programs(*names: str) -> None:
     """Installs the Debian packages that are named after these programs."""
     missing = [name for name in names if not shutil.which(name)]
