@@ -6,6 +6,7 @@
 mod catalog;
 mod clauses;
 mod error;
+pub mod functions;
 mod name;
 mod parse;
 mod plan;
