@@ -12,7 +12,7 @@ use crate::address::Address;
 use crate::listeners::Listeners;
 use crate::paths;
 use crate::security::{AUTHORIZER, Security, tls_setting};
-use crate::settings::{Misuse, Settings};
+use crate::settings::{Misuse, OWN, Setting, Settings};
 
 /// `console` and its companions, each with its description for messages.
 #[derive(Clone, Debug)]
@@ -23,6 +23,10 @@ pub struct ConsoleSettings {
     pub url: Option<(String, String)>,
     /// `console-keystore`: a PEM file for HTTPS.
     pub keystore: Option<(PathBuf, String)>,
+    /// `console-sql`: the URL of a SQL worker.
+    pub sql: Option<(String, String)>,
+    /// `console-sql-truststore`: a PEM file with the CAs that verify the worker.
+    pub sql_truststore: Option<(PathBuf, String)>,
 }
 
 impl ConsoleSettings {
@@ -33,23 +37,36 @@ impl ConsoleSettings {
     ) -> Result<Option<ConsoleSettings>, Misuse> {
         let find = |key| settings.find(key).filter(|it| !it.value.is_empty());
         let Some(console) = find("console") else {
-            for key in ["console-url", "console-keystore"] {
-                let said = find(key).map(|it| it.said(key));
+            for key in OWN.into_iter().filter(|it| it.starts_with("console-")) {
+                let said = find(key).map(|it| describe(key, it));
                 warnings.extend(said.map(|it| format!("{it} has no effect without console")));
             }
             return Ok(None);
         };
         let address = Address::parse(&console.value);
         let address = address.map_err(|why| console.wrong("console", &why))?;
-        let keystore = find("console-keystore").map(|it| match paths::expand(it.value.as_ref()) {
-            Ok(path) => Ok((path, it.said("console-keystore"))),
-            Err(why) => Err(it.wrong("console-keystore", &why)),
-        });
+        let text = |key| find(key).map(|it| (it.value.clone(), describe(key, it)));
+        let file = |key| {
+            find(key).map(|it| match paths::expand(it.value.as_ref()) {
+                Ok(path) => Ok((path, it.said(key))),
+                Err(why) => Err(it.wrong(key, &why)),
+            })
+        };
         Ok(Some(ConsoleSettings {
             address: (address, console.said("console")),
-            url: find("console-url").map(|it| (it.value.clone(), it.said("console-url"))),
-            keystore: keystore.transpose()?,
+            url: text("console-url"),
+            keystore: file("console-keystore").transpose()?,
+            sql: text("console-sql"),
+            sql_truststore: file("console-sql-truststore").transpose()?,
         }))
+    }
+}
+
+/// Omits the worker's URL, in which a user may have put a password.
+fn describe(key: &str, setting: &Setting) -> String {
+    match key {
+        "console-sql" => format!("{key} ({})", setting.source),
+        _ => setting.said(key),
     }
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ottla_metadata::config::{SHIPPED, Scope, displayed};
 
 /// The keys of Ottla's own flags, as written in a file.
-pub const OWN: [&str; 14] = [
+pub const OWN: [&str; 16] = [
     "data-dir",
     "listen",
     "advertise",
@@ -21,6 +21,8 @@ pub const OWN: [&str; 14] = [
     "console",
     "console-url",
     "console-keystore",
+    "console-sql",
+    "console-sql-truststore",
     "schema-registry",
     "schema-registry-client-config",
     "http",
