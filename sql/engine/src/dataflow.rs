@@ -1,7 +1,8 @@
 //! A compiled continuous query.
 
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::execution::SessionState;
+use ottla_sql_dialect::StreamingPlan;
 
 use crate::error::{Error, Result};
 use crate::input::{Input, PartitionId, Source};
@@ -23,7 +24,7 @@ pub struct Dataflow {
 #[allow(unused_variables)]
 impl Dataflow {
     /// Compiles a query, or names the part that is not supported.
-    pub fn compile(query: &LogicalPlan, options: &Options) -> Result<Dataflow> {
+    pub fn compile(state: &SessionState, plan: &StreamingPlan, options: &Options) -> Result<Dataflow> {
         Err(Error::Unsupported("continuous queries are not supported yet".into()))
     }
 

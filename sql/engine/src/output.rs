@@ -77,9 +77,9 @@ pub struct StateEntry {
 
 impl StateEntry {
     /// Whether a key of the state topic belongs to the dataflow. The caller may store its own
-    /// records under keys that start with an ASCII character.
+    /// records under keys that start with an ASCII character or the byte 0xFF.
     pub fn is_key(key: &[u8]) -> bool {
-        key.first().is_some_and(|it| !it.is_ascii())
+        matches!(key, [0x80..0xff, ..])
     }
 }
 
