@@ -36,6 +36,8 @@ pub enum Command {
     Security(Security),
     /// Serve the web console for any Kafka cluster
     Console(Box<crate::console::Arguments>),
+    /// Query topics with SQL; runs the separate program ottla-sql
+    Sql(crate::sql::Arguments),
     /// Print a completion script for a shell
     Completion(Completion),
     /// The commands for a running cluster.
@@ -46,7 +48,7 @@ pub enum Command {
 /// The sections of `ottla --help`. A command that is not listed goes into the last one.
 const SECTIONS: [(&str, &str); 5] = [
     ("Run a node", "serve security check log"),
-    ("Read and write records", "produce consume mirror"),
+    ("Read and write records", "produce consume sql mirror"),
     (
         "Manage a cluster",
         "topic group schema transaction cluster acl user token quota",
@@ -251,6 +253,14 @@ pub struct Serve {
     /// Serve the console over HTTPS, with the key and the certificates in this PEM file
     #[arg(long, value_name = "FILE")]
     pub console_keystore: Option<String>,
+
+    /// The URL of a worker (ottla sql serve) for the console's SQL page
+    #[arg(long, value_name = "URL")]
+    pub console_sql: Option<String>,
+
+    /// Verify that worker with the CAs in this PEM file [default: the system's CAs]
+    #[arg(long, value_name = "FILE")]
+    pub console_sql_truststore: Option<String>,
 
     /// Serve the Schema Registry here, for example on 127.0.0.1:8081
     #[arg(long, value_name = "HOST:PORT")]

@@ -21,16 +21,16 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
     let mut arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
     let command = definition();
     ottla_cli::move_leading_flags(&command, &mut arguments);
-    let matches = command.try_get_matches_from(arguments);
-    let arguments = match matches.and_then(|it| Arguments::from_arg_matches(&it)) {
-        Ok(arguments) => arguments,
+    let matches = command.try_get_matches_from(&arguments);
+    let parsed = match matches.and_then(|it| Arguments::from_arg_matches(&it)) {
+        Ok(parsed) => parsed,
         Err(usage) => {
             // If the output is closed, the exit code still reports the result.
             let _ = usage.print();
             return u8::try_from(usage.exit_code()).unwrap_or(2);
         }
     };
-    let result = match arguments.command {
+    let result = match parsed.command {
         Command::Serve(flags) => serve(&flags).map(|()| true),
         Command::Check(flags) => {
             let mut out = io::BufWriter::new(io::stdout().lock());
@@ -49,6 +49,8 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
             return ottla_cli::exit_code(out.write(&script).and_then(|()| out.flush()));
         }
         Command::Console(arguments) => return crate::console::run(*arguments),
+        // Clap would drop a leading `--`.
+        Command::Sql(_) => Err(crate::sql::execute(&arguments[2..])),
         Command::Client(command) => return ottla_cli::run(*command),
     };
     let (message, code) = match result {

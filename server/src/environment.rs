@@ -64,6 +64,10 @@ pub fn key(name: &str) -> Option<String> {
     if secret_file(name, "any").is_some() || ottla_cli::VARIABLES.contains(&name) {
         return None;
     }
+    // These belong to `ottla sql` and `ottla topic restore`, and may have credentials.
+    if name.starts_with("OTTLA_SQL_") || name.starts_with("OTTLA_STORE_OPTIONS") {
+        return None;
+    }
     let ours = name.strip_prefix("OTTLA_");
     let rest = ours.or_else(|| name.strip_prefix("KAFKA_"))?;
     let rest = rest.to_ascii_lowercase();
@@ -121,6 +125,13 @@ mod tests {
             format!("{option}==file:/etc/jaas.conf"),
         ] {
             assert_eq!(jaas_file(&options), Some("/etc/jaas.conf"), "{options}");
+        }
+    }
+
+    #[test]
+    fn variables_of_sql_workers_set_nothing() {
+        for variable in ["OTTLA_SQL_SERVICE_HOST", "OTTLA_STORE_OPTIONS_LAKE"] {
+            assert_eq!(key(variable), None, "{variable}");
         }
     }
 

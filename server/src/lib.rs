@@ -8,6 +8,7 @@
 //! | Run the node as a process | [`serve`], [`supervisor`], [`node_control`], [`systemd`] |
 //! | Logs and metrics | [`logging`], [`metrics`], [`metrics_help`], [`metrics_endpoint`] |
 //! | The web console | [`console`] |
+//! | SQL, which is a separate program | [`sql`] |
 //! | Offline tools | [`check`], [`dump`], [`segment`], [`security_init`] |
 //! | Commands for a running cluster | the crate [`ottla_cli`] |
 //!
@@ -35,5 +36,6 @@ pub mod security_init;
 pub mod segment;
 pub mod serve;
 pub mod settings;
+pub mod sql;
 pub mod supervisor;
 pub mod systemd;

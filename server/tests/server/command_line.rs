@@ -1,5 +1,8 @@
 //! Invalid usage exits with code 2 and a message, before anything is modified.
 
+use std::path::Path;
+use std::process::Command;
+
 use tempfile::TempDir;
 
 use crate::process::{ended, ottla, run};
@@ -84,4 +87,51 @@ fn invalid_environment_variable_is_named() {
         errors.contains("min.insync.replicas=0 (environment variable OTTLA_MIN_INSYNC_REPLICAS)"),
         "{errors}"
     );
+}
+
+/// Installs an `ottla-sql` that prints its place and its arguments, and exits with 7.
+fn install_sql(dir: &Path, place: &str) {
+    // A child writes it: another test's fork could inherit a file that this process has open for
+    // writing, and running the file would then fail.
+    let script = format!("#!/bin/sh\nprintf '%s|' {place} \"$@\"\nexit 7");
+    let write =
+        r#"mkdir -p "$1" && printf '%s\n' "$2" > "$1/ottla-sql" && chmod +x "$1/ottla-sql""#;
+    let mut shell = Command::new("sh");
+    shell
+        .current_dir(dir)
+        .args(["-c", write, "sh", place, &script]);
+    assert!(shell.status().unwrap().success());
+}
+
+#[test]
+fn sql_runs_the_program_beside_the_binary_or_on_the_path() {
+    let binary = Path::new(env!("CARGO_BIN_EXE_ottla"));
+    // A hard link needs the binary's file system.
+    let dir = TempDir::new_in(binary.parent().unwrap()).unwrap();
+    let linked = dir.path().join("beside/ottla");
+    std::fs::create_dir(dir.path().join("beside")).unwrap();
+    std::fs::hard_link(binary, &linked).unwrap();
+    let run = |arguments: &[&str]| {
+        let mut command = Command::new(&linked);
+        command.env("PATH", dir.path().join("path"));
+        ended(command.args(arguments).output().unwrap())
+    };
+    let (code, output, errors) = run(&["sql", "--help"]);
+    assert_eq!((code, output.as_str()), (1, ""));
+    assert!(
+        errors.contains("cargo install --locked --path sql"),
+        "{errors}"
+    );
+    install_sql(dir.path(), "path");
+    for (arguments, passed) in [
+        (&["sql"][..], "path|"),
+        (&["sql", "--help"], "path|--help|"),
+        (&["sql", "--version"], "path|--version|"),
+        (&["sql", "--", "-- a\nSELECT 1"], "path|--|-- a\nSELECT 1|"),
+        (&["-b", "a:1", "sql", "", "-h"], "path|-b|a:1||-h|"),
+    ] {
+        assert_eq!(run(arguments), (7, passed.into(), "".into()));
+    }
+    install_sql(dir.path(), "beside");
+    assert_eq!(run(&["sql", "serve"]).1, "beside|serve|");
 }

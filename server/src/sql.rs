@@ -1,0 +1,49 @@
+//! `ottla sql`: replaces this process with `ottla-sql`. SQL is a separate program, so that the
+//! broker does not compile DataFusion.
+
+use std::ffi::OsString;
+use std::io::{self, ErrorKind};
+use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+use clap::Args;
+use ottla_runtime::node::Failure;
+
+const PROGRAM: &str = "ottla-sql";
+
+/// The arguments of `ottla sql`.
+#[derive(Args, Clone, Debug)]
+#[command(disable_help_flag = true)]
+pub struct Arguments {
+    /// The arguments of ottla-sql, including --help
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<OsString>,
+}
+
+/// Node closes its standard streams on `exec`, unless they are passed explicitly.
+fn pass(stream: impl AsFd) -> Stdio {
+    let duplicate = stream.as_fd().try_clone_to_owned();
+    duplicate.map_or_else(|_| Stdio::inherit(), Stdio::from)
+}
+
+/// Executes the `ottla-sql` beside this program, or else the one on `PATH`. Returns only if that
+/// fails.
+pub(crate) fn execute(arguments: &[OsString]) -> Failure {
+    let beside = std::env::current_exe().map(|it| it.with_file_name(PROGRAM));
+    let beside = beside.ok().filter(|it| it.is_file());
+    let program = beside.unwrap_or_else(|| PROGRAM.into());
+    let error = Command::new(&program)
+        .args(arguments)
+        .stdin(pass(io::stdin()))
+        .stdout(pass(io::stdout()))
+        .stderr(pass(io::stderr()))
+        .exec();
+    Failure::Broken(match error.kind() {
+        ErrorKind::NotFound if program.is_relative() => format!(
+            "SQL is a separate program, and {PROGRAM} is neither beside this one nor on PATH\n\
+             install it from a checkout of Ottla: cargo install --locked --path sql"
+        ),
+        _ => format!("cannot run {}: {error}", program.display()),
+    })
+}
