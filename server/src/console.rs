@@ -15,6 +15,7 @@ const EXAMPLES: &str = "\
 Examples:
   ottla console
   ottla console --profile prod --listen 127.0.0.1:8081
+  ottla console --sql http://127.0.0.1:8088
   ottla console -b kafka1:9092 --listen :8443 --keystore console.pem
 
 If the cluster uses SASL, each user logs in with their own credentials. Otherwise the printed URL
@@ -36,6 +37,14 @@ pub struct Arguments {
     #[arg(long, value_name = "FILE")]
     keystore: Option<PathBuf>,
 
+    /// The URL of a worker (ottla sql serve) for the SQL page
+    #[arg(long, value_name = "URL")]
+    sql: Option<String>,
+
+    /// Verify that worker with the CAs in this PEM file [default: the system's CAs]
+    #[arg(long, value_name = "FILE")]
+    sql_truststore: Option<PathBuf>,
+
     #[command(flatten)]
     flags: Flags,
 }
@@ -46,6 +55,8 @@ pub fn run(arguments: Arguments) -> u8 {
         address: (arguments.listen, "--listen".into()),
         url: arguments.url.map(|it| (it, "--url".into())),
         keystore: arguments.keystore.map(|it| (it, "--keystore".into())),
+        sql: arguments.sql.map(|it| (it, "--sql".into())),
+        sql_truststore: (arguments.sql_truststore).map(|it| (it, "--sql-truststore".into())),
     };
     ottla_cli::run_with(arguments.flags, |cx: &Context| {
         // The cluster need not be up yet: the pages wait for it.

@@ -136,6 +136,12 @@ fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
             "--console-keystore",
             flags.console_keystore.clone(),
         ),
+        ("console-sql", "--console-sql", flags.console_sql.clone()),
+        (
+            "console-sql-truststore",
+            "--console-sql-truststore",
+            flags.console_sql_truststore.clone(),
+        ),
         (
             "schema-registry",
             "--schema-registry",

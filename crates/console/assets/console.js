@@ -3,6 +3,8 @@
 
 const REFRESH_MS = 2000
 const TAIL_ROWS = 200
+// Proxies reject long URLs.
+const URL_CHARACTERS = 2000
 
 const one = (selector, root = document) => root.querySelector(selector)
 const all = (selector, root = document) => [...root.querySelectorAll(selector)]
@@ -111,6 +113,80 @@ function streamRecords(list) {
   })
 }
 
+/** Yields the name and the markup of each server-sent event. `EventSource` cannot send a POST. */
+async function* eventsOf(response) {
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader()
+  let rest = ''
+  for (let part = await reader.read(); !part.done; part = await reader.read()) {
+    const events = (rest + part.value).split('\n\n')
+    rest = events.pop()
+    for (const event of events) {
+      const [, name, data] = event.match(/^event: (\w+)\ndata: (.*)$/s)
+      // Only a template parses rows without their table.
+      const template = document.createElement('template')
+      template.innerHTML = JSON.parse(data)
+      yield [name, template.content]
+    }
+  }
+}
+
+/** Runs the statements, shows their results, and returns the final status. */
+async function showResults(form, signal) {
+  const response = await fetch(form.getAttribute('action'), { method: 'POST', body: fieldsOf(form), signal })
+  if (response.redirected) return 'The session has ended. Reload the page to log in.'
+  if (!response.ok) {
+    const page = parse(await response.text())
+    return (one('.empty p', page) ?? page.body).textContent
+  }
+  for await (const [name, content] of eventsOf(response)) {
+    signal.throwIfAborted()
+    const rows = all('#results tbody').at(-1)
+    if (name === 'done') return content
+    if (name === 'progress') one('#scan').replaceChildren(content)
+    if (name === 'block') one('#results').append(content)
+    if (name === 'append') rows.append(content)
+    if (name === 'prepend') {
+      rows.prepend(content)
+      for (const row of [...rows.children].slice(TAIL_ROWS)) row.remove()
+    }
+  }
+  throw new Error('the response is incomplete')
+}
+
+function runStatements(form) {
+  const [editor, cancel] = [form.elements.sql, one('#cancel')]
+  let running
+  editor.addEventListener('keydown', (event) => {
+    if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return
+    event.preventDefault()
+    if (!event.repeat) form.requestSubmit()
+  })
+  cancel.addEventListener('click', () => running.abort())
+  form.addEventListener('submit', async (event) => {
+    event.preventDefault()
+    // A double click must not insert a row twice.
+    if (running?.sql === editor.value) return
+    running?.abort()
+    const run = Object.assign(new AbortController(), { sql: editor.value })
+    running = run
+    const query = `?${new URLSearchParams({ sql: run.sql })}`
+    history.replaceState(null, '', query.length <= URL_CHARACTERS ? query : location.pathname)
+    one('#results').replaceChildren()
+    one('#scan').replaceChildren('Running…')
+    one('#output').hidden = cancel.hidden = false
+    one('#output').setAttribute('aria-busy', 'true')
+    const lost = 'The connection to the console was lost. A statement that had started may have taken effect.'
+    const status = await showResults(form, run.signal).catch(() => (run.signal.aborted ? 'Cancelled.' : lost))
+    if (run !== running) return
+    running = undefined
+    one('#scan').replaceChildren(status)
+    one('#output').removeAttribute('aria-busy')
+    if (document.activeElement === cancel) editor.focus()
+    cancel.hidden = true
+    refresh()
+  })
+}
+
 async function logIn(form, token) {
   // A link on another site arrives without the cookie, although the session may be valid.
   const response = await fetch('/status', { redirect: 'manual' })
@@ -141,3 +217,4 @@ if (one('#offline')) keepRefreshing()
 all('form[data-filter]').forEach(filterWhileTyping)
 all('form[data-action]').forEach(previewWhileTyping)
 all('[data-stream]').forEach(streamRecords)
+all('form[data-sql]').forEach(runStatements)

@@ -10,11 +10,13 @@ use tokio::sync::Semaphore;
 use crate::limits;
 use crate::problem::Problem;
 use crate::session::{Session, Sessions};
+use crate::sql_worker::SqlWorker;
 use crate::target::Target;
 
 pub struct App {
     pub site: Site,
     pub target: Target,
+    pub sql: Option<SqlWorker>,
     /// The access token, unless users log in with SASL.
     pub token: Option<String>,
     /// The name of the session cookie. Cookies ignore ports, so each console needs its own.
@@ -33,6 +35,7 @@ impl App {
     pub fn new(
         site: Site,
         target: Target,
+        sql: Option<SqlWorker>,
         token: Option<String>,
         cookie: String,
         clients: Runtime,
@@ -40,6 +43,7 @@ impl App {
         App {
             site,
             target,
+            sql,
             token,
             cookie,
             sessions: Sessions::default(),

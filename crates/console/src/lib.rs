@@ -9,6 +9,7 @@
 //! | HTTP and its guards | `server`, `router`, `fields`, `response`, `problem`, `limits` |
 //! | Logins | `target`, `login`, `session`, `app`, `registry` |
 //! | Samples of the cluster | `monitor`, `sample`, `history`, `series`, `activity` |
+//! | The client of a SQL worker | `sql_worker` |
 //! | Markup | `visit`, `view`, `pages` |
 //!
 //! Invariants: GET changes nothing in the cluster. All markup comes from `maud` templates, which
@@ -31,6 +32,7 @@ mod sample;
 mod series;
 mod server;
 mod session;
+mod sql_worker;
 mod target;
 mod view;
 mod visit;

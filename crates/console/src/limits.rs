@@ -8,6 +8,8 @@ pub use ottla_web::limits::{CALL_TIMEOUT, READ_TIMEOUT};
 pub const CONNECTIONS: usize = 256;
 /// The size of the produce form: a record of Kafka's default maximum size, with every byte escaped.
 pub const PRODUCE_FORM_BYTES: usize = 4 << 20;
+/// The size of the SQL form: a statement of the worker's default maximum size, all of it escaped.
+pub const SQL_FORM_BYTES: usize = 200 << 10;
 /// The size of any other form. An OAuth token has a few kilobytes.
 pub const FORM_BYTES: usize = 32 << 10;
 /// Requests that produce or return a complete record, until their responses have been written.
@@ -37,15 +39,28 @@ pub const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The threads that wait for the Schema Registry for the pages of one user.
 pub const REGISTRY_CALLS: usize = 4;
 
-/// Searches and live tails of all sessions.
+/// The time to connect to the SQL worker, and for its list of queries.
+pub const SQL_LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest silence of the SQL worker during a statement. A query reports its progress.
+pub const SQL_SILENCE: Duration = Duration::from_secs(60);
+/// The threads that wait for the SQL worker: twice the scans, so that lists find one.
+pub const SQL_CALLS: usize = 2 * SCANS;
+/// The size of one row from the SQL worker, and of its list of queries.
+pub const SQL_LINE_BYTES: usize = 8 << 20;
+/// The rows of a SQL result that a page shows. The rest is counted.
+pub const SQL_ROWS: u64 = 1_000;
+/// How much of a value in a SQL result a page shows.
+pub const SQL_VALUE_BYTES: usize = 1 << 10;
+
+/// Searches, live tails and SQL statements of all sessions.
 pub const SCANS: usize = 16;
-/// Searches and live tails of one session. Each takes one of the browser's six connections.
+/// Those of one session. Each takes one of the browser's six connections.
 pub const SCANS_PER_SESSION: usize = 4;
 /// A search stops after reading this much, and offers to continue.
 pub const SCAN_BYTES: u64 = 256 << 20;
 /// A search stops after this long, and offers to continue.
 pub const SCAN_TIME: Duration = Duration::from_secs(20);
-/// A live tail stops after this long.
+/// A live tail or a SQL statement stops after this long.
 pub const TAIL_TIME: Duration = Duration::from_secs(30 * 60);
 /// The records of one form.
 pub const PRODUCED_RECORDS: usize = 1_000;

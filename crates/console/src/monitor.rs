@@ -125,6 +125,11 @@ impl Monitor {
         self.admin.with_timeout(READ_CALL_TIMEOUT)
     }
 
+    /// The user's own credentials, unless the cluster has no logins.
+    pub fn credentials(&self) -> Option<Credentials<'_>> {
+        self.clients.credentials()
+    }
+
     pub fn consumer(&self) -> Builder<Consumer> {
         self.clients.consumer()
     }

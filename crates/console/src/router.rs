@@ -89,6 +89,9 @@ async fn route(
         is_post,
         is_refresh: head.headers.contains_key("x-refresh"),
     };
+    if path == "/sql/run" {
+        return serve(visit, body, limits::SQL_FORM_BYTES).await;
+    }
     if !matches!(path, "/topic/produce" | "/topic/download") {
         return serve(visit, body, limits::FORM_BYTES).await;
     }

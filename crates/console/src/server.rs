@@ -13,6 +13,7 @@ use tokio::time::sleep;
 
 use crate::app::App;
 use crate::session::random_token;
+use crate::sql_worker::SqlWorker;
 use crate::target::Target;
 use crate::{limits, router};
 
@@ -21,6 +22,7 @@ use crate::{limits, router};
 pub struct Listener {
     socket: Socket,
     site: Site,
+    sql: Option<SqlWorker>,
 }
 
 /// A running console. Dropping it ends all sessions and closes the port. Unless users log in with
@@ -39,6 +41,7 @@ impl Listener {
         if let Some((path, by)) = &settings.keystore {
             site.set_keystore(path).map_err(|why| misuse(by, why))?;
         }
+        let sql = SqlWorker::new(settings, prefix).map_err(Failure::Misuse)?;
         let socket = Socket::bind(&settings.address, |address| match site.allows(address) {
             true => Ok(()),
             false => Err(format!(
@@ -46,12 +49,12 @@ impl Listener {
                  serve HTTPS with {prefix}keystore, or declare a proxy with {prefix}url"
             )),
         })?;
-        Ok(Listener { socket, site })
+        Ok(Listener { socket, site, sql })
     }
 
     /// Starts the console's thread. The console connects to the cluster when a user logs in.
     pub fn serve(self, target: Target) -> io::Result<Console> {
-        let Listener { socket, site } = self;
+        let Listener { socket, site, sql } = self;
         let token = match target.mechanisms.is_empty() {
             true => Some(random_token().map_err(|it| io::Error::other(it.message))?),
             false => None,
@@ -66,7 +69,14 @@ impl Listener {
         let cookie = format!("ottla-{}", port.unwrap_or(443_u16));
         socket.serve(url, site.keys(), move || {
             let (site, target, clients) = (site.clone(), target.clone(), clients.clone());
-            App::new(site, target, token.clone(), cookie.clone(), clients)
+            App::new(
+                site,
+                target,
+                sql.clone(),
+                token.clone(),
+                cookie.clone(),
+                clients,
+            )
         })
     }
 }

@@ -113,8 +113,8 @@ impl Visit {
         match permits.map(|it| it.clone().try_acquire_owned()) {
             [Ok(own), Ok(shared)] => Ok([own, shared]),
             _ => Err(Problem::unavailable(format!(
-                "Too many searches and live tails are running: the limits are {} per session and \
-                 {} in all. Close one and reload this page.",
+                "Too many searches, live tails and SQL statements are running: the limits are {} \
+                 per session and {} in all. Close one and try again.",
                 limits::SCANS_PER_SESSION,
                 limits::SCANS
             ))),

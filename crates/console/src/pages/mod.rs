@@ -13,6 +13,8 @@ mod records;
 mod scan;
 mod schema;
 mod schemas;
+mod sql;
+mod sql_results;
 mod topic;
 mod topic_actions;
 mod topics;
@@ -56,6 +58,8 @@ pub async fn respond(visit: &Visit) -> Result<Response, Problem> {
         "/schema/id" => schema::by_id(visit).await,
         "/schema/diff" => schema::diff(visit).await,
         "/schema/level" => schemas::change_level(visit).await,
+        "/sql" => sql::page(visit).await,
+        "/sql/run" => sql_results::stream(visit),
         "/transactions" => transactions::page(visit, sample),
         "/transaction/abort" => transactions::abort(visit, sample).await,
         "/acls" => acls::page(visit).await,

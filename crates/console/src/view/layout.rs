@@ -13,7 +13,7 @@ use crate::response::{self, Response};
 use crate::visit::Visit;
 
 /// The link, the title and the icon of each section.
-const SECTIONS: [(&str, &str, &str); 8] = [
+const SECTIONS: [(&str, &str, &str); 9] = [
     ("/", "Overview", "M3 12h4l3-8 4 16 3-8h4"),
     (
         "/brokers",
@@ -35,6 +35,7 @@ const SECTIONS: [(&str, &str, &str); 8] = [
         "Schemas",
         "M9 4H8C5 4 8 12 4 12c4 0 1 8 4 8h1M15 4h1c3 0 0 8 4 8-4 0-1 8-4 8h-1",
     ),
+    ("/sql", "SQL", "M4 6l6 6-6 6M13 18h7"),
     ("/transactions", "Transactions", "M4 8h16l-4-4M20 16H4l4 4"),
     (
         "/acls",
