@@ -7,6 +7,7 @@ It tests the last commit. The arguments name the tests to run; the default is al
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -68,6 +69,27 @@ def cargo_install(where: Path) -> None:
     java(where, where / "installed" / "bin")
 
 
+def sql(where: Path) -> None:
+    """The SQL program, which `ottla sql` must find beside itself after the checkout is gone."""
+    run(where, "git", "clone", "--quiet", "--depth=1", URL, "ottla")
+    run(where, "cargo", "install", "--quiet", "--locked", "--path", "ottla/sql", "--root", "installed")
+    run(where, "cargo", "install", "--quiet", "--locked", "--git", URL, "ottla-server", "--root", "installed")
+    shutil.rmtree(where / "ottla")
+    ottla = where / "installed" / "bin" / "ottla"
+    with subprocess.Popen([ottla, "serve", "--in-memory", "--listen", "127.0.0.1:0"], cwd=where, env={}, stdout=subprocess.PIPE, text=True) as node:
+        try:
+            assert node.stdout
+            address = next(line.split()[-1] for line in node.stdout if line.startswith("listening on "))
+            script = """
+                "$0" topic create orders
+                printf '{"total": 3}\\n{"total": 4}\\n' | "$0" produce orders
+                "$0" sql --json 'SELECT sum(total) AS total FROM orders' | grep -Fx '{"total":7}'
+            """
+            run(where, "sh", "-ec", script, ottla, OTTLA_BOOTSTRAP=address, HOME=str(where))
+        finally:
+            node.terminate()
+
+
 def java(where: Path, binaries: Path) -> None:
     copy(where, "src/test/java/Ottla.java", "src/test/java/OrdersTest.java")
     (where / "pom.xml").write_text((ROOT / "tests" / "java" / "junit" / "pom.xml").read_text())
@@ -92,7 +114,7 @@ def mac(where: Path) -> None:
 
 
 TESTS: dict[str, Callable[[Path], None]] = {"pip": pip, "npm": npm, "cargo-add": cargo_add, "cargo-client": cargo_client,
-                                           "cargo-install": cargo_install, "make": make, "mac": mac}
+                                           "cargo-install": cargo_install, "sql": sql, "make": make, "mac": mac}
 
 
 def main() -> None:

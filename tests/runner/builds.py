@@ -1,11 +1,13 @@
 """Builds the server and the packages under test, once per run."""
 
 import functools
+import os
 import shutil
+from pathlib import Path
 
 from . import options
 from .commands import run
-from .paths import CACHE, PYTHON, TARGET
+from .paths import CACHE, PYTHON, SQL, TARGET
 from .prerequisites import pip_install, python_environment
 
 # The crates and files that each package is built from, as inputs of a stage.
@@ -18,6 +20,17 @@ def server(profile: str) -> str:
     """Returns the path of the `ottla` binary."""
     run("cargo", "build", "--locked", "--package", "ottla-server", "--profile", profile)
     return str(TARGET / ("debug" if profile == "dev" else profile) / "ottla")
+
+
+# With the same selection, the program and the unit tests share one build of DataFusion.
+SQL_TARGETS = ("--locked", "--workspace", "--tests")
+
+
+@functools.cache
+def sql() -> str:
+    """Returns the path of `ottla-sql`. It always has the dev profile, because optimizing DataFusion takes too long."""
+    run("cargo", "build", *SQL_TARGETS, "--bins", cwd=SQL)
+    return str(Path(os.environ.get("CARGO_TARGET_DIR", SQL / "target")) / "debug" / "ottla-sql")
 
 
 @functools.cache

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from .paths import ROOT
 
-WORKSPACES = ("Cargo.toml", "sim/Cargo.toml", "tests/codec-comparison/Cargo.toml")
+WORKSPACES = ("Cargo.toml", "sim/Cargo.toml", "sql/Cargo.toml", "tests/codec-comparison/Cargo.toml")
 
 # A change of these affects every stage.
 EVERYTHING = ("Cargo.toml", "Cargo.lock", "rust-toolchain*", "tests/vectors/*")
@@ -51,7 +51,7 @@ def crates() -> dict[str, Crate]:
 
 def tested_crates(names: Iterable[str]) -> list[str]:
     """Selects the crates whose tests belong to the stage `rust`."""
-    return [name for name in names if name not in (*UNTESTED_CRATES, "ottla-sim", "ottla-codec-comparison")]
+    return [name for name in names if name not in (*UNTESTED_CRATES, "ottla-sim", "ottla-codec-comparison") and not name.startswith("ottla-sql")]
 
 
 def files() -> list[str]:

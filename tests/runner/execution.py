@@ -45,24 +45,24 @@ def execute(name: str) -> Result:
 
 
 class Background:
-    """Runs a CPU-bound stage at a low priority, beside the stages that mostly wait for clients."""
+    """Runs CPU-bound stages in order at a low priority, beside the stages that mostly wait for clients."""
 
-    def __init__(self, name: str) -> None:
-        print(f"{name} runs in parallel with the other stages; its output follows at the end", flush=True)
-        self.log = CACHE / f"{name}.log"
-        self.pool = ProcessPoolExecutor(1, multiprocessing.get_context("fork"))
-        self.result = self.pool.submit(self._execute, name, self.log)
+    def __init__(self, names: list[str]) -> None:
+        print(f"in parallel with the other stages, with their output at the end: {', '.join(names)}", flush=True)
+        self.pool = ProcessPoolExecutor(1, multiprocessing.get_context("fork"), initializer=os.nice, initargs=(15,))
+        logs = {name: CACHE / f"{name}.log" for name in names}
+        self.results = {log: self.pool.submit(self._execute, name, log) for name, log in logs.items()}
 
     @staticmethod
     def _execute(name: str, log: Path) -> Result:
-        os.nice(15)
         with log.open("wb") as file:
             os.dup2(file.fileno(), sys.stdout.fileno())
             os.dup2(file.fileno(), sys.stderr.fileno())
         return execute(name)
 
-    def wait(self) -> Result:
-        result = self.result.result()
+    def wait(self) -> list[Result]:
+        results = [it.result() for it in self.results.values()]
         self.pool.shutdown()
-        print(self.log.read_text(errors="replace"), flush=True)
-        return result
+        for log in self.results:
+            print(log.read_text(errors="replace"), flush=True)
+        return results

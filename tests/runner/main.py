@@ -12,6 +12,8 @@ from .report import report
 from .stage import STAGES, Kind, names
 
 GROUPS = {"quick": names("quick"), "nightly": names("nightly")}
+# `sql-rust` comes first, because the last stage, `sql`, needs its build.
+BACKGROUND = ("sql-rust", "sim")
 HEADINGS: dict[Kind, str] = {
     "default": "default stages, which CI runs",
     "quick": "stages of `./test quick`, which needs only Rust and Python",
@@ -62,12 +64,14 @@ def main() -> None:
     CACHE.mkdir(exist_ok=True)
     SKIPPED.unlink(missing_ok=True)
     start, results = time.monotonic(), list[Result]()
-    background = Background(selected.pop(selected.index("sim"))) if "sim" in selected and len(selected) > 1 else None
-    for name in selected:
+    foreground = [name for name in selected if name not in BACKGROUND] or selected
+    others = [name for name in BACKGROUND if name in selected and name not in foreground]
+    background = Background(others) if others else None
+    for name in foreground:
         results.append(execute(name))
         if results[-1].failure and arguments.stop:
             break
     if background:
-        results.append(background.wait())
+        results += background.wait()
     report(results, (time.monotonic() - start) / 60)
     sys.exit(any(result.failure for result in results))

@@ -88,6 +88,15 @@ def seaweedfs() -> None:
         conda_packages(CACHE / "seaweedfs", "seaweedfs=4.18")
 
 
+def spark() -> None:
+    """Installs Apache Spark, where tests/e2e/sql/test_sql_parquet.py expects it."""
+    home = CACHE / "spark"
+    if not (home / "bin" / "spark-submit").exists():
+        shutil.rmtree(home, ignore_errors=True)
+        run(sys.executable, "-m", "venv", home)
+        pip_install("--no-compile", "pyspark==4.3.0", python=home / "bin" / "python")
+
+
 def deployment_tools() -> None:
     """Installs the tools that check deploy/, where tests/support/deployments.py expects them."""
     programs("buildah", "strace")

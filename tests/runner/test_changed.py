@@ -51,12 +51,20 @@ def test_cargo_tells_what_the_server_is_built_from() -> None:
     ("docs/metrics.md", {"rust", "deploy"}),
     ("jepsen/run", {"lint", "jepsen"}),
     ("python/ottla/aio.py", {"python", "client", "schemas", "jepsen"}),
+    ("sql/engine/src/lib.rs", {"sql-rust", "sql", "tidy"}),
+    ("crates/client/src/lib.rs", {"rust", "sql-rust", "sql"}),
+    ("tests/browser/sql.test.mjs", {"sql"}),
     ("tests/fuzz-targets/corpus/found.txt", {"rust"}),
     ("tests/support/wire.py", {"protocol", "java", "groups", "compatibility"}),
 ])
 def test_file_selects_the_stages_that_read_it(monkeypatch: pytest.MonkeyPatch, path: str, stages: set[str]) -> None:
     monkeypatch.setattr(changed, "files", lambda: [path])
     assert stages <= set(affected_stages())
+
+
+def test_change_of_sql_tests_no_crate_of_the_broker(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(changed, "files", lambda: ["sql/Cargo.lock", "sql/sink/src/lib.rs"])
+    assert not {"rust", "browser", "sim"} & set(affected_stages())
 
 
 def test_page_that_no_test_reads_selects_only_tidy(monkeypatch: pytest.MonkeyPatch) -> None:

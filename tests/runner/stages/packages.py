@@ -52,7 +52,7 @@ def dotnet() -> None:
 
 @stage(kind="nightly")
 def install() -> None:
-    """installation from the Git URL with pip, npm, cargo and make; the examples in docs/testing.md; a macOS build check"""
+    """installation from the Git URL with pip, npm, cargo and make, including ottla-sql; the examples in docs/testing.md; a macOS build check"""
     programs("make", "pkg-config")
     run(sys.executable, ROOT / "bindings" / "sources.py")
 

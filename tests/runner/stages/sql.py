@@ -1,0 +1,42 @@
+"""The workspace sql/, and the program that it builds."""
+
+from .. import builds, options
+from ..commands import run
+from ..paths import SQL, TESTS
+from ..prerequisites import flink_jars, kafka_jars, node_modules, programs, seaweedfs, spark
+from ..stage import stage
+from .end_to_end import folder_stage, pytest
+
+INPUTS = ("ottla-sql", "docs/sql/*")
+
+
+@stage(*INPUTS)
+def sql_rust() -> None:
+    """the unit tests, clippy and rustfmt in sql/"""
+    builds.sql()
+    run("cargo", "test", *builds.SQL_TARGETS, "--quiet", "--no-fail-fast", cwd=SQL)
+    run("cargo", "clippy", "--locked", "--workspace", "--all-targets", "--", "--deny", "warnings", cwd=SQL)
+    run("cargo", "fmt", "--all", "--check", cwd=SQL)
+
+
+@folder_stage(*INPUTS, "tests/e2e/cli/test_console.py", "tests/browser/*")
+def sql() -> None:
+    """ottla-sql against real nodes: queries, workers that are killed and frozen, Parquet sinks, and the console's SQL page"""
+    programs("chromium", "openssl")
+    node_modules("browser")
+    kafka_jars()
+    seaweedfs()
+    pytest("sql", "--dist=loadfile", OTTLA_SQL_BIN=builds.sql())
+    if not options.pytest_arguments:
+        run("node", "--test", TESTS / "browser" / "sql.test.mjs", OTTLA_BIN=builds.server(options.profile), OTTLA_SQL_BIN=builds.sql())
+
+
+@stage(kind="nightly")
+def sql_slow() -> None:
+    """the tests of `sql` that are marked `nightly`, including those with Apache Kafka, Flink and Spark"""
+    programs("openssl")
+    kafka_jars()
+    flink_jars()
+    seaweedfs()
+    spark()
+    pytest("sql", "--dist=loadfile", marked="nightly", workers=2, OTTLA_SQL_BIN=builds.sql())
