@@ -12,6 +12,7 @@ use datafusion::arrow::temporal_conversions::date32_to_datetime;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
+use crate::writer::ParquetWriter;
 
 /// The column that readers derive from the names of the directories.
 pub const ROW_DATE: &str = "ROWDATE";
@@ -70,7 +71,7 @@ pub fn validate(table: &str, schema: &Schema) -> Result<(), Error> {
         }
         names.push(name);
     }
-    Ok(())
+    ParquetWriter::new(std::io::sink(), schema).map(drop)
 }
 
 /// The paths of one sink.

@@ -207,3 +207,6 @@ async fn perform(target: &Target, op: StoreOp) -> Result<StoreOutput, Error> {
     let action = format!("{} {}", op.verb(), op.key());
     target.call(action, |store| store.perform(op)).await
 }
+
+#[cfg(test)]
+mod tests;

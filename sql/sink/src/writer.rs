@@ -6,8 +6,8 @@ use std::sync::Arc;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, FieldRef, Fields, Schema, SchemaRef, TimeUnit};
-use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
+use parquet::arrow::{ArrowSchemaConverter, ArrowWriter};
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
 
@@ -16,30 +16,24 @@ use crate::error::Error;
 /// The writer holds one row group in memory, and needs as much again to flush it.
 const ROW_GROUP_BYTES: usize = 32 << 20;
 
-/// The type in which a file stores values of `data_type`.
-fn portable(data_type: &DataType) -> DataType {
-    match data_type {
-        // Without a zone, readers would take these for local times. Spark rejects nanoseconds.
-        DataType::Timestamp(..) => {
-            DataType::Timestamp(TimeUnit::Microsecond, Some("+00:00".into()))
-        }
+/// The field in which a file stores the values of `field`, with timestamps in `zone`.
+fn portable(field: &FieldRef, zone: Option<&str>) -> FieldRef {
+    let inner = |field| portable(field, zone);
+    let data_type = match field.data_type() {
+        // Spark rejects nanoseconds.
+        DataType::Timestamp(..) => DataType::Timestamp(TimeUnit::Microsecond, zone.map(Arc::from)),
         // Spark rejects a file that has one of these types.
         DataType::Time32(_)
         | DataType::Time64(_)
         | DataType::Duration(_)
         | DataType::Interval(_)
         | DataType::Null => DataType::Utf8,
-        DataType::Dictionary(_, values) => portable(values),
-        DataType::List(element) => DataType::List(portable_field(element)),
-        DataType::LargeList(element) => DataType::LargeList(portable_field(element)),
-        DataType::Map(entries, is_sorted) => DataType::Map(portable_field(entries), *is_sorted),
-        DataType::Struct(fields) => DataType::Struct(fields.iter().map(portable_field).collect()),
+        DataType::List(element) => DataType::List(inner(element)),
+        DataType::LargeList(element) => DataType::LargeList(inner(element)),
+        DataType::Map(entries, is_sorted) => DataType::Map(inner(entries), *is_sorted),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(inner).collect()),
         other => other.clone(),
-    }
-}
-
-fn portable_field(field: &FieldRef) -> FieldRef {
-    let data_type = portable(field.data_type());
+    };
     Arc::new(field.as_ref().clone().with_data_type(data_type))
 }
 
@@ -52,13 +46,20 @@ pub struct ParquetWriter<W: Write + Send> {
 impl<W: Write + Send> ParquetWriter<W> {
     /// Starts a file for batches with the columns of `schema`.
     pub fn new(output: W, schema: &Schema) -> Result<ParquetWriter<W>, Error> {
-        let fields: Fields = schema.fields().iter().map(portable_field).collect();
-        let schema = Arc::new(Schema::new(fields));
+        let with_zone = |zone| {
+            let fields = schema.fields().iter().map(|it| portable(it, zone));
+            Schema::new(Fields::from_iter(fields))
+        };
+        // Without a zone, readers would take timestamps for local times. Only the footer gets it,
+        // because a cast to a zone fails on extreme values, which databases use for infinity.
+        let footer = ArrowSchemaConverter::new().convert(&with_zone(Some("UTC")))?;
+        let schema = Arc::new(with_zone(None));
         let properties = WriterProperties::builder()
             .set_compression(Compression::SNAPPY)
             .set_max_row_group_bytes(Some(ROW_GROUP_BYTES));
         let options = ArrowWriterOptions::new()
             .with_properties(properties.build())
+            .with_parquet_schema(footer)
             .with_skip_arrow_metadata(true);
         let inner = ArrowWriter::try_new_with_options(output, schema.clone(), options)?;
         Ok(ParquetWriter { schema, inner })
@@ -88,5 +89,48 @@ impl<W: Write + Send> ParquetWriter<W> {
     /// The bytes in the output and in the writer's buffers.
     pub(crate) fn size(&self) -> usize {
         self.inner.bytes_written() + self.inner.memory_size()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use datafusion::arrow::array::{
+        ArrayRef, AsArray, ListArray, NullArray, Time64MicrosecondArray, TimestampMicrosecondArray,
+        TimestampSecondArray,
+    };
+    use datafusion::arrow::datatypes::TimestampNanosecondType;
+    use datafusion::arrow::util::display::array_value_to_string;
+    use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
+
+    use super::*;
+
+    fn round_trip(column: ArrayRef) -> Result<ArrayRef, Error> {
+        let batch = RecordBatch::try_from_iter_with_nullable([("a", column, true)])?;
+        let mut writer = ParquetWriter::new(Vec::new(), &batch.schema())?;
+        writer.write(&batch)?;
+        let mut reader = ParquetRecordBatchReader::try_new(Bytes::from(writer.finish()?), 9)?;
+        Ok(reader.next().unwrap()?.column(0).clone())
+    }
+
+    #[test]
+    fn times_become_strings_and_nested_timestamps_become_utc_microseconds() {
+        let time = round_trip(Arc::new(Time64MicrosecondArray::from(vec![61_000_001]))).unwrap();
+        assert_eq!(time.data_type(), &DataType::Utf8);
+        assert_eq!(array_value_to_string(&time, 0).unwrap(), "00:01:01.000001");
+        let list = [Some([Some(1_000_002_003)])];
+        let list = ListArray::from_iter_primitive::<TimestampNanosecondType, _, _>(list);
+        let list = round_trip(Arc::new(list)).unwrap();
+        let expected = TimestampMicrosecondArray::from(vec![1_000_002]).with_timezone("UTC");
+        assert_eq!(list.as_list::<i32>().values().to_data(), expected.into());
+        assert!(round_trip(Arc::new(NullArray::new(1))).unwrap().is_null(0));
+    }
+
+    #[test]
+    fn only_a_timestamp_beyond_64_bits_of_microseconds_is_an_error() {
+        let infinity = TimestampMicrosecondArray::from(vec![i64::MAX]);
+        let read = round_trip(Arc::new(infinity.clone())).unwrap();
+        assert_eq!(read.to_data(), infinity.with_timezone("UTC").into());
+        assert!(round_trip(Arc::new(TimestampSecondArray::from(vec![i64::MAX]))).is_err());
     }
 }
