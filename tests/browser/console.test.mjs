@@ -1,41 +1,16 @@
 // The web console in headless Chromium, against three nodes with traffic. The tests run in order.
-// With OTTLA_SCREENSHOTS=DIRECTORY, they save a picture of each page that they audit.
 
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { after, afterEach, before, test } from 'node:test'
-import axe from 'axe-core'
-import { chromium } from 'playwright-core'
+import { after, before, test } from 'node:test'
 import { cluster, home, run, start, stopAll } from './commands.mjs'
+import { audit, browser, fill, follow, launch, MARKUP, page, press, sees } from './page.mjs'
 
-const MARKUP = '<img src=x onerror=alert(1)>"\'</textarea>'
 const TOPICS = { orders: 6, payments: 3, shipments: 3 }
-const errors = []
-let browser, page, url, bootstrap, registry, traffic
+let url, bootstrap, registry, traffic
 
 const open = (path) => page.goto(new URL(path, url).href)
-const sees = (text) => page.getByText(text).filter({ visible: true }).first().waitFor()
-const press = (name) => page.getByRole('button', { name, exact: true }).click()
-const follow = (name) => page.getByRole('link', { name, exact: true }).first().click()
-const fill = (name, value) => page.locator(`[name=${name}]`).fill(value)
-
-/** Checks accessibility and the layout in light, in dark and at phone width. */
-async function audit(name) {
-  await page.waitForLoadState()
-  await page.evaluate(axe.source)
-  for (const [variant, colorScheme, width] of [['phone', 'light', 390], ['dark', 'dark', 1280], ['light', 'light', 1280]]) {
-    await page.emulateMedia({ colorScheme })
-    await page.setViewportSize({ width, height: 800 })
-    const { violations } = await page.evaluate(() => window.axe.run({ preload: false, resultTypes: ['violations'] }))
-    errors.push(...violations.map((it) => `${name}, ${variant}: ${it.id} at ${it.nodes[0].html}`))
-    if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) errors.push(`${name}, ${variant}: too wide`)
-    const directory = process.env.OTTLA_SCREENSHOTS
-    if (directory) await page.screenshot({ path: join(directory, `${name}-${variant}.png`), fullPage: true, caret: 'initial' })
-  }
-  assert.equal(await page.locator('main img[src=x]').count(), 0)
-}
 
 function startTraffic() {
   const producers = Object.keys(TOPICS).map((topic) => start('produce', topic, '--json', '-b', bootstrap))
@@ -58,16 +33,8 @@ before(async () => {
   start('consume', 'orders', '--group', 'billing', '-b', bootstrap).stdout.resume()
   start('consume', 'shipments', '--share-group', 'couriers', '-b', bootstrap).stdout.resume()
   traffic = startTraffic()
-  const executablePath = execFileSync('which', ['chromium'], { encoding: 'utf8' }).trim()
-  browser = await chromium.launch({ executablePath, args: ['--disable-gpu', '--disable-quic', '--disable-sync'] })
-  page = await browser.newPage()
-  page.setDefaultTimeout(90_000)
-  page.on('pageerror', (error) => errors.push(error.message))
-  page.on('dialog', (dialog) => errors.push(`dialog: ${dialog.message()}`))
-  page.on('console', (message) => /Content.Security.Policy/i.test(message.text()) && errors.push(message.text()))
+  await launch()
 })
-
-afterEach(() => assert.deepEqual(errors.splice(0), []))
 
 after(async () => {
   clearInterval(traffic)
@@ -165,7 +132,7 @@ test('offsets are reset after a preview', async () => {
 })
 
 test('the other pages are accessible', async () => {
-  const paths = { groups: '/groups', group: '/group?id=billing', settings: '/topic/settings?name=orders', transactions: '/transactions', missing: '/missing' }
+  const paths = { groups: '/groups', group: '/group?id=billing', settings: '/topic/settings?name=orders', transactions: '/transactions', 'no-sql': '/sql', missing: '/missing' }
   for (const [name, path] of Object.entries(paths)) {
     await open(path)
     await audit(name)
